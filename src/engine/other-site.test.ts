@@ -56,7 +56,7 @@ function open(role: "primary" | "standby"): OtherSite {
       ask: async ({ change }) => {
         did.push(change.tag);
       },
-      force: async () => true,
+      force: async () => undefined,
     },
     side: () => ({ ...startSide(start), state }),
     post: (event) => {

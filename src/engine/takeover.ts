@@ -174,12 +174,15 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
    */
   async force(override: OverrideOrder): Promise<void> {
     const { disks, quorum, isOver, leaveToNext } = this.#options;
-    const { obstacle } = disks;
-    const isGranted = await quorum.force(override, () => {
+    await quorum.force(override, () => {
+      const { obstacle } = disks;
       disks.takeAsTheyAre();
+      // The machine hears of the record first.
+      queueMicrotask(() => {
+        if (obstacle !== undefined && !isOver()) {
+          leaveToNext("a person takes the disks here as they are");
+        }
+      });
     });
-    if (isGranted && obstacle !== undefined && !isOver()) {
-      leaveToNext("a person takes the disks here as they are");
-    }
   }
 }
