@@ -59,7 +59,7 @@ help: ## Print this list
 demo: $(or $(NEEDS_$(CHAPTER)),for-lab) ## Show how a guest survives a power loss (3 min); CHAPTER=hosts, maintenance, ...
 	@$(QUIET) test/demo/chapters/$(CHAPTER).ts
 
-test: setup ## Run every check, stage by stage (45 min)
+test: setup ## Run all checks but the long ones of e2e and kvm (45 min)
 	@$(NODEJS) test/main.ts
 
 unit: for-unit ## Run the tests that need no lab (5 min, some need root, QEMU and etcd); TEST=PATH for one file or folder
@@ -125,7 +125,7 @@ package: modules ## Make the npm package, the chart's archive and the kubectl pl
 
 ##@ Break things in a cluster on this machine
 
-lab: for-lab ## Start a Kubernetes of three nodes with Twinrun on it, and print how to use it
+lab: for-lab ## Start a Kubernetes of three nodes with Twinrun on it (1 min); the first time up to 10 min
 	@$(LAB) up
 
 lab-down: modules ## Remove the lab with everything in it
@@ -157,7 +157,7 @@ lab-api-outage: ## Stop the API server for SECONDS=60
 
 ##@ Set-up (the other targets do it by themselves)
 
-setup: ## Install and build what all other targets need (as root); Debian packages, node_modules, guest images
+setup: ## Install and build what all other targets need (10 min, as root); Debian packages, node_modules, guest images
 	@$(SETUP) $(FOR_ALL)
 
 modules: ## Install node_modules, with Node 24

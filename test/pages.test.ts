@@ -16,13 +16,13 @@ import { parseVaultCommand, VAULT_USAGE } from "../src/vault/vault-command.ts";
 import { parseWatchdogCommand } from "../src/watchdog/watchdog-command.ts";
 import { expectNone, markdown, read, root, sources, texts } from "./repository.ts";
 
-const withoutBlocks = (text: string): string => text.replaceAll(/^```.*?^```/gms, "");
+const withoutBlocks = (text: string): string => text.replaceAll(/^ *```.*?^ *```/gms, "");
 const listPieces = (text: string): readonly string[] =>
   [...withoutBlocks(text).matchAll(/`([^`]+)`/g)].map(([, piece = ""]) => piece.replaceAll(/\n\s*/g, " "));
 
 /** What a page says to type: whole lines of its shell blocks, and pieces between backquotes. */
 function listTyped(text: string): readonly string[] {
-  const blocks = [...text.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
+  const blocks = [...text.matchAll(/^ *```sh\n(.*?)^ *```/gms)].map(([, block = ""]) => block);
   const lines = blocks.flatMap((block) => block.replaceAll(/\\\n\s*/g, " ").split("\n"));
   return [...lines, ...listPieces(text)].map((line) => line.replace(/\s+#.*$/, "").trim());
 }
@@ -338,9 +338,9 @@ describe("the page about troubleshooting", () => {
   });
 });
 
-test("README's first screen is one: up to the table of pages it fits a terminal of 100 columns and 48 lines", () => {
-  const [first = ""] = read("README.md").text.split("## Manual");
-  const lines = first.trimEnd().split("\n");
-  expectNone(lines.filter((line) => line.length > 100));
-  expect(lines.length).toBeLessThanOrEqual(48);
+test("README fits a terminal of 100 columns, and up to its table of pages 48 lines", () => {
+  const { text } = read("README.md");
+  const [first = ""] = text.split("## Manual");
+  expectNone(text.split("\n").filter((line) => line.length > 100));
+  expect(first.trimEnd().split("\n").length).toBeLessThanOrEqual(48);
 });

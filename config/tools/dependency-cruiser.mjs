@@ -77,7 +77,7 @@ const roomsMayUse = {
     checks: ["operations", "watchdog", "cluster", "faults"],
   },
   operator: { certificates: [], recovery: [], streams: ["object-caches.ts", "operator-endpoint.ts"] },
-  protocol: { recovery: ["endpoint.ts", "message-shapes.ts"] },
+  protocol: { recovery: ["endpoint.ts", "message-parsers.ts"] },
   console: { transfer: [] },
   // The files beside these rooms talk to the server and keep what it says.
   web: { parts: [FILES], pages: ["parts", FILES], transfer: ["parts", FILES] },

@@ -60,7 +60,8 @@ requirements=(
 )
 
 # Packages whose programs are started by tests that need no lab.
-for_unit="npm nodejs gcc libc6-dev iproute2 openssl qemu-system-x86 etcd-server util-linux lua5.4 prometheus prometheus-alertmanager"
+for_unit="npm nodejs gcc libc6-dev iproute2 openssl qemu-system-x86 qemu-utils etcd-server util-linux lua5.4"
+for_unit+=" prometheus prometheus-alertmanager"
 
 say() { echo "setup: $*"; }
 fail() {

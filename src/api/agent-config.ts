@@ -13,7 +13,7 @@
  *   metrics: { host: 0.0.0.0, port: 9443 }   # over mutual TLS; left out: only the unix socket RUN/agent.sock
  *   watchdogs: [{ host: 10.0.0.9, port: 7700 }]      # are told how the node is; left out: nobody is
  *   traceDirectory: /var/log/twinrun    # left out: engines write no traces
- *   cacheDirectory: /var/cache/twinrun  # compiled code of the engine, saves 24 MiB per engine; RUN/.cache unless told
+ *   cacheDirectory: /var/cache/twinrun  # compiled code of the engine, saves 24 MiB per engine; default: RUN/.cache
  *   logLevel: info
  *
  * On a node of Kubernetes, where KubeVirt starts QEMU and GuestPairs say which guests are here:

@@ -32,7 +32,7 @@
  *           hours: [{ from: "08:00", to: "18:00", mibPerSecond: 2 }]
  *         memory: { everyMinutes: 15 }          # points from which the guest goes on instead of booting; left out: none
  *         whenSuperseded: Stop                  # or Alert: the guest runs on here while another site runs it, too
- *         uid: web                              # the guest's name unless told; another word for another guest of the same name
+ *         uid: web                              # default: the guest's name; another word for another guest of the same name
  *
  * Every field that is not listed with a default is required; a field that is not listed is a mistake. The result is a
  * GuestAssignment of protocol/assignment.ts (the compiler checks it where the agent takes it).

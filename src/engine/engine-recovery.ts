@@ -14,7 +14,7 @@ import { QemuFiles } from "./disks/qemu-files.ts";
 import { FreezeRelay } from "./freeze-relay.ts";
 import { type AttachedGuest } from "./guest/attached-guest.ts";
 import { type Guest } from "./guest/guest.ts";
-import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-names.ts";
+import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-questions.ts";
 import { type GroupCutsOptions } from "./recovery/group-cuts.ts";
 import { type LookBack, RecoverySource } from "./recovery/recovery-source.ts";
 import { type Links } from "./session/links.ts";

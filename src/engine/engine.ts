@@ -65,7 +65,7 @@ import {
   roleOf,
   sessionOf,
   stateName,
-} from "./guest/side-names.ts";
+} from "./guest/side-questions.ts";
 
 export type EngineOptions = {
   readonly config: EngineConfig;
@@ -528,7 +528,7 @@ export class Engine {
         }
       }
     }
-    this.#post({ tag: "started", found: state, shape: this.#attached.shape() });
+    this.#post({ tag: "started", found: state, shape: this.#attached.layout() });
   }
 
   /**
@@ -834,9 +834,9 @@ export class Engine {
 
   #tellGuestReady(holds: Holding | null): void {
     this.#guest?.gate?.setMode("held");
-    const shape = this.#attached.shape();
-    if (shape !== null) {
-      this.#post({ tag: "guestReady", shape, holds });
+    const layout = this.#attached.layout();
+    if (layout !== null) {
+      this.#post({ tag: "guestReady", shape: layout, holds });
     }
   }
 

@@ -15,7 +15,7 @@ import { type Performers, type Side, type SideEvent } from "../protocol/side-sta
 import { type Log } from "../telemetry/log.ts";
 import { type GuestOutput } from "./guest/guest-output.ts";
 import { type GuestWatch } from "./guest/guest-watch.ts";
-import { roleOf, stateName } from "./guest/side-names.ts";
+import { roleOf, stateName } from "./guest/side-questions.ts";
 import { type QuorumTalk } from "./quorum-talk.ts";
 
 export type OtherSiteOptions = {

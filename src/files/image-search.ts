@@ -26,7 +26,7 @@ import {
   type PackedFile,
   readDescriptor,
   requireFile,
-} from "./ovf-package.ts";
+} from "./ova-reader.ts";
 
 export type FoundDisk = {
   /** The name by which the user knows the disk. */

@@ -11,6 +11,7 @@ import { startLateTimer } from "../telemetry/late-timer.ts";
 import type { Access, AccessSource } from "./access.ts";
 import { resolvePath } from "./server-access.ts";
 
+/** The quorum declares the same two types (quorum/lease-store.ts), because neither folder may import the other. */
 type LeaseRequest =
   | { readonly tag: "read"; readonly name: string }
   | { readonly tag: "create"; readonly lease: object }

@@ -1,7 +1,7 @@
 /**
  * `node src/main/generate.ts [--dir DIR]`
  *
- * Writes what is generated from src/api into DIR (the checkout unless told): crds/PLURAL.yaml for each custom resource, and
+ * Writes what is generated from src/api into DIR (default: the checkout): crds/PLURAL.yaml for each custom resource, and
  * the same into charts/twinrun/files/crds, as a chart can read only what is in its own folder.
  */
 import { mkdirSync, writeFileSync } from "node:fs";

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { anyMessage, messagesByTag } from "../../test/fixtures/wire-frames.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
-import { MessageFailure } from "./message-shapes.ts";
+import { MessageFailure } from "./message-parsers.ts";
 import { type Message } from "./messages.ts";
 
 const parse = (value: unknown): Message => parseMessageText(Buffer.from(JSON.stringify(value)));

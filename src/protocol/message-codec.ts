@@ -18,7 +18,7 @@ import {
   optional,
   orNull,
   parseJsonText,
-} from "./message-shapes.ts";
+} from "./message-parsers.ts";
 import { type Holding, type MachineLayout, type Message, type RefusalCode, type SyncBasis } from "./messages.ts";
 
 const ENCODER = new TextEncoder();

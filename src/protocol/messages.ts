@@ -75,7 +75,7 @@ export type Message =
       readonly node: NodeName;
       readonly term: number;
       readonly holds: Holding | null;
-      /** True when the disks belong to what is held, so that a delta suffices for them as well. */
+      /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
       readonly disksKnown: boolean;
     }
   | { readonly tag: "refuse"; readonly code: RefusalCode; readonly message: string; readonly term: number }

@@ -22,7 +22,7 @@
  *
  * Why there is room in the pipe: filled to the brim it keeps QEMU from working in parallel. The first capture finds it
  * full, later ones leave room for most of the smallest state seen. That QEMU had to write more than the room is the proof
- * that it was held; it is checked each time.
+ * that QEMU was blocked; it is checked each time.
  *
  * Measured on two cores under TCG with little else running, 300 checkpoints at 25/s, guest writing to its disk through a
  * write-blocking mirror, whileStopped 0.5 ms (pauseMs, p50/p99): 2.7/6.5 ms for a minimal q35 (78 KB of state), 4.7/9.3 for
@@ -329,6 +329,6 @@ async function waitForStop(attempt: Attempt, timeoutMs: number): Promise<void> {
 function holdBroken(stateBytes: number, roomBytes: number): CheckpointFailure {
   return new CheckpointFailure(
     { code: "HoldBroken", stateBytes, roomBytes },
-    `QEMU was not held while memory was copied (${stateBytes} bytes of state, room for ${roomBytes}); capture again`,
+    `QEMU was not blocked while memory was copied (${stateBytes} bytes of state, room for ${roomBytes}); capture again`,
   );
 }

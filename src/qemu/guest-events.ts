@@ -35,7 +35,7 @@ export type GuestEvent =
     }
   | { readonly tag: "panicked"; readonly action: string }
   | { readonly tag: "watchdogFired"; readonly action: string }
-  /** A device was unplugged or memory resized: the machine's shape is to be read again. */
+  /** A device was unplugged or memory resized: the machine's layout is to be read again. */
   | { readonly tag: "devicesChanged"; readonly what: string };
 
 /** Calls the listener with each event; returns how to end that. */

@@ -47,7 +47,7 @@ export type MirrorOptions = {
   /** The unix socket of the NBD server. */
   readonly socketPath: string;
   readonly exportName?: string;
-  /** How long the guest's writes wait for a target that closed the connection, before they reach the disk alone; 0 unless told. */
+  /** How long the guest's writes wait for a target that closed the connection, before they reach the disk alone; 0 by default. */
   readonly reconnectSeconds?: number;
 };
 export type MirrorEnd = { readonly tag: "stopped" } | { readonly tag: "failed"; readonly reason: string };

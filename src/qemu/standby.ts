@@ -37,7 +37,7 @@ export type Activation = {
   readonly connectMs: number;
   /** Writing the state and QEMU's loading of it, disks activated. */
   readonly loadMs: number;
-  /** Until the guest runs. */
+  /** The time until the guest runs. */
   readonly startMs: number;
 };
 export type ActivateOptions = {

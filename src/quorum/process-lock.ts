@@ -24,7 +24,7 @@ export function openProcessLock(directory: string): () => void {
       ? ({ code: "StoreLocked", directory } as const)
       : ({ code: "StoreUnavailable", why: String(error) } as const);
     const says = isTaken
-      ? `${directory} is in use by another quorum process: stop that one, or give this one a directory of its own`
+      ? `${directory} is in use by another quorum process: stop that process, or give this quorum a directory of its own`
       : `${directory} cannot be locked (${String(error)}): it must be a directory this user may write to`;
     throw new StoreFailure(detail, says, { cause: error });
   }

@@ -81,7 +81,7 @@ export class CourierTalk {
     try {
       const isOther = await shelf.seat(courier, hello);
       loan = await shelf.store.borrow();
-      await (isOfMemory ? loan.store.reshape(hello.disks) : guest.reshape(loan.store, hello.disks));
+      await (isOfMemory ? loan.store.setDisks(hello.disks) : guest.setDisks(loan.store, hello.disks));
       await loan.store.begin(isOther);
       await shelf.noteSender(hello);
       const { freeBytes } = await loan.store.room();

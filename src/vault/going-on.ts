@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../lib/assert.ts";
-import { MessageFailure } from "../protocol/message-shapes.ts";
+import { MessageFailure } from "../protocol/message-parsers.ts";
 import {
   decodeDevices,
   describeProcessor,
@@ -98,7 +98,7 @@ async function readDevices(
   const all = bytes === undefined ? undefined : await read(bytes);
   const decoded = all === undefined ? undefined : decodeDevices(all);
   if (decoded === undefined) {
-    throw new MemoryMisfit("its memory was sent by another version of Twinrun: run that one here, or a newer one");
+    throw new MemoryMisfit("its memory was sent by another version of Twinrun: run that version here, or a newer one");
   }
   const { memory, state } = decoded;
   return { memory, state: Buffer.from(state.buffer, state.byteOffset, state.byteLength) };

@@ -299,9 +299,9 @@ export class VaultGuest implements PointShelf {
   }
 
   /** Prepares the store for the disks of a courier that has connected. */
-  async reshape(store: GuestStore, disks: readonly StoredDisk[]): Promise<void> {
+  async setDisks(store: GuestStore, disks: readonly StoredDisk[]): Promise<void> {
     const { needsWholeCopy = false } = this.#record;
-    await store.reshape(disks, needsWholeCopy);
+    await store.setDisks(disks, needsWholeCopy);
     if (needsWholeCopy) {
       await this.change((record) => ({ ...record, needsWholeCopy: undefined }));
     }

@@ -6,7 +6,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, w
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findImages, inspectImages } from "../../src/cli/transfer/image-source.ts";
-import { writeOva } from "../../src/cli/transfer/ova-file.ts";
+import { writeOva } from "../../src/cli/transfer/ova-export.ts";
 import { encodeTar, type TarFile } from "../../src/cli/transfer/tar.ts";
 import { openWorkDirectory, provideRawDisk } from "../../src/cli/transfer/work-directory.ts";
 import { type ImageSource, type SourceDisk } from "../../src/files/image-search.ts";

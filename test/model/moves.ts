@@ -4,7 +4,7 @@
  *
  * Nothing here knows of time: any armed timer may fire before anything else happens.
  */
-import { linkOf } from "../../src/engine/guest/side-names.ts";
+import { linkOf } from "../../src/engine/guest/side-questions.ts";
 import { type Holding } from "../../src/protocol/messages.ts";
 import { startSide } from "../../src/protocol/side.ts";
 import { type QuorumRecord, type QuorumRequest } from "../../src/protocol/quorum-record.ts";

@@ -4,7 +4,7 @@
  * is played: QEMU and its disks (guest.ts, attached-guest.ts), copies and epochs (replication.ts), the network (links.ts).
  */
 import { GuestOutput } from "../../src/engine/guest/guest-output.ts";
-import { linkOf } from "../../src/engine/guest/side-names.ts";
+import { linkOf } from "../../src/engine/guest/side-questions.ts";
 import { MachineTimers } from "../../src/engine/machine-timers.ts";
 import { QuorumTalk } from "../../src/engine/quorum-talk.ts";
 import { limitsOf } from "../../src/engine/session/heartbeats.ts";

@@ -49,7 +49,7 @@ export async function runConsole({ invocation, terminal, environment, ...rest }:
   });
   const writeAddress = (isLasting: boolean): string => `${server.address}/#ticket=${visitor.makeTicket(isLasting)}`;
   terminal.print([writeAddress(true)]);
-  terminal.say("Whoever has this address can do what you can. It ends with this command (Ctrl+C).");
+  terminal.say("Anyone who has this address can do what you can. It ends with this command (Ctrl+C).");
   if (!refused.has("browser")) {
     openBrowser(writeAddress(false), environment);
   }

@@ -10,7 +10,7 @@ import { CliFailure, usageWrong } from "../shell/cli-failure.ts";
 import { confirm } from "../shell/confirm.ts";
 import { readNamespace, type Session } from "../shell/session.ts";
 import { LocalVolume } from "../transfer/local-volume.ts";
-import { writeOva } from "../transfer/ova-file.ts";
+import { writeOva } from "../transfer/ova-export.ts";
 import {
   encodeNode,
   LOOK_LIMITS,

@@ -14,7 +14,7 @@ import {
   searchImages,
   type SourceDisk,
 } from "../../files/image-search.ts";
-import { type Checking } from "../../files/ovf-package.ts";
+import { type Checking } from "../../files/ova-reader.ts";
 import { ImageFailure } from "../../image/image-failure.ts";
 import { assertReport, parseContentBytes } from "../../image/image-report.ts";
 import { askQemuImg, encodeNode, LOOK_LIMITS, readSecondsMax, READ_MEMORY_BYTES } from "./qemu-img.ts";

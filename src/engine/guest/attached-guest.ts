@@ -230,14 +230,14 @@ export class AttachedGuest {
     await this.#openPrimaryDisks(guest);
   }
 
-  shape(): MachineLayout | null {
+  layout(): MachineLayout | null {
     const sizes =
       this.#primaryDisks?.sizes ??
       this.#standbyDisks.map(({ bytes }, index) => {
         const { id = "", isElastic = false } = this.#guest?.disks[index] ?? {};
         return { id, bytes: isElastic ? null : bytes };
       });
-    return this.#guest?.shape(sizes) ?? null;
+    return this.#guest?.layout(sizes) ?? null;
   }
 
   /** Frames name a disk by its place in the primary's list, and this side's list may have another order. */

@@ -12,7 +12,7 @@ import { type FaultTeller } from "./fault-teller.ts";
 import { type Guest } from "./guest.ts";
 import { type Problems } from "./problems.ts";
 import { type StandbyDisk } from "../disks/standby-disk.ts";
-import { isTakingOver, mayGoOnElsewhere, stateName } from "./side-names.ts";
+import { isTakingOver, mayGoOnElsewhere, stateName } from "./side-questions.ts";
 
 export type GuestWatchOptions = {
   readonly log: Log;

@@ -289,7 +289,7 @@ export class Guest {
     this.checkpointer = await Checkpointer.open(this.qmp, this.#fifo.own, options);
   }
 
-  shape(disks: MachineLayout["disks"]): MachineLayout {
+  layout(disks: MachineLayout["disks"]): MachineLayout {
     return {
       qemuVersion: this.machine.qemuVersion,
       machine: this.machine.type,

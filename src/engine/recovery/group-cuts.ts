@@ -8,7 +8,7 @@ export type GroupCutsOptions = {
   readonly delayAcknowledgements: (isDelayed: boolean) => void;
 };
 
-/** How long acknowledgements, and so the guest's output, are held at most. A primary drops a standby that is silent for 1 s. */
+/** How long acknowledgements, and so the guest's output, wait at most. A primary drops a standby that is silent for 1 s. */
 const HOLD_MS = 300;
 
 export class GroupCuts {

@@ -207,7 +207,7 @@ export class RecoverySource implements DiskWriteWatcher {
     const before = this.#disks;
     this.#disks = disks;
     this.#endTalk("the disks were opened anew");
-    if (this.#lack !== undefined && before !== undefined && shapeOf(before) === shapeOf(disks)) {
+    if (this.#lack !== undefined && before !== undefined && layoutOf(before) === layoutOf(disks)) {
       this.#file?.setWriter(this.#lack, disks.writer);
     } else {
       this.#openLack();
@@ -605,4 +605,4 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 }
 
-const shapeOf = ({ disks }: SourceDisks): string => JSON.stringify(disks.map(({ id, bytes }) => [id, bytes]));
+const layoutOf = ({ disks }: SourceDisks): string => JSON.stringify(disks.map(({ id, bytes }) => [id, bytes]));

@@ -38,7 +38,7 @@ export type PacingState = {
 export type PacingMoment = {
   /** Start of the last checkpoint. */
   readonly startedAtMs: number;
-  /** When the guest went on after it. */
+  /** When the guest went on after the last checkpoint. */
   readonly resumedAtMs: number;
   /** When the oldest waiting packet was sent; undefined while none waits. */
   readonly outputSinceMs: number | undefined;

@@ -14,7 +14,7 @@ import { type DiskHealth } from "../guest/disk-health.ts";
 import { type Guest } from "../guest/guest.ts";
 import { type AttachedGuest } from "../guest/attached-guest.ts";
 import { type Problems } from "../guest/problems.ts";
-import { linkOf, mayGoOnElsewhere } from "../guest/side-names.ts";
+import { linkOf, mayGoOnElsewhere } from "../guest/side-questions.ts";
 import { type WaitingQemu } from "../recovery/memory-feed.ts";
 import { type RecoverySource } from "../recovery/recovery-source.ts";
 import { type Figures } from "./figures.ts";
@@ -56,8 +56,8 @@ export class HostSessionEnds implements SessionEnds<Replication, Reception> {
     this.#options = options;
   }
 
-  noteHello(shape: MachineLayout): void {
-    this.#peerDisks = shape.disks;
+  noteHello(layout: MachineLayout): void {
+    this.#peerDisks = layout.disks;
   }
 
   preparePrimary({ session, link }: SessionStart, events: PrimaryEvents): (() => Replication) | undefined {

@@ -7,7 +7,7 @@
 import { type Holding, type SyncBasis } from "../../protocol/messages.ts";
 import { type EffectOf, type Performers, type Side, type SideEvent } from "../../protocol/side-state.ts";
 import { type Log } from "../../telemetry/log.ts";
-import { linkOf, sessionOf, stateName } from "../guest/side-names.ts";
+import { linkOf, sessionOf, stateName } from "../guest/side-questions.ts";
 import { type FirstCopy } from "./first-copy.ts";
 import { type Reception } from "./reception.ts";
 import { type Replication, type ReplicationEvents } from "./replication.ts";

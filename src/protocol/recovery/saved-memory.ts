@@ -12,7 +12,7 @@
  * guest could tell one machine from another. What lies behind the devices is left out: no path and no secret is in it.
  */
 import { assert } from "../../lib/assert.ts";
-import { aList, aName, anObject, aNumber, aText, aTextOf, orNull, parseJsonText } from "../message-shapes.ts";
+import { aList, aName, anObject, aNumber, aText, aTextOf, orNull, parseJsonText } from "../message-parsers.ts";
 
 export const MEMORY_DISK = "memory";
 export const DEVICES_DISK = "devices";

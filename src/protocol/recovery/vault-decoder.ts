@@ -18,7 +18,7 @@ import {
   orNull,
   type Parse,
   parseJsonText,
-} from "../message-shapes.ts";
+} from "../message-parsers.ts";
 import {
   MANIFEST_LENGTH_MAX,
   type PointGroup,

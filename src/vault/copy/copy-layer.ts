@@ -2,7 +2,7 @@
  * Makes the layers that are sent to the S3 store: qcow2 files as the vault has them, with the same encryption and key, each over the
  * one that was sent before. One holds all that has changed between two points that are copied, however many lie between them.
  *
- * They lie in `copies/layers` of the guest's store until they are sent. While one is made its point is held, so the vault merges
+ * They lie in `copies/layers` of the guest's store until they are sent. While one is made its point is pinned, so the vault merges
  * nothing up to it; that takes as long as reading what has changed, and not as long as sending it.
  */
 import { createHash } from "node:crypto";

@@ -26,7 +26,7 @@ import {
   aWord,
   MessageFailure,
   parseJsonText,
-} from "../../protocol/message-shapes.ts";
+} from "../../protocol/message-parsers.ts";
 import { type PointKind, type RecoveredGuest } from "../../protocol/recovery/order.ts";
 import { aRecoveredGuest } from "../../protocol/recovery/vault-decoder.ts";
 import { parseLayerFile } from "../store/layer-file.ts";

@@ -6,7 +6,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { MessageFailure, parseJsonText } from "../../protocol/message-shapes.ts";
+import { MessageFailure, parseJsonText } from "../../protocol/message-parsers.ts";
 import { ignoreMissing, writeDurably } from "../store/durable-files.ts";
 import { type CopiedLayer, type CopyChain, type CopyPart, type CopyTarget } from "./copy-plan.ts";
 

@@ -73,7 +73,7 @@ async function endPredecessor(path: string): Promise<void> {
     ) {
       return undefined;
     }
-    throw new VaultStoreFailure("StoreInUse", "another vault has this store open; stop that one first", error);
+    throw new VaultStoreFailure("StoreInUse", "another vault has this store open; stop that vault first", error);
   });
   if (qmp !== undefined) {
     await qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may be gone before it answers.

@@ -249,7 +249,7 @@ describe("a store", () => {
     expect(await reader.hashes(1, 1, 1)).toEqual(await store.hashes(1, 1, 1));
     await reader.close();
     // A whole copy has just begun, so there is nothing below the new point.
-    await store.reshape(store.disks, true);
+    await store.setDisks(store.disks, true);
     expect(store.basePoint).toBeUndefined();
     const whole = await store.keepOverlays(
       { base: 1, files: [overlays] },
@@ -268,11 +268,11 @@ describe("a store", () => {
     await openStore();
     await write(0, 4 * MIB - 512, randomBytes(512));
     await keepMany(2);
-    expect(await store.reshape(optionsOf().disks ?? [])).toEqual([]);
+    expect(await store.setDisks(optionsOf().disks ?? [])).toEqual([]);
     const [root = Buffer.alloc(0), data = Buffer.alloc(0)] = disks;
     disks = [Buffer.concat([root, Buffer.alloc(4 * MIB)]), Buffer.alloc(2 * MIB), data];
     expect(
-      await store.reshape([
+      await store.setDisks([
         { id: "root", bytes: 8 * MIB },
         { id: "more", bytes: 2 * MIB },
         { id: "data", bytes: MIB + 512 },
@@ -283,7 +283,7 @@ describe("a store", () => {
     await keepMany(2);
     expect(await listChanged()).toEqual([]);
     disks = [Buffer.alloc(MIB)];
-    expect(await store.reshape([{ id: "root", bytes: MIB }])).toEqual(["root"]);
+    expect(await store.setDisks([{ id: "root", bytes: MIB }])).toEqual(["root"]);
     await keepMany(9);
     await store.tidy();
     expect(Math.min(...numbers())).toBeGreaterThan(4);
@@ -353,7 +353,7 @@ describe("a store", () => {
     expect(await refusalOf(store.write(0, 100, Buffer.alloc(512)))).toMatch(/^BadRange: disk root .* multiples of 512/);
     expect(await refusalOf(store.write(1, MIB, Buffer.alloc(1024)))).toMatch(/^BadRange/);
     expect(await refusalOf(store.openPoint(7))).toMatch(/^NoSuchPoint/);
-    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toMatch(/^StoreInUse: .*stop that one/);
+    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toMatch(/^StoreInUse: .*stop that vault/);
     await store.close();
     expect(await refusalOf(GuestStore.open(folder, optionsOf({ guest: "other" })))).toMatch(
       /^StoreOptions: .*of other/,

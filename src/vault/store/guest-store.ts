@@ -4,7 +4,7 @@
  * How to use it:
  * - One open GuestStore a guest. It runs a qemu-storage-daemon of its own, so close it when nobody needs it; `readPoints` lists the
  *   points of a store that is not open.
- * - A courier that connects: `reshape` with the disks of its hello (nothing happens where they are the same), then `begin`. Tell
+ * - A courier that connects: `setDisks` with the disks of its hello (nothing happens where they are the same), then `begin`. Tell
  *   it `basePoint` as the newest point; without one it compares hashes.
  * - Writes are carried out in the order of the calls. The data must not change after the call. `write` and `zero` resolve when there
  *   is room for more, so a write that fails is told by a later call: at the latest by `keep`, which never keeps a point then.
@@ -33,7 +33,7 @@ import { checkRetention, decideTier, type Retention } from "./retention.ts";
 import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
 import { type PassStep, StorageDaemon } from "./storage-daemon.ts";
 import { findLayers, type LayerExport, StoreLayers, throwFirst, type WriteHold } from "./store-layers.ts";
-import { provideStoreRecord, reshapeRecord, writeStoreRecord } from "./store-record.ts";
+import { provideStoreRecord, withStoredDisks, writeStoreRecord } from "./store-record.ts";
 import { verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
@@ -233,14 +233,14 @@ export class GuestStore {
    * A disk was enlarged, added or removed at the source. Returns the ids of disks that begin empty: new ones, and those that
    * shrank, or all of them with `isRenewed`. Points keep the disks that they have.
    */
-  reshape(disks: readonly StoredDisk[], isRenewed = false): Promise<readonly string[]> {
+  setDisks(disks: readonly StoredDisk[], isRenewed = false): Promise<readonly string[]> {
     return this.#inTurn(async () => {
-      const record = reshapeRecord(isRenewed ? { ...this.#record, disks: [] } : this.#record, disks);
+      const record = withStoredDisks(isRenewed ? { ...this.#record, disks: [] } : this.#record, disks);
       const old = this.#record;
       if (JSON.stringify(record.disks) !== JSON.stringify(old.disks)) {
         await writeStoreRecord(this.#directory, record);
         this.#record = record;
-        await this.#layers.reshape(record.disks);
+        await this.#layers.setDisks(record.disks);
       }
       return record.disks.filter(({ chain }) => chain >= old.nextChain).map(({ id }) => id);
     });

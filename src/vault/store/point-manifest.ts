@@ -30,7 +30,7 @@ import {
   optional,
   type Parse,
   parseJsonText,
-} from "../../protocol/message-shapes.ts";
+} from "../../protocol/message-parsers.ts";
 import { type PointKind } from "../../protocol/recovery/order.ts";
 import { aPointGroup } from "../../protocol/recovery/vault-decoder.ts";
 import { type KeptPoint, type PointTest, type StoredDisk } from "./kept-point.ts";

@@ -145,7 +145,7 @@ export class StoreLayers {
   }
 
   /** Changes the open disks to `disks`. Unchanged disks stay open. */
-  async reshape(disks: readonly CurrentDisk[]): Promise<void> {
+  async setDisks(disks: readonly CurrentDisk[]): Promise<void> {
     const isSame = (disk: OpenDisk): boolean =>
       disks.some(({ chain, bytes }) => chain === disk.chain && bytes === disk.bytes);
     for (const disk of this.#disks.filter((each) => !isSame(each))) {

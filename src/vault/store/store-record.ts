@@ -60,7 +60,7 @@ export async function writeStoreRecord(directory: string, record: StoreRecord): 
  * Returns the record for a new set of disks. A disk that has shrunk counts as new, because what was past its end must
  * not come back when it grows.
  */
-export function reshapeRecord(record: StoreRecord, disks: readonly StoredDisk[]): StoreRecord {
+export function withStoredDisks(record: StoreRecord, disks: readonly StoredDisk[]): StoreRecord {
   checkDisks(disks);
   let { nextChain } = record;
   const next = disks.map(({ id, bytes }): CurrentDisk => {
@@ -79,7 +79,7 @@ async function makeRecord(directory: string, { guest, disks, keyFile }: RecordOp
     throw new VaultStoreFailure("StoreOptions", `there is no store in ${directory} yet; name the guest's disks`);
   }
   const empty: StoreRecord = { version: 1, guest, isEncrypted: keyFile !== undefined, disks: [], nextChain: 1 };
-  const record = reshapeRecord(empty, disks);
+  const record = withStoredDisks(empty, disks);
   await writeStoreRecord(directory, record);
   return record;
 }

@@ -1,4 +1,4 @@
-/** The files of an OVF: those of an archive (OVA), or those that lie beside the descriptor, as vSphere's client exports them. */
+/** Reads the files of an OVA, or those that lie beside an OVF descriptor, as vSphere's client exports them. */
 import { findFileNamed } from "../image/file-names.ts";
 import { ImageFailure } from "../image/image-failure.ts";
 import { MANIFEST_BYTES_MAX, OVA_FILES_MAX, OVF_BYTES_MAX } from "../image/image-limits.ts";

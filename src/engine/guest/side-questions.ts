@@ -1,4 +1,4 @@
-/** Helpers that read the state of a side without changing it. */
+/** Questions about the state of a side: its role, its session, and what it may do. */
 import { type EngineReport } from "../../protocol/assignment.ts";
 import { type Side } from "../../protocol/side-state.ts";
 
