@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { silentLog } from "../../telemetry/log.ts";
@@ -17,6 +17,24 @@ test("a file that Windows has saved in UTF-16 is read", () => {
       onProblem: (problem) => problems.push(problem),
     });
     expect({ found, problems }).toEqual({ found: [[]], problems: [undefined] });
+  } finally {
+    source.close();
+    rmSync(directory, { recursive: true });
+  }
+});
+
+test("assignments count although they cannot be kept, and earlier ones are not left for the next agent", () => {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-assignments-"));
+  const [path, keptPath] = [join(directory, "assignments.yaml"), join(directory, ".assignments.json")];
+  writeFileSync(path, "guests: []");
+  writeFileSync(keptPath, JSON.stringify({ guests: [{ guest: "earlier" }] }));
+  mkdirSync(`${keptPath}.${process.pid}.new`);
+  const source = new FileAssignmentSource({ path, node: "a", runDirectory: directory, log: silentLog });
+  const found: unknown[] = [];
+  try {
+    source.watch({ onAssignments: (assignments) => found.push(assignments), onProblem: () => undefined });
+    expect(found).toEqual([[]]);
+    expect(existsSync(keptPath)).toBe(false);
   } finally {
     source.close();
     rmSync(directory, { recursive: true });

@@ -22,7 +22,7 @@ import { type GuestAssignment } from "../../protocol/assignment.ts";
 import { type RecoveryOrder } from "../../protocol/recovery/order.ts";
 import { type Log } from "../../telemetry/log.ts";
 import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
-import { readStateFile, writeStateFile } from "../state-file.ts";
+import { keepStateFile, readStateFile, removeStateFile } from "../state-file.ts";
 
 export type FileAssignmentSourceOptions = {
   readonly path: string;
@@ -82,10 +82,24 @@ export class FileAssignmentSource implements AssignmentSource {
       this.#listener?.onProblem(`${guests.message}\nUntil then the last good assignments count.`);
       return false;
     }
-    writeStateFile(this.#lastGoodPath, { guests });
+    this.#keepLastGood(guests);
     this.#listener?.onProblem(undefined);
     this.#listener?.onAssignments(guests.map((guest) => this.#encode(guest)));
     return true;
+  }
+
+  /** An earlier set that cannot be replaced is removed: the next agent would kill the guests that were added since. */
+  #keepLastGood(guests: AssignmentFile["guests"]): void {
+    const { log } = this.#options;
+    const isKept = JSON.stringify(readStateFile(this.#lastGoodPath)) === JSON.stringify({ guests });
+    if (isKept || keepStateFile(this.#lastGoodPath, { guests }, log)) {
+      return;
+    }
+    try {
+      removeStateFile(this.#lastGoodPath);
+    } catch (error) {
+      log.error({ error }, "outdated assignments stay in the run directory: make it writable");
+    }
   }
 
   #readText(): string | Error {

@@ -99,6 +99,46 @@ test("all of them are killed at once: the next agent thaws the guest, and only i
   await until("no file says that it is frozen", () => !readdirSync(directory).includes("frozen.json") || undefined);
 });
 
+/** The kernel refuses a variable of this size, and fork throws as it does for lack of memory. */
+function withoutProcesses(act: () => void): void {
+  process.env["TWINRUN_TEST_BALLAST"] = "x".repeat(4 * 1024 * 1024);
+  try {
+    act();
+  } finally {
+    delete process.env["TWINRUN_TEST_BALLAST"];
+  }
+}
+
+test("no process can be started: a freeze is given up, a thaw is tried again", async () => {
+  withoutProcesses(() => {
+    startFreezer().follow("freeze");
+  });
+  expect(news).toEqual([{ tag: "thawed", why: expect.stringContaining("no process could be started") }]);
+  expect(readdirSync(directory)).not.toContain("frozen.json");
+  guest.isFrozen = true;
+  withoutProcesses(() => {
+    startFreezer().thawFound();
+  });
+  expect(readdirSync(directory)).toContain("frozen.json");
+  await until("it is thawed", () => !guest.isFrozen || undefined);
+});
+
+test("an agent that has no file descriptors left gives the freeze up and lives on", async () => {
+  const code = `
+    const { openSync } = await import("node:fs");
+    const { GuestFreezer } = await import(${JSON.stringify(new URL("guest-freezer.ts", import.meta.url).href)});
+    const { silentLog } = await import(${JSON.stringify(new URL("../../telemetry/log.ts", import.meta.url).href)});
+    const target = { tag: "guestAgent", socketPath: ${JSON.stringify(socketPath)} };
+    try { for (;;) openSync("/dev/null"); } catch {}
+    new GuestFreezer({
+      runDirectory: ${JSON.stringify(directory)}, findTarget: () => target, log: silentLog,
+      onNews: ({ why }) => { process.exitCode = why.includes("EMFILE") ? 42 : 1; },
+    }).follow("freeze");`;
+  const command = [process.execPath, "--input-type=module", "--eval", code];
+  const agent = spawn("sh", ["-c", 'ulimit -n 128 && exec "$@"', "sh", ...command], { stdio: "inherit" });
+  expect(await new Promise((resolve) => agent.once("exit", resolve))).toBe(42);
+});
+
 test.each([
   ["has no agent", { isSilent: true }, "install qemu-guest-agent"],
   ["cannot be frozen", { refusal: "a file system is busy" }, "a file system is busy"],

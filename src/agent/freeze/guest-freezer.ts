@@ -8,6 +8,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { messageOf } from "../../lib/failure.ts";
 import { type FreezeNews, type FreezeTarget, type FreezeWish, type ToFreezer } from "../../protocol/recovery/freeze.ts";
 import { type Log } from "../../telemetry/log.ts";
 import { keepStateFile, removeStateFile } from "../state-file.ts";
@@ -69,14 +70,24 @@ export class GuestFreezer {
   }
 
   #start(wish: FreezeWish): void {
-    const { runDirectory, findTarget, onNews, log } = this.#options;
+    const { findTarget, onNews, log } = this.#options;
     const target = findTarget();
     if (typeof target === "string") {
       removeStateFile(this.#path);
       onNews({ tag: "thawed", why: target });
       return;
     }
+    const mayBeFrozen = wish === "thaw" || existsSync(this.#path);
     keepStateFile(this.#path, { version: 1 }, log);
+    try {
+      this.#fork({ tag: wish, target }, mayBeFrozen);
+    } catch (error) {
+      this.#whenNotStarted(error, mayBeFrozen); // The host has no memory for another process.
+    }
+  }
+
+  #fork(order: ToFreezer, mayBeFrozen: boolean): void {
+    const { runDirectory, onNews } = this.#options;
     const child = fork(PROGRAM, [], {
       execArgv: NODE_FLAGS,
       detached: true,
@@ -89,15 +100,30 @@ export class GuestFreezer {
     });
     child.on("error", (error) => {
       if (child.pid === undefined) {
-        this.#process = undefined;
-        removeStateFile(this.#path);
-        onNews({ tag: "thawed", why: `no process could be started for it: ${error.message}` });
+        this.#whenNotStarted(error, mayBeFrozen);
       }
     });
     child.on("exit", (code) => {
       this.#whenEnded(code);
     });
-    child.send({ tag: wish, target } satisfies ToFreezer, () => undefined);
+    // Without file descriptors the child has no channel and no `send`; its error follows.
+    if (child.connected) {
+      child.send(order, () => undefined);
+    }
+  }
+
+  /** A point can do without a freeze, but a guest that may be frozen has to be thawed. */
+  #whenNotStarted(error: unknown, mayBeFrozen: boolean): void {
+    this.#process = undefined;
+    this.#options.log.error({ error }, "cannot start the process that freezes and thaws the guest");
+    this.#options.onNews({ tag: "thawed", why: `no process could be started for it: ${messageOf(error)}` });
+    if (mayBeFrozen) {
+      setTimeout(() => {
+        this.thawFound();
+      }, RETRY_MS).unref();
+    } else {
+      removeStateFile(this.#path);
+    }
   }
 
   #whenEnded(code: number | null): void {

@@ -123,20 +123,20 @@ export class LocalLauncher implements GuestLauncher {
     const args = this.#argsOf(guest, qemu, as);
     const child = this.#spawn(guest, qemu.binary, args);
     const identity = child.pid === undefined ? undefined : readIdentity(child.pid);
-    if (identity !== undefined) {
-      writeStateFile(this.#statePath(guest), {
-        version: STATE_VERSION,
-        bootId: this.#bootId,
-        ...identity,
-        startedAs: as,
-        argsHash: createHash("sha256")
-          .update(JSON.stringify([qemu.binary, ...args]))
-          .digest("hex"),
-        qemu: { binary: qemu.binary, args: qemu.args },
-        disks,
-      } satisfies StateFile);
-    }
     try {
+      if (identity !== undefined) {
+        writeStateFile(this.#statePath(guest), {
+          version: STATE_VERSION,
+          bootId: this.#bootId,
+          ...identity,
+          startedAs: as,
+          argsHash: createHash("sha256")
+            .update(JSON.stringify([qemu.binary, ...args]))
+            .digest("hex"),
+          qemu: { binary: qemu.binary, args: qemu.args },
+          disks,
+        } satisfies StateFile);
+      }
       await this.#untilAnswering(guest, qemu.binary, child);
     } catch (error) {
       await this.kill(guest);
