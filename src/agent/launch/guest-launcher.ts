@@ -38,7 +38,10 @@ export interface GuestLauncher {
   readonly ownsGuests: boolean;
   /** Guests that have or may have a QEMU here, assigned or not, which is this launcher's to remove. */
   listGuests(): readonly string[];
-  /** The guest's QEMU that is alive, if any; removes what is left of one that is not known to be in order. */
+  /**
+   * The guest's QEMU that is alive, if any; removes what is left of one that is not known to be in order. Throws while it
+   * cannot tell.
+   */
   adopt(assignment: GuestAssignment): Promise<LaunchedGuest | undefined>;
   /** Starts a QEMU in place of whatever ran. Throws {@link LaunchFailure}. */
   start(assignment: GuestAssignment, as: GuestShape, wait: LaunchWait): Promise<LaunchedGuest>;
@@ -63,5 +66,6 @@ export type LaunchFailureDetail =
     }
   | { readonly code: "StartTimedOut"; readonly afterMs: number }
   | { readonly code: "StartCancelled" }
+  | { readonly code: "MonitorSilent"; readonly pid: number }
   | { readonly code: "WrongOrigin"; readonly origin: QemuOrigin["tag"] };
 export class LaunchFailure extends Failure<LaunchFailureDetail> {}

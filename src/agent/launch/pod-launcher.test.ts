@@ -247,8 +247,23 @@ describe("an agent that starts anew", () => {
         return undefined;
       }
     });
-    expect(await launcher.adopt(web)).toBeUndefined();
+    const adopt = async (): Promise<object> => ({ adopted: await launcher.adopt(web) });
+    expect(await until("it can tell", () => adopt().catch(() => undefined))).toEqual({ adopted: undefined });
     expect((await start("standby")).found.pid).toBe(pod.pid);
+  });
+
+  test("does not take a guest for gone whose monitor is silent", async () => {
+    const pod = startPod("primary");
+    await until("its monitor answers", () =>
+      applyCont(pod).then(
+        () => true,
+        () => undefined,
+      ),
+    );
+    pod.process.kill("SIGSTOP");
+    await expect(launcher.adopt(web)).rejects.toMatchObject({ detail: { code: "MonitorSilent", pid: pod.pid } });
+    pod.process.kill("SIGCONT");
+    expect((await until("it is adopted", () => launcher.adopt(web).catch(() => undefined))).found.pid).toBe(pod.pid);
   });
 
   test("adopts no guest that runs in a pod of somebody else's", async () => {

@@ -14,9 +14,10 @@
  * File in the guest's run directory: pod-qemu.json, {version: 1, bootId, pid, startTime, startedAs, disks}: the QEMU that was
  * given last, written before anybody is told of it. A QEMU that runs its guest without such a file (somebody let it go by
  * hand, or the directory was lost) is adopted all the same: the quorum will tell whether it may run. It is taken to have the disks
- * that are assigned; one that it has not keeps the guest from being protected.
+ * that are assigned; one that it has not keeps the guest from being protected. While the monitor of such a QEMU does not answer,
+ * nobody knows whether it runs the guest, and adoption fails.
  */
-import { lchownSync, mkdirSync, readFileSync, readdirSync, readlinkSync } from "node:fs";
+import { existsSync, lchownSync, mkdirSync, readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QMP_PATH_IN_POD, qemuEnvironment, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
@@ -117,9 +118,13 @@ export class PodLauncher implements GuestLauncher {
       return this.#give(guest, state, { ...state, origin });
     }
     removeStateFile(this.#statePath(guest));
+    let silent: ProcessIdentity | undefined;
     for (const qemu of this.#listQemus(guest, origin)) {
-      // An engine may have died while it had the guest stopped for a checkpoint.
-      if (hasRunGuest((await this.#readRunState(qemu)) ?? "")) {
+      const runState = await this.#readRunState(qemu);
+      if (runState === undefined) {
+        silent = mayHaveRun(qemu.identity) ? qemu.identity : silent;
+      } else if (hasRunGuest(runState)) {
+        // An engine may have died while it had the guest stopped for a checkpoint.
         this.#options.log.warn(
           { guest, pid: qemu.identity.pid },
           "a QEMU runs the guest although no engine is known to have let it go",
@@ -130,6 +135,12 @@ export class PodLauncher implements GuestLauncher {
           origin,
         });
       }
+    }
+    if (silent !== undefined) {
+      const says =
+        `QEMU ${silent.pid} of ${guest} does not answer on its monitor, and may run the guest: ` +
+        "it is asked again; if it hangs for good, delete its VirtualMachineInstance";
+      throw new LaunchFailure({ code: "MonitorSilent", pid: silent.pid }, says);
     }
     return undefined;
   }
@@ -296,6 +307,10 @@ export class PodLauncher implements GuestLauncher {
 const rootOf = ({ pid }: ProcessIdentity): string => `/proc/${pid}/root`;
 
 const qmpPathOf = (identity: ProcessIdentity): string => resolveInRoot(rootOf(identity), QMP_PATH_IN_POD, readLink);
+
+/** No engine has had a QEMU that has no monitor yet, or that libvirt is still setting up. */
+const mayHaveRun = (identity: ProcessIdentity): boolean =>
+  isAlive(identity) && existsSync(qmpPathOf(identity)) && !isStartingUp(rootOf(identity));
 
 function throwIfCancelled(guest: string, signal: AbortSignal): void {
   if (signal.aborted) {
