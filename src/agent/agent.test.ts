@@ -371,6 +371,22 @@ describe("a change of assignments", () => {
     expect((await host.status())?.guests).toEqual([]);
   });
 
+  test("unassigned, assigned and unassigned again: the engine keeps its QEMU while it hands over", async () => {
+    const host = await openHost();
+    host.assign(web);
+    host.script("web", { wants: "primary", ignoresStop: true });
+    await host.start("--stop-timeout-ms", "50000");
+    const { qemu } = await untilRunning(host);
+    for (const guests of [[], [web], []]) {
+      host.assign(...guests);
+      await until("it is taken over", async () => (await host.status())?.guests.length === guests.length || undefined);
+    }
+    await sleep(500);
+    expect(readIdentity(qemu.pid)).toBeDefined();
+    await host.say("web", { tag: "exiting", reason: "stopped", message: "handed over" });
+    await gone(qemu.pid);
+  });
+
   test("unassigned while no agent ran: QEMU goes", async () => {
     const host = await openHost();
     host.assign(web);

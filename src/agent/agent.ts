@@ -377,14 +377,12 @@ export class Agent implements NodeControl {
     const says = ownsGuests ? "removing it" : "its engine ends, its QEMU stays";
     this.#log.info({ guest }, `the guest is no longer assigned to this node; ${says}`);
     this.#runners.delete(guest);
-    this.#leave(
-      guest,
-      runner.remove(this.#options.stopTimeoutMs).then(() => {
-        this.#metrics.guestRemoved(guest);
-        this.#faults.forget(guest);
-        this.onGuestChanged(guest);
-      }),
-    );
+    this.#leave(guest, async () => {
+      await runner.remove(this.#options.stopTimeoutMs);
+      this.#metrics.guestRemoved(guest);
+      this.#faults.forget(guest);
+      this.onGuestChanged(guest);
+    });
   }
 
   /** QEMU processes of guests that were unassigned while no agent ran. */
@@ -392,14 +390,14 @@ export class Agent implements NodeControl {
     for (const guest of this.#options.launcher.listGuests()) {
       if (!assigned.has(guest) && !this.#leaving.has(guest)) {
         this.#log.warn({ guest }, "killing the QEMU of a guest that is not assigned to this node");
-        this.#leave(guest, this.#options.launcher.kill(guest));
+        this.#leave(guest, () => this.#options.launcher.kill(guest));
       }
     }
   }
 
-  #leave(guest: string, leaving: Promise<void>): void {
-    const done = (this.#leaving.get(guest) ?? Promise.resolve())
-      .then(() => leaving)
+  /** A removal begins only when the one before is over, which may still be handing the guest's QEMU over. */
+  #leave(guest: string, remove: () => Promise<void>): void {
+    const done = (this.#leaving.get(guest)?.then(remove) ?? remove())
       .catch((error: unknown) => {
         this.#log.error({ error, guest }, "cannot remove the guest");
       })
