@@ -1,22 +1,30 @@
-import { afterEach, beforeEach, expect, test } from "@jest/globals";
-import { mkdtempSync, rmSync } from "node:fs";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { until } from "../../test/fixtures/agent-host.ts";
-import { buildAssignment } from "../../test/fixtures/guest-assignment.ts";
+import { type HeardMessage, until } from "../../test/fixtures/agent-host.ts";
+import { buildReport } from "../../test/fixtures/engine-report.ts";
+import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/guest-assignment.ts";
+import { type AgentMessage, type EngineMessage } from "../protocol/assignment.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
 
+jest.setTimeout(60_000);
+
 const ENGINE = fileURLToPath(new URL("../../test/fixtures/fake-engine.ts", import.meta.url));
 let directory = "";
+const runners: GuestRunner[] = [];
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-runner-"));
+  mkdirSync(join(directory, "web"));
 });
 
-afterEach(() => {
+afterEach(async () => {
+  jest.useRealTimers();
+  await Promise.all(runners.splice(0).map((runner) => runner.stop(1_000)));
   rmSync(directory, { recursive: true });
 });
 
@@ -54,4 +62,85 @@ test("no engine begins while it cannot be known whether the guest runs: it would
   await started;
   expect(runner.readStatus().enginePid).not.toBeNull();
   await runner.stop(1_000);
+});
+
+const pathOf = (file: string): string => join(directory, "web", file);
+
+/** A runner whose guest has no QEMU. */
+async function startRunner(launcher: Partial<GuestLauncher> = {}): Promise<GuestRunner> {
+  const runner = createRunner({ adopt: () => Promise.resolve(undefined), ...launcher });
+  runners.push(runner);
+  await runner.start();
+  return runner;
+}
+
+async function say(message: EngineMessage): Promise<void> {
+  writeFileSync(pathOf("said"), JSON.stringify(message));
+  renameSync(pathOf("said"), pathOf("fake-say.json"));
+  await until("the engine has spoken", () => !existsSync(pathOf("fake-say.json")) || undefined);
+}
+
+function listHeard(tag: AgentMessage["tag"]): readonly AgentMessage[] {
+  const path = pathOf("fake-engine.jsonl");
+  const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1) : [];
+  return lines.map((line) => (JSON.parse(line) as HeardMessage).message).filter((message) => message.tag === tag);
+}
+
+const disks = [{ id: "disk0", path: "/new" }];
+const SHUT_DOWN = { tag: "exiting", reason: "ended", message: "the guest switched itself off" } as const;
+
+test("an engine without a QEMU makes room for one that knows the disks that are assigned now", async () => {
+  const runner = await startRunner();
+  await until("an engine runs", () => listHeard("configure")[0]);
+  runner.awaitNextStart(buildAssignment({ disks }));
+  expect(await until("another one runs", () => listHeard("configure")[1])).toMatchObject({ config: { disks } });
+});
+
+test("an engine that takes over stays, and its QEMU gets the disks that this engine knows", async () => {
+  const start = jest.fn<GuestLauncher["start"]>().mockRejectedValue(new Error("no QEMU in this test"));
+  const runner = await startRunner({ start });
+  await say({ tag: "report", report: buildReport({ role: "standby", state: "activating" }) });
+  await until("it has reported", () => runner.readStatus().report);
+  runner.awaitNextStart(buildAssignment({ disks }));
+  await say({ tag: "guestWanted", as: "primary", fresh: true });
+  expect((await until("a QEMU is started", () => start.mock.calls[0]))[0].disks).toEqual([]);
+  expect(listHeard("configure")).toHaveLength(1);
+});
+
+test("a guest that switches itself off while the agent stops rests under the next agent", async () => {
+  writeFileSync(pathOf("fake-engine.json"), JSON.stringify({ ignoresStop: true }));
+  const stopped = (await startRunner()).stop(50_000);
+  await say(SHUT_DOWN);
+  await stopped;
+  expect((await startRunner()).readStatus()).toMatchObject({ supervision: "ended", enginePid: null });
+});
+
+test("a side that rests rejoins a peer that owns the guest and runs it again, under the next agent too", async () => {
+  const first = await startRunner();
+  await say({ tag: "report", report: buildReport({ term: 3 }) });
+  await say(SHUT_DOWN);
+  await until("it rests", () => first.readStatus().supervision === "ended" || undefined);
+  const runner = await startRunner();
+  const reportedAt = new Date(Date.now() + 60_000).toISOString();
+  const peer = { node: "host-b", role: "primary", state: "alone", primaryNode: "host-b", reportedAt } as const;
+  runner.rejoin({ ...peer, term: 2 });
+  expect(runner.readStatus().supervision).toBe("ended");
+  runner.rejoin({ ...peer, term: 3 });
+  expect(runner.readStatus().supervision).toBe("running");
+});
+
+test.each([
+  { when: "is freed after a while", recovery: undefined, told: [{ by: null }] },
+  { when: "is not freed if its recovery comes a moment later", recovery: buildRecoveryOrder({}), told: [] },
+])("a guest that stood still for another site and has no recovery at the start $when", async ({ recovery, told }) => {
+  writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
+  jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
+  const runner = await startRunner();
+  jest.advanceTimersByTime(20_000);
+  runner.retune(buildAssignment({ recovery }));
+  jest.advanceTimersByTime(20_000);
+  jest.useRealTimers();
+  runner.setHealth(true);
+  await until("the engine has heard all", () => listHeard("health")[0]);
+  expect(listHeard("superseded")).toMatchObject(told);
 });

@@ -10,7 +10,7 @@
  * Invariants:
  * - At most one engine of the guest at any time.
  * - An engine knows only disks that its QEMU has: while a QEMU lives, engines get the `qemu` and `disks` that it was
- *   started with, however the assignment has changed since.
+ *   started with, however the assignment has changed since. A QEMU that is started later gets those of its engine.
  * - A guest whose engine says `fenced` or `ended` has no QEMU afterwards, whatever the engine managed to say before.
  * - `ended` and `released` outlive the agent (the files `ended.json` and `released.json` in the guest's run directory), not
  *   the host. A released guest's QEMU is nobody's business here, whatever becomes of it.
@@ -21,6 +21,8 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { decideRestart, freshHistory } from "../decide/node/engine-restart.ts";
 import { isOtherShare } from "../decide/node/link-shares.ts";
+import { isToRejoin, type PeerWord, type SideRest } from "../decide/node/rejoin.ts";
+import { isPassing } from "../decide/node/side-status.ts";
 import { messageOf } from "../lib/failure.ts";
 import {
   type AgentMessage,
@@ -41,6 +43,7 @@ import { type Fault, type Repair } from "../protocol/faults.ts";
 import { type QuorumSeat } from "../protocol/quorum-record.ts";
 import { type GroupCutNews, type GroupCutStep } from "../protocol/recovery/group-cut.ts";
 import { type CourierReport, type Whereabouts } from "../protocol/recovery/order.ts";
+import { OTHER_SITE_FILE } from "../protocol/recovery/other-site-file.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type EngineEnded, EngineProcess, type EngineProgram } from "./engine-process.ts";
 import { findFreezeTarget } from "./freeze/freeze-target.ts";
@@ -48,7 +51,7 @@ import { GuestFreezer } from "./freeze/guest-freezer.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestSupply } from "./launch/guest-supply.ts";
 import { type GuestTraffic } from "./link-meter.ts";
-import { keepStateFile, removeStateFile } from "./state-file.ts";
+import { keepStateFile, readStateFile, removeStateFile } from "./state-file.ts";
 
 /** What every guest of this node shares. */
 export type NodeSettings = {
@@ -124,6 +127,8 @@ const FORK_RETRY_MS = 5_000;
 const KEEP_GUEST_MS = 5_000;
 /** An engine reports at least every 5 s. One that is silent for this long hangs. */
 const ENGINE_SILENCE_MS_MAX = 30_000;
+/** An agent's first assignments may be those that it kept. For this long they may lack `recovery` without freeing the guest. */
+const AWAIT_RECOVERY_MS = 30_000;
 
 export class GuestRunner {
   readonly #options: GuestRunnerOptions;
@@ -148,6 +153,7 @@ export class GuestRunner {
   #restartsCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
   #restartAtOnce = false;
+  #freeingTimer: NodeJS.Timeout | undefined;
   readonly #switchovers = new Map<string, (answer: SwitchoverAnswer) => void>();
   readonly #whenEngineEnded = new Set<() => void>();
 
@@ -189,6 +195,7 @@ export class GuestRunner {
       }
     }
     this.#freezer.thawLeftover();
+    this.#planFreeing();
     await this.#supply.renewWaiting();
     if (existsSync(this.#endedPath)) {
       this.#supervision = "ended";
@@ -200,6 +207,19 @@ export class GuestRunner {
       this.#startEngine();
     }
     this.#options.onChanged();
+  }
+
+  /** A guest that stood still for another site may have lost its `recovery` while no agent ran. Then no vault will ever free it. */
+  #planFreeing(): void {
+    if (this.#assignment.recovery !== undefined || !existsSync(join(this.#runDirectory, OTHER_SITE_FILE))) {
+      return;
+    }
+    this.#freeingTimer = setTimeout(() => {
+      if (this.#assignment.recovery === undefined && this.#superseded === undefined) {
+        this.#log.warn({}, "the guest stood still for another site, but has no recovery any more: it may run here");
+        this.setOtherSite(null);
+      }
+    }, AWAIT_RECOVERY_MS).unref();
   }
 
   /** Whether the guest is to run on unprotected; see protocol/assignment.ts. */
@@ -273,6 +293,16 @@ export class GuestRunner {
     return { accepted: true, message: `starting ${this.#guest}` };
   }
 
+  /** Ends the rest of a side whose peer runs the guest again without it. Without effect on any other. */
+  rejoin(peer: PeerWord): void {
+    // The file of an earlier release has neither time nor term.
+    const { at = "", term = 0 } = (readStateFile(this.#endedPath) ?? {}) as Partial<SideRest>;
+    if (this.#supervision === "ended" && isToRejoin({ at, term }, peer)) {
+      this.#log.warn({ peer: peer.node }, "the guest runs again at the other side; this side becomes its standby");
+      this.startEnded();
+    }
+  }
+
   /** Takes a changed contract or detection time over into the running engine. */
   retune(assignment: GuestAssignment): void {
     this.#assignment = assignment;
@@ -313,9 +343,15 @@ export class GuestRunner {
     this.#send({ tag: "groupCut", step });
   }
 
-  /** Takes an assignment over that waits for the next start of QEMU. */
+  /** Takes an assignment over that waits for the next start of QEMU. An engine that has no QEMU yet makes room for another. */
   awaitNextStart(assignment: GuestAssignment): void {
     this.retune(assignment);
+    // A takeover has to end on the disks that hold the guest's copy.
+    const isChangingRole = this.#report !== undefined && isPassing(this.#report);
+    if (this.#supply.needsNewEngine && !isChangingRole) {
+      this.restartEngine(assignment);
+      return;
+    }
     this.#log.warn(
       {},
       "the changed disks or QEMU arguments take effect when this guest's QEMU is started the next time",
@@ -362,6 +398,7 @@ export class GuestRunner {
     { handOver, mayStay }: { readonly handOver: boolean; readonly mayStay: boolean },
   ): Promise<void> {
     clearTimeout(this.#restartTimer);
+    clearTimeout(this.#freeingTimer);
     this.#supervision = "stopping";
     this.#supply.cancel();
     const engine = this.#engine;
@@ -461,7 +498,7 @@ export class GuestRunner {
     const { node, tls, traceDirectory } = this.#options.settings;
     return {
       ...this.#assignment,
-      ...this.#supply.origin,
+      ...this.#supply.pinOrigin(),
       node,
       quorum: this.#assignment.quorums?.preferred ?? this.#quorum,
       tls,
@@ -604,6 +641,7 @@ export class GuestRunner {
   }
 
   #takeEnd(ended: EngineEnded): void {
+    this.#keepRest(ended);
     this.#engine = undefined;
     this.#report = undefined;
     this.#isBooting = false;
@@ -629,6 +667,16 @@ export class GuestRunner {
     this.#options.onChanged();
   }
 
+  /** Also while the agent stops: the next agent must not boot a guest that switched itself off meanwhile. */
+  #keepRest({ reason, message }: EngineEnded): void {
+    if (reason === "ended") {
+      const rest: SideRest = { at: new Date().toISOString(), term: this.#report?.term ?? 0 };
+      keepStateFile(this.#endedPath, { version: 1, message, ...rest }, this.#log);
+    } else if (reason === "released" && !this.#restartAtOnce) {
+      keepStateFile(this.#releasedPath, { version: 1, message }, this.#log);
+    }
+  }
+
   #noteEnd({ reason, message, livedMs }: EngineEnded): void {
     if (reason === undefined && this.#supervision === "running") {
       this.#noteFault({ component: "engine", code: "EngineFailed", message });
@@ -640,17 +688,16 @@ export class GuestRunner {
   }
 
   #planNext(ended: EngineEnded): void {
-    if (this.#restartAtOnce) {
-      this.#restartAtOnce = false;
+    // A new engine would boot a guest that switched itself off just before its engine was to be replaced.
+    const isAtOnce = this.#restartAtOnce && ended.reason !== "ended";
+    this.#restartAtOnce = false;
+    if (isAtOnce) {
       this.#scheduleRestart(0);
       return;
     }
     const decision = decideRestart(ended, this.#history);
     if (decision.tag === "rest") {
-      const isReleased = ended.reason === "released";
-      this.#supervision = isReleased ? "released" : "ended";
-      const kept = { version: 1, message: ended.message };
-      keepStateFile(isReleased ? this.#releasedPath : this.#endedPath, kept, this.#log);
+      this.#supervision = ended.reason === "released" ? "released" : "ended";
       return;
     }
     this.#history = decision.history;

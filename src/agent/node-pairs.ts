@@ -11,16 +11,17 @@ import { join } from "node:path";
 import { API_VERSION } from "../api/custom-resource.ts";
 import { requestAnnotations } from "../api/requests.ts";
 import { type PairObject } from "../decide/node/pair-assignment.ts";
+import { type PeerWord } from "../decide/node/rejoin.ts";
 import { type SideStatus, type SideView } from "../decide/node/side-status.ts";
 import { type Cluster } from "../kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../kube/kube-object.ts";
 import { Reflector } from "../kube/reflector.ts";
 import { type EngineTransition } from "../protocol/assignment.ts";
 import { type Log } from "../telemetry/log.ts";
-import { type GuestStatus } from "./guest-runner.ts";
+import { type GuestRunner, type GuestStatus } from "./guest-runner.ts";
 import { PairAssignmentSource, type PairWatch } from "./assignments/pair-assignment-source.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
-import { PairWishes, type WishControl } from "./pair-wishes.ts";
+import { PairWishes, type WishControl, type WishedGuest } from "./pair-wishes.ts";
 
 export type NodePairsOptions = {
   readonly cluster: Pick<Cluster, "listPages" | "watch" | "applyStatus">;
@@ -34,13 +35,16 @@ export type NodePairsOptions = {
 
 /** What is needed of the agent. */
 export interface PairControl extends WishControl {
+  findGuest(guest: string): (WishedGuest & Pick<GuestRunner, "rejoin">) | undefined;
   readGuest(guest: string): GuestStatus | undefined;
   readFaults(guest: string): SideView["faults"];
 }
 
 type PairAsRead = KubeObject & {
-  readonly spec?: unknown;
-  readonly status?: { readonly sides?: readonly SideStatus[] };
+  readonly spec?: { readonly guest?: string } | undefined;
+  readonly status?: { readonly sides?: readonly SideStatus[] } | undefined;
+  /** The peer's report, kept only while this node's side rests. */
+  readonly peerOfResting?: PeerWord | undefined;
 };
 
 /** A change of one pair is often followed by others: the first list, both agents' reports. */
@@ -81,6 +85,9 @@ export class NodePairs {
     wishes.onTrouble = (guest): void => {
       reporter.guestChanged(guest);
     };
+    this.#watch.onPeerOfResting = (guest, peer): void => {
+      control.findGuest(guest)?.rejoin(peer);
+    };
     this.#wishes = wishes;
     this.#reporter = reporter;
     this.source.onWishes = (all): void => {
@@ -108,6 +115,8 @@ export class NodePairs {
 }
 
 class ReflectedPairs implements PairWatch {
+  /** Called after every change, for each guest whose side here rests. */
+  onPeerOfResting: (guest: string, peer: PeerWord) => void = () => undefined;
   readonly #reflector: Reflector<PairAsRead>;
   readonly #node: string;
   #timer: NodeJS.Timeout | undefined;
@@ -124,6 +133,7 @@ class ReflectedPairs implements PairWatch {
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined;
         onChanged();
+        this.#tellOfPeers();
       }, SETTLE_MS);
     };
     this.#reflector.onChange(settle);
@@ -132,7 +142,16 @@ class ReflectedPairs implements PairWatch {
   }
 
   list(): readonly unknown[] | undefined {
-    return this.isListed ? this.#reflector.list() : undefined;
+    const pairs = this.isListed ? this.#reflector.list() : undefined;
+    return pairs?.map(({ apiVersion, kind, metadata, spec, status }) => ({ apiVersion, kind, metadata, spec, status }));
+  }
+
+  #tellOfPeers(): void {
+    for (const { spec, peerOfResting } of this.#reflector.list()) {
+      if (spec?.guest !== undefined && peerOfResting !== undefined) {
+        this.onPeerOfResting(spec.guest, peerOfResting);
+      }
+    }
   }
 
   get isListed(): boolean {
@@ -160,5 +179,11 @@ function keepPair({ apiVersion, kind, metadata, spec, status }: PairAsRead, node
     metadata: { name, namespace, generation, annotations },
     spec,
     ...(sides.length === 0 ? {} : { status: { sides } }),
+    peerOfResting: findPeerOfResting(status?.sides ?? [], node),
   };
+}
+
+function findPeerOfResting(sides: readonly SideStatus[], node: string): PeerWord | undefined {
+  const isResting = sides.some((side) => side.node === node && side.role === "ended");
+  return isResting ? sides.find((side) => side.node !== node && side.role === "primary") : undefined;
 }

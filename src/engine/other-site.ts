@@ -11,6 +11,7 @@ import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type AgentMessage } from "../protocol/assignment.ts";
 import { type QuorumRequest } from "../protocol/quorum-record.ts";
+import { OTHER_SITE_FILE } from "../protocol/recovery/other-site-file.ts";
 import { type Performers, type Side, type SideEvent } from "../protocol/side-state.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type GuestOutput } from "./guest/guest-output.ts";
@@ -47,7 +48,7 @@ export class OtherSite {
 
   constructor(options: OtherSiteOptions) {
     this.#options = options;
-    this.#path = join(options.runDirectory, "superseded.json");
+    this.#path = join(options.runDirectory, OTHER_SITE_FILE);
     try {
       this.#start = JSON.parse(readFileSync(this.#path, "utf8")) as Start;
     } catch {

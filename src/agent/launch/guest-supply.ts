@@ -4,6 +4,7 @@
  * Invariants:
  * - At most one QEMU of the guest at any time. They are started and killed in a queue, one thing at a time, and a demand of an
  *   engine that has ended meanwhile is dropped.
+ * - A QEMU is started with the disks and arguments that its engine was given, whatever has been assigned since.
  * - A QEMU that waits for its state goes from one engine to the next, unless other disks or arguments are assigned by now.
  * - A wait for a QEMU that others start keeps nothing else waiting: it ends when its engine ends, or does not want it any more.
  */
@@ -44,6 +45,9 @@ export type GuestDemand = {
   readonly answer: (message: Extract<AgentMessage, { readonly tag: "guestFound" | "guestFailed" }>) => void;
 };
 
+/** What a QEMU is started with. */
+type Origin = { readonly qemu: QemuOrigin; readonly disks: readonly DiskAssignment[] };
+
 /** The run state of a QEMU that has waited since it was started as a standby. */
 const WAITING_STATE = "inmigrate";
 const MONITOR_TIMEOUT_MS = 2_000;
@@ -51,6 +55,8 @@ const MONITOR_TIMEOUT_MS = 2_000;
 export class GuestSupply {
   readonly #options: GuestSupplyOptions;
   #launched: LaunchedGuest | undefined;
+  /** What the latest engine was given. */
+  #pinned: Origin | undefined;
   #launching: AbortController | undefined;
   #awaited: GuestShape | undefined;
   /** The QEMU that was killed because somebody asked for that. */
@@ -67,16 +73,31 @@ export class GuestSupply {
   }
 
   /** What the QEMU that runs was started with, or the next one will be: an engine must not know other disks than its QEMU has. */
-  get origin(): { readonly qemu: QemuOrigin; readonly disks: readonly DiskAssignment[] } {
-    const { qemu, disks } = this.#launched ?? this.#options.assignment();
+  get origin(): Origin {
+    const { qemu, disks } = this.#launched ?? this.#pinned ?? this.#options.assignment();
     return { qemu, disks };
+  }
+
+  /** Returns the origin for a new engine, which holds for every QEMU that this engine asks for. */
+  pinOrigin(): Origin {
+    const { qemu, disks } = this.#launched ?? this.#options.assignment();
+    this.#pinned = { qemu, disks };
+    return this.#pinned;
   }
 
   /** Whether the assignment asks for another QEMU or other disks than the guest has. */
   get hasPendingChange(): boolean {
+    return this.#launched !== undefined && this.#isOutdated(this.#launched);
+  }
+
+  /** Whether there is no QEMU, and only a new engine would get one with what is assigned now. */
+  get needsNewEngine(): boolean {
+    return this.#launched === undefined && this.#isOutdated(this.origin);
+  }
+
+  #isOutdated(origin: Origin): boolean {
     const { qemu, disks } = this.#options.assignment();
-    const running = this.#launched;
-    return running !== undefined && JSON.stringify([qemu, disks]) !== JSON.stringify([running.qemu, running.disks]);
+    return JSON.stringify([qemu, disks]) !== JSON.stringify([origin.qemu, origin.disks]);
   }
 
   /** The kind of QEMU that only others can start, for as long as it is waited for. */

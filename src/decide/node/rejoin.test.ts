@@ -1,0 +1,29 @@
+import { expect, test } from "@jest/globals";
+import { isToRejoin, type PeerWord } from "./rejoin.ts";
+
+const rest = { at: "2026-11-27T12:00:00Z", term: 3 };
+const alone: PeerWord = {
+  node: "node-a",
+  role: "primary",
+  state: "alone",
+  term: 3,
+  primaryNode: "node-a",
+  reportedAt: "2026-11-27T12:05:00Z",
+};
+
+test.each<[string, Partial<PeerWord>, boolean]>([
+  ["has booted the guest again", {}, true],
+  ["runs the guest in a later term", { term: 4 }, true],
+  ["has been silent since before the shutdown", { reportedAt: "2026-11-27T11:59:00Z" }, false],
+  ["has not reported the shutdown yet", { reportedAt: "2026-11-27T12:00:05Z" }, false],
+  ["believes in an earlier term, so that this side may be the owner", { term: 2 }, false],
+  ["names another owner", { primaryNode: "node-b" }, false],
+  ["is still booting", { state: "booting" }, false],
+  ["rests as well", { role: "ended", state: "ended" }, false],
+])("a resting side whose peer %s", (_when, difference, expected) => {
+  expect(isToRejoin(rest, { ...alone, ...difference })).toBe(expected);
+});
+
+test("a side that does not know its term rests on: it may be the owner", () => {
+  expect(isToRejoin({ ...rest, term: 0 }, alone)).toBe(false);
+});
