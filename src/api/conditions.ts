@@ -135,6 +135,10 @@ export const PROTECTED_VM_REASONS = {
     "VirtualMachineNotFound",
     /** Another ProtectedVM protects this VirtualMachine already. */
     "VirtualMachineTaken",
+    /** The adopted VirtualMachine was deleted, and another one has its name. */
+    "VirtualMachineReplaced",
+    /** Somebody deleted the GuestPair of a guest that has run. */
+    "PairLost",
     /** The VirtualMachine runs without Twinrun's hook and has to be restarted once, which its owner has to allow. */
     "RestartNeeded",
     /** The guest has something that cannot be copied, such as a passed-through device; the message names it. */
@@ -157,6 +161,8 @@ export const PROTECTED_VM_REASONS = {
     "NodesDiffer",
     /** A volume cannot be made or is too small for its disk. */
     "StorageUnusable",
+    /** A volume that the guest is to boot from is gone, or is not the one that it wrote to. */
+    "VolumeLost",
     /** There is no vault of recovery points, or it does not answer. */
     "VaultUnreachable",
     /** The vault does not have the guest, or no such recovery point of it. */

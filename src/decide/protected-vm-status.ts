@@ -52,11 +52,9 @@ type Verdicts = {
 /** `recovery` is undefined for a guest without a DRPolicy, which has no word about recovery points. */
 export function planStatus(observed: Observed, findings: Findings, recovery?: RecoveryReport): ProtectedVmStatus {
   const { view, guest, faults } = findings;
-  const refusal = observed.refusal;
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
-  const given: Findings =
-    refusal === undefined ? findings : { ...findings, stalled: { reason: "Refused", message: refusal } };
+  const given = addRefusal(findings, observed);
   const ready = decideReady(given, observed.protectedVm.spec.mode);
   const verdicts: Verdicts = {
     Ready: ready,
@@ -85,6 +83,13 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...encodeRecoveryStatus(recovery),
   };
   return { ...status, ...encodeHistory(observed, view, status) };
+}
+
+/** The condition Stalled is all that remembers a lost pair, so an earlier refusal must not take its place. */
+function addRefusal(findings: Findings, { refusal }: Observed): Findings {
+  return refusal === undefined || findings.stalled?.reason === "PairLost"
+    ? findings
+    : { ...findings, stalled: { reason: "Refused", message: refusal } };
 }
 
 function encodeHistory(
@@ -211,7 +216,9 @@ function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Find
   if (notes.inSyncTerm === undefined) {
     return { status: "False", reason: "Creating", message: sayWaiting(findings) ?? `the guest starts on ${node}` };
   }
-  const message = `no side has the guest's memory any more; ${node} starts it anew from its disks`;
+  const next =
+    findings.stalled?.reason === "VolumeLost" ? findings.stalled.message : `${node} starts it anew from its disks`;
+  const message = `no side has the guest's memory any more; ${next}`;
   return { status: "False", reason: "NotRunning", message };
 }
 

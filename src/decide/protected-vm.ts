@@ -14,9 +14,10 @@ import { type ObjectMeta } from "../api/object-meta.ts";
 import { guestNameOf } from "./cluster/guest-names.ts";
 import { type ClusterNode, isGoing, type Vmi } from "./cluster/cluster-objects.ts";
 import { findFreePort, isFree } from "./cluster/engine-ports.ts";
-import { findStranger, mayHaveGuest, mayRestart, planAdoption, sayRestart } from "./sides/adoption.ts";
+import { findStranger, isReserved, mayHaveGuest, mayRestart, planAdoption, sayRestart } from "./sides/adoption.ts";
 import { type PartialPlan, planCreation } from "./creation.ts";
-import { findAnySource, findSource, type GuestSource } from "./guest/guest-source.ts";
+import { findAnySource, findSource, type GuestSource, type SourceChoice } from "./guest/guest-source.ts";
+import { hasJustLostPair, isPairLost, sayPairLost } from "./guest/lost-pair.ts";
 import { findWhyToFollow, type Group, listNodesBeside, viewGroup } from "./pair/guest-group.ts";
 import { planDrainCancelled } from "./sides/cancelled-drain.ts";
 import { planMarks } from "./sides/marks.ts";
@@ -25,9 +26,20 @@ import { LOSS_GRACE_MS } from "./cluster/node-fitness.ts";
 import { noWork, planWork, type Work } from "./pair/planned-work.ts";
 import { type Leaving, planRoles } from "./pair/pair-roles.ts";
 import { encodePair, findReplaceable, isApplied, ownPort, type Replacement, type Subject } from "./pair/pair-spec.ts";
-import { isLost, isMaintained, listFaults, type PairView, peerOf, type PairSide, viewPair } from "./guest/pair-view.ts";
+import {
+  isCopyWhole,
+  isLost,
+  isMaintained,
+  isUnderWay,
+  listFaults,
+  type PairView,
+  peerOf,
+  type PairSide,
+  viewPair,
+} from "./guest/pair-view.ts";
 import { findIsolation } from "./faults/component-faults.ts";
 import { planClear, sayIsolated } from "./fault-report.ts";
+import { planClaimNotes } from "./sides/owner-volumes.ts";
 import { planGivingUp } from "./sides/placed-anew.ts";
 import { decideReplacement, sayPairUnknown } from "./pair/placement.ts";
 import { encodePlacementInput, ruleOf } from "./pair/placement-input.ts";
@@ -73,14 +85,20 @@ export function planProtectedVm(observed: Observed): Plan {
     const known = findAnySource(observed);
     return planEnd(observed, view, known.tag === "found" ? { observed, source: known.source, identity } : undefined);
   }
-  const choice = findSource(observed);
+  const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
   if (choice.tag === "stalled") {
-    return conclude(observed, [], { ...base, stalled: choice });
+    return conclude(observed, [], { ...base, stalled: { reason: choice.reason, message: choice.message } });
   }
   const subject = { observed, source: choice.source, identity };
   const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
   return conclude(observed, [...finalizer, ...plan.actions], { ...base, ...plan.findings }, plan.events);
+}
+
+/** The operator itself gives up the pair of a reserved VirtualMachine, which has never run; see placed-anew.ts. */
+function findLostPair(observed: Observed, guest: string): SourceChoice | undefined {
+  const isGone = isPairLost(observed, guest) || hasJustLostPair(observed, guest);
+  return isGone && !isReserved(observed) ? { tag: "stalled", ...sayPairLost(observed, guest) } : undefined;
 }
 
 /** No finalizer can be added to an object that is being deleted. */
@@ -149,12 +167,15 @@ function planUpkeep(subject: Subject, view: PairView, handBackTo?: string): Part
   const rolePlan = planRoles(observed, view, { handBackTo, leaves });
   const renewal = planRenewal(work);
   const thaw = planThaw(view, observed.nowMs);
-  const desired = encodePair(subject, view, { rolePlan, intent: "Protect", replacement, work });
   const kept = view.sides.filter(({ node }) => node !== replacement?.lost.node);
+  const claims = planClaimNotes(subject, view, kept);
+  const desired = encodePair(subject, view, { rolePlan, intent: "Protect", replacement, work, claims });
   const sides = kept.map((side) => planSide(subject, view, side));
   const trouble = sides.find((side) => side.trouble !== undefined)?.trouble;
   const missing = (): Findings["stalled"] =>
-    findIsolatedSide(subject, view, replacement) ?? findMissingNode(subject, view, replacement);
+    isUnderWay(view)
+      ? undefined
+      : (findIsolatedSide(subject, view, replacement) ?? findMissingNode(subject, view, replacement));
   const stalled = trouble ?? missing();
   return {
     actions: [
@@ -344,7 +365,9 @@ function findMissingNode(
     return undefined;
   }
   const says = lost.map(({ node, state }) => `${node}: ${state.obstacle ?? "away"}`).join("; ");
-  const remedy = rule.tag === "nodes" ? "bring it back" : "bring it back, or let another node have the labels";
+  // No side is replaced while the guest waits to move back.
+  const isFixed = rule.tag === "nodes" || isGoing(observed.protectedVm);
+  const remedy = isFixed ? "bring it back" : "bring it back, or let another node have the labels";
   const message = `away for more than ${LOSS_GRACE_MS / 1000} s: ${says}; ${remedy}`;
   return { reason: "NodesMissing", message };
 }
@@ -361,7 +384,7 @@ function planLeftovers(
     (vmi) => !names.includes(`${vmi.metadata.namespace ?? ""}/${vmi.metadata.name}`) && isOurs(vmi, source, identity),
   );
   const reports = (view.pair.status?.sides ?? []).map(({ node }) => node).filter((node) => !nodes.includes(node));
-  const isWhole = view.isInSync && view.sides.every(({ node }) => nodes.includes(node));
+  const isWhole = isCopyWhole(view) && view.sides.every(({ node }) => nodes.includes(node));
   return [
     ...(reports.length === 0 ? [] : [{ tag: "forgetReports", nodes: reports } as const]),
     ...instances
@@ -375,26 +398,36 @@ const isOurs = ({ metadata }: Vmi, { virtualMachine }: GuestSource, { namespace,
   metadata.labels?.["twinrun.dev/guest"] === guest &&
   !(metadata.name === virtualMachine?.metadata.name && metadata.namespace === namespace);
 
+/** What keeps the guest from moving back keeps the deletion waiting. A guest that rests waits for nothing but its start. */
+function sayHandBack(
+  says: string,
+  view: PairView,
+  { stalled, waitsFor }: PartialPlan["findings"],
+): Pick<Findings, "stalled" | "deleting"> {
+  return { stalled, deleting: waitsFor === undefined || view.hasEnded ? says : `${says} (waiting for ${waitsFor})` };
+}
+
 /** `subject` is undefined when there is nothing any more that the guest could be made from. */
 function planEnd(observed: Observed, view: PairView | undefined, subject: Subject | undefined): Plan {
   const { guest } = identify(observed);
-  const step = planDeletion(observed, guest, view);
+  const step = planDeletion(observed, guest, view, subject);
   const findings = { guest, view, faults: view?.faults ?? listFaults(observed, []), deleting: step.says };
   if (step.tag === "remove") {
-    return conclude(observed, step.actions, findings);
+    return conclude(observed, step.actions, { ...findings, stalled: step.stalled }, step.events);
   }
   if (view === undefined || subject === undefined) {
     return conclude(observed, [], findings);
   }
   if (step.tag === "handBack") {
-    const { actions, events } = planUpkeep(subject, view, step.node);
-    return conclude(observed, actions, findings, events);
+    const { actions, events, findings: found } = planUpkeep(subject, view, step.node);
+    return conclude(observed, actions, { ...findings, ...sayHandBack(step.says, view, found) }, events);
   }
   const desired = encodePair(subject, view, {
     rolePlan: planRoles(observed, view, { handBackTo: view.primary?.node ?? "" }),
     intent: "Release",
     replacement: undefined,
     work: noWork,
+    claims: view.notes.claims,
   });
   const actions: readonly Action[] = isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired }];
   return conclude(observed, actions, findings);

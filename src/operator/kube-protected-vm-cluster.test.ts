@@ -34,3 +34,16 @@ test("a guest is not gone before its record is, in a quorum that others still as
 test("a quorum that was lost for good and is not named any more does not keep a deletion waiting", async () => {
   expect(await deleteRecord({ preferred: ["192.0.2.2:7400"] })).toEqual([LOST.host, ALIVE.host]);
 });
+
+test("no side is replaced by a plan that is older than the agents' last report", async () => {
+  const buildPair = (second: string, resourceVersion?: string): unknown => ({
+    metadata: { namespace: "twinrun", name: "web", resourceVersion },
+    spec: { port: 7_100, sides: [{ node: "node-a" }, { node: second }] },
+  });
+  const options = { cluster: { read: () => Promise.resolve(buildPair("node-b", "8")) }, isLeader: () => true };
+  const cluster = new KubeProtectedVmCluster(options as unknown as KubeClusterOptions);
+  const action = { tag: "applyPair", pair: buildPair("node-c") } as Action;
+  await expect(cluster.perform(action, { pair: buildPair("node-b", "7") } as Observed)).rejects.toThrow(
+    "reported something new",
+  );
+});

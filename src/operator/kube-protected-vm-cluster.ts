@@ -323,6 +323,10 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const { nowMs } = observed;
     const { name } = pair.metadata;
     const { port, sides } = pair.spec;
+    // A side that is replaced may have got the guest since. Other changes are put right by the next plan.
+    if (observed.pair?.spec.sides.some(({ node }) => !sides.some((side) => side.node === node)) === true) {
+      await this.#assertUnchanged(observed.pair);
+    }
     const used = listUsedPorts(this.#listPairs().filter(({ metadata }) => metadata.name !== name));
     const nodes = sides.map(({ node }) => node);
     if (!isFree(port, used, nodes)) {
@@ -374,14 +378,17 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const { cluster } = this.#options;
     const { kind, name, uid, resourceVersion } = action;
     if (pair !== undefined && kind !== "GuestPair") {
-      const { namespace, name: guest } = pair.metadata;
-      const newest = await cluster.read<KubeObject>({ kind: cachedKinds.pair, namespace, name: guest });
-      if (newest?.metadata.resourceVersion !== pair.metadata.resourceVersion) {
-        throw new Outdated({ code: "Outdated" }, "the guest's agents have reported something new");
-      }
+      await this.#assertUnchanged(pair);
     }
     this.#applied.delete(kind === "GuestPair" ? name.name : "");
     await ignore("Conflict", cluster.remove({ kind: CHANGEABLE[kind], ...name }, { uid, resourceVersion }));
+  }
+
+  async #assertUnchanged({ metadata: { namespace, name, resourceVersion } }: GuestPair): Promise<void> {
+    const newest = await this.#options.cluster.read<KubeObject>({ kind: cachedKinds.pair, namespace, name });
+    if (newest?.metadata.resourceVersion !== resourceVersion) {
+      throw new Outdated({ code: "Outdated" }, "the guest's agents have reported something new");
+    }
   }
 
   async #deleteCopies(guest: string): Promise<void> {

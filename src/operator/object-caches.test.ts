@@ -78,3 +78,29 @@ test("a node that becomes ready has those looked at that wait for one, and no ot
   expect(looked.sort()).toEqual(["shop/alone", "shop/new"]);
   await caches.stop();
 });
+
+test("a kind that could not be asked for is not taken for missing", async () => {
+  const machine = {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachine",
+    metadata: { namespace: "shop", name: "web" },
+  };
+  const { cluster } = playServer([machine]);
+  const asked = new Set<string>();
+  const hasResource = ({ kind }: ResourceKind): Promise<boolean> => {
+    const isBack = asked.has(kind);
+    asked.add(kind);
+    return isBack ? Promise.resolve(kind !== "DataVolume") : Promise.reject(new Error("connection refused"));
+  };
+  const caches = new ObjectCaches({
+    cluster: { ...cluster, hasResource },
+    namespace: "twinrun",
+    log: silentLog,
+    onSitesChange: () => undefined,
+    onPolicyChange: () => undefined,
+    onChange: () => undefined,
+  });
+  await caches.start();
+  expect([caches.machines.keys(), caches.hasDataVolumes]).toEqual([["shop/web"], false]);
+  await caches.stop();
+});

@@ -1,8 +1,10 @@
 /**
  * Copies of everything the operator looks at, and word of which ProtectedVM a change concerns.
  *
- * KubeVirt and CDI may be missing, or come later; what they would have is then not there.
+ * KubeVirt and CDI may be missing, or come later; what they would have is then not there. Only the API server's word counts for
+ * that: plans take an object that is not in its copy for deleted.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { type DrPolicy } from "../api/dr-policy.ts";
 import { type GuestPair } from "../api/guest-pair.ts";
 import { type ProtectedVm } from "../api/protected-vm.ts";
@@ -59,6 +61,7 @@ export const cachedKinds = {
 
 const AGENTS = "app.kubernetes.io/component=agent";
 const MISSING_RETRY_MS = 30_000;
+const UNANSWERED_RETRY_MS = 1_000;
 
 export type StoredVm = KubeObject & Pick<ProtectedVm, "spec" | "status">;
 export type StoredSites = KubeObject & Pick<SplitSitePair, "spec" | "status">;
@@ -200,6 +203,9 @@ export class ObjectCaches {
   async start(): Promise<void> {
     const optional = [...this.#optional];
     const present = await Promise.all(optional.map(([kind]) => this.#startOptional(kind)));
+    if (this.#isStopped) {
+      return;
+    }
     const required = this.#all.filter(
       (each) => ![...this.#optional.values()].some((other) => other.reflector === each),
     );
@@ -227,7 +233,7 @@ export class ObjectCaches {
   /** False when the cluster has no such kind; it is looked for again. */
   async #startOptional(kind: ResourceKind): Promise<boolean> {
     const optional = this.#optional.get(kind);
-    const isThere = await this.#options.cluster.hasResource(kind).catch(() => false);
+    const isThere = await this.#askForKind(kind);
     if (this.#isStopped) {
       return false;
     }
@@ -243,6 +249,23 @@ export class ObjectCaches {
     this.#hasDataVolumes ||= kind === cachedKinds.dataVolume;
     optional?.reflector.start();
     return true;
+  }
+
+  /** Asks until the API server answers, or the caches are stopped. */
+  async #askForKind(kind: ResourceKind): Promise<boolean> {
+    const { cluster, log } = this.#options;
+    for (let tries = 0; !this.#isStopped; tries += 1) {
+      try {
+        return await cluster.hasResource(kind);
+      } catch (error) {
+        log[tries === 0 ? "warn" : "debug"](
+          { kind: kind.kind, error },
+          "cannot tell yet whether the cluster has this kind",
+        );
+        await sleep(UNANSWERED_RETRY_MS);
+      }
+    }
+    return false;
   }
 
   #open<T extends KubeObject, Kept>(what: {

@@ -70,6 +70,8 @@ export class SimulatedAgents {
   readonly #stopped = new Set<string>();
   /** `NODE SEAT`: a quorum that is not reached from there. */
   readonly blind = new Set<string>();
+  /** Nodes whose reports do not reach the API server. */
+  readonly mute = new Set<string>();
   readonly vault = new SimulatedVault();
 
   constructor(cluster: SimulatedCluster) {
@@ -433,7 +435,7 @@ export class SimulatedAgents {
       conditions: this.#listConditions(pair, node, record),
     };
     const text = JSON.stringify(item);
-    if (text === side.report && this.#cluster.seconds % 10 !== 0) {
+    if (!this.#isDue(node, text !== side.report)) {
       return;
     }
     side.report = text;
@@ -442,6 +444,10 @@ export class SimulatedAgents {
       const others = ((stored.status?.["sides"] ?? []) as readonly Json[]).filter((each) => each["node"] !== node);
       stored.status = { sides: [...others, { ...item, reportedAt: this.#cluster.iso() }] };
     }
+  }
+
+  #isDue(node: string, isNews: boolean): boolean {
+    return !this.mute.has(node) && (isNews || this.#cluster.seconds % 10 === 0);
   }
 
   /** The standby does it while it is in sync, else the side that runs the guest. */

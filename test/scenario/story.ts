@@ -9,6 +9,7 @@
  *   credentials NAME missing|expired|usable      what is in its Secret
  *   vault on|off|full|superseded                 the vault of all DRPolicies; superseded: somebody started its guests there
  *   blind NODE SEAT, sees NODE SEAT              a node does not reach that quorum (preferred, alternate), or does again
+ *   mute NODE, unmute NODE                       the reports of its agent are not written, or are again
  *   force NAME NODE [certain]                    a person overrides the quorum
  *   label NODE LABEL [VALUE]                     without a value the label goes
  *   start-late NAME [NODE]                       KubeVirt starts it by what it had read before it was adopted; it runs on NODE by now
@@ -24,6 +25,12 @@
  *   spec NAME JSON                               merges a patch into the spec
  *   annotate NAME ANNOTATION [VALUE]             without a value the annotation goes
  *   delete NAME | delete-vmi NAMESPACE/NAME-PREFIX
+ *   delete-pair NAME, restore-pair NAME          somebody deletes the GuestPair, and applies it again from a backup
+ *   delete-vm NAME                               with its instance and its claim
+ *   overwrite NAME                               allows that the VirtualMachine of this name is overwritten
+ *   delete-volume NAMESPACE/NAME-PREFIX          a claim, with its DataVolume
+ *   claim NAME                                   somebody makes an empty claim NAME-disk
+ *   forget NAME NOTE...                          the pair's notes are those of a release that does not know these
  *   fault NODE COMPONENT CODE WORDS...           its agent sees a fault that is over at once
  *   break NODE COMPONENT CODE WORDS..., mend NODE COMPONENT CODE   one that lasts
  *   move-seconds SECONDS                         so long a guest's memory is copied before it is handed over, from here on
@@ -48,6 +55,9 @@
  */
 import { encodeOverrideRequest, LINK_CAPACITY_ANNOTATION, requestAnnotations } from "../../src/api/requests.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
+import { type ClusterObject } from "../../src/decide/cluster/cluster-objects.ts";
+import { NOTES_ANNOTATION, parseNotes } from "../../src/decide/cluster/guest-notes.ts";
+import { present } from "../../src/lib/assert.ts";
 import { type Node } from "../../src/decide/operations/shown-objects.ts";
 import {
   decideBeginning,
@@ -61,7 +71,7 @@ import { type FaultCode, type FaultComponent } from "../../src/protocol/faults.t
 import { ProtectedVmReconciler } from "../../src/operator/protected-vm-reconciler.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { SimulatedAgents } from "./agents.ts";
-import { LOCAL_ANNOTATION, nameOf, SimulatedCluster } from "./cluster.ts";
+import { LOCAL_ANNOTATION, nameOf, SimulatedCluster, SYSTEM } from "./cluster.ts";
 import { type VaultState } from "./vault.ts";
 
 class Died extends Error {}
@@ -107,6 +117,7 @@ export class Story {
   readonly #offSince = new Map<string, number>();
   /** Specs as their owners wrote them. */
   readonly #machines = new Map<string, Json>();
+  readonly #backups = new Map<string, ClusterObject>();
   readonly #deaths = new Set<string>();
   #reconciler = this.#begin();
   #isDeadly = false;
@@ -204,6 +215,8 @@ export class Story {
       },
       blind: ([node = "", seat = ""]) => void this.#agents.blind.add(`${node} ${seat}`),
       sees: ([node = "", seat = ""]) => void this.#agents.blind.delete(`${node} ${seat}`),
+      mute: ([node = ""]) => void this.#agents.mute.add(node),
+      unmute: ([node = ""]) => void this.#agents.mute.delete(node),
       force: ([name = "", node = "", certain]) => {
         const override = { who: "admin", node, why: "fire", at: this.#cluster.iso(), isCertain: certain === "certain" };
         this.#annotate(name, requestAnnotations.forceOwner, encodeOverrideRequest(override));
@@ -213,6 +226,37 @@ export class Story {
       },
       "delete-vmi": ([prefix = ""]) => {
         this.#deleteInstance(prefix);
+      },
+      "delete-pair": ([name = ""]) => {
+        const { apiVersion, kind, metadata, spec } = this.#findByPrefix("GuestPair", `${SYSTEM}/${name}`);
+        this.#backups.set(name, { apiVersion, kind, metadata, spec });
+        this.#cluster.erase(kind, metadata);
+        this.#cluster.say("person", `deletes GuestPair ${metadata.name}`);
+      },
+      "restore-pair": ([name = ""]) => {
+        const { metadata } = this.#cluster.put(present(this.#backups.get(name), "a backup"));
+        this.#cluster.say("person", `restores GuestPair ${metadata.name}`);
+      },
+      "delete-vm": ([name = ""]) => {
+        this.#cluster.say("person", `deletes VirtualMachine ${name}`);
+        this.#cluster.erase("VirtualMachine", { namespace: NAMESPACE, name });
+        this.#cluster.erase("PersistentVolumeClaim", { namespace: NAMESPACE, name: `${name}-disk` });
+        this.#cluster.remove("VirtualMachineInstance", { namespace: NAMESPACE, name });
+      },
+      overwrite: ([name = ""]) => {
+        this.#annotate(name, "twinrun.dev/overwrite-virtual-machine", this.#find("VirtualMachine", name).metadata.uid);
+      },
+      "delete-volume": ([prefix = ""]) => {
+        const { metadata } = this.#findByPrefix("PersistentVolumeClaim", prefix);
+        this.#cluster.erase("DataVolume", metadata);
+        this.#cluster.say("person", `deletes volume ${metadata.namespace ?? ""}/${metadata.name}`);
+      },
+      claim: ([name = ""]) => {
+        this.#addDisk(name);
+        this.#cluster.say("person", `makes claim ${name}-disk`);
+      },
+      forget: ([name = "", ...notes]) => {
+        this.#forgetNotes(name, notes);
       },
       traffic: ([name = "", mib = "", peak = "", late]) => {
         const rates = { mibPerSecond: Number(mib), nodePeakMiBPerSecond: Number(peak) };
@@ -630,6 +674,22 @@ export class Story {
       object.metadata = { ...object.metadata, labels: {}, annotations: Object.fromEntries(others) };
       this.#cluster.say("person", `takes the marks off ${kind} ${namespace}/${name}`);
     }
+  }
+
+  #forgetNotes(name: string, unknown: readonly string[]): void {
+    const pair = this.#findByPrefix("GuestPair", `${SYSTEM}/${name}`);
+    const { annotations } = pair.metadata;
+    const notes = Object.entries(parseNotes(pair) ?? {}).filter(([note]) => !unknown.includes(note));
+    const text = JSON.stringify(Object.fromEntries(notes));
+    pair.metadata = { ...pair.metadata, annotations: { ...annotations, [NOTES_ANNOTATION]: text } };
+    this.#cluster.say("cluster", `the notes of ${pair.metadata.name} have no ${unknown.join(", ")}`);
+  }
+
+  #findByPrefix(kind: string, prefix: string) {
+    const object = this.#cluster
+      .listKind(kind)
+      .find(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`.startsWith(prefix));
+    return present(object, `a ${kind} ${prefix}`);
   }
 
   #find(kind: string, name: string) {

@@ -2,7 +2,7 @@
  * What the operator has to remember of a guest and cannot see anywhere: an annotation of its GuestPair, in JSON. Written before
  * anything is done by it, so that an operator that dies in between goes on where it was.
  */
-import { isJson, readObject, readPath, readText } from "../../lib/json-merge.ts";
+import { isJson, type Json, readObject, readPath, readText } from "../../lib/json-merge.ts";
 import { type MachineModel } from "./common-machine.ts";
 
 /** Where a group of guests was last together, and which of them were there. */
@@ -33,6 +33,10 @@ export type GuestNotes = {
   readonly drained?: readonly string[] | undefined;
   /** Only on the oldest guest of a group: where the group was last together; see guest-group.ts. */
   readonly group?: GroupNote | undefined;
+  /** The uid of the adopted VirtualMachine; see other-machine.ts. */
+  readonly virtualMachineUid?: string | undefined;
+  /** The uids of the claims that have the guest's data, by node and volume; see owner-volumes.ts. */
+  readonly claims?: Readonly<Record<string, Readonly<Record<string, string>>>> | undefined;
 };
 
 export const encodeNotes = (notes: GuestNotes): string => JSON.stringify(notes);
@@ -60,7 +64,20 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     startAt: readText(parsed, "startAt"),
     drained: readTexts(readPath(parsed, "drained")),
     group: parseGroup(parsed),
+    virtualMachineUid: readText(parsed, "virtualMachineUid"),
+    claims: parseClaims(readObject(parsed, "claims")),
   };
+}
+
+function parseClaims(claims: Json): GuestNotes["claims"] {
+  const parseUids = (node: string): Readonly<Record<string, string>> =>
+    Object.fromEntries(
+      Object.entries(readObject(claims, node)).filter(
+        (entry): entry is [string, string] => typeof entry[1] === "string",
+      ),
+    );
+  const nodes = Object.keys(claims);
+  return nodes.length === 0 ? undefined : Object.fromEntries(nodes.map((node) => [node, parseUids(node)]));
 }
 
 function parseGroup(parsed: unknown): GroupNote | undefined {

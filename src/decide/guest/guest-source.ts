@@ -6,6 +6,7 @@ import { present } from "../../lib/assert.ts";
 import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { type VirtualMachine } from "../cluster/cluster-objects.ts";
 import { listTemplateObstacles, sayRefusal } from "../cluster/template-obstacles.ts";
+import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
 import { type Observed } from "./protected-vm-plan.ts";
 
 export type GuestSource = {
@@ -63,10 +64,14 @@ function readTexts(value: unknown, ...path: readonly string[]): Readonly<Record<
   return Object.fromEntries(entries.filter((entry): entry is [string, string] => typeof entry[1] === "string"));
 }
 
-function findVirtualMachine({ virtualMachine, rivals, protectedVm }: Observed, name: string): SourceChoice {
+function findVirtualMachine(observed: Observed, name: string): SourceChoice {
+  const { virtualMachine, rivals, protectedVm } = observed;
   if (virtualMachine === undefined) {
     const message = `there is no VirtualMachine ${name} in the namespace; make it, or name another in a new ProtectedVM`;
     return { tag: "stalled", reason: "VirtualMachineNotFound", message };
+  }
+  if (isOtherMachine(observed)) {
+    return { tag: "stalled", reason: "VirtualMachineReplaced", message: sayOtherMachine(observed) };
   }
   const earlier = rivals.find((rival) => isEarlier(rival.metadata, protectedVm.metadata));
   if (earlier !== undefined) {

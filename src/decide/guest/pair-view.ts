@@ -144,6 +144,19 @@ export const isCold = ({ report }: PairSide): boolean => report !== undefined &&
 /** The engine of this side is about to let the other side go on. */
 export const isHandingOver = ({ report }: PairSide): boolean => report?.state === "handingOver";
 
+/**
+ * The guest is on its way to its other side, and needs both. A primary that dies meanwhile holds nothing up: its peer takes over in a
+ * later term, or it falls silent, and is no primary here in either case.
+ */
+export const isUnderWay = ({ primary }: PairView): boolean => primary !== undefined && isHandingOver(primary);
+
+/**
+ * The standby that the pair has now is in sync. After a side was replaced the primary's last report is still about the
+ * former one, and so is the next one if the agent writes it before its engine knows.
+ */
+export const isCopyWhole = ({ isInSync, primary, standby, pair }: PairView): boolean =>
+  isInSync && standby !== undefined && (primary?.report?.observedGeneration ?? 0) >= (pair.metadata.generation ?? 0);
+
 export const isColdState = (state: string): boolean => state === "coldWaiting" || state === "booting";
 
 /** A side that needs another QEMU runs nothing. */

@@ -22,7 +22,7 @@ import { type NodeLink, pairLinks, readUplinkAnnotation } from "../cluster/node-
 import { type RolePlan } from "./pair-roles.ts";
 import { planNewQuorum, planQuorum } from "./pair-quorum.ts";
 import { planPairRecovery } from "./pair-recovery.ts";
-import { listDrained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
+import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
 import { type Placement } from "./placement.ts";
 import { type Work } from "./planned-work.ts";
 import { type DesiredPair, type Observed } from "../guest/protected-vm-plan.ts";
@@ -128,12 +128,14 @@ export function encodeNewPair(subject: Subject, { first, second, machine }: Plac
     ],
     intent: "Protect",
     port,
-    notes: { first: nodes[0], origin: nodes[0], port, machine },
+    notes: { first: nodes[0], origin: nodes[0], port, machine, virtualMachineUid: readMachineUid(subject) },
     failoverFrom: undefined,
     isStartAsked: false,
     quorum: planNewQuorum(observed.splitSitePair),
   });
 }
+
+const readMachineUid = ({ source }: Subject): string | undefined => source.virtualMachine?.metadata.uid;
 
 type NewSide = Pick<PairSide, "node" | "place" | "isOrigin"> & { readonly links: readonly NodeLink[] };
 
@@ -155,11 +157,12 @@ export type PairChange = {
   readonly intent: Intent;
   readonly replacement: Replacement | undefined;
   readonly work: Work;
+  readonly claims: GuestNotes["claims"];
 };
 
 /** The pair of a guest that has one. */
 export function encodePair(subject: Subject, view: PairView, change: PairChange): DesiredPair {
-  const { rolePlan, intent, replacement, work } = change;
+  const { rolePlan, intent, replacement, work, claims } = change;
   const { notes } = view;
   const sides = encodeSides(subject, view, replacement);
   const port = replacement?.port ?? ownPort(view);
@@ -181,6 +184,8 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
       startAt: planStartAt(subject.observed, view),
       drained: listDrained(view),
       group: planGroupNote(viewGroup(subject.observed), view.pair.metadata.name),
+      virtualMachineUid: readMachineUid(subject),
+      claims,
     },
     failoverFrom: rolePlan.failoverFrom,
     isStartAsked: rolePlan.isStartAsked,
@@ -246,10 +251,10 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
 
 /**
  * Finds a side that may be replaced: the peer runs the guest without it, and the side will not come back soon or is not wanted any
- * more.
+ * more. Not while the guest is handed over to it: the peer does not say InSync then, but is not alone either.
  */
 export function findReplaceable(view: PairView, isGivenUp: (side: PairSide) => boolean): PairSide | undefined {
   const { primary } = view;
-  const peer = primary === undefined ? undefined : peerOf(view, primary);
+  const peer = primary === undefined || isHandingOver(primary) ? undefined : peerOf(view, primary);
   return peer !== undefined && !peer.isVirtualMachine && isGivenUp(peer) ? peer : undefined;
 }

@@ -14,7 +14,15 @@ import { findMaintenance, nameMaintenance } from "../cluster/maintenance.ts";
 import { type PairBrief } from "../cluster/pair-brief.ts";
 import { type Misplacement } from "./misplacement.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../cluster/node-fitness.ts";
-import { findMoveLack, isAwayFor, isMaintained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
+import {
+  findMoveLack,
+  isAwayFor,
+  isMaintained,
+  isUnderWay,
+  type PairView,
+  peerOf,
+  type PairSide,
+} from "../guest/pair-view.ts";
 import { type Observed } from "../guest/protected-vm-plan.ts";
 
 /** Other pairs see what is written a moment later. */
@@ -50,7 +58,7 @@ export type Need = {
 /** Plans the guest's work. The result has a wish only when it is this guest's turn. */
 export function planWork(observed: Observed, view: PairView, { substitute, misplaced }: Need): Work {
   const wish = findWish(observed, view, { substitute, misplaced });
-  const settledFor = findSettled(view, wish !== undefined || substitute !== undefined);
+  const settledFor = findSettled(view, wish !== undefined || substitute !== undefined || isUnderWay(view));
   if (wish === undefined) {
     return { ...noWork, turnAt: keepsTurn(observed, view, substitute) ? view.notes.turnAt : undefined, settledFor };
   }

@@ -22,6 +22,8 @@ import { encodeInstance } from "../guest/twin-recipe.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time from which on only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
+/** On a VirtualMachine that is ended before it is given back; see planHalt. */
+const HALTED_ANNOTATION = "twinrun.dev/halted";
 const SETTLE_MS = 3_000;
 
 /** A stranger is an instance that was made from the VirtualMachine as its owner wrote it, without Twinrun's marks. */
@@ -97,7 +99,7 @@ function planStartsReserved(virtualMachine: VirtualMachine, nowMs: number): read
   return patch === undefined ? [] : [patchAnyVersion(virtualMachine, mergeJson(patch, { metadata: { annotations } }))];
 }
 
-export const isReserved = ({ virtualMachine }: GuestSource): boolean =>
+export const isReserved = ({ virtualMachine }: Pick<GuestSource, "virtualMachine">): boolean =>
   virtualMachine?.metadata.annotations?.[RESERVED_ANNOTATION] !== undefined;
 
 /** Reserves an adopted VirtualMachine again, so that it can be placed anew; undefined when it is reserved. */
@@ -200,6 +202,33 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
   return isToStart ? patchMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
+/** Whether {@link planHalt} has begun. */
+export const isToBeHalted = ({ virtualMachine }: Observed): boolean =>
+  virtualMachine?.metadata.annotations?.[HALTED_ANNOTATION] !== undefined;
+
+/**
+ * Ends an adopted VirtualMachine whose guest must not go on from its disks; empty when that is done. It is written into the
+ * patch that gives the VirtualMachine back, because the reason is not known any more when the pair is gone.
+ */
+export function planHalt(observed: Observed, why: string): readonly Action[] {
+  const { virtualMachine, findVmi } = observed;
+  const original = virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION];
+  if (virtualMachine === undefined || original === undefined) {
+    return [];
+  }
+  const halted = { runStrategy: "Halted" };
+  const annotations = {
+    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...leaveRunning(parseOriginal(original)), ...halted }),
+    [HALTED_ANNOTATION]: "true",
+  };
+  const { namespace = "", name } = virtualMachine.metadata;
+  const vmi = findVmi({ namespace, name });
+  return [
+    ...(isToBeHalted(observed) ? [] : [patchMachine(virtualMachine, { metadata: { annotations }, spec: halted })]),
+    ...(vmi === undefined || isGoing(vmi) ? [] : [deleteInstance(vmi, why)]),
+  ];
+}
+
 /** Gives the VirtualMachine back as it was, its instance still running; undefined when that is done. */
 export function planReturn({ virtualMachine, vmis }: Observed, guest: string): readonly Action[] {
   if (virtualMachine === undefined) {
@@ -213,7 +242,9 @@ export function planReturn({ virtualMachine, vmis }: Observed, guest: string): r
       ? []
       : [
           patchMachine(virtualMachine, {
-            metadata: { annotations: { [ORIGINAL_ANNOTATION]: null, [RESERVED_ANNOTATION]: null } },
+            metadata: {
+              annotations: { [ORIGINAL_ANNOTATION]: null, [RESERVED_ANNOTATION]: null, [HALTED_ANNOTATION]: null },
+            },
             spec,
           }),
         ];

@@ -8,17 +8,25 @@
  * A template may name claims that were there before, as that of an imported guest does. They are its owner's and stay, so the guest
  * moves back to them first, too: what it wrote elsewhere since goes with the rest. Who does not want it says so.
  *
+ * A guest that runs at another site by now is neither moved back nor released: it would run twice. Its instances are deleted, and an
+ * adopted VirtualMachine is given back Halted.
+ *
  * Each pass takes away one thing, and the next one when that is gone.
  */
 import { DISCARD_DISKS_ANNOTATION, requestAnnotations } from "../../api/requests.ts";
-import { isStranger, planNoRestart, planReturn } from "./adoption.ts";
+import { isStranger, isToBeHalted, planHalt, planNoRestart, planReturn } from "./adoption.ts";
 import { isGoing, type VirtualMachine, type Vmi } from "../cluster/cluster-objects.ts";
 import { findAnySource, listWrittenVolumes } from "../guest/guest-source.ts";
+import { findCourier, isSuperseded } from "../guest/courier-view.ts";
+import { isPairLost, type PairLoss, sayPairLost } from "../guest/lost-pair.ts";
+import { isOtherMachine } from "../guest/other-machine.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../cluster/node-fitness.ts";
-import { findMoveLack, type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../guest/protected-vm-plan.ts";
+import { findMoveLack, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
+import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/protected-vm-plan.ts";
 import { listOriginalClaims } from "../pair/volume-places.ts";
+import { type Subject } from "../pair/pair-spec.ts";
+import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume } from "./volumes.ts";
 
 export type DeletionStep =
@@ -26,29 +34,105 @@ export type DeletionStep =
   | { readonly tag: "handBack"; readonly node: string; readonly says: string }
   /** The owner's engine lets go of the guest. */
   | { readonly tag: "release"; readonly says: string }
-  | { readonly tag: "remove"; readonly actions: readonly Action[]; readonly says: string };
+  | {
+      readonly tag: "remove";
+      readonly actions: readonly Action[];
+      readonly says: string;
+      readonly events?: readonly PlannedEvent[];
+      readonly stalled?: PairLoss;
+    };
 
-export function planDeletion(observed: Observed, guest: string, view: PairView | undefined): DeletionStep {
+/** `subject` is undefined when there is nothing any more that the guest could be made from. */
+export function planDeletion(
+  observed: Observed,
+  guest: string,
+  view: PairView | undefined,
+  subject: Subject | undefined,
+): DeletionStep {
   if (view === undefined) {
-    return planRemovalAndReturn(observed, guest);
+    return planWithLostPair(observed, guest) ?? planRemovalAndReturn(observed, guest);
   }
+  if (runsAtOtherSite(view) || isToBeHalted(observed)) {
+    return planSuperseded(observed, view);
+  }
+  return (subject && keepOnlyCopy(subject, view)) ?? planWayBack(observed, guest, view);
+}
+
+/** The disks that stay are not the guest's any more, so the other side's volumes are all that is left of it. */
+function keepOnlyCopy(subject: Subject, view: PairView): DeletionStep | undefined {
+  const { observed } = subject;
+  const { hasEnded, sides } = view;
+  const own = sides.find(({ isOrigin }) => isOrigin);
+  if (own === undefined || !isToBoot(view, own) || !hasOwnDisks(observed) || isDiscarded(observed)) {
+    return undefined;
+  }
+  const start = hasEnded ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
+  const says =
+    `a volume of the guest on ${own.node} is lost, and the deletion would take the only copy: ${start}do what the ` +
+    `condition Stalled says; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true, and the copy is lost`;
+  return findLostVolume(subject, view, own) === undefined ? undefined : { tag: "handBack", node: own.node, says };
+}
+
+const isToBoot = (view: PairView, side: PairSide): boolean =>
+  view.hasEnded ? findLastOwner(view) === side.node : view.primary === side && isCold(side);
+
+const hasOwnDisks = (observed: Observed): boolean =>
+  observed.virtualMachine !== undefined || listKeptClaims(observed).length > 0;
+
+function planWayBack(observed: Observed, guest: string, view: PairView): DeletionStep {
   return observed.protectedVm.spec.virtualMachineTemplate === undefined
     ? planReturnToMachine(observed, guest, view)
     : (planReturnToClaims(observed, view) ?? letGo(view));
 }
 
+/** A report may still say so when a person has taken disasterRecovery away, to go on here. */
+function runsAtOtherSite(view: PairView): boolean {
+  const courier = findCourier(view);
+  return view.pair.spec.recovery !== undefined && courier !== undefined && isSuperseded(courier);
+}
+
+function planSuperseded(observed: Observed, view: PairView): DeletionStep {
+  const why = "the guest runs at another site";
+  const machine = isOtherMachine(observed) ? undefined : observed.virtualMachine;
+  const halting = machine === undefined ? [] : planHalt(observed, why);
+  const kept =
+    machine === undefined ? "" : `; VirtualMachine ${machine.metadata.name} is given back Halted, with stale disks`;
+  const says = `${why}, so it is ended here${kept}`;
+  const actions = halting.length === 0 ? [deletePair(view)] : halting;
+  return { tag: "remove", actions, says, events: [{ type: "Warning", reason: "Superseded", message: says }] };
+}
+
+/**
+ * Without its pair the guest cannot move back, so its owner's disks may be stale, and a person has to give the others up. No engine
+ * lets the packets of its instance out any more. Undefined when the rest can be removed.
+ */
+function planWithLostPair(observed: Observed, guest: string): DeletionStep | undefined {
+  if (!isPairLost(observed, guest) || !hasOwnDisks(observed)) {
+    return undefined;
+  }
+  const stalled = sayPairLost(observed, guest);
+  if (!isDiscarded(observed)) {
+    return { tag: "remove", actions: [], says: stalled.message, stalled };
+  }
+  const actions = planHalt(observed, "its GuestPair was deleted");
+  const says = "the VirtualMachine is given back Halted, for its disks may be stale";
+  return actions.length === 0 ? undefined : { tag: "remove", actions, says, stalled };
+}
+
+const isDiscarded = ({ protectedVm }: Observed): boolean =>
+  protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
+
 function planReturnToMachine(observed: Observed, guest: string, view: PairView): DeletionStep {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
-  if (own === undefined || observed.virtualMachine === undefined || own.report?.role === "released") {
+  const machine = isOtherMachine(observed) ? undefined : observed.virtualMachine;
+  if (own === undefined || machine === undefined || own.report?.role === "released") {
     return letGo(view);
   }
   if (view.hasEnded) {
     const last = findLastOwner(view);
     return last === own.node ? letGo(view) : keepNewerDisks(own, last);
   }
-  return view.isNew || isUnstarted(view, own)
-    ? planUnstarted(observed.virtualMachine, view, { own, guest })
-    : planRelease(view, own);
+  return view.isNew || isUnstarted(view, own) ? planUnstarted(machine, view, { own, guest }) : planRelease(view, own);
 }
 
 const letGo = (view: PairView): DeletionStep => ({
@@ -61,8 +145,7 @@ const letGo = (view: PairView): DeletionStep => ({
 function planReturnToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
   const last = view.primary?.node ?? findLastOwner(view);
   const origin = view.sides.find(({ isOrigin }) => isOrigin)?.node;
-  const isDiscarded = observed.protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
-  if (last === undefined || last === origin || isDiscarded) {
+  if (last === undefined || last === origin || isDiscarded(observed)) {
     return undefined;
   }
   const claims = listKeptClaims(observed);
@@ -147,12 +230,14 @@ function planUnstarted(
 
 const DELETED = "the ProtectedVM is being deleted";
 
+/** Only in the version that the plan was made from: the guest may have changed sides since. */
 export function deletePair({ pair: { metadata } }: PairView, why = DELETED): Action {
   return {
     tag: "deleteObject",
     kind: "GuestPair",
     name: { namespace: metadata.namespace ?? "", name: metadata.name },
     uid: metadata.uid,
+    resourceVersion: metadata.resourceVersion,
     why,
   };
 }

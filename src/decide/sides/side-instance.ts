@@ -17,13 +17,14 @@ import { findIsolation } from "../faults/component-faults.ts";
 import { sideName } from "../cluster/guest-names.ts";
 import { findLack } from "../cluster/hand-over-needs.ts";
 import { type Subject } from "../pair/pair-spec.ts";
-import { type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
+import { isUnderWay, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/protected-vm-plan.ts";
 import { listReferences } from "../cluster/references.ts";
 import { encodeRecipe, encodeTwinSide, type Missing, type SidePlan, type Trouble } from "./side-recipe.ts";
 import { findStartHold } from "../pair/start-turn.ts";
 import { PLANNED } from "../faults/takeover-track.ts";
 import { encodeMarks, encodeVmi } from "../guest/twin-recipe.ts";
+import { findLostVolume } from "./owner-volumes.ts";
 import { sayMisplacedVolume } from "./placed-anew.ts";
 import { planVolumes } from "./volumes.ts";
 
@@ -115,8 +116,8 @@ function findReasonAgainst(view: PairView, side: PairSide): string | undefined {
 }
 
 /** Whether the guest could lose its standby now: it goes on as soon as the quorum has agreed. */
-export const mayLoseStandby = ({ isInSync, primary }: PairView): boolean =>
-  !isInSync || findLack(primary?.report) === undefined;
+export const mayLoseStandby = (view: PairView): boolean =>
+  !isUnderWay(view) && (!view.isInSync || findLack(view.primary?.report) === undefined);
 
 /** The quorum has let the other side go on alone: nobody could take over here. */
 const isGoneOnWithout = (view: PairView, side: PairSide): boolean =>
@@ -163,7 +164,7 @@ function planMissing(subject: Subject, view: PairView, missing: Missing): SidePl
   if (side.state.obstacle !== undefined && !hasLostAgent(view, side)) {
     return { actions: [], waitsFor: `node ${side.node}: ${side.state.obstacle}` };
   }
-  const idle = shape === "standby" ? findReasonForNone(subject, view, side) : undefined;
+  const idle = shape === "standby" ? findReasonForNone(subject, view, side) : findReasonNotToBoot(subject, view, side);
   if (idle !== undefined) {
     return idle;
   }
@@ -187,6 +188,11 @@ function planMissing(subject: Subject, view: PairView, missing: Missing): SidePl
   };
 }
 
+function findReasonNotToBoot(subject: Subject, view: PairView, side: PairSide): SidePlan | undefined {
+  const message = findLostVolume(subject, view, side);
+  return message === undefined ? undefined : { actions: [], trouble: { reason: "VolumeLost", message } };
+}
+
 function findReasonForNone(subject: Subject, view: PairView, side: PairSide): SidePlan | undefined {
   if (findIsolation(view.faults, side.node) !== undefined) {
     return nothing; // The condition Stalled says why.
@@ -196,11 +202,15 @@ function findReasonForNone(subject: Subject, view: PairView, side: PairSide): Si
     : undefined;
 }
 
-/** With reprotect Manual a lost side is not replaced. A side that changed its place as planned is no lost side. */
+/**
+ * With reprotect Manual a lost side is not replaced. A side that changed its place as planned is no lost side. Who deletes the
+ * ProtectedVM has decided: the guest can only move back to a side that is there.
+ */
 function isLeftAlone({ observed }: Subject, { notes, primary, term }: PairView): boolean {
   const takeover = primary?.report?.lastTakeover;
   const wasLost = notes.inSyncTerm === term || (takeover?.term === term && takeover.cause !== PLANNED);
-  return observed.protectedVm.spec.failover.reprotect === "Manual" && term > 0 && wasLost;
+  const { protectedVm } = observed;
+  return protectedVm.spec.failover.reprotect === "Manual" && !isGoing(protectedVm) && term > 0 && wasLost;
 }
 
 function copyReferences({ source, identity }: Subject, side: PairSide): readonly Action[] {
