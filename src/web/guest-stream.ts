@@ -12,6 +12,10 @@ export type StreamState = {
   readonly says: string;
   /** Another user has the stream, and it can be taken over. */
   readonly isTaken: boolean;
+  /** It is open, and was open before. */
+  readonly isAgain?: boolean;
+  /** Where the guest runs, if the connection before this one ended because the guest had changed sides. */
+  readonly move?: string | undefined;
 };
 
 /** Gets a socket that connects, and returns the way to let go of it. */
@@ -27,6 +31,8 @@ const PAUSE_MAX_MS = 30_000;
 /** Refusals that another attempt would meet, too. */
 const FINAL = new Set([400, 401, 403, 404, 409].map((status) => STREAM_REFUSED + status));
 const isTaken = (code: number): boolean => code === STREAM_CLOSES.takenOver || code === STREAM_REFUSED + 409;
+/** The operator's advice is for people whose viewer does not connect again by itself. */
+const dropAdvice = (reason: string): string => reason.replace(/: connect again$/, "");
 const findPauseMs = (failedCount: number): number =>
   Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** Math.max(0, failedCount - QUICK_ATTEMPTS));
 
@@ -45,6 +51,8 @@ export function useGuestStream(
     let timer: number | undefined;
     let letGo = (): void => undefined;
     let failedCount = 0;
+    let wasOpen = false;
+    let move: string | undefined;
     let { takesOver } = attempt;
     const open = (): void => {
       const query = new URLSearchParams({ stream, cluster, namespace, name, session: session.current });
@@ -58,7 +66,9 @@ export function useGuestStream(
       const { signal } = listening;
       const flow = (): void => {
         failedCount = 0;
-        setState({ phase: "open", says: "Connected", isTaken: false });
+        setState({ phase: "open", says: "Connected", isTaken: false, isAgain: wasOpen, move });
+        wasOpen = true;
+        move = undefined;
       };
       const end = ({ code, reason }: Pick<CloseEvent, "code" | "reason">): void => {
         letGo();
@@ -68,7 +78,8 @@ export function useGuestStream(
           setState({ phase: "ended", says: reason, isTaken: isTaken(code) });
           return;
         }
-        const says = reason === "" ? "The connection broke off" : reason;
+        const says = reason === "" ? "The connection broke off" : dropAdvice(reason);
+        move = code === STREAM_CLOSES.moved ? says : move;
         setState({ phase: "connecting", says: `${says}. Connecting again`, isTaken: false });
         timer = setTimeout(open, returns === "atOnce" ? 0 : findPauseMs(failedCount));
         failedCount += 1;

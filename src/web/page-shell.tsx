@@ -1,26 +1,17 @@
-/** The frame around every page: the way to the others, the cluster, light or dark, signing out. */
+/** The frame around every page: the way to the others, the cluster, who is signed in, light or dark, the version. */
 import { type ReactNode, useEffect, useState } from "react";
+import { version } from "../../package.json";
 import { goTo, PageLink, useConsole } from "./live.tsx";
+import { readOwnUser } from "./own-user.ts";
+import { NAVIGATION, PageKeys } from "./page-keys.tsx";
 import { type Place, writePath } from "./route.ts";
 import { signOut } from "./server-talk.ts";
 
-const PLACES = [
-  { tag: "machines", says: "Virtual machines", key: "v" },
-  { tag: "nodes", says: "Nodes", key: "n" },
-  { tag: "sites", says: "Sites", key: "s" },
-  { tag: "recovery", says: "Recovery", key: "r" },
-  { tag: "faults", says: "Faults", key: "f" },
-  { tag: "incidents", says: "Incidents", key: "i" },
-  { tag: "activity", says: "Activity", key: "a" },
-  { tag: "doctor", says: "Doctor", key: "d" },
-] as const;
-
 /** The entry of the navigation that a page belongs to. */
 const findEntry = ({ tag }: Place): string =>
-  tag === "recover" ? "recovery" : PLACES.some((each) => each.tag === tag) ? tag : "machines";
+  tag === "recover" ? "recovery" : NAVIGATION.some((each) => each.tag === tag) ? tag : "machines";
 
 export function PageShell({ place, children }: { readonly place: Place; readonly children: ReactNode }): ReactNode {
-  useKeys();
   return (
     <div className="tw-page">
       <a href="#content" className="tw-skip">
@@ -33,12 +24,13 @@ export function PageShell({ place, children }: { readonly place: Place; readonly
         </PageLink>
         <ClusterChoice />
         <NamespaceNote />
+        <UserName />
         <ThemeButton />
         <SignOutButton />
       </header>
       <nav className="tw-nav" aria-label="Pages">
         <ul>
-          {PLACES.map(({ tag, says, key }) => (
+          {NAVIGATION.map(({ tag, says, key }) => (
             <li key={tag}>
               <PageLink
                 to={{ tag }}
@@ -50,6 +42,10 @@ export function PageShell({ place, children }: { readonly place: Place; readonly
             </li>
           ))}
         </ul>
+        <div className="tw-nav__foot">
+          <PageKeys />
+          <small>Console {version}</small>
+        </div>
       </nav>
       <main id="content" tabIndex={-1}>
         {children}
@@ -97,6 +93,32 @@ function NamespaceNote(): ReactNode {
   );
 }
 
+/** Nothing is shown while the API server has not said who the user is. Each cluster may know the user by another name. */
+function UserName(): ReactNode {
+  const { cluster } = useConsole();
+  const [user, setUser] = useState("");
+  useEffect(() => {
+    let isWanted = true;
+    setUser("");
+    readOwnUser(cluster).then(
+      (name) => {
+        if (isWanted) {
+          setUser(name);
+        }
+      },
+      () => undefined,
+    );
+    return () => {
+      isWanted = false;
+    };
+  }, [cluster]);
+  return user === "" ? null : (
+    <span className="tw-masthead__user" title={`Signed in as ${user}`}>
+      {user}
+    </span>
+  );
+}
+
 function ThemeButton(): ReactNode {
   const [isDark, setDark] = useState(() => document.documentElement.classList.contains("pf-v6-theme-dark"));
   const turn = (): void => {
@@ -134,32 +156,4 @@ function SignOutButton(): ReactNode {
       Sign out
     </button>
   );
-}
-
-const isTyping = ({ target }: KeyboardEvent): boolean =>
-  target instanceof HTMLElement && target.closest("input, select, textarea, dialog") !== null;
-
-/** `/` finds, and `g` with a letter goes to a page. */
-function useKeys(): void {
-  const { cluster } = useConsole();
-  useEffect(() => {
-    let isGoing = false;
-    const take = (event: KeyboardEvent): void => {
-      if (isTyping(event) || event.ctrlKey || event.metaKey || event.altKey) {
-        return;
-      }
-      const place = isGoing ? PLACES.find(({ key }) => key === event.key) : undefined;
-      isGoing = event.key === "g";
-      if (place !== undefined) {
-        goTo(writePath({ cluster, place: { tag: place.tag } }));
-      } else if (event.key === "/") {
-        event.preventDefault();
-        document.getElementById("search")?.focus();
-      }
-    };
-    addEventListener("keydown", take);
-    return () => {
-      removeEventListener("keydown", take);
-    };
-  }, [cluster]);
 }

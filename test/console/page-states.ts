@@ -4,6 +4,7 @@ import { beginChangeTask, encodeChangeTask } from "../../src/decide/operations/c
 import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
 import { playScreen } from "../fixtures/played-screen.ts";
 import { ANSWER_REFUSED, type ConsoleBrowser, type Look, type OpenPage } from "./console-browser.ts";
+import { endSession, forgetSession, loseApiServer, loseConsoleServer, visitAsStranger } from "./played-troubles.ts";
 import { buildArrivals, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, buildSites, condition } from "./sample-installation.ts";
 
@@ -80,6 +81,38 @@ const pressing =
     }
   };
 
+const pressingInMore =
+  (name: string) =>
+  async (page: Page): Promise<void> => {
+    await openMore(page);
+    await press(page, name);
+  };
+
+const switchOver = pressing("Switch over to node-c", "Switch over");
+
+const shellStates = {
+  "sign-in": { path: "machines", act: visitAsStranger, says: "Sign in at login.example.org" },
+  "sign-in-refused": {
+    path: "machines",
+    act: async (page) => {
+      await visitAsStranger(page);
+      await fill(page, "Token", "two words");
+      await press(page, "Sign in");
+    },
+    says: /a token without spaces/,
+    isRefused: true,
+  },
+  "sign-in-laptop": { path: "machines", act: forgetSession, says: /^Open the address that/ },
+  "session-ended": { path: "machines/shop/web", act: endSession, says: "Sign in again", isRefused: true },
+  "console-away": {
+    path: "machines",
+    act: loseConsoleServer,
+    says: /^The console's server does not answer[.] What you/,
+  },
+  "api-away": { path: "machines/shop/web", act: loseApiServer, says: /^The API server does not answer[.] What you/ },
+  keys: { path: "machines", act: pressing("Keys"), says: "Leave a screen or a serial line" },
+} satisfies Record<string, PageState>;
+
 const machineStates = {
   machines: { path: "machines", says: "2 of 5 would stop if their node failed now." },
   "machines-none": { path: "machines", arrange: withNothing, says: "No virtual machine is protected yet" },
@@ -95,6 +128,43 @@ const machineStates = {
     path: "machines/shop/web",
     act: pressing("Switch over to node-c"),
     says: "Open connections stay open.",
+  },
+  "machine-fail-over": {
+    path: "machines/shop/web",
+    act: pressingInMore("Fail over"),
+    says: "Kill the primary of web?",
+  },
+  "machine-end-protection": {
+    path: "machines/shop/web",
+    act: pressingInMore("End protection"),
+    says: "End the protection of web?",
+  },
+  "machine-no-right": {
+    path: "machines/shop/web",
+    arrange: (api) => {
+      api.allowsChanges = false;
+    },
+    act: (page) => page.getByRole("button", { name: "Switch over to node-c", disabled: true }).focus(),
+    says: "You have no right to patch protectedvms in shop.",
+  },
+  "operation-waiting": { path: "machines/shop/web", act: switchOver, says: "Waiting for the operator." },
+  "operation-refused": {
+    path: "machines/shop/web",
+    act: async (page, api) => {
+      await switchOver(page);
+      await page.getByText("Waiting for the operator.").waitFor();
+      changeSample(api, "ProtectedVM", "web", { metadata: { annotations: { "twinrun.dev/switchover-to": "node-d" } } });
+    },
+    says: "Somebody else asked for node-d meanwhile.",
+  },
+  "operation-not-admitted": {
+    path: "machines/shop/web",
+    arrange: (api) => {
+      api.admit = ({ method }) => (method === "PATCH" ? "no changes during the stocktaking" : undefined);
+    },
+    act: switchOver,
+    says: "no changes during the stocktaking",
+    isRefused: true,
   },
   "machine-conditions": {
     path: "machines/shop/web",
@@ -124,7 +194,7 @@ const machineStates = {
     arrange: (api) => {
       api.onStream = () => (socket) => void playScreen(socket, 60);
     },
-    says: "Connected",
+    says: /^Connected[.]$/,
   },
   "screen-taken": {
     path: "machines/shop/web/screen",
@@ -132,6 +202,20 @@ const machineStates = {
       api.onStream = () => 409;
     },
     says: "Take it over",
+  },
+  "screen-forbidden": {
+    path: "machines/shop/web/screen",
+    arrange: (api) => {
+      api.onStream = () => 403;
+    },
+    says: /efused with 403/,
+  },
+  "screen-reconnecting": {
+    path: "machines/shop/web/screen",
+    arrange: (api) => {
+      api.onStream = () => 503;
+    },
+    says: "Connecting again.",
   },
   serial: {
     path: "machines/shop/web/serial",
@@ -341,7 +425,7 @@ const formStates = {
   },
 } satisfies Record<string, PageState>;
 
-export const pageStates = { ...machineStates, ...clusterStates, ...recoveryStates, ...formStates };
+export const pageStates = { ...shellStates, ...machineStates, ...clusterStates, ...recoveryStates, ...formStates };
 export type StateName = keyof typeof pageStates;
 
 /** Opens the page in a fresh sample cluster, and resolves when it is in that state. */

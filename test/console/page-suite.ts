@@ -28,23 +28,28 @@ export function describePages(title: string, defineTests: (browser: () => Consol
   });
 }
 
+/** Examines a page as it is now: light, dark, on a phone, and for the keyboard. */
+export async function expectRight(page: Page, said: readonly string[]): Promise<void> {
+  const light = await listDefects(page);
+  // A dialog keeps the user from the button that does this.
+  await page.evaluate("document.documentElement.classList.add('pf-v6-theme-dark')");
+  const dark = await listDefects(page);
+  await page.setViewportSize({ width: 390, height: 844 });
+  const narrow = await listDefects(page);
+  // The way into a terminal is the button "Use the keyboard", see keys.test.ts.
+  const unreachable = (await listUnreachable(page)).filter((each) => !each.includes("xterm-helper-textarea"));
+  expect({ light, dark, narrow, unreachable, said }).toEqual({
+    light: [],
+    dark: [],
+    narrow: [],
+    unreachable: [],
+    said: [],
+  });
+}
+
 export function testStates(browser: () => ConsoleBrowser, names: readonly StateName[]): void {
   test.each(names)("%s is right light, dark and on a phone, and the keyboard reaches all of it", async (name) => {
     const { page, said } = await openState(browser(), name);
-    const light = await listDefects(page);
-    // A dialog keeps the user from the button that does this.
-    await page.evaluate("document.documentElement.classList.add('pf-v6-theme-dark')");
-    const dark = await listDefects(page);
-    await page.setViewportSize({ width: 390, height: 844 });
-    const narrow = await listDefects(page);
-    // A screen and a terminal give the Tab key to the guest.
-    const unreachable = name === "screen" || name === "serial" ? [] : await listUnreachable(page);
-    expect({ light, dark, narrow, unreachable, said }).toEqual({
-      light: [],
-      dark: [],
-      narrow: [],
-      unreachable: [],
-      said: [],
-    });
+    await expectRight(page, said);
   });
 }

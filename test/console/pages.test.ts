@@ -1,10 +1,40 @@
 /** The pages in a real browser: what they show and do, and that they say nothing wrong in any state, light, dark and on a phone. */
+import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
+import { type Page } from "playwright-core";
 import { type WebSocket } from "ws";
+import { type CallRequest } from "../../src/api/console-protocol.ts";
+import { type Json, readText } from "../../src/lib/json-merge.ts";
+import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
 import { playScreen, type PlayedScreen } from "../fixtures/played-screen.ts";
 import { findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { openState, press } from "./page-states.ts";
 import { describePages, see, testStates } from "./page-suite.ts";
-import { buildHarmfulCluster, buildManyVms, changeSample, HARMFUL } from "./sample-clusters.ts";
+import { buildHarmfulCluster, buildManyVms, changeSample, findSample, HARMFUL } from "./sample-clusters.ts";
+
+/**
+ * Confirms the change of web's hardware, while somebody else's patches of the machine arrive, one just before each attempt of the
+ * page. The played API server compares no versions, so that is done here.
+ */
+async function changeAgainst(page: Page, api: PlayedApiServer, patches: Json[]): Promise<void> {
+  await page.route("**/api/call", (route) => {
+    const asked = route.request().postDataJSON() as CallRequest;
+    const version = asked.verb === "patch" ? readText(asked.patch, "metadata", "resourceVersion") : undefined;
+    if (version === undefined) {
+      return route.continue();
+    }
+    for (const patch of patches.splice(0, 1)) {
+      changeSample(api, "VirtualMachine", "web", patch);
+    }
+    return version === readText(findSample(api, "VirtualMachine", "web"), "metadata", "resourceVersion")
+      ? route.continue()
+      : route.fulfill({ status: 409, json: { code: "Conflict", says: "the object has been modified" } });
+  });
+  await press(page, "Change it");
+  await page.getByRole("dialog").getByRole("button", { name: "Change it" }).click();
+}
+
+const withMemory = (guest: string) => ({ spec: { template: { spec: { domain: { memory: { guest } } } } } });
 
 describePages("the console's pages", (browser) => {
   // One state of each sort of page; test/e2e/long/console-states.test.ts has all.
@@ -17,6 +47,7 @@ describePages("the console's pages", (browser) => {
     "create-wrong",
     "change-unprotected",
     "check",
+    "serial",
   ]);
 
   test("a switchover is asked first, sent as the command line sends it, and followed to its end", async () => {
@@ -66,12 +97,43 @@ describePages("the console's pages", (browser) => {
     await page.locator("html.pf-v6-theme-dark").waitFor();
   });
 
-  test("who has no right is told so where the button is", async () => {
+  test("who has no right is told so where the button is, also on a phone", async () => {
     browser().api.allowsChanges = false;
-    const { page } = await browser().openPage("machines/shop/web");
-    const button = page.getByRole("button", { name: "Switch over to node-c" });
-    await page.getByTitle("You have no right to patch protectedvms in shop.").first().waitFor();
-    expect(await button.getAttribute("aria-disabled")).toBe("true");
+    const { page } = await browser().openPage("machines/shop/web", { width: 390 });
+    await page.getByText("More", { exact: true }).click();
+    const button = page.getByRole("button", { name: "End protection", disabled: true });
+    expect((await button.boundingBox())?.x).toBeGreaterThanOrEqual(0);
+    await button.click({ force: true });
+    const reason = page.getByText("You have no right to delete protectedvms in shop.").filter({ visible: true });
+    const { x = -1, y = -1, width = 0, height = 0 } = (await reason.boundingBox()) ?? {};
+    expect([x >= 0, y >= 0, x + width <= 390, y + height <= 844]).toEqual([true, true, true, true]);
+    expect([await page.getByRole("dialog").count(), ...(await listDefects(page))]).toEqual([0]);
+  });
+
+  test("the frame says who is signed in, and the console's version", async () => {
+    const { version } = JSON.parse(readFileSync(new URL("../../package.json", import.meta.url), "utf8")) as Json;
+    const { page } = await browser().openPage("machines");
+    await page.getByRole("banner").getByText("anna").waitFor();
+    await see(page, `Console ${String(version)}`);
+  });
+
+  test("a change of hardware that meets other writers of the machine is worked out anew", async () => {
+    const { api } = browser();
+    const { page } = await openState(browser(), "change-unprotected");
+    const renamed = { spec: { template: { spec: { hostname: "www" } } } };
+    await changeAgainst(page, api, [{ status: { ready: true } }, renamed]);
+    await see(page, "Restart and protect");
+    expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("8Gi"));
+    expect(findSample(api, "VirtualMachine", "web")).toMatchObject(renamed);
+  });
+
+  test("a change of hardware is not made if it has become another one than the user agreed to", async () => {
+    const { api } = browser();
+    const { page } = await openState(browser(), "change-unprotected");
+    await changeAgainst(page, api, [withMemory("16Gi")]);
+    await see(page, "Somebody else has changed web meanwhile.");
+    await see(page, "Memory: 8Gi instead of 16Gi.");
+    expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("16Gi"));
   });
 
   test("who may see one namespace looks there", async () => {
@@ -153,8 +215,14 @@ describePages("the console's pages", (browser) => {
     await page.getByRole("button", { name: "Type it" }).click();
     await findOne(() => screens[0]?.keys.includes(0x42));
     expect(screens[0]?.keys).toEqual([0x61, 0xffe1, 0x42]);
-    sockets[0]?.close(4_001, "the guest runs on node-c now");
+    sockets[0]?.close(4_001, "the guest runs on node-c now: connect again");
     await showsGrey(150);
+    await see(page, "The guest runs on node-c now; connected again.");
+    sockets[1]?.terminate();
+    await see(page, /^Connected again[.]$/);
+    // The lost node had the connection, too, so only the status tells where the guest is.
+    changeSample(browser().api, "ProtectedVM", "web", { status: { primary: { node: "node-d" } } });
+    await see(page, "The guest runs on node-d now; connected again.");
     expect(said).toEqual([]);
   });
 

@@ -21,6 +21,7 @@ const OF_THE_MANUAL: readonly StateName[] = [
     "change-unprotected",
   ] as const),
   ...(["nodes", "sites", "recovery", "points", "recover", "faults", "incidents", "activity", "doctor"] as const),
+  ...(["check", "sign-in"] as const),
 ];
 /** The manual shows the top of a long page. */
 const HEIGHT_MAX = 1_150;
@@ -47,7 +48,7 @@ try {
     // The page scrolls inside its frame, so the window has to be as tall as what is in it.
     await page.setViewportSize({ width, height: 520 });
     const height = await page.evaluate<number>(
-      "(main => innerHeight + main.scrollHeight - main.clientHeight)(document.querySelector('main'))",
+      "(main => document.documentElement.scrollHeight + main.scrollHeight - main.clientHeight)(document.querySelector('main'))",
     );
     await page.setViewportSize({ width, height: asked.length === 0 ? Math.min(height, HEIGHT_MAX) : height });
     await page.evaluate("document.querySelector('main').scrollTo(0, 0)");

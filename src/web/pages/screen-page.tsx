@@ -5,13 +5,14 @@ import { type SyntheticEvent, type ReactNode, useCallback, useRef, useState } fr
 import { useTitle } from "../live.tsx";
 import { type AttachStream, useGuestStream } from "../guest-stream.ts";
 import { Button } from "../parts/button.tsx";
+import { GuestFrame } from "../parts/guest-frame.tsx";
 import { StreamHead } from "../parts/stream-head.tsx";
-import { listKeyPresses, SHIFT_KEYSYM } from "../typed-text.ts";
+import { type ChordKey, KEY_CHORDS, listKeyPresses, SHIFT_KEYSYM } from "../typed-text.ts";
 import { type MachineAddress } from "../route.ts";
 
 type Screen = {
   scaleViewport: boolean;
-  sendCtrlAltDel(): void;
+  focus(): void;
   /** Without `isDown` the key is pressed and let go. */
   sendKey(keysym: number, code: string | null, isDown?: boolean): void;
   disconnect(): void;
@@ -24,38 +25,70 @@ export function ScreenPage({ namespace, name }: MachineAddress): ReactNode {
   const place = useRef<HTMLDivElement>(null);
   const screen = useRef<Screen | undefined>(undefined);
   const attach: AttachStream = useCallback((socket) => {
-    if (place.current === null) {
+    const frame = place.current;
+    if (frame === null) {
       return () => undefined;
     }
-    const shown = new Rfb(place.current, socket, { shared: true });
+    const shown = new Rfb(frame, socket, { shared: true });
     shown.scaleViewport = true;
     screen.current = shown;
+    if (document.activeElement === frame) {
+      shown.focus();
+    }
     return () => {
+      // Each connection has its own canvas. Between two the frame keeps the focus, or the page would act on what the user types.
+      if (frame.contains(document.activeElement)) {
+        frame.focus();
+      }
       shown.disconnect();
       screen.current = undefined;
     };
   }, []);
   const [state, connect] = useGuestStream({ stream: "screen", namespace, name }, attach);
+  const refused = state.phase === "open" ? undefined : "The screen is not connected.";
+  const enter = (): void => screen.current?.focus();
   return (
     <>
       <StreamHead title={`Screen of ${name}`} namespace={namespace} name={name} state={state} onConnect={connect}>
-        <Button
-          onPress={() => {
-            screen.current?.sendCtrlAltDel();
-          }}
-        >
-          Send Ctrl Alt Del
-        </Button>
-        <Button onPress={() => void place.current?.requestFullscreen()}>Full screen</Button>
+        <Button onPress={() => void place.current?.requestFullscreen().then(enter)}>Full screen</Button>
       </StreamHead>
-      <div className="tw-screen" ref={place} />
+      <GuestFrame place={place} refused={refused} onEnter={enter} onBlur={letKeysGo} />
+      <div className="tw-guest-keys" role="group" aria-labelledby="send-keys">
+        <span id="send-keys">Send</span>
+        {Object.entries(KEY_CHORDS).map(([says, keys]) => (
+          <Button
+            key={says}
+            refused={refused}
+            onPress={() => {
+              sendChord(screen.current, keys);
+            }}
+          >
+            {says}
+          </Button>
+        ))}
+      </div>
       <TextForm
+        refused={refused}
         onType={(text) => {
           typeText(screen.current, text);
         }}
       />
     </>
   );
+}
+
+/** noVNC lets go of the keys that are down only when the window loses the focus. The Ctrl of Ctrl+] would stay down in the guest. */
+function letKeysGo(): void {
+  dispatchEvent(new Event("blur"));
+}
+
+function sendChord(screen: Screen | undefined, keys: readonly ChordKey[]): void {
+  for (const [keysym, code] of keys) {
+    screen?.sendKey(keysym, code, true);
+  }
+  for (const [keysym, code] of keys.toReversed()) {
+    screen?.sendKey(keysym, code, false);
+  }
 }
 
 function typeText(screen: Screen | undefined, text: string): void {
@@ -70,13 +103,17 @@ function typeText(screen: Screen | undefined, text: string): void {
   }
 }
 
+type TextFormProps = { readonly refused: string | undefined; readonly onType: (text: string) => void };
+
 /** A form that types text which cannot be pasted into a screen, such as a long password. */
-function TextForm({ onType }: { readonly onType: (text: string) => void }): ReactNode {
+function TextForm({ refused, onType }: TextFormProps): ReactNode {
   const [text, setText] = useState("");
   const send = (event: SyntheticEvent): void => {
     event.preventDefault();
-    onType(text);
-    setText("");
+    if (refused === undefined) {
+      onType(text);
+      setText("");
+    }
   };
   return (
     <form className="tw-filter" onSubmit={send}>
@@ -89,9 +126,9 @@ function TextForm({ onType }: { readonly onType: (text: string) => void }): Reac
           setText(target.value);
         }}
       />
-      <button type="submit" className="pf-v6-c-button pf-m-secondary">
+      <Button isSubmit refused={refused}>
         Type it
-      </button>
+      </Button>
     </form>
   );
 }

@@ -5,6 +5,7 @@ import "@xterm/xterm/css/xterm.css";
 import { type ReactNode, useCallback, useEffect, useRef } from "react";
 import { useTitle } from "../live.tsx";
 import { type AttachStream, useGuestStream } from "../guest-stream.ts";
+import { GuestFrame } from "../parts/guest-frame.tsx";
 import { StreamHead } from "../parts/stream-head.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -41,6 +42,7 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
     const fit = new FitAddon();
     opened.loadAddon(fit);
     opened.open(place.current);
+    opened.textarea?.setAttribute("tabindex", "-1"); // The terminal would keep a user who only tabs through the page.
     terminal.current = opened;
     const observer = new ResizeObserver(() => {
       fit.fit();
@@ -76,7 +78,11 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
         state={state}
         onConnect={connect}
       />
-      <div className="tw-screen" ref={place} />
+      <GuestFrame
+        place={place}
+        refused={state.phase === "open" ? undefined : "The serial line is not connected."}
+        onEnter={() => terminal.current?.focus()}
+      />
     </>
   );
 }

@@ -31,12 +31,14 @@ export function QuestionDialog(props: QuestionDialogProps): ReactNode {
   const close = (): void => {
     ref.current?.close();
   };
-  const isReady = (word === undefined || typed === word) && !isSending;
+  const untyped = word === undefined || typed === word ? undefined : `Type ${word} first.`;
+  const refused = isSending ? "It is under way." : untyped;
   const confirm = (event: SyntheticEvent): void => {
     event.preventDefault();
-    if (!isReady) {
+    if (refused !== undefined) {
       return;
     }
+    setTrouble("");
     setSending(true);
     onConfirm(closing.signal).then(close, (error: unknown) => {
       setTrouble((error as Error).message);
@@ -80,13 +82,9 @@ export function QuestionDialog(props: QuestionDialogProps): ReactNode {
           </p>
         )}
         <div className="tw-dialog__do">
-          <button
-            type="submit"
-            className={`pf-v6-c-button pf-m-${isDangerous ? "danger" : "primary"}${isReady ? "" : " pf-m-aria-disabled"}`}
-            aria-disabled={!isReady}
-          >
-            <span className="pf-v6-c-button__text">{verb}</span>
-          </button>
+          <Button look={isDangerous ? "danger" : "primary"} isSubmit refused={refused}>
+            {verb}
+          </Button>
           <Button look="link" onPress={close}>
             Cancel
           </Button>

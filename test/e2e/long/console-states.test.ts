@@ -1,8 +1,9 @@
 /** Every state of every page of the console in a real browser; `make test` has a few of them. */
 import { expect, test } from "@jest/globals";
+import { STREAM_CLOSES } from "../../../src/api/guest-streams.ts";
 import { listDefects } from "../../console/console-browser.ts";
 import { pageStates, type StateName } from "../../console/page-states.ts";
-import { describePages, see, testStates } from "../../console/page-suite.ts";
+import { describePages, expectRight, see, testStates } from "../../console/page-suite.ts";
 import { buildHarmfulCluster, HARMFUL, LONG_NAME } from "../../console/sample-clusters.ts";
 import { playWatchdog } from "../../console/sample-installation.ts";
 
@@ -16,7 +17,7 @@ describePages("every state of the console's pages", (browser) => {
       path,
     ]),
     ["machine", machine],
-    ...["yaml", "points", "check"].map((last) => [last, `${machine}/${last}`]),
+    ...["yaml", "points", "check", "screen", "serial", "export"].map((last) => [last, `${machine}/${last}`]),
     ["recover", `recover?guest=${encodeURIComponent(HARMFUL)}`],
     ["change", `${machine}/change`],
     ["protect", "protect"],
@@ -25,14 +26,21 @@ describePages("every state of the console's pages", (browser) => {
     const { api } = browser();
     api.clear();
     api.put(...buildHarmfulCluster({ nowMs: Date.now() }));
-    api.onStream = (_kind, query) => (socket) => {
-      playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() }, HARMFUL);
+    api.onStream = (kind, query) => (socket) => {
+      if (kind === "screen" || kind === "serial") {
+        socket.close(STREAM_CLOSES.takenOver, `${HARMFUL} has taken it over`);
+      } else {
+        playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() }, HARMFUL);
+      }
     };
     const { page, said } = await browser().openPage(path, { width: 390 });
     if (name === "recover") {
       expect(await page.getByLabel("Guest", { exact: true }).inputValue()).toBe(HARMFUL);
     } else if (name === "protect" || name === "create") {
       await page.locator("option", { hasText: HARMFUL }).first().waitFor({ state: "attached" });
+    } else if (name === "export") {
+      await see(page, `Export ${LONG_NAME}`);
+      await page.getByText("Asking the cluster where its disks are.").waitFor({ state: "detached" });
     } else {
       // On a phone the list has no column for nodes, which have the hostile names.
       await see(page, name === "machines" ? LONG_NAME : HARMFUL);
@@ -52,7 +60,8 @@ describePages("every state of the console's pages", (browser) => {
     await browser().api.close();
     for (const page of pages) {
       await see(page, /^The API server does not answer[.] What you see is .* old[.]$/);
-      expect([await page.locator(".tw-old").count(), ...(await listDefects(page))]).toEqual([1]);
+      expect(await page.locator(".tw-old").count()).toBe(1);
+      await expectRight(page, []);
     }
   });
 });

@@ -217,24 +217,17 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     say(
       `the status says it after ${String(writtenMs)} ms, the page after ${String(toldMs)} ms; the screen goes on after ${String(screenMs)} ms`,
     );
-    expect(await screen.getByRole("status").first().textContent()).toMatch(/^Connected/);
+    await see(screen, `The guest runs on ${heir} now; connected again.`);
     await Promise.all([machine.close(), screen.close()]);
     expect(toldMs).toBeLessThanOrEqual(toldMsMax);
     expect(screenMs).toBeLessThanOrEqual(screenMsMax);
   }
 
-  /** A change that meets one of KubeVirt's is refused as a conflict, and the user presses the button again. */
   async function confirm(page: Page, name: string): Promise<void> {
     await press(page, name);
     const dialog = page.getByRole("dialog");
-    const button = dialog.getByRole("button", { name, exact: true });
-    await button.click();
-    await waitUntil(`"${name}" is done`, async () => {
-      if (await dialog.getByText(/has been modified/).isVisible()) {
-        await button.click({ timeout: 1_000 }).catch(() => undefined);
-      }
-      return !(await dialog.isVisible());
-    });
+    await dialog.getByRole("button", { name, exact: true }).click();
+    await dialog.waitFor({ state: "detached" });
   }
 
   /** The memory of each side of a machine, in whichever namespace the side is. */

@@ -1,0 +1,161 @@
+/** The console without a mouse. No test here clicks, and none sets the focus by itself. */
+import { expect, test } from "@jest/globals";
+import { type Locator, type Page } from "playwright-core";
+import { type WebSocket } from "ws";
+import { playScreen } from "../fixtures/played-screen.ts";
+import { type ConsoleBrowser, findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { describePages, see } from "./page-suite.ts";
+import { findSample } from "./sample-clusters.ts";
+
+const [CTRL, ALT, TAB] = [0xffe3, 0xffe9, 0xff09];
+const TABS_MAX = 60;
+
+const findButton = (page: Page, name: string): Locator => page.getByRole("button", { name, exact: true });
+const hasFocus = async (target: Locator): Promise<boolean> =>
+  (await target.and(target.page().locator(":focus")).count()) === 1;
+
+async function tabTo(target: Locator): Promise<void> {
+  await target.waitFor();
+  for (let presses = 0; presses < TABS_MAX && !(await hasFocus(target)); presses += 1) {
+    await target.page().keyboard.press("Tab");
+  }
+  expect(await hasFocus(target)).toBe(true);
+}
+
+async function tabAndEnter(target: Locator): Promise<void> {
+  await tabTo(target);
+  await target.page().keyboard.press("Enter");
+}
+
+const showsGrey = (page: Page, grey: number): Promise<void> =>
+  waitUntil(
+    page,
+    `document.querySelector(".tw-screen canvas")?.getContext("2d").getImageData(5, 5, 1, 1).data[0] === ${grey}`,
+  );
+
+/** The first connection is 100 grey, and each further one 50 lighter. `keys` has the keysyms of all of them. */
+async function openScreen(browser: ConsoleBrowser) {
+  const sockets: WebSocket[] = [];
+  const screens: ReturnType<typeof playScreen>[] = [];
+  browser.api.onStream = () => (socket) => {
+    screens.push(playScreen(socket, 100 + 50 * sockets.length));
+    sockets.push(socket);
+  };
+  const { page, said } = await browser.openPage("machines/shop/web/screen");
+  await showsGrey(page, 100);
+  const received: Buffer[] = [];
+  sockets[0]?.on("message", (data: Buffer) => void received.push(data));
+  /** The KeyEvent of RFB for a key that goes up. */
+  const isLetGo = (keysym: number): boolean =>
+    Buffer.concat(received).includes(Buffer.of(4, 0, 0, 0, 0, 0, keysym >> 8, keysym & 0xff));
+  return { page, said, sockets, isLetGo, listKeys: () => screens.flatMap(({ keys }) => keys) };
+}
+
+describePages("the console by keyboard", (browser) => {
+  test("a screen gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
+    const { page, said, sockets, isLetGo, listKeys } = await openScreen(browser());
+    await see(page, "Ctrl+] gives the keyboard back to this page.");
+    const enter = findButton(page, "Use the keyboard");
+    await tabAndEnter(enter);
+    await page.keyboard.type("gn/");
+    await page.keyboard.press("Tab");
+    await page.keyboard.press("Control+]");
+    await findOne(() => isLetGo(CTRL));
+    expect(listKeys()).toEqual([0x67, 0x6e, 0x2f, TAB, CTRL]);
+    expect(await hasFocus(enter)).toBe(true);
+
+    await page.keyboard.press("Enter");
+    const { onStream } = browser().api;
+    browser().api.onStream = () => 503;
+    sockets[0]?.close(4_001, "the guest runs on node-c now: connect again");
+    await see(page, "Connecting again.");
+    await page.keyboard.type("gn/?");
+    browser().api.onStream = onStream;
+    await showsGrey(page, 150);
+    await page.keyboard.type("x");
+    await findOne(() => listKeys().at(-1) === 0x78);
+    expect([page.url().endsWith("/screen"), await page.getByRole("dialog").count(), ...said]).toEqual([true, 0]);
+  });
+
+  test("keys that a browser keeps for itself are sent by buttons", async () => {
+    const { page, isLetGo, listKeys } = await openScreen(browser());
+    for (const name of ["Ctrl Alt Del", "Ctrl Alt F1", "Ctrl Alt F2", "Ctrl Alt F7", "Alt Tab", "Windows key"]) {
+      await tabAndEnter(findButton(page, name));
+    }
+    await findOne(() => isLetGo(0xffeb));
+    const withCtrlAlt = [0xffff, 0xffbe, 0xffbf, 0xffc4].flatMap((last) => [CTRL, ALT, last]);
+    expect(listKeys()).toEqual([...withCtrlAlt, ALT, TAB, 0xffeb]);
+    expect(listKeys().filter((keysym) => !isLetGo(keysym))).toEqual([]);
+  });
+
+  test("a serial line gets every key until Ctrl+]", async () => {
+    let typed = "";
+    browser().api.onStream = () => (socket) => {
+      socket.on("message", (data: Buffer) => (typed += data.toString()));
+    };
+    const { page, said } = await browser().openPage("machines/shop/web/serial");
+    await see(page, "Connected.");
+    await see(page, "Ctrl+] gives the keyboard back to this page.");
+    const enter = findButton(page, "Use the keyboard");
+    await tabAndEnter(enter);
+    await page.keyboard.type("gn/?");
+    await page.keyboard.press("Tab");
+    await page.keyboard.press("Control+]");
+    expect(await hasFocus(enter)).toBe(true);
+    await page.keyboard.press("Enter");
+    await page.keyboard.type("x");
+    await findOne(() => typed.endsWith("x"));
+    expect([typed, ...said]).toEqual(["gn/?\tx"]);
+  });
+
+  test("a machine is protected", async () => {
+    const { page, said } = await browser().openPage("machines");
+    await see(page, "2 of 5 would stop");
+    await tabAndEnter(page.getByRole("link", { name: "Protect a machine" }));
+    await page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
+    await tabTo(page.getByLabel("Machine", { exact: true }));
+    await page.keyboard.type("shop/billing");
+    await tabTo(page.getByLabel(/^It may be restarted once/));
+    await page.keyboard.press("Space");
+    await tabAndEnter(findButton(page, "Check"));
+    await tabAndEnter(findButton(page, "Protect billing"));
+    await page.getByRole("heading", { name: "billing" }).waitFor();
+    expect(findSample(browser().api, "ProtectedVM", "billing")).toMatchObject({
+      metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
+      spec: { virtualMachineRef: { name: "billing" } },
+    });
+    expect(said).toEqual([]);
+  });
+
+  test("a refused button shows its reason while it has the focus", async () => {
+    browser().api.allowsChanges = false;
+    const { page } = await browser().openPage("machines/shop/web", { width: 390 });
+    const reason = page.getByText("You have no right to patch protectedvms in shop.").filter({ visible: true });
+    await tabTo(page.getByRole("button", { name: "Switch over to node-c", disabled: true }));
+    await reason.waitFor();
+    expect(await listDefects(page)).toEqual([]);
+    await page.keyboard.press("Escape");
+    await reason.waitFor({ state: "hidden" });
+    await page.keyboard.press("Enter");
+    await reason.waitFor();
+    await page.keyboard.press("Tab");
+    await reason.waitFor({ state: "hidden" });
+  });
+
+  test("? and a button list the keys, and / finds a machine from any page", async () => {
+    const { page, said } = await browser().openPage("nodes");
+    await see(page, "replication-1 to node-c");
+    const list = page.getByRole("dialog", { name: "Keys" });
+    await page.keyboard.press("?");
+    await list.getByText("Leave a screen or a serial line").waitFor();
+    await page.keyboard.press("Escape");
+    await list.waitFor({ state: "hidden" });
+    await tabAndEnter(findButton(page, "Keys"));
+    await tabAndEnter(findButton(page, "Close"));
+    await list.waitFor({ state: "hidden" });
+    expect(await hasFocus(findButton(page, "Keys"))).toBe(true);
+    await page.keyboard.type("/ledger");
+    await page.getByRole("link", { name: "ledger" }).waitFor();
+    expect([await page.getByLabel("Find a name").inputValue(), ...said]).toEqual(["ledger"]);
+  });
+});
