@@ -25,6 +25,7 @@ const OF_THE_MANUAL: readonly StateName[] = [
 ];
 /** The manual shows the top of a long page. */
 const HEIGHT_MAX = 1_150;
+const HIDDEN_HEIGHT = "(main => main.scrollHeight - main.clientHeight)(document.querySelector('main'))";
 
 const [directory = "docs/pictures", ...words] = process.argv.slice(2);
 const asked = words.filter((word): word is StateName => word in pageStates);
@@ -47,9 +48,12 @@ try {
     const wrong = [...said, ...(await listDefects(page))];
     // The page scrolls inside its frame, so the window has to be as tall as what is in it.
     await page.setViewportSize({ width, height: 520 });
-    const height = await page.evaluate<number>(
-      "(main => document.documentElement.scrollHeight + main.scrollHeight - main.clientHeight)(document.querySelector('main'))",
-    );
+    let height = await page.evaluate<number>("document.documentElement.scrollHeight");
+    // A guest's screen grows with the window, so one look is not enough.
+    for (let looks = 0; looks < 12; looks += 1) {
+      height += await page.evaluate<number>(HIDDEN_HEIGHT);
+      await page.setViewportSize({ width, height });
+    }
     await page.setViewportSize({ width, height: asked.length === 0 ? Math.min(height, HEIGHT_MAX) : height });
     await page.evaluate("document.querySelector('main').scrollTo(0, 0)");
     const session = await page.context().newCDPSession(page);
