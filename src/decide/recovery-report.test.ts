@@ -108,6 +108,24 @@ function withLater(): Json {
   return { ...fresh, points: [{ ...newest, number: 8 }, newest, ...others] };
 }
 
+describe("while another site runs the guest", () => {
+  const away = { state: "standsStill", backlogBytes: 0, points: [], trouble: { reason: "Superseded", message: "ada" } };
+
+  test("the points and the last test stay listed, although no side has heard of them since it started", () => {
+    const { verdict, status } = report({ couriers: [away, away], previous: remember({}) }) ?? {};
+    expect(verdict?.reason).toBe("Superseded");
+    expect(status).toMatchObject({ points: courierStatus.points, lastTest: courierStatus.lastTest });
+  });
+
+  test("the side whose disks come back is heard before the other one", () => {
+    const returns = { ...away, state: "copying", trouble: { reason: "Superseded", message: "disk root is full" } };
+    expect(report({ couriers: [away, returns] })?.verdict).toMatchObject({
+      reason: "Superseded",
+      message: "the guest returns from another site: disk root is full",
+    });
+  });
+});
+
 describe("while the other side begins to send the points", () => {
   const begins = { ...first, state: "connecting" };
 

@@ -84,14 +84,24 @@ function findTimeLeft({ previous, said, nowMs }: Situation): number | undefined 
   return leftMs > 0 ? leftMs : undefined;
 }
 
-function judgeSuperseded({ courier }: Situation): RecoveryVerdict | undefined {
+function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefined {
   if (courier === undefined || !isSuperseded(courier)) {
     return undefined;
+  }
+  const returning = findReturn(view);
+  if (returning !== undefined) {
+    return { status: "False", reason: "Superseded", message: `the guest returns from another site: ${returning}` };
   }
   const message =
     `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; to go on here ` +
     "instead, end the guest there, then take spec.disasterRecovery away";
   return { status: "False", reason: "Superseded", message };
+}
+
+/** What the side says whose disks come back from the vault. The other side knows only that the guest is away. */
+function findReturn(view: PairView | undefined): string | undefined {
+  const couriers = (view?.sides ?? []).flatMap(({ report, isSilent }) => (isSilent ? [] : (report?.courier ?? [])));
+  return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
 }
 
 /** What was told to the agents once goes on, whatever becomes of the credentials. */
@@ -187,9 +197,9 @@ function findUnmet(
   };
 }
 
-/** A courier that has not heard from the vault yet knows of no points, which does not mean that there are none. */
+/** A courier that the vault has not welcomed yet knows of no points, which does not mean that there are none. */
 const hasHeardVault = (courier: Courier | undefined): courier is Courier =>
-  courier !== undefined && (courier.points.length > 0 || courier.state !== "connecting");
+  courier !== undefined && (courier.points.length > 0 || (courier.state !== "connecting" && !isSuperseded(courier)));
 
 function listPoints(courier: Courier | undefined, previous: DisasterRecoveryStatus | undefined): Courier["points"] {
   return hasHeardVault(courier) ? courier.points : (previous?.points ?? []);

@@ -94,6 +94,13 @@ test("a guest that runs at another site is not booted, and its engine is told by
   expect(await hears("guestFailed")).toMatchObject({ message: expect.stringMatching(/ada .* another site \(fire\)/) });
   expect(await hears("superseded")).toMatchObject({ by: "ada", reason: "fire" });
   expect(host.listQemus()).toEqual([]);
+  // No courier runs for a guest that does not, and the side says it all the same.
+  expect(findCouriers()).toEqual([]);
+  expect((await host.guest("web"))?.recovery).toMatchObject({
+    state: "standsStill",
+    trouble: { reason: "Superseded", message: expect.stringMatching(/^ada .* \(fire\)$/) },
+  });
+  expect((await host.ask("GET", "/metrics"))?.body).toMatch(/^twinrun_recovery_trouble\{.*"Superseded"\} 1$/m);
 });
 
 test("one that is to run here all the same boots, until that is no longer wanted, or nobody wants points of it", async () => {
@@ -139,6 +146,7 @@ test("a guest that ran elsewhere when its vault was heard last is not booted whi
       .find(({ message }) => message.tag === "guestFailed" || message.tag === "guestFound"),
   );
   expect(next.message).toMatchObject({ tag: "guestFailed", message: expect.stringContaining("ada") });
+  expect((await host.guest("web"))?.recovery).toMatchObject({ state: "connecting", trouble: { reason: "Superseded" } });
 });
 
 test("a guest whose vault is away boots all the same, and the log says so", async () => {

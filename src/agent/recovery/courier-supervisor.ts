@@ -24,6 +24,7 @@ import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
 import { type EngineProgram } from "../engine-process.ts";
 import { keepOtherSite, readOtherSite } from "./site-memory.ts";
+import { reportReturn, reportSuperseded } from "./superseded-report.ts";
 
 export type CourierSupervisorOptions = {
   readonly node: string;
@@ -54,6 +55,8 @@ type Guest = {
   stopping: NodeJS.Timeout | undefined;
   /** Where the guest runs according to the vault's last answer; undefined until there is an answer. */
   said: Whereabouts | null | undefined;
+  /** Whether the vault has answered the last question. */
+  isHeard: boolean;
   /** What the engine was told. It hears of no other site if the policy lets the guest run on here. */
   otherSite: Whereabouts | null | undefined;
   /** Set while the guest's disks come back from the vault. */
@@ -129,6 +132,7 @@ export class CourierSupervisor {
           courier: undefined,
           stopping: undefined,
           said: undefined,
+          isHeard: true,
           otherSite: undefined,
           returning: undefined,
         });
@@ -160,16 +164,22 @@ export class CourierSupervisor {
     }
   }
 
-  /** Undefined where no points are sent from here. */
+  /** Undefined where no points are sent from here, unless another site runs the guest. */
   readReport(guest: string): CourierReport | undefined {
-    const { courier, returning } = this.#guests.get(guest) ?? {};
-    return returning?.courier.report ?? courier?.report;
+    const { courier, returning, said = null, isHeard = true } = this.#guests.get(guest) ?? {};
+    if (said === null) {
+      return courier?.report;
+    }
+    return returning === undefined
+      ? (courier?.report ?? reportSuperseded(said, isHeard))
+      : reportReturn(said, returning.courier.report);
   }
 
   list(): readonly GuestRecovery[] {
-    return [...this.#guests].flatMap(([guest, { order, courier }]) => {
-      const report = courier?.report;
-      return courier === undefined || report === undefined ? [] : [{ guest, order, courierPid: courier.pid, report }];
+    return [...this.#guests].flatMap(([guest, { order, courier, returning }]) => {
+      const report = this.readReport(guest);
+      const courierPid = (returning?.courier ?? courier)?.pid ?? null;
+      return report === undefined ? [] : [{ guest, order, courierPid, report }];
     });
   }
 
@@ -192,10 +202,12 @@ export class CourierSupervisor {
       log.warn({ guest, error }, says);
       return remembered;
     });
-    if (said?.returnPoint !== undefined && this.#mayReturn(known)) {
-      return (await this.#bringBack(guest, known, said.returnPoint)) ? undefined : said;
+    // Heard before any disk is written: a host that loses its power meanwhile must not boot from half of a return.
+    const site = said === undefined ? null : this.#hear(guest, said);
+    if (site?.returnPoint !== undefined && this.#mayReturn(known)) {
+      return (await this.#bringBack(guest, known, site.returnPoint)) ? undefined : site;
     }
-    return said === undefined ? undefined : (this.#hear(guest, said) ?? undefined);
+    return site ?? undefined;
   }
 
   close(): void {
@@ -219,7 +231,7 @@ export class CourierSupervisor {
         }
       },
       onReport: () => {
-        const { state = "connecting" } = this.readReport(guest) ?? {};
+        const { state = "connecting" } = this.#guests.get(guest)?.courier?.report ?? {};
         if (state !== "connecting" && state !== "standsStill") {
           this.#hear(guest, null); // The vault accepts points, so no other site runs the guest.
         }
@@ -279,8 +291,15 @@ export class CourierSupervisor {
     }
   }
 
-  #ask(known: Guest, timeoutMs: number): Promise<Whereabouts | null> {
-    return askForOtherSite({ order: known.order, takesBack: this.#mayReturn(known), timeoutMs });
+  async #ask(known: Guest, timeoutMs: number): Promise<Whereabouts | null> {
+    try {
+      const said = await askForOtherSite({ order: known.order, takesBack: this.#mayReturn(known), timeoutMs });
+      known.isHeard = true;
+      return said;
+    } catch (error) {
+      known.isHeard = false;
+      throw error;
+    }
   }
 
   /** A guest that ran on here cannot return: nobody would know which of its two histories to keep. */
@@ -340,6 +359,7 @@ export class CourierSupervisor {
     if (JSON.stringify(known.said) !== JSON.stringify(said)) {
       known.said = said;
       keepOtherSite({ guest, order: known.order }, said, this.#options.log);
+      this.#options.onChanged(guest);
     }
     if (said?.returnPoint === undefined) {
       known.returning?.end(false);
