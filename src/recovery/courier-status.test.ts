@@ -28,6 +28,17 @@ test("a clock that is set back neither makes points younger nor keeps the next o
   expect(status.viewCut(60, after(30, -3600))).toMatchObject({ ageMs: 20_000, sinceCutMs: 20_000 });
 });
 
+test("a test of which the vault knows neither success nor failure is not reported as one that failed", () => {
+  const failed = { at: pointAt(5).at, passed: false, message: "No bootable device" };
+  const unknown = { ...failed, isUnknown: true, message: "nothing was seen" };
+  const status = new CourierStatus();
+  const points = [unknown, failed].map((each) => ({ ...pointAt(1), test: each }));
+  status.whenHeard({ points, outlook: { lastTest: unknown, fullInDays: 2 }, nowMs: startMs }, after(9));
+  const report = status.report(60, after(10));
+  expect(report.points.map((point) => point.test)).toEqual([undefined, failed]);
+  expect([report.lastTest, report.fullInDays]).toEqual([undefined, 2]);
+});
+
 test("what is on its way belongs to the backlog, and a line that is too slow for it is named with what it needs", () => {
   const status = new CourierStatus();
   status.whenCut(0, after(0));

@@ -23,6 +23,8 @@ type VaultNews = Pick<Extract<FromVault, { tag: "welcome" }>, "points" | "outloo
 const TOO_SOON = "the point was cut before that could be done";
 const NOTHING: Backlog = { loggedBytes: 0, markedBytes: 0 };
 
+const isVerdict = (test: PointSummary["test"]): boolean => test !== undefined && test.isUnknown !== true;
+
 export class CourierStatus {
   state: CourierReport["state"] = "connecting";
   /** The id of the newest point at the vault, as far as this courier knows. */
@@ -52,8 +54,10 @@ export class CourierStatus {
   #failure: CourierFailure | undefined;
 
   whenHeard({ points, outlook = {}, nowMs }: VaultNews, now: Now): void {
-    this.#points = points;
-    this.#outlook = outlook;
+    // A site's status has only "passed" and "failed". A test that could tell neither must not look like a failure there.
+    this.#points = points.map(({ test, ...point }) => (isVerdict(test) ? { ...point, test } : point));
+    const { lastTest, ...others } = outlook;
+    this.#outlook = isVerdict(lastTest) ? outlook : others;
     this.#clockSkewMs = Math.round(nowMs - now.wallMs);
     this.#pointSinceMs ??= now.monotonicMs;
     this.#failure = undefined;

@@ -120,6 +120,7 @@ test("a guest that is too large for this computer is not tried, and that is said
     isUnknown: true,
     message: expect.stringMatching(/^unknown: not tried/),
   });
+  expect(vault.outlookOf(guest, Infinity).lastTest).toMatchObject({ isUnknown: true });
 });
 
 test("by the schedule each guest has its turn once", async () => {

@@ -161,6 +161,7 @@ export class Vault implements VaultHost {
       lastTest: lastTest && {
         at: lastTest.at,
         passed: lastTest.result === "Passed",
+        ...(lastTest.result === "Unknown" ? { isUnknown: true } : {}),
         message: lastTest.message.slice(0, TEST_MESSAGE_LENGTH_MAX),
       },
     };
