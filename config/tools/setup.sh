@@ -49,6 +49,8 @@ requirements=(
   "cpio cpio"
   "xz xz-utils"
   "mke2fs e2fsprogs"
+  "syslinux syslinux"
+  "mformat mtools"
   "unshare util-linux"
   "virsh libvirt-clients"
   "/usr/lib/*/libvirt/connection-driver/libvirt_driver_qemu.so libvirt-daemon-driver-qemu"

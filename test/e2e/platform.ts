@@ -35,6 +35,8 @@ export type PlatformOptions = {
   readonly kinds: readonly GuestKind[];
   /** Images in containers, for guests whose disks live in the pod. */
   readonly containerDisks?: readonly GuestKind[];
+  /** Disk images by their names, which volumes can be filled from; see kubevirt/data-volumes.ts. */
+  readonly webImages?: Readonly<Record<string, string>>;
   /** docker-archives with the images of Twinrun; the lab's own when left out. */
   readonly images?: readonly string[];
   /** Installs the chart on a cluster with KubeVirt; as the lab does when left out. */
@@ -63,7 +65,7 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
   const launcher = await provideLauncherImage(say);
   const own = options.images ?? (await provideTwinrunImages(say));
   const images = [launcher.archive, ...own, ...releases.flatMap((each) => each.images)];
-  const disks: Record<string, string> = {};
+  const disks: Record<string, string> = { ...options.webImages };
   for (const kind of kinds) {
     images.push(await provideKernelImage(kind, say));
     const { rootDisk } = await provideImage(kind, say);

@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=console`: a lab with machines in several states, and the web console's address. It stays until a key is pressed;
- * without a terminal it checks what the console shows, and ends.
+ * `make demo CHAPTER=console`: a lab with machines in several states, and the addresses of the web console, in the cluster and on this
+ * computer. It stays until a key is pressed; without a terminal it checks what the consoles show, and ends.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -17,8 +17,12 @@ import { summarizeProtection } from "../../../src/decide/operations/protection-s
 import { type ShownVm } from "../../../src/decide/operations/shown-vms.ts";
 import { buildMachine, buildProtectedGuest, type ManifestWish } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
+import { WEB_IMAGES } from "../../lab/kubernetes/kubevirt/data-volumes.ts";
+import { askLab, webImageName } from "../../lab/kubernetes/lab-socket.ts";
 import { type Check } from "../checks.ts";
 import { type ClusterDemo, inLab, tellChapter } from "../cluster-demo.ts";
+import { checkSignIn, entrance, newcomerObjects, type Welcome, welcomeNewcomer } from "../newcomer.ts";
+import { PowerPage } from "../power-page.ts";
 
 const FILE = "console.yaml";
 const readyMsMax = 300_000;
@@ -46,33 +50,50 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
     "Four machines: fault tolerant, highly available, one that asks for nodes that do not exist, one without Twinrun",
   );
   const plain = buildMachine({ name: "billing", kind: "busybox", address: "10.77.0.65" });
-  await demo.apply(FILE, ...machines.map(buildProtectedGuest), plain);
+  await demo.apply(FILE, ...machines.map(buildProtectedGuest), plain, ...newcomerObjects);
   await cluster.waitUntilReady("web", readyMsMax);
   narrator.announce("web changes sides once, so that its page has something to tell");
   await shell.show(`kubectl twinrun switchover web ${inShop}`);
-  const { status } = await cluster.waitUntilReady("web", readyMsMax);
+  await cluster.waitUntilReady("web", readyMsMax);
   await cluster.waitUntilReady("mail", readyMsMax);
   await shell.show(`kubectl twinrun status ${inShop}`);
-  narrator.announce("The console");
+  narrator.announce("The console, in the cluster and on this computer");
+  const welcome = await welcomeNewcomer(demo);
+  const power = await PowerPage.open(["node-a", "node-b"], (command, node) => askLab([command, node]));
   narrator.say("$ kubectl twinrun console --no-browser");
   const env = { ...process.env, KUBECONFIG: cluster.kubeconfigPath };
   const command = ["--pdeathsig", "TERM", plugin, "console", "--no-browser"];
   const server = spawn("setpriv", command, { env, stdio: ["ignore", "pipe", "inherit"] });
   try {
     const address = await readFirstLine(server.stdout);
-    const checks = judge(await listMachines(new URL(address)));
-    const node = status?.primary?.node ?? "";
-    narrator.table("Things to try", [
-      ["open", address],
-      ["protect", 'billing, with "Protect a machine"'],
-      ["cut the power", `open web and its screen; then, in another terminal: make lab-power-off NODE=${node}`],
-      ["give it back", `make lab-power-on NODE=${node}`],
-    ]);
+    const checks = [...judge(await listMachines(new URL(address))), await checkSignIn(welcome, "web")];
+    tellWay(demo, welcome, { laptop: address, power: power.address });
     await waitForKey(demo);
     return checks;
   } finally {
+    power.close();
     server.kill("SIGINT");
   }
+}
+
+function tellWay(
+  { narrator }: ClusterDemo,
+  welcome: Welcome,
+  addresses: Readonly<Record<"laptop" | "power", string>>,
+): void {
+  const form = `namespace ${tenantNamespace}, memory 128Mi, network lan, on node-a and node-b`;
+  narrator.say(`A token for the console:\n\n${welcome.token}\n`);
+  narrator.table("A way through the console, in a browser on this computer", [
+    ["1 sign in", `${welcome.address} (${entrance}); accept the lab's certificate, and paste the token`],
+    ["  or, without a token", addresses.laptop],
+    ["2 import", `"Import a machine": ${welcome.diskPath}`],
+    ["", form],
+    ["3 protect", '"Protect wiki", when its disk is there'],
+    ["4 cut the power", `of node-a, at ${addresses.power}`],
+    ["5 watch", "the page of wiki, and its screen"],
+    ["protect a machine that runs", 'billing, with "Protect a machine"'],
+    ["create a machine", `from the image ${WEB_IMAGES}/${webImageName}, with a disk of 1Gi`],
+  ]);
 }
 
 async function readFirstLine(input: NodeJS.ReadableStream): Promise<string> {

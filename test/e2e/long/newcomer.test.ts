@@ -2,32 +2,39 @@
  * A newcomer's path without a terminal, in Chromium before the chart's console with its two replicas: sign in, import a machine,
  * protect it, cut its node's power, watch, and export it again. The newcomer may edit one namespace, and nothing else.
  *
- * The guest is the lab's busybox, whose kernel the cluster has and a template names; its disk is imported.
+ * The guest is the lab's busybox on a disk that boots by itself, as in the demo's chapter. Random data after it make the import long.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdtempSync, rmSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Browser, type Locator, type Page } from "playwright-core";
-import { type KubeObject } from "../../../src/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { mergeJson } from "../../../src/lib/json-merge.ts";
 import { findChromium } from "../../console/console-browser.ts";
 import { launchTrusting } from "../../fixtures/trusting-chromium.ts";
-import { buildProtectedGuest } from "../guest-manifests.ts";
+import { bootDiskBytes, writeBootDisk } from "../../lab/boot-disk.ts";
+import { type Client, startClient } from "../../lab/clients/client-process.ts";
+import { LabClient } from "../../lab/kubernetes/lab-client.ts";
+import { installConsole } from "../chart-console.ts";
 import { kubectl } from "../kubectl.ts";
-import { chartValues, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
 const guest = "billing";
-const nodePort = 30_443;
-/** The browser comes in at this node, which stays on, as a load balancer would. */
-const entrance = "node-c";
-/** What is looked at here is not how fast a fault is noticed, and a browser shares the processors with the guest. */
-const detectionTimeoutMs = 5_000;
+const guestAddress = "10.77.0.64";
+
+/** Resolves when the guest has answered some more requests. */
+async function awaitReplies(client: Client): Promise<void> {
+  const wantedCount = client.progress.repliesCount + 20;
+  while (client.progress.repliesCount < wantedCount) {
+    await Promise.race([sleep(100), client.result]);
+    expect(client.progress.faultsCount).toBe(0);
+  }
+}
 
 describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
   let platform: Platform;
@@ -56,26 +63,16 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-newcomer-"));
-    writeFileSync(file("source.raw"), randomBytes(120 * MIB));
+    await writeBootDisk(file("source.raw"), guestAddress, say);
+    appendFileSync(file("source.raw"), randomBytes(120 * MIB - bootDiskBytes));
     truncateSync(file("source.raw"), 192 * MIB);
     qemuImg("convert", "-f", "raw", "-O", "qcow2", "source.raw", "billing.qcow2");
-    const whole = buildProtectedGuest({
-      name: guest,
-      kind: "busybox",
-      address: "10.77.0.64",
-      placement: {},
-      detectionTimeoutMs,
-    });
-    const withoutDisks = {
-      template: { spec: { volumes: null, domain: { devices: { disks: null } } } },
-      dataVolumeTemplates: null,
-    };
-    writeFileSync(
-      file("billing.json"),
-      JSON.stringify(mergeJson({ ...whole }, { spec: { virtualMachineTemplate: { spec: withoutDisks } } })),
-    );
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
-    await installConsole();
+    platform = await startPlatform({ store: "lease", kinds: [], say });
+    const installed = await installConsole(platform, { store: "lease", entrance: "node-c", say });
+    address = installed.address;
+    browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
+    page = await browser.newPage({ reducedMotion: "reduce" });
+    page.setDefaultTimeout(faultMsMax / 5);
     await create(tenantNamespace, "serviceaccount", "newcomer");
     await create(tenantNamespace, "rolebinding", "newcomer", "--clusterrole=edit", account);
   }, setUpMsMax);
@@ -86,27 +83,6 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     rmSync(directory, { recursive: true });
   }, faultMsMax);
 
-  async function installConsole(): Promise<void> {
-    const host = platform.lab.network.placeOf(entrance).address;
-    address = `https://${host}:${nodePort}`;
-    const certificate = await platform.lab.plane.authority.issue({
-      name: "console",
-      subject: "/CN=console",
-      hosts: [host],
-    });
-    const stringData = {
-      "tls.crt": readFileSync(certificate.certPath, "utf8"),
-      "tls.key": readFileSync(certificate.keyPath, "utf8"),
-    };
-    const metadata = { name: "console-tls", namespace: systemNamespace };
-    await platform.apply({ apiVersion: "v1", kind: "Secret", metadata, stringData } as KubeObject);
-    const values = { enabled: true, address, tlsSecret: metadata.name, service: { type: "NodePort", nodePort } };
-    await platform.installChart({ ...chartValues("lease"), console: values }, say);
-    browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), certificate);
-    page = await browser.newPage({ reducedMotion: "reduce" });
-    page.setDefaultTimeout(faultMsMax / 5);
-  }
-
   /** The newcomer signs in, and imports a disk while the console's pods are replaced. */
   async function signInAndImport(): Promise<void> {
     await page.goto(address);
@@ -116,9 +92,8 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     await button("Look there").click();
     await page.getByRole("link", { name: "Import a machine" }).click();
     await field("Files").setInputFiles(file("billing.qcow2"));
-    await page.getByText("More settings").click();
-    await field("Template").setInputFiles(file("billing.json"));
-    await field("Storage class").fill("lab-local");
+    await field("Memory").fill("128Mi");
+    await field("Networks").fill("lan");
     await field("Runs on").fill("node-a");
     await field("Has its copy on").fill("node-b");
     await button("Check").click();
@@ -144,9 +119,18 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     await see(`If either node fails now, ${guest} keeps running`);
     const { status } = await platform.waitUntilReady(guest);
     expect(status?.primary?.node).toBe("node-a");
+    const options = { host: guestAddress, memoryOnly: true, connectionsCount: 1, thinkMs: 100 };
+    const limits = { connectTimeoutMs: faultMsMax, stallMs: faultMsMax };
+    const client = startClient(new LabClient(platform.lab.network.clientNamespace), "counted", {
+      ...options,
+      ...limits,
+    });
+    await awaitReplies(client);
     say("node-a loses power");
     await platform.lab.powerOff("node-a");
     await see(`${guest} runs on node-b alone`);
+    await awaitReplies(client);
+    expect((await client.stop()).faults).toEqual([]);
   }
 
   /** The newcomer exports it from the second side, once an administrator has given the right, and gets what went in. */

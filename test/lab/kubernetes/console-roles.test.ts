@@ -1,6 +1,6 @@
 /**
- * What a user may not do with kubectl he cannot do through the console: each thing that the pages ask for is tried both ways,
- * by users with three roles, on a real API server. The console is its own process, and users sign in at a real identity provider.
+ * What a user may not do with kubectl he cannot do through the console: what the pages ask for is tried both ways, by users with
+ * three roles, on a real API server. The console is its own process, and users sign in at a real identity provider.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
@@ -32,7 +32,10 @@ const cluster = "lab";
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
 const rbac = "rbac.authorization.k8s.io";
 
-/** `viewer` and `editor` have Kubernetes' roles view and edit in the namespace shop; `administrator` has cluster-admin. */
+/**
+ * `viewer` and `editor` have Kubernetes' roles view and edit in the namespace shop, and `editor` may also view Twinrun's own
+ * namespace; `administrator` has cluster-admin.
+ */
 const USERS = ["viewer", "editor", "administrator"] as const;
 type User = (typeof USERS)[number];
 
@@ -63,6 +66,27 @@ const calling =
     return status === 200;
   };
 
+/** For what cannot succeed here, because nothing runs: a user with the right gets `failure` instead of a refusal. */
+const trying =
+  (call: object, failure: RegExp): Deed["console"] =>
+  async (visit) => {
+    const { body } = await visit.ask("call", { cluster, ...call });
+    const said = JSON.stringify(body);
+    const isRefused = /forbidden/i.test(said);
+    expect(said).toMatch(isRefused ? /cannot (list|get|create|update|patch) resource/ : failure);
+    return !isRefused;
+  };
+
+const importing =
+  (namespace: string): Deed["console"] =>
+  async (visit) => {
+    const disks = [{ virtualBytes: 2 ** 20, identity: "0".repeat(16), isBlank: true }];
+    const wish = { texts: { name: "disk", image: "twinrun" }, isOverwriting: false, isVolumeOnly: true, disks };
+    const end = await visit.transfer({ tag: "import", step: "check", cluster, namespace, ...wish });
+    expect(end).toMatchObject(end.tag === "done" ? {} : { says: expect.stringMatching(/no right to .*pods/) });
+    return end.tag === "done";
+  };
+
 const patch = { metadata: { annotations: { "twinrun.dev/switchover-to": "node-b" } } };
 const cordon = { spec: { unschedulable: true } };
 const { spec } = buildProtectedVm();
@@ -86,6 +110,30 @@ const inNamespace = (namespace: string, may: readonly User[]): readonly Deed[] =
     console: calling({ verb: "remove", kind: "ProtectedVM", namespace, name: "gone", uid: "gone" }),
     may,
   },
+  {
+    what: `create a machine in ${namespace}`,
+    kubectl: `create --dry-run=server --namespace ${namespace} --filename machine.json`,
+    console: calling({ verb: "create", kind: "VirtualMachine", namespace, name: "new", spec: {}, isDry: true }),
+    may,
+  },
+  ...["VirtualMachine", "PersistentVolumeClaim"].map((kind) => ({
+    what: `change a ${kind} in ${namespace}`,
+    kubectl: `patch ${kind} web --namespace ${namespace} --type merge --patch ${JSON.stringify(patch)}`,
+    console: calling({ verb: "patch", kind, namespace, name: "web", patch }),
+    may,
+  })),
+  {
+    what: `pause in ${namespace}`,
+    kubectl: `replace --filename new.json --validate=false --raw /apis/subresources.kubevirt.io/v1/namespaces/${namespace}/virtualmachineinstances/web/pause`,
+    console: trying({ verb: "pause", kind: "VirtualMachineInstance", namespace, name: "web" }, /NotFound/),
+    may,
+  },
+  {
+    what: `import into ${namespace}`,
+    kubectl: `run transfer --image twinrun --dry-run=server --namespace ${namespace}`,
+    console: importing(namespace),
+    may,
+  },
   // No operator serves the streams here, so whoever has the right is told that there is none.
   ...["screen", "serial"].map((stream) => ({
     what: `open the ${stream} in ${namespace}`,
@@ -105,6 +153,18 @@ const deeds: readonly Deed[] = [
   seeing("ProtectedVM", "protectedvms", undefined, ["administrator"]),
   seeing("GuestPair", "guestpairs", "twinrun", ["administrator"]),
   seeing("Node", "nodes", undefined, ["administrator"]),
+  seeing("VirtualMachine", "virtualmachines", "bank", ["administrator"]),
+  seeing("Event", "events.events.k8s.io", "bank", ["administrator"]),
+  seeing("DRPolicy", "drpolicies", undefined, ["administrator"]),
+  seeing("SplitSitePair", "splitsitepairs", undefined, ["administrator"]),
+  ...[{ verb: "incidents" }, { verb: "acknowledge", incident: "node/node-a", seconds: 60 }, { verb: "notify" }].map(
+    (call): Deed => ({
+      what: `ask the watchdog: ${call.verb}`,
+      kubectl: "exec watchdog --namespace twinrun -- true",
+      console: trying({ ...call, systemNamespace: "twinrun" }, /does not have a host/),
+      may: ["administrator"],
+    }),
+  ),
   ...inNamespace("shop", ["editor", "administrator"]),
   ...inNamespace("bank", ["administrator"]),
   {
@@ -126,6 +186,32 @@ const deeds: readonly Deed[] = [
     may: ["administrator"],
   },
 ];
+
+/** What KubeVirt adds to the role edit, as far as the pages use it. */
+const kubevirtEdit = {
+  apiVersion: `${rbac}/v1`,
+  kind: "ClusterRole",
+  metadata: { name: "kubevirt-edit", labels: { [`${rbac}/aggregate-to-edit`]: "true" } },
+  rules: [
+    { apiGroups: ["kubevirt.io"], resources: ["virtualmachines"], verbs: ["get", "create", "patch"] },
+    { apiGroups: ["subresources.kubevirt.io"], resources: ["virtualmachineinstances/pause"], verbs: ["update"] },
+  ],
+};
+
+const machine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "new" }, spec: {} };
+const claim = {
+  apiVersion: "v1",
+  kind: "PersistentVolumeClaim",
+  spec: { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } },
+};
+
+const watchdogLabels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "watchdog" };
+const watchdogPod = {
+  apiVersion: "v1",
+  kind: "Pod",
+  metadata: { name: "watchdog", namespace: "twinrun", labels: watchdogLabels },
+  spec: { containers: [{ name: "watchdog", image: "twinrun" }] },
+};
 
 const readObjects = (file: string): KubeObject[] =>
   parseAllDocuments(readFileSync(join(root, file), "utf8")).flatMap((each) => (each.toJS() as KubeObject | null) ?? []);
@@ -190,12 +276,17 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     const roles = readObjects("config/kustomize/base/twinrun.yaml").filter(({ kind }) => kind === "ClusterRole");
     const plain = (kind: string, name: string): KubeObject => ({ apiVersion: "v1", kind, metadata: { name } });
     const objects = [
-      ...["protectedvms", "guestpairs"].flatMap((plural) => readObjects(`crds/${plural}.yaml`)),
+      ...["protectedvms", "guestpairs", "drpolicies", "splitsitepairs"].flatMap((plural) =>
+        readObjects(`crds/${plural}.yaml`),
+      ),
+      ...readObjects("test/lab/kubernetes/kubevirt-crds.yaml"),
+      kubevirtEdit,
       ...roles,
       ...["shop", "bank", "twinrun"].map((name) => plain("Namespace", name)),
       plain("Node", "node-a"),
       bind("viewer", "view", "shop"),
       bind("editor", "edit", "shop"),
+      bind("editor", "view", "twinrun"),
       bind("administrator", "cluster-admin"),
     ];
     for (const object of objects) {
@@ -204,8 +295,15 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     await retry(() => admin.list(protectedVms));
     for (const namespace of ["shop", "bank"]) {
       await admin.create({ ...buildProtectedVm(), metadata: { name: "web", namespace } });
+      for (const object of [machine, claim]) {
+        await retry(() => admin.apply({ ...object, metadata: { name: "web", namespace } }, "test"));
+      }
     }
     writeFileSync(join(directory, "new.json"), JSON.stringify({ ...buildProtectedVm(), metadata: { name: "new" } }));
+    writeFileSync(join(directory, "machine.json"), JSON.stringify(machine));
+    // A pod is refused until the controller manager has made its namespace's service account.
+    await retry(() => admin.apply(watchdogPod, "test"));
+    await admin.applyStatus({ ...watchdogPod, status: { phase: "Running" } }, "test");
     // The controller manager adds the chart's roles to view and edit.
     await retry(() => expectAllowed("viewer", { verb: "list", group: "twinrun.dev" }));
     await retry(() =>
@@ -242,7 +340,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     const args = [...access, "--kubeconfig", "/dev/null", "--cache-dir", "cache", ...line.split(" ")];
     const child = spawn(program, args, { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
     const said = await collectOutput(child, ["kubectl", line], "here").then(() => "", String);
-    expect(said).toMatch(/^$|[(](Forbidden|NotFound)[)]/);
+    expect(said).toMatch(/^$|[(](Forbidden|NotFound|BadRequest)[)]/);
     return !said.includes("(Forbidden)");
   }
 

@@ -16,12 +16,22 @@ import { createServer, type Socket } from "node:net";
 import { join, relative, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stringify } from "yaml";
+import { installConsole } from "../../e2e/chart-console.ts";
 import { buildProtectedGuest, type ManifestWish } from "../../e2e/guest-manifests.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../../e2e/platform.ts";
+import { writeBootDisk } from "../boot-disk.ts";
 import { removeDeadLabs } from "../hosts.ts";
 import { volumeTroubles } from "./faulty-volumes.ts";
 import { type KubernetesLab } from "./lab.ts";
-import { type LabAnswer, askLab, LabRefusal, labDirectory, type LabFacts, socketName } from "./lab-socket.ts";
+import {
+  type LabAnswer,
+  askLab,
+  LabRefusal,
+  labDirectory,
+  type LabFacts,
+  socketName,
+  webImageName,
+} from "./lab-socket.ts";
 import { type NetworkName, networkNames } from "./network.ts";
 import { requirePrograms } from "./programs.ts";
 
@@ -32,8 +42,10 @@ type Command = {
   /** Arguments, as a person writes them. */
   readonly usage: string;
   readonly says: string;
-  readonly run: (lab: KubernetesLab, args: readonly string[]) => Promise<string> | string;
+  readonly run: (lab: KubernetesLab, args: readonly string[], platform: Platform) => Promise<string> | string;
 };
+
+const store = "etcd";
 
 /** What can be asked of a lab that runs. */
 const commands: Readonly<Record<string, Command>> = {
@@ -158,12 +170,24 @@ const commands: Readonly<Record<string, Command>> = {
     says: "runs a command on the node, as its root",
     run: (lab, [node = "", ...command]) => lab.nodeExec(checkNode(lab, node), command),
   },
+  console: {
+    usage: "NODE",
+    says: "installs the chart's console, and prints its address at that node",
+    run: async (lab, [node = ""], platform) =>
+      (await installConsole(platform, { store, entrance: checkNode(lab, node), say: () => undefined })).address,
+  },
   facts: {
     usage: "",
     says: "for programs: the kubeconfig, the nodes and the client's network namespace, as JSON",
     run: (lab) => {
       const { kubeconfigPath, nodeNames } = lab;
-      const facts: LabFacts = { kubeconfigPath, nodeNames, clientNamespace: lab.network.clientNamespace };
+      const authorityPath = lab.plane.authority.certPath;
+      const facts: LabFacts = {
+        kubeconfigPath,
+        authorityPath,
+        nodeNames,
+        clientNamespace: lab.network.clientNamespace,
+      };
       return JSON.stringify(facts);
     },
   },
@@ -242,7 +266,10 @@ async function serve(): Promise<void> {
       process.stdout.write(`${line}\n`);
     }
   };
-  const starting = startPlatform({ store: "etcd", kinds: ["busybox", "debian"], say });
+  const webImages = { [webImageName]: inDirectory(webImageName) };
+  const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", say).then(() =>
+    startPlatform({ store, kinds: ["busybox", "debian"], webImages, say }),
+  );
   const end = (status: number): void => {
     const stopped = starting.then((platform) => platform.stop()).catch(() => undefined);
     void stopped.finally(() => {
@@ -284,20 +311,20 @@ async function answer(platform: Platform, socket: Socket, end: (status: number) 
   if (name === "down") {
     await platform.stop();
   }
-  socket.end(JSON.stringify(name === "down" ? { tag: "done", text: "" } : await run(platform.lab, name, args)), () => {
+  socket.end(JSON.stringify(name === "down" ? { tag: "done", text: "" } : await run(platform, name, args)), () => {
     if (name === "down") {
       end(0);
     }
   });
 }
 
-async function run(lab: KubernetesLab, name: string, args: readonly string[]): Promise<LabAnswer> {
+async function run(platform: Platform, name: string, args: readonly string[]): Promise<LabAnswer> {
   const command = commands[name];
   if (command === undefined) {
     return { tag: "failed", message: `there is no command ${name}: ${Object.keys(commands).join(", ")}` };
   }
   try {
-    return { tag: "done", text: await command.run(lab, args) };
+    return { tag: "done", text: await command.run(platform.lab, args, platform) };
   } catch (cause) {
     return { tag: "failed", message: cause instanceof Error ? cause.message : String(cause) };
   }

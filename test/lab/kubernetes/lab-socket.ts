@@ -16,9 +16,14 @@ export const socketName = "socket";
 export type LabAnswer =
   { readonly tag: "done"; readonly text: string } | { readonly tag: "failed"; readonly message: string };
 
+/** The name of the disk image that the lab has for new machines. */
+export const webImageName = "busybox.img";
+
 /** What the command `facts` answers, as JSON. */
 export type LabFacts = {
   readonly kubeconfigPath: string;
+  /** The certificate of the authority that has signed those of the API server and the console. */
+  readonly authorityPath: string;
   readonly nodeNames: readonly string[];
   /** A network namespace of this machine: the computer whose only network is the guests'. */
   readonly clientNamespace: string;

@@ -4,6 +4,7 @@
  *   source blank                      an empty disk, made by virt-launcher as for any claim without one
  *   source pvc                        an empty disk of the size of that claim: content is not cloned
  *   source http, url lab://NAME       the file that the lab knows by this name, copied when the first launcher has the volume
+ *   source http, url WEB_IMAGES/NAME  the same, for forms that take only addresses of web servers
  *
  * In CDI a pod of its own imports before a VMI may start; here the launcher waits, for the volume's place is known only then.
  */
@@ -50,6 +51,8 @@ export type Claim = {
 export const importedAnnotation = "cdi.kubevirt.io/storage.pod.phase";
 
 const scheme = "lab://";
+/** No server has this name, and nobody looks it up. */
+export const WEB_IMAGES = "https://images.lab.invalid";
 
 /** `original` is the claim that is cloned, if one is. */
 export function planClaim({ apiVersion, kind, metadata, spec }: DataVolume, original: Claim | undefined): object {
@@ -93,7 +96,8 @@ export async function fillVolume(
   if (url === undefined || existsSync(path)) {
     return;
   }
-  const image = url.startsWith(scheme) ? images[url.slice(scheme.length)] : undefined;
+  const prefix = [scheme, `${WEB_IMAGES}/`].find((each) => url.startsWith(each));
+  const image = prefix === undefined ? undefined : images[url.slice(prefix.length)];
   if (image === undefined) {
     throw new Error(`${url} is no image of the lab: ${scheme}{${Object.keys(images).join(",")}}`);
   }

@@ -1,0 +1,60 @@
+/** What a newcomer gets for a way through the console without a terminal: an address, a token, and a machine to import. */
+import { execFileSync } from "node:child_process";
+import { readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { kindOf } from "../../src/kube/kube-object.ts";
+import { present } from "../../src/lib/assert.ts";
+import { tenantNamespace } from "../e2e/platform.ts";
+import { ConsoleVisit } from "../fixtures/console-visit.ts";
+import { writeBootDisk } from "../lab/boot-disk.ts";
+import { askLab, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
+import { type Check } from "./checks.ts";
+import { type ClusterDemo } from "./cluster-demo.ts";
+
+const name = "newcomer";
+const rbac = "rbac.authorization.k8s.io";
+const TOKEN_SECONDS = 8 * 3_600;
+/** Browsers reach the console at this node, so the demo offers no switch for its power. */
+export const entrance = "node-c";
+
+const account = { apiVersion: "v1", kind: "ServiceAccount", metadata: { name, namespace: tenantNamespace } };
+/** The newcomer is to see every page, those of nodes and sites too. */
+const binding = {
+  apiVersion: `${rbac}/v1`,
+  kind: "ClusterRoleBinding",
+  metadata: { name },
+  subjects: [{ kind: account.kind, ...account.metadata }],
+  roleRef: { apiGroup: rbac, kind: "ClusterRole", name: "cluster-admin" },
+};
+export const newcomerObjects = [account, binding] as const;
+
+export type Welcome = { readonly address: string; readonly token: string; readonly diskPath: string };
+
+/** {@link newcomerObjects} have to be applied before. */
+export async function welcomeNewcomer({ narrator, cluster }: ClusterDemo): Promise<Welcome> {
+  const address = await askLab(["console", entrance]);
+  const ref = { kind: kindOf("v1", "ServiceAccount"), ...account.metadata };
+  const issued = await cluster.cluster.createSubresource<{ readonly status: { readonly token: string } }>(
+    ref,
+    "token",
+    {
+      spec: { expirationSeconds: TOKEN_SECONDS },
+    },
+  );
+  const [raw, diskPath] = [join(labDirectory, "wiki.raw"), join(labDirectory, "wiki.qcow2")];
+  await writeBootDisk(raw, "10.77.0.66", (line) => {
+    narrator.say(line);
+  });
+  execFileSync("qemu-img", ["convert", "-f", "raw", "-O", "qcow2", raw, diskPath]);
+  rmSync(raw);
+  return { address, token: present(issued, "a token").status.token, diskPath };
+}
+
+export async function checkSignIn({ address, token }: Welcome, machine: string): Promise<Check> {
+  const { authorityPath } = JSON.parse(await askLab(["facts"])) as LabFacts;
+  const visit = new ConsoleVisit(address, readFileSync(authorityPath));
+  await visit.ask("sign-in", { cluster: "local", token });
+  const seen = await visit.list("local", "ProtectedVM");
+  const isMet = typeof seen !== "string" && seen.includes(machine);
+  return { what: `with the token the cluster's console lists ${machine}`, isMet, seen: String(seen) };
+}

@@ -1,0 +1,65 @@
+/** A page on loopback with a power switch for each node of the lab, so that a person who tries the console needs no terminal. */
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { type AddressInfo } from "node:net";
+import { messageOf } from "../../src/lib/failure.ts";
+
+export type SwitchPower = (command: "power-off" | "power-on", node: string) => Promise<unknown>;
+
+export class PowerPage {
+  readonly #server: Server;
+  /** Only who knows the whole address can switch. */
+  readonly #path = `/${randomBytes(16).toString("hex")}/`;
+  readonly #isOn: Map<string, boolean>;
+  readonly #switchPower: SwitchPower;
+
+  private constructor(nodes: readonly string[], switchPower: SwitchPower) {
+    this.#isOn = new Map(nodes.map((node) => [node, true]));
+    this.#switchPower = switchPower;
+    this.#server = createServer((request, response) => {
+      this.#answer(request.resume(), response).catch((error: unknown) => {
+        response.writeHead(500, { "content-type": "text/plain" }).end(messageOf(error));
+      });
+    });
+  }
+
+  static async open(nodes: readonly string[], switchPower: SwitchPower): Promise<PowerPage> {
+    const page = new PowerPage(nodes, switchPower);
+    await once(page.#server.listen(0, "127.0.0.1"), "listening");
+    return page;
+  }
+
+  get address(): string {
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}${this.#path}`;
+  }
+
+  close(): void {
+    this.#server.close().closeAllConnections();
+  }
+
+  async #answer({ method, url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
+    if (url === this.#path) {
+      response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(this.#write());
+      return;
+    }
+    const [node = "", wish] = url.startsWith(this.#path) ? url.slice(this.#path.length).split("/") : [];
+    if (method !== "POST" || !this.#isOn.has(node) || (wish !== "on" && wish !== "off")) {
+      response.writeHead(404).end();
+      return;
+    }
+    await this.#switchPower(`power-${wish}`, node);
+    this.#isOn.set(node, wish === "on");
+    response.writeHead(303, { location: this.#path }).end();
+  }
+
+  #write(): string {
+    const rows = [...this.#isOn].map(([node, isOn]) => {
+      const button = `<button>${isOn ? "Cut the power of" : "Switch on"} ${node}</button>`;
+      const says = isOn ? "It has power." : "It has no power. Booting takes some seconds.";
+      return `<form method="post" action="${node}/${isOn ? "off" : "on"}"><p>${button} ${says}</p></form>`;
+    });
+    const head = '<!doctype html><html lang="en"><title>Power of the lab</title>';
+    return `${head}<body style="font: 1.1rem sans-serif; margin: 2rem"><h1>Power of the lab</h1>${rows.join("")}`;
+  }
+}

@@ -1,0 +1,37 @@
+/** The chart's console on the lab, behind a NodePort, with a certificate of the lab's authority. */
+import { readFileSync } from "node:fs";
+import { type KubeObject } from "../../src/kube/kube-object.ts";
+import { type Certificate } from "../lab/kubernetes/certificates.ts";
+import { chartValues, type Platform, type PlatformOptions, systemNamespace } from "./platform.ts";
+
+const nodePort = 30_443;
+
+export type ConsoleWish = Pick<PlatformOptions, "store" | "say"> & {
+  /** The node at which browsers come in. It has to stay on, as a load balancer would. */
+  readonly entrance: string;
+  /** More of the chart's values below `console`. */
+  readonly values?: object;
+};
+
+/** Resolves when its pods are ready. */
+export async function installConsole(
+  platform: Platform,
+  { store, say, entrance, values }: ConsoleWish,
+): Promise<{ readonly address: string; readonly certificate: Certificate }> {
+  const host = platform.lab.network.placeOf(entrance).address;
+  const address = `https://${host}:${nodePort}`;
+  const certificate = await platform.lab.plane.authority.issue({
+    name: "console",
+    subject: "/CN=console",
+    hosts: [host],
+  });
+  const stringData = {
+    "tls.crt": readFileSync(certificate.certPath, "utf8"),
+    "tls.key": readFileSync(certificate.keyPath, "utf8"),
+  };
+  const metadata = { name: "console-tls", namespace: systemNamespace };
+  await platform.apply({ apiVersion: "v1", kind: "Secret", metadata, stringData } as KubeObject);
+  const own = { enabled: true, address, tlsSecret: metadata.name, service: { type: "NodePort", nodePort }, ...values };
+  await platform.installChart({ ...chartValues(store), console: own }, say);
+  return { address, certificate };
+}
