@@ -4,6 +4,7 @@ import { type Access, type AccessSource } from "../kube/access.ts";
 import { Cluster } from "../kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../kube/kube-failure.ts";
 import { type ServerTls } from "../kube/server-access.ts";
+import { SharedSessions } from "../kube/shared-sessions.ts";
 import { refuse } from "./visitors.ts";
 
 export type KnownCluster = {
@@ -14,14 +15,25 @@ export type KnownCluster = {
   readonly trustsOidc?: boolean;
 };
 
-/** All users of a cluster share what says whom to trust; it has nothing of theirs in it. */
-const sharedTls = new WeakMap<KnownCluster, ServerTls>();
+/** All users of a cluster share what says whom to trust, and the connections; neither has anything of theirs in it. */
+const sharedWays = new WeakMap<KnownCluster, Pick<Access, "tls" | "sessions">>();
 
-export function openToken(cluster: KnownCluster, token: string): AccessSource {
-  const { server, ca } = cluster;
-  const tls = sharedTls.get(cluster) ?? (ca === undefined ? {} : { ca, secureContext: createSecureContext({ ca }) });
-  sharedTls.set(cluster, tls);
-  const access: Access = { server, tls, headers: { authorization: `Bearer ${token}` } };
+function openWay({ server, ca }: KnownCluster): Pick<Access, "tls" | "sessions"> {
+  const tls: ServerTls = ca === undefined ? {} : { ca, secureContext: createSecureContext({ ca }) };
+  return { tls, sessions: server.protocol === "https:" ? new SharedSessions(server, tls.secureContext) : undefined };
+}
+
+/** A token that is not `isKnown` stays out of shared sessions, because an API server ends a session in which it refuses one. */
+export function openToken(cluster: KnownCluster, token: string, isKnown = true): AccessSource {
+  const way = sharedWays.get(cluster) ?? openWay(cluster);
+  sharedWays.set(cluster, way);
+  const sessions = isKnown ? way.sessions : undefined;
+  const access: Access = {
+    server: cluster.server,
+    tls: way.tls,
+    sessions,
+    headers: { authorization: `Bearer ${token}` },
+  };
   return { read: () => Promise.resolve(access), forget: () => undefined };
 }
 
@@ -40,7 +52,7 @@ export class TokenCheck {
     if ((this.#counts.get(name) ?? 0) >= CHECKS_MAX) {
       throw refuse(429, "TooManySignIns", `too many users sign in to ${name} just now; try again in a moment`);
     }
-    const cluster = new Cluster(openToken(known, token));
+    const cluster = new Cluster(openToken(known, token, false));
     const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview", metadata: { name: "self" } };
     this.#count(name, 1);
     try {

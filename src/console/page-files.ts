@@ -8,10 +8,11 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { type IncomingMessage, type ServerResponse } from "node:http";
 import { extname, join } from "node:path";
-import { gzipSync } from "node:zlib";
+import { gunzipSync, gzipSync } from "node:zlib";
 import { Failure } from "../lib/failure.ts";
 
-type PageFile = { readonly type: string; readonly content: Buffer; readonly packed: Buffer };
+/** Only the packed content is kept, which every browser takes. */
+type PageFile = { readonly type: string; readonly packed: Buffer };
 export type PageFiles = ReadonlyMap<string, PageFile>;
 
 export class PagesMissing extends Failure<{ readonly code: "PagesMissing" }> {}
@@ -48,8 +49,8 @@ export function readPageFiles(directory: string = PAGES_DIRECTORY): PageFiles {
       (name) => extname(name) in TYPES,
     );
     const files = names.map((name) => {
-      const content = readFileSync(join(directory, name));
-      return [`/${name}`, { type: TYPES[extname(name)] ?? "", content, packed: gzipSync(content) }] as const;
+      const packed = gzipSync(readFileSync(join(directory, name)));
+      return [`/${name}`, { type: TYPES[extname(name)] ?? "", packed }] as const;
     });
     return new Map(files);
   } catch (cause) {
@@ -85,10 +86,10 @@ function serveFile(file: PageFile, { isHashed, takesGzip: isPacked }: Delivery, 
       vary: "accept-encoding",
       ...(isPacked ? { "content-encoding": "gzip" } : {}),
     })
-    .end(isPacked ? file.packed : file.content);
+    .end(isPacked ? file.packed : gunzipSync(file.packed));
 }
 
-function serveStart({ type, content }: PageFile, response: ServerResponse): void {
+function serveStart({ type, packed }: PageFile, response: ServerResponse): void {
   const nonce = randomBytes(16).toString("base64");
   response
     .writeHead(200, {
@@ -97,5 +98,5 @@ function serveStart({ type, content }: PageFile, response: ServerResponse): void
       "content-security-policy": writePolicy(nonce),
       "cross-origin-opener-policy": "same-origin",
     })
-    .end(content.toString().replace("<head>", `<head><meta name="style-nonce" nonce="${nonce}">`));
+    .end(gunzipSync(packed).toString().replace("<head>", `<head><meta name="style-nonce" nonce="${nonce}">`));
 }

@@ -8,7 +8,8 @@ import { type WebSocket } from "ws";
 import { type ObjectMeta } from "../api/object-meta.ts";
 import { assert } from "../lib/assert.ts";
 import { type AccessSource, findAccess, openKubeconfigs } from "./access.ts";
-import { HttpConnection, type HttpRequest } from "./http-connection.ts";
+import { HttpConnection } from "./http-connection.ts";
+import { type HttpRequest } from "./http-exchange.ts";
 import { badAnswer, hasKubeCode, KubeFailure, parseRefusal } from "./kube-failure.ts";
 import { type PodCommand, type PodStream } from "./pod-stream.ts";
 import {

@@ -9,50 +9,28 @@
  * is what finds a half-open watch.
  */
 import { createHash } from "node:crypto";
-import { Agent as HttpAgent, type ClientRequest, type IncomingMessage, request as requestHttp } from "node:http";
-import { Agent as HttpsAgent, request as requestHttps } from "node:https";
+import { Agent as HttpAgent } from "node:http";
+import { Agent as HttpsAgent } from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { SocksProxyAgent } from "socks-proxy-agent";
-import { startLateTimer } from "../telemetry/late-timer.ts";
-import { type Access, resolvePath } from "./server-access.ts";
 import type { AccessSource } from "./access.ts";
-import {
-  aborted,
-  badAnswer,
-  hasKubeCode,
-  KubeFailure,
-  parseConnectionFailure,
-  parseRefusal,
-  timedOut,
-} from "./kube-failure.ts";
-
+import { Exchange, type HttpRequest, nameRequest } from "./http-exchange.ts";
+import { badAnswer, hasKubeCode, KubeFailure } from "./kube-failure.ts";
 import { findProxy, parseProxy } from "./proxy.ts";
-
-export type HttpRequest = {
-  readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-  readonly path: string;
-  readonly query?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
-  readonly body?: string | undefined;
-  readonly contentType?: string | undefined;
-  /** The time limit of the whole request with all its attempts; for a stream, until it begins. */
-  readonly timeoutMs: number;
-  readonly signal?: AbortSignal | undefined;
-};
+import { type Access } from "./server-access.ts";
 
 export type StreamRequest = HttpRequest & { readonly silenceMs: number };
 
-/** A dead watch is found after this and ten seconds more (libuv asks ten times, a second apart). */
-const keepAliveAfterMs = 10_000;
 /** Less than an API server keeps an idle connection (90 s), so that a request seldom meets one that is being closed. */
 const idleSocketMs = 45_000;
 const answerLengthMax = 256 * 1024 * 1024;
-const refusalLengthMax = 1024 * 1024;
 const attemptsMax = 5;
 
 type Transport = { readonly agent: HttpAgent; readonly fingerprint: string };
 
 export class HttpConnection {
   readonly #source: AccessSource;
+  readonly #running = new Set<Exchange>();
   #transport: Transport | undefined;
 
   constructor(source: AccessSource) {
@@ -69,7 +47,9 @@ export class HttpConnection {
     const access = await this.#source.read();
     const proxy = access.proxyUrl === undefined ? findProxy(access.server, process.env) : parseProxy(access.proxyUrl);
     const socks = proxy?.protocol.startsWith("socks") === true ? await import("socks-proxy-agent") : undefined;
-    return { access, agent: this.#agentFor(access, proxy, socks?.SocksProxyAgent) };
+    const agent = this.#agentFor(access, proxy, socks?.SocksProxyAgent);
+    // Shared sessions do not go through proxies.
+    return { access: proxy === undefined ? access : { ...access, sessions: undefined }, agent };
   }
 
   /** Returns the body of a successful answer. */
@@ -80,7 +60,7 @@ export class HttpConnection {
       const exchange = new Exchange({ ...request, timeoutMs: Math.max(1, deadlineMs - performance.now()) }, (part) => {
         text += part;
         if (text.length > answerLengthMax) {
-          throw badAnswer(nameOf(request), `the answer is longer than ${answerLengthMax} characters`);
+          throw badAnswer(nameRequest(request), `the answer is longer than ${answerLengthMax} characters`);
         }
       });
       const failure = await this.#run(exchange);
@@ -117,6 +97,9 @@ export class HttpConnection {
   /** Ends what is under way, too. */
   close(): void {
     this.#transport?.agent.destroy();
+    for (const exchange of this.#running) {
+      exchange.leaveSession();
+    }
   }
 
   async #run(exchange: Exchange): Promise<KubeFailure | undefined> {
@@ -124,6 +107,7 @@ export class HttpConnection {
     try {
       const { access, agent } = await this.readTransport();
       used = access;
+      this.#running.add(exchange);
       await exchange.run(access, agent);
       return undefined;
     } catch (error) {
@@ -134,6 +118,8 @@ export class HttpConnection {
         return error;
       }
       throw error;
+    } finally {
+      this.#running.delete(exchange);
     }
   }
 
@@ -176,145 +162,4 @@ function decideRetry(failure: KubeFailure, { method, isOnUsedSocket }: Exchange,
   const isStaleToken = detail.code === "Unauthorized" && attempt === 1;
   const isStaleSocket = detail.code === "Unreachable" && isOnUsedSocket && method !== "POST";
   return isStaleToken || isStaleSocket ? 0 : undefined;
-}
-
-const nameOf = ({ method, path }: Pick<HttpRequest, "method" | "path">): string => `${method} ${path}`;
-
-/** One request and its answer. */
-class Exchange {
-  readonly #request: HttpRequest & { readonly silenceMs?: number };
-  readonly #take: (part: string) => void;
-  #stopTimer: (() => void) | undefined;
-  #sent: ClientRequest | undefined;
-
-  /** If `take` throws, the exchange ends. */
-  constructor(request: HttpRequest & { readonly silenceMs?: number }, take: (part: string) => void) {
-    this.#request = request;
-    this.#take = take;
-  }
-
-  get method(): HttpRequest["method"] {
-    return this.#request.method;
-  }
-
-  /** Whether the connection had served before: the server may have closed it just when we wrote. */
-  get isOnUsedSocket(): boolean {
-    return this.#sent?.reusedSocket === true;
-  }
-
-  async run(access: Access, agent: HttpAgent): Promise<void> {
-    const { signal, timeoutMs } = this.#request;
-    if (signal?.aborted === true) {
-      throw aborted(nameOf(this.#request));
-    }
-    const sent = this.#open(access, agent);
-    this.#sent = sent;
-    const giveUp = (): void => {
-      sent.destroy(aborted(nameOf(this.#request)));
-    };
-    signal?.addEventListener("abort", giveUp);
-    this.#setTimer(sent, timeoutMs);
-    try {
-      await this.#receive(sent);
-    } catch (error) {
-      throw error instanceof TakeFailed ? error.cause : parseConnectionFailure(error, access.server.host);
-    } finally {
-      this.#stopTimer?.();
-      signal?.removeEventListener("abort", giveUp);
-    }
-  }
-
-  #setTimer(sent: ClientRequest, ms: number): void {
-    this.#stopTimer?.();
-    this.#stopTimer = startLateTimer(ms, () => {
-      sent.destroy(timedOut(nameOf(this.#request), ms));
-    });
-  }
-
-  #open({ server, headers }: Access, agent: HttpAgent): ClientRequest {
-    const { method, path, query, body, contentType } = this.#request;
-    const url = resolvePath(server, path);
-    for (const [name, value] of Object.entries(query ?? {})) {
-      if (value !== undefined) {
-        url.searchParams.set(name, String(value));
-      }
-    }
-    const ofBody = {
-      "content-type": contentType ?? "application/json",
-      "content-length": Buffer.byteLength(body ?? ""),
-    };
-    const sent = (url.protocol === "https:" ? requestHttps : requestHttp)(url, {
-      method,
-      agent,
-      headers: {
-        accept: "application/json",
-        "user-agent": "twinrun",
-        ...(headers as Record<string, string | string[]>),
-        ...(body === undefined ? {} : ofBody),
-      },
-    });
-    sent.on("socket", (socket) => {
-      socket.setKeepAlive(true, keepAliveAfterMs);
-    });
-    return sent.end(body);
-  }
-
-  #receive(sent: ClientRequest): Promise<void> {
-    return new Promise((resolve, reject) => {
-      sent.on("error", reject);
-      sent.on("response", (answer) => {
-        const status = answer.statusCode ?? 0;
-        this.#noteHeard(sent);
-        const isGood = status >= 200 && status < 300;
-        let refusal = "";
-        answer.setEncoding("utf8").on("error", reject);
-        answer.on("data", (part: string) => {
-          if (isGood) {
-            this.#noteHeard(sent);
-            this.#give(answer, part);
-          } else if (refusal.length < refusalLengthMax) {
-            refusal += part;
-          }
-        });
-        answer.on("end", () => {
-          if (isGood) {
-            resolve();
-          } else {
-            reject(this.#refuse(answer, refusal));
-          }
-        });
-      });
-    });
-  }
-
-  #noteHeard(sent: ClientRequest): void {
-    if (this.#request.silenceMs !== undefined) {
-      this.#setTimer(sent, this.#request.silenceMs);
-    }
-  }
-
-  #give(answer: IncomingMessage, part: string): void {
-    try {
-      this.#take(part);
-    } catch (cause) {
-      answer.destroy(new TakeFailed(cause));
-    }
-  }
-
-  #refuse({ statusCode = 0, headers }: IncomingMessage, body: string): KubeFailure {
-    const after = Number(headers["retry-after"]);
-    return parseRefusal({
-      request: nameOf(this.#request),
-      status: statusCode,
-      body,
-      retryAfterSeconds: headers["retry-after"] === undefined || Number.isNaN(after) ? undefined : after,
-    });
-  }
-}
-
-/** Carries an error of the receiver past the translation of connection errors. */
-class TakeFailed extends Error {
-  constructor(cause: unknown) {
-    super("the receiver failed", { cause });
-  }
 }

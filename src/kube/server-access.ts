@@ -1,5 +1,6 @@
 /** The address of an API server, and the credentials to use there. */
 import { type SecureContext } from "node:tls";
+import type { SharedSessions } from "./shared-sessions.ts";
 
 export type ServerTls = {
   /** Made of `ca` beforehand, by a process with many connections: each would otherwise have a context of its own. */
@@ -16,6 +17,8 @@ export type Access = {
   readonly server: URL;
   readonly tls: ServerTls;
   readonly headers: Readonly<Record<string, string | readonly string[]>>;
+  /** Only for an access whose credentials are all in `headers`. */
+  readonly sessions?: SharedSessions | undefined;
   /** The namespace of the pod or of the context. */
   readonly namespace?: string | undefined;
   /** A proxy for this server. Without it the environment decides (HTTPS_PROXY, NO_PROXY). */

@@ -1,6 +1,6 @@
 /**
  * The web console in a cluster: `console.ts --config=FILE`; api/console-config.ts has the file. (On a laptop it is
- * `kubectl twinrun console`.)
+ * `kubectl twinrun console`.) `console.ts --compile` only loads all its code, to fill the folder NODE_COMPILE_CACHE.
  *
  * Ends cleanly on SIGTERM and SIGINT; pages connect to another replica by themselves. Exit status 2: the flag or the configuration is
  * wrong; 1: it cannot serve.
@@ -27,7 +27,7 @@ function readConfig(): ConsoleConfig {
   const [, path] = /^--config=(.+)$/.exec(flag) ?? [];
   try {
     if (path === undefined) {
-      throw new Error("usage: console.ts --config=FILE");
+      throw new Error("usage: console.ts --config=FILE | --compile");
     }
     return parseConsoleConfig(parse(decodeText(readFileSync(path))), path);
   } catch (error) {
@@ -123,6 +123,21 @@ function end(error: unknown, log: ProcessLog): never {
   process.exit(1);
 }
 
+/** Loads the modules that the console otherwise loads when they are first needed. */
+async function loadAll(): Promise<unknown> {
+  return [
+    (await import("../console/identity-provider.ts")).IdentityProvider,
+    (await import("../console/run-inquiry.ts")).runInquiry,
+    (await import("../console/transfer/page-import.ts")).importFromPage,
+    (await import("../console/transfer/page-export.ts")).exportToPage,
+    (await import("../kube/pod-stream.ts")).PodStream,
+  ];
+}
+
+if (process.argv[2] === "--compile") {
+  await loadAll();
+  process.exit(0);
+}
 const config = readConfig();
 const log = createLog({ level: config.logLevel, role: "console" });
 process.on("uncaughtException", (error) => end(error, log));

@@ -1,12 +1,16 @@
 /**
- * An API server with many ProtectedVMs for the console's benchmark: TLS, lists in pages, and watches. A real one cannot write an hour
+ * An API server with many ProtectedVMs for the console's benchmark: HTTP/2 and HTTP/1.1, lists in pages, and watches. A real one cannot write an hour
  * of changes in a minute. Every token is known, and every other kind has no objects.
  */
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { type IncomingMessage, type ServerResponse } from "node:http";
-import { createServer, type Server } from "node:https";
-import { type AddressInfo } from "node:net";
+import {
+  createSecureServer,
+  type Http2SecureServer,
+  type Http2ServerRequest,
+  type Http2ServerResponse,
+} from "node:http2";
+import { type AddressInfo, type Socket } from "node:net";
 import { present } from "../../src/lib/assert.ts";
 import { buildSampleCluster } from "../console/sample-clusters.ts";
 import { type Certificate } from "../lab/kubernetes/certificates.ts";
@@ -22,8 +26,9 @@ const findSample = (name: string): Sample =>
 const [whole, stalled] = [findSample("web"), findSample("ledger")];
 
 export class ManyMachines {
-  readonly #server: Server;
-  readonly #watchers = new Set<ServerResponse>();
+  readonly #server: Http2SecureServer;
+  readonly #sockets = new Set<Socket>();
+  readonly #watchers = new Set<Http2ServerResponse>();
   /** Each as JSON. The first needs somebody, and so stands at the top of the list. */
   #machines: string[] = [];
   /** The newest change of each machine, the oldest first: a watch that begins late gets them. */
@@ -32,8 +37,12 @@ export class ManyMachines {
   #next = 0;
 
   private constructor({ certPath, keyPath }: Certificate) {
-    this.#server = createServer({ cert: readFileSync(certPath), key: readFileSync(keyPath) }, (request, response) => {
+    const tls = { cert: readFileSync(certPath), key: readFileSync(keyPath) };
+    this.#server = createSecureServer({ ...tls, allowHTTP1: true, maxSessionMemory: 1_000 }, (request, response) => {
       this.#answer(request.resume(), response);
+    });
+    this.#server.on("connection", (socket: Socket) => {
+      this.#sockets.add(socket.once("close", () => this.#sockets.delete(socket)));
     });
   }
 
@@ -79,7 +88,7 @@ export class ManyMachines {
 
   async close(): Promise<void> {
     const closed = new Promise((resolve) => this.#server.close(resolve));
-    this.#server.closeAllConnections();
+    this.#sockets.forEach((socket) => socket.destroy());
     await closed;
   }
 
@@ -98,7 +107,7 @@ export class ManyMachines {
     this.#watchers.forEach((watcher) => watcher.write(line));
   }
 
-  #answer({ method, url = "" }: IncomingMessage, response: ServerResponse): void {
+  #answer({ method, url }: Http2ServerRequest, response: Http2ServerResponse): void {
     const { pathname, searchParams: query } = new URL(url, this.url);
     const isOfMachines = pathname.endsWith("/protectedvms");
     response.writeHead(200, { "content-type": "application/json" });
@@ -111,7 +120,7 @@ export class ManyMachines {
       const metadata = { resourceVersion: String(this.#version), continue: end < all.length ? String(end) : "" };
       response.end(`{"metadata":${JSON.stringify(metadata)},"items":[${all.slice(first, end).join(",")}]}`);
     } else {
-      response.flushHeaders();
+      response.write("");
       if (isOfMachines) {
         const from = Number(query.get("resourceVersion"));
         const missed = [...this.#changes.values()].filter(({ version }) => version > from);

@@ -28,8 +28,8 @@ const MANY = 2_000;
 const TABS = 50;
 /** The operator writes a machine's figures every ten seconds at most. */
 const CHANGES_PER_SECOND = MANY / 10;
-/** The hour is compressed: its changes come as fast as the page takes them, and are those of a tenth of the machines. */
-const HOUR_CHANGES = (3_600 * CHANGES_PER_SECOND) / 10;
+/** The hour is compressed: its changes come as fast as the page takes them. */
+const HOUR_CHANGES = 3_600 * CHANGES_PER_SECOND;
 
 type Scene = { readonly bench: Bench; readonly api: ManyMachines; readonly certificate: Certificate };
 
@@ -50,7 +50,7 @@ export async function measureConsole(bench: Bench): Promise<Figure[]> {
 async function withConsole<T>(scene: Scene, measure: (scene: Scene, server: ConsoleProcess) => Promise<T>): Promise<T> {
   const { api, certificate } = scene;
   const config = { clusters: [{ name: CLUSTER, server: api.url, caPath: certificate.authorityPath }] };
-  const server = await ConsoleProcess.start({ port: await findFreePort(), certificate, config });
+  const server = await ConsoleProcess.start({ port: await findFreePort(), certificate, config, isCompiled: true });
   try {
     return await measure(scene, server);
   } finally {

@@ -1,3 +1,15 @@
+{{- /* Compiled code is used only by a Node with the same flags. */}}
+{{- define "twinrun.consoleProgram" -}}
+# The console keeps no objects, and Node would let their garbage grow to several times the size of the process.
+- --optimize-for-size
+- --max-semi-space-size=1
+- --heap-growing-percent=10
+- --v8-pool-size=1
+# The last tier of each compiler would keep memory, and the console has little code that gains from it.
+- --liftoff-only
+- --no-turbofan
+- src/main/console.ts
+{{- end }}
 {{- $console := .Values.console }}
 {{- if $console.enabled }}
 {{- $configuration := list $console.address $console.clusterName $console.clusters $console.logLevel }}
@@ -102,22 +114,32 @@ spec:
       {{- end }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
+      # Stripping types takes memory that a process never gives back, so another process does it.
+      initContainers:
+        - name: compile
+          image: {{ include "twinrun.image" (list . .Values.image) }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            {{- include "twinrun.consoleProgram" . | nindent 12 }}
+            - --compile
+          env:
+            - { name: NODE_COMPILE_CACHE, value: /var/cache/twinrun }
+          resources:
+            {{- toYaml $console.resources | nindent 12 }}
+          securityContext:
+            {{- include "twinrun.containerSecurity" . | nindent 12 }}
+          volumeMounts:
+            - { name: code, mountPath: /var/cache/twinrun }
       containers:
         - name: console
           image: {{ include "twinrun.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
-            # The console keeps no objects, and Node would let their garbage grow to several times the size of the process.
-            - --optimize-for-size
-            - --max-semi-space-size=1
-            - --heap-growing-percent=10
-            - --v8-pool-size=1
-            # WebAssembly only strips the types at the start, and its second compiler would keep memory for that.
-            - --liftoff-only
-            - src/main/console.ts
+            {{- include "twinrun.consoleProgram" . | nindent 12 }}
             - --config=/etc/twinrun/console/console.yaml
-          # The buffers of connections come and go, and malloc would keep the holes between them.
           env:
+            - { name: NODE_COMPILE_CACHE, value: /var/cache/twinrun }
+            # The buffers of connections come and go, and malloc would keep the holes between them.
             - { name: MALLOC_ARENA_MAX, value: "1" }
             - { name: MALLOC_MMAP_THRESHOLD_, value: "16384" }
             - { name: MALLOC_TRIM_THRESHOLD_, value: "65536" }
@@ -136,6 +158,7 @@ spec:
           securityContext:
             {{- include "twinrun.containerSecurity" . | nindent 12 }}
           volumeMounts:
+            - { name: code, mountPath: /var/cache/twinrun, readOnly: true }
             - { name: config, mountPath: /etc/twinrun/console, readOnly: true }
             - { name: tls, mountPath: /etc/twinrun/tls, readOnly: true }
             - { name: cluster, mountPath: /etc/twinrun/cluster, readOnly: true }
@@ -150,6 +173,8 @@ spec:
             defaultMode: 0440
             items: [{ key: clientSecret, path: clientSecret }]
         {{- end }}
+        - name: code
+          emptyDir: { sizeLimit: 64Mi }
         - name: config
           configMap: { name: twinrun-console }
         - name: tls

@@ -1,0 +1,130 @@
+/**
+ * HTTP/2 sessions to one API server, which the requests of many users share. With HTTP/1.1 every watch needs a TLS connection of its
+ * own, and each takes over 100 KiB. A session has no credentials: every request brings its own token.
+ *
+ * No request waits for a session. While none is ready, or if the server does not speak HTTP/2, requests use HTTP/1.1.
+ */
+import { type ClientHttp2Session, type ClientHttp2Stream, connect, type OutgoingHttpHeaders } from "node:http2";
+import { isIP } from "node:net";
+import { connect as connectTls, type SecureContext, type TLSSocket } from "node:tls";
+import { startLateTimer } from "../telemetry/late-timer.ts";
+
+/** What an API server allows by default; one that allows fewer says so. */
+const STREAMS_MAX = 100;
+/** The default of 64 KiB for all streams together would let a distant server send little. */
+const WINDOW_BYTES = 1024 * 1024;
+
+export type SessionTimes = {
+  /** The pause between two pings. A session that has no streams at two pings in a row is closed. */
+  readonly pingMs: number;
+  /** How long a server may take to answer a ping or to begin a session, and the pause after a session that did not begin. */
+  readonly patienceMs: number;
+};
+
+type Session = { readonly http2: ClientHttp2Session; streamsCount: number };
+
+export class SharedSessions {
+  readonly #server: URL;
+  readonly #secureContext: SecureContext | undefined;
+  readonly #times: SessionTimes;
+  readonly #ready = new Set<Session>();
+  #mayConnect = true;
+
+  constructor(server: URL, secureContext: SecureContext | undefined, times = { pingMs: 5_000, patienceMs: 10_000 }) {
+    this.#server = server;
+    this.#secureContext = secureContext;
+    this.#times = times;
+  }
+
+  /** Begins a request. Returns undefined if no session has room for it. */
+  request(headers: OutgoingHttpHeaders): ClientHttp2Stream | undefined {
+    const roomy = [...this.#ready].filter((session) => countRoom(session) > 0);
+    if (roomy.reduce((sum, session) => sum + countRoom(session), 0) < STREAMS_MAX / 4) {
+      this.#connect();
+    }
+    const [session] = roomy;
+    if (session === undefined) {
+      return undefined;
+    }
+    const stream = session.http2.request(headers);
+    session.streamsCount += 1;
+    return stream.once("close", () => (session.streamsCount -= 1));
+  }
+
+  #connect(): void {
+    if (!this.#mayConnect) {
+      return;
+    }
+    this.#mayConnect = false;
+    const http2 = connect(this.#server.origin, { createConnection: () => this.#openSocket() });
+    // The streams of a session that fails report its error.
+    http2.on("error", () => undefined).unref();
+    const giveUp = setTimeout(() => {
+      this.#mayConnect = true;
+      http2.destroy();
+    }, this.#times.patienceMs).unref();
+    http2.once("remoteSettings", () => {
+      clearTimeout(giveUp);
+      this.#mayConnect = true;
+      http2.setLocalWindowSize(WINDOW_BYTES);
+      this.#keep({ http2, streamsCount: 0 });
+    });
+  }
+
+  #openSocket(): TLSSocket {
+    const { hostname, port } = this.#server;
+    const host = hostname.replace(/^\[(.*)\]$/, "$1");
+    const servername = isIP(host) === 0 ? host : undefined;
+    const socket = connectTls({
+      host,
+      port: Number(port || 443),
+      servername,
+      secureContext: this.#secureContext,
+      ALPNProtocols: ["h2"],
+    });
+    // A session that the server has asked to end takes no ping, and its watches go on: then TCP has to notice a dead server.
+    return socket.setKeepAlive(true, this.#times.patienceMs);
+  }
+
+  /** Pings, because TCP takes a quarter of an hour to give up a request to a server that has lost its power. */
+  #keep(session: Session): void {
+    const { http2 } = session;
+    let wasIdle = false;
+    let stopWaiting: (() => void) | undefined;
+    const timer = setInterval(() => {
+      const isIdle = session.streamsCount === 0;
+      if (isIdle && wasIdle) {
+        http2.close();
+      }
+      wasIdle = isIdle;
+      stopWaiting ??= this.#ping(http2, () => (stopWaiting = undefined));
+    }, this.#times.pingMs).unref();
+    this.#ready.add(session);
+    http2.once("close", () => {
+      this.#ready.delete(session);
+      clearInterval(timer);
+      stopWaiting?.();
+    });
+  }
+
+  /** Returns the way to stop waiting for the answer; undefined for a session that ends, which takes no ping. */
+  #ping(http2: ClientHttp2Session, onAnswer: () => void): (() => void) | undefined {
+    if (http2.closed || http2.destroyed) {
+      return undefined;
+    }
+    const stop = startLateTimer(this.#times.patienceMs, () => {
+      http2.destroy(new Error("it does not answer a ping"));
+    });
+    http2.ping(() => {
+      stop();
+      onAnswer();
+    });
+    return stop;
+  }
+}
+
+/** How many more streams a session takes. One that the server has asked to end keeps those that it has. */
+const countRoom = ({ http2, streamsCount }: Session): number =>
+  http2.closed || http2.destroyed
+    ? 0
+    : Math.min(STREAMS_MAX, http2.remoteSettings.maxConcurrentStreams ?? STREAMS_MAX) - streamsCount;
