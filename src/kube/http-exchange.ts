@@ -87,12 +87,7 @@ export class Exchange {
 
   #open({ server, headers, sessions }: Access, agent: Agent): Sent {
     const { method, path, query, body, contentType } = this.#request;
-    const url = resolvePath(server, path);
-    for (const [name, value] of Object.entries(query ?? {})) {
-      if (value !== undefined) {
-        url.searchParams.set(name, String(value));
-      }
-    }
+    const url = withQuery(resolvePath(server, path), query);
     const ofBody = {
       "content-type": contentType ?? "application/json",
       "content-length": Buffer.byteLength(body ?? ""),
@@ -185,6 +180,15 @@ export class Exchange {
       retryAfterSeconds: headers["retry-after"] === undefined || Number.isNaN(after) ? undefined : after,
     });
   }
+}
+
+function withQuery(url: URL, query: HttpRequest["query"] = {}): URL {
+  for (const [name, value] of Object.entries(query)) {
+    if (value !== undefined) {
+      url.searchParams.set(name, String(value));
+    }
+  }
+  return url;
 }
 
 const isShared = (sent: Sent): sent is ClientHttp2Stream => "rstCode" in sent;

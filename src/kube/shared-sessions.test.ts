@@ -97,7 +97,7 @@ test("users share a connection, each with the own token, and one who leaves ends
   ann.close();
   expect(await ofAnn.ended).toMatchObject({ detail: { code: "Aborted" } });
   expect(await bob.send({ method: "POST", path: "/", body: "{}", timeoutMs })).toBe(`2.0 bob ${port}\n`);
-  expect(await Promise.race([ofBob.ended, "goes on"])).toBe("goes on");
+  expect(await Promise.race([ofBob.ended, Promise.resolve("goes on")])).toBe("goes on");
   await expect(get(bob, "/refused")).rejects.toMatchObject({ detail: { code: "Forbidden" } });
 });
 

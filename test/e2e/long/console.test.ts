@@ -3,7 +3,6 @@
  * the tenant looks at a machine and at its screen, and the machine's node loses power. The second time the node also has the
  * console's pod that serves these pages, and the leading operator.
  */
-import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type Browser, type BrowserContext, type Page } from "playwright-core";
@@ -14,13 +13,13 @@ import { findChromium } from "../../console/console-browser.ts";
 import { fill, press } from "../../console/page-states.ts";
 import { see } from "../../console/page-suite.ts";
 import { launchTrusting } from "../../fixtures/trusting-chromium.ts";
+import { installConsole } from "../chart-console.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
-import { chartValues, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
 const guest = "web";
-const nodePort = 30_443;
 const consoleLabel = "lab.twinrun.dev/console";
 const toldMsMax = 10_000;
 const screenMsMax = 30_000;
@@ -72,7 +71,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     nodes = { leader, follower, third };
     const wish = { name: guest, kind: "busybox", address: "10.77.0.61", detectionTimeoutMs } as const;
     await platform.apply(buildProtectedGuest({ ...wish, placement: { nodes: [third, leader] } }));
-    await installConsole();
+    await openConsole();
     await signIn();
   }, setUpMsMax);
 
@@ -108,25 +107,12 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     return present(pod?.spec.nodeName, `the node of ${holder}`);
   }
 
-  async function installConsole(): Promise<void> {
-    const host = platform.lab.network.placeOf(nodes.follower).address;
-    address = `https://${host}:${nodePort}`;
-    const certificate = await platform.lab.plane.authority.issue({
-      name: "console",
-      subject: "/CN=console",
-      hosts: [host],
-    });
-    const stringData = {
-      "tls.crt": readFileSync(certificate.certPath, "utf8"),
-      "tls.key": readFileSync(certificate.keyPath, "utf8"),
-    };
-    const metadata = { name: "console-tls", namespace: systemNamespace };
-    await platform.apply({ apiVersion: "v1", kind: "Secret", metadata, stringData } as KubeObject);
+  async function openConsole(): Promise<void> {
     await kubectl(platform, "label", "node", nodes.follower, `${consoleLabel}=yes`);
-    const place = { replicas: 1, nodeSelector: { [consoleLabel]: "yes" }, service: { type: "NodePort", nodePort } };
-    const values = { enabled: true, address, tlsSecret: metadata.name, ...place };
-    await platform.installChart({ ...chartValues("lease"), console: values }, say);
-    browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), certificate);
+    const values = { replicas: 1, nodeSelector: { [consoleLabel]: "yes" } };
+    const installed = await installConsole(platform, { store: "lease", entrance: nodes.follower, values, say });
+    address = installed.address;
+    browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
   }
 
   /** As a tenant, who has no right outside of his namespace. */
