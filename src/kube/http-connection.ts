@@ -154,12 +154,12 @@ function createAgent(
 }
 
 /** How long to wait before the same request is sent again; undefined when it must not or need not be. */
-function decideRetry(failure: KubeFailure, { method, isOnUsedSocket }: Exchange, attempt: number): number | undefined {
+function decideRetry(failure: KubeFailure, { method, isOnUsedSocket, wasTurnedAway }: Exchange, attempt: number): number | undefined {
   const { detail } = failure;
   if (detail.code === "TooManyRequests") {
     return detail.retryAfterMs;
   }
   const isStaleToken = detail.code === "Unauthorized" && attempt === 1;
-  const isStaleSocket = detail.code === "Unreachable" && isOnUsedSocket && method !== "POST";
+  const isStaleSocket = detail.code === "Unreachable" && (wasTurnedAway || (isOnUsedSocket && method !== "POST"));
   return isStaleToken || isStaleSocket ? 0 : undefined;
 }

@@ -21,6 +21,8 @@ export type HttpRequest = {
 /** A dead watch is found after this and ten seconds more (libuv asks ten times, a second apart). */
 const keepAliveAfterMs = 10_000;
 const refusalLengthMax = 1024 * 1024;
+/** An error code of HTTP/2 (RFC 9113, section 7). */
+const REFUSED_STREAM = 7;
 
 type Sent = ClientRequest | ClientHttp2Stream;
 type Answer = { readonly status: number; readonly headers: IncomingHttpHeaders; readonly body: Readable };
@@ -47,6 +49,11 @@ export class Exchange {
   get isOnUsedSocket(): boolean {
     const sent = this.#sent;
     return sent !== undefined && (isShared(sent) || sent.reusedSocket);
+  }
+
+  /** Whether the server has said that it did not begin the request, as it does for those that cross the end of a session. */
+  get wasTurnedAway(): boolean {
+    return this.#sent !== undefined && isShared(this.#sent) && this.#sent.rstCode === REFUSED_STREAM;
   }
 
   /** Ends the exchange if it is in a shared session. Others end with the agent of their connection. */
@@ -98,9 +105,10 @@ export class Exchange {
       ...(headers as Record<string, string | string[]>),
       ...(body === undefined ? {} : ofBody),
     };
-    const shared = sessions?.request({ ":method": method, ":path": url.pathname + url.search, ...all });
+    const target = { ":method": method, ":authority": url.host, ":path": url.pathname + url.search };
+    const shared = sessions?.request({ ...target, ...all }, body);
     if (shared !== undefined) {
-      return shared.writable ? shared.end(body) : shared;
+      return shared;
     }
     const sent = (url.protocol === "https:" ? requestHttps : requestHttp)(url, { method, agent, headers: all });
     sent.on("socket", (socket) => {

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { createSecureServer, type Http2ServerRequest, type Http2ServerResponse } from "node:http2";
+import { constants, createSecureServer, type Http2ServerRequest, type Http2ServerResponse } from "node:http2";
 import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -145,3 +145,21 @@ test(
   },
   timeoutMs,
 );
+
+test("a DELETE keeps its body, and a POST that the server has turned away is sent again", async () => {
+  const seen: string[] = [];
+  const server = createSecureServer({ ...own, allowHTTP1: true }, (request, response) => {
+    if (request.method === "GET") {
+      answer(request, response);
+    } else if (seen.push(request.method) === 2) {
+      request.stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    } else {
+      request.pipe(response);
+    }
+  });
+  const ann = share(await listen(server))("ann");
+  await awaitSession(ann);
+  expect(await ann.send({ method: "DELETE", path: "/", body: "the uid", timeoutMs })).toBe("the uid");
+  expect(await ann.send({ method: "POST", path: "/", body: "the object", timeoutMs })).toBe("the object");
+  expect(seen).toEqual(["DELETE", "POST", "POST"]);
+});

@@ -37,7 +37,7 @@ export class SharedSessions {
   }
 
   /** Begins a request. Returns undefined if no session has room for it. */
-  request(headers: OutgoingHttpHeaders): ClientHttp2Stream | undefined {
+  request(headers: OutgoingHttpHeaders, body: string | undefined): ClientHttp2Stream | undefined {
     const roomy = [...this.#ready].filter((session) => countRoom(session) > 0);
     if (roomy.reduce((sum, session) => sum + countRoom(session), 0) < STREAMS_MAX / 4) {
       this.#connect();
@@ -46,7 +46,11 @@ export class SharedSessions {
     if (session === undefined) {
       return undefined;
     }
-    const stream = session.http2.request(headers);
+    // Node would end the stream of a DELETE before its body, which has the preconditions.
+    const stream = session.http2.request(headers, { endStream: body === undefined });
+    if (body !== undefined) {
+      stream.end(body);
+    }
     session.streamsCount += 1;
     return stream.once("close", () => (session.streamsCount -= 1));
   }
@@ -56,7 +60,10 @@ export class SharedSessions {
       return;
     }
     this.#mayConnect = false;
-    const http2 = connect(this.#server.origin, { createConnection: () => this.#openSocket() });
+    const http2: ClientHttp2Session = connect(this.#server.origin, {
+      // After a GOAWAY Node takes a reset for a good end, and would pass off the answers that it cuts off as whole.
+      createConnection: () => this.#openSocket().on("error", (error: Error) => http2.destroy(error)),
+    });
     // The streams of a session that fails report its error.
     http2.on("error", () => undefined).unref();
     const giveUp = setTimeout(() => {
