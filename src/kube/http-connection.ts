@@ -154,7 +154,11 @@ function createAgent(
 }
 
 /** How long to wait before the same request is sent again; undefined when it must not or need not be. */
-function decideRetry(failure: KubeFailure, { method, isOnUsedSocket, wasTurnedAway }: Exchange, attempt: number): number | undefined {
+function decideRetry(
+  failure: KubeFailure,
+  { method, isOnUsedSocket, wasTurnedAway }: Exchange,
+  attempt: number,
+): number | undefined {
   const { detail } = failure;
   if (detail.code === "TooManyRequests") {
     return detail.retryAfterMs;

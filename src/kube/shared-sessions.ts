@@ -62,7 +62,10 @@ export class SharedSessions {
     this.#mayConnect = false;
     const http2: ClientHttp2Session = connect(this.#server.origin, {
       // After a GOAWAY Node takes a reset for a good end, and would pass off the answers that it cuts off as whole.
-      createConnection: () => this.#openSocket().on("error", (error: Error) => http2.destroy(error)),
+      createConnection: () =>
+        this.#openSocket().on("error", (error: Error) => {
+          http2.destroy(error);
+        }),
     });
     // The streams of a session that fails report its error.
     http2.on("error", () => undefined).unref();

@@ -2,24 +2,38 @@
  * A VirtualMachine that has the name of the adopted one, and is another one. As a side of the guest it would have its disks
  * overwritten, so a person has to say that it may be one.
  */
+import { type GuestPair } from "../../api/guest-pair.ts";
+import { vmiAnnotations } from "../../api/vmi-contract.ts";
+import { type ClusterObject } from "../cluster/cluster-objects.ts";
 import { parseNotes } from "../cluster/guest-notes.ts";
 import { type Observed } from "./protected-vm-plan.ts";
 
 /** On the ProtectedVM: the uid of the VirtualMachine that may take the adopted one's place. It says nothing about a later one. */
 const OVERWRITE_ANNOTATION = "twinrun.dev/overwrite-virtual-machine";
 
-export function isOtherMachine({ pair, virtualMachine, protectedVm }: Observed): boolean {
+export function isOtherMachine(observed: Observed): boolean {
+  const { pair, virtualMachine, protectedVm } = observed;
   if (pair === undefined || virtualMachine === undefined) {
     return false;
   }
-  const { uid, creationTimestamp = "" } = virtualMachine.metadata;
+  const { uid } = virtualMachine.metadata;
   const noted = parseNotes(pair)?.virtualMachineUid;
-  // Earlier releases note no uid. A VirtualMachine is older than the pair that was made for it.
-  const isOther =
-    noted === undefined
-      ? Date.parse(creationTimestamp) > Date.parse(pair.metadata.creationTimestamp ?? "")
-      : noted !== uid;
+  const isOther = noted === undefined ? seemsOther(observed, pair, virtualMachine) : noted !== uid;
   return isOther && protectedVm.metadata.annotations?.[OVERWRITE_ANNOTATION] !== uid;
+}
+
+const madeAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata.creationTimestamp ?? "");
+
+/**
+ * For pairs of earlier releases, which note no uid. A VirtualMachine is older than the pair that was made for it, unless such a
+ * release has adopted a later one: then an instance of that one is a side already.
+ */
+function seemsOther({ findVmi }: Observed, pair: GuestPair, machine: ClusterObject): boolean {
+  const { namespace = "", name } = machine.metadata;
+  const vmi = findVmi({ namespace, name });
+  const isSide =
+    vmi?.metadata.annotations?.[vmiAnnotations.guest] === pair.spec.guest && madeAtMs(vmi) >= madeAtMs(machine);
+  return !isSide && madeAtMs(machine) > madeAtMs(pair);
 }
 
 export function sayOtherMachine({ virtualMachine }: Observed): string {

@@ -55,7 +55,7 @@ export function findLostVolume(subject: Subject, view: PairView, side: PairSide)
   const all = listWrittenClaims(subject, side);
   const known = all.filter(({ volume }) => noted?.[volume] !== undefined);
   // A disk that was added to the guest since has nothing to lose.
-  const claims = known.length === 0 ? all : known;
+  const claims = known.length === 0 && !hadNoClaim(noted) ? all : known;
   const force = (node: string): string =>
     `kubectl twinrun failover ${subject.identity.name} -n ${subject.identity.namespace} --force-owner ${node} ` +
     "--reason TEXT --i-know-the-other-side-is-down";
@@ -71,6 +71,8 @@ export function findLostVolume(subject: Subject, view: PairView, side: PairSide)
     : `volume ${other.name} is not the one that the guest wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
         `volume, which overwrites that copy (${force(side.node)})`;
 }
+
+const hadNoClaim = (noted: object | undefined): boolean => noted !== undefined && Object.keys(noted).length === 0;
 
 /** A person has taken the disks of this side as they are. That is used up once they were copied. */
 const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>
