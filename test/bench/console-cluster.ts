@@ -1,6 +1,6 @@
 /**
- * An API server with many ProtectedVMs for the console's benchmark: HTTP/2 and HTTP/1.1, lists in pages, and watches. A real one cannot write an hour
- * of changes in a minute. Every token is known, and every other kind has no objects.
+ * An API server with many ProtectedVMs for the console's benchmark: HTTP/2 and HTTP/1.1, lists in pages, and watches. A real one
+ * cannot write an hour of changes in minutes. Every token is known, and every other kind has no objects.
  */
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

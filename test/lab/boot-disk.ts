@@ -1,4 +1,4 @@
-/** A disk from which the busybox guest boots by itself, as the machines that people import do. Other guests get their kernel from QEMU. */
+/** A disk from which the busybox guest boots by itself, as the machines that people import do. */
 import { execFileSync } from "node:child_process";
 import { truncateSync, writeFileSync } from "node:fs";
 import { guestNetworkBits, kernelOptions } from "./guests.ts";

@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=console`: a lab with machines in several states, and the addresses of the web console, in the cluster and on this
- * computer. It stays until a key is pressed; without a terminal it checks what the consoles show, and ends.
+ * `make demo CHAPTER=console`: a lab with machines in several states, and the addresses of the web console, in the cluster and on
+ * this computer. It stays until a key is pressed; without a terminal it checks what the consoles show, and ends.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
