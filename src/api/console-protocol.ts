@@ -33,7 +33,7 @@ export const BEAT_MS = 1_000;
 /** The page to which an identity provider sends the browser back; no cluster of a configuration can have this name. */
 export const SIGNED_IN_PATH = "/_signed-in";
 
-/** A ChangingMachine is a VirtualMachine with {@link CHANGING_LABEL}. */
+/** A ChangingMachine is a VirtualMachine with {@link CHANGING_LABEL}, and an AgentPod is a pod of an agent. */
 export const WATCHED_KINDS = [
   "ProtectedVM",
   "GuestPair",
@@ -43,6 +43,7 @@ export const WATCHED_KINDS = [
   "SplitSitePair",
   "DRPolicy",
   "ChangingMachine",
+  "AgentPod",
 ] as const;
 export type WatchedKind = (typeof WATCHED_KINDS)[number];
 
@@ -61,6 +62,10 @@ const watchRequest = z.union([
     kind: z.enum(WATCHED_KINDS, WATCHED_KINDS.join(" or ")),
     /** If no namespace is given, all namespaces are meant. */
     namespace: name.optional(),
+    /** Only the object of this name. */
+    name: name.optional(),
+    /** For events: those of this one object, instead of those of all ProtectedVMs. */
+    regarding: z.strictObject({ kind: name, name }).optional(),
   }),
   z.strictObject({ tag: z.literal("stop"), id }),
 ]);

@@ -20,16 +20,33 @@ import { feedObjects } from "./object-feed.ts";
 import { PageBacklog } from "./page-backlog.ts";
 import { ConsoleRefusal, refuse, type Visitors } from "./visitors.ts";
 
+const AGENTS = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
+
 const KINDS: Readonly<Record<WatchedKind, { readonly kind: ResourceKind; readonly scope: ListScope }>> = {
   ProtectedVM: { kind: kindOf(API_VERSION, "ProtectedVM"), scope: {} },
   GuestPair: { kind: kindOf(API_VERSION, "GuestPair"), scope: {} },
   Node: { kind: kindOf("v1", "Node"), scope: {} },
   VirtualMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: {} },
   ChangingMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: { labelSelector: CHANGING_LABEL } },
+  AgentPod: { kind: kindOf("v1", "Pod"), scope: { labelSelector: AGENTS } },
   SplitSitePair: { kind: kindOf(API_VERSION, "SplitSitePair"), scope: {} },
   DRPolicy: { kind: kindOf(API_VERSION, "DRPolicy"), scope: {} },
   Event: { kind: kindOf("events.k8s.io/v1", "Event"), scope: { fieldSelector: "regarding.kind=ProtectedVM" } },
 };
+
+type Watch = Extract<WatchRequest, { tag: "watch" }>;
+
+/** A value must stay one value of a field selector. A name has no backslash. */
+const escapeValue = (value: string): string => value.replaceAll(/[,=]/g, "\\$&");
+
+function findScope({ kind, namespace, name, regarding }: Watch): ListScope {
+  const scope = { ...KINDS[kind].scope, namespace };
+  if (kind === "Event" && regarding !== undefined) {
+    const fieldSelector = `regarding.kind=${escapeValue(regarding.kind)},regarding.name=${escapeValue(regarding.name)}`;
+    return { ...scope, fieldSelector };
+  }
+  return name === undefined ? scope : { ...scope, fieldSelector: `metadata.name=${escapeValue(name)}` };
+}
 
 const WATCHES_MAX = 32;
 /** A tab that takes nothing any more would fill the memory; it connects again by itself. */
@@ -115,17 +132,17 @@ class TabWatches {
     }
   }
 
-  async #watch({ id, cluster, kind, namespace }: Extract<WatchRequest, { tag: "watch" }>): Promise<void> {
+  async #watch(watch: Watch): Promise<void> {
+    const { id, cluster, kind } = watch;
     if (this.#watches.size >= WATCHES_MAX) {
       throw refuse(429, "TooManyWatches", `a page may watch ${WATCHES_MAX} things at most`);
     }
     const stopping = new AbortController();
     this.#watches.set(id, stopping);
-    const { kind: resource, scope } = KINDS[kind];
     await feedObjects({
       cluster: this.#openCluster(cluster),
-      kind: resource,
-      scope: { ...scope, namespace },
+      kind: KINDS[kind].kind,
+      scope: findScope(watch),
       id,
       signal: stopping.signal,
       backlog: this.#backlog,

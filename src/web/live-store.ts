@@ -2,14 +2,10 @@
  * All objects that the pages show, kept up to date over one WebSocket. It connects again by itself, and whoever shows objects always
  * knows whether they are as of now.
  */
-import { type FeedMessage, type ShownObject, type WatchedKind, type WatchRequest } from "../api/console-protocol.ts";
+import { type ConsoleTrouble, type FeedMessage, type ShownObject, type WatchRequest } from "../api/console-protocol.ts";
 import { WatchLine } from "./watch-line.ts";
 
-export type FeedName = {
-  readonly cluster: string;
-  readonly kind: WatchedKind;
-  readonly namespace?: string | undefined;
-};
+export type FeedName = Readonly<Omit<Extract<WatchRequest, { tag: "watch" }>, "tag" | "id">>;
 
 export type Feed<T = ShownObject> = {
   readonly objects: readonly T[];
@@ -19,6 +15,10 @@ export type Feed<T = ShownObject> = {
   readonly code: string;
   readonly liveAtMs: number;
 };
+
+/** Whether the objects are of an earlier moment: they also stay after a refusal, as when a session has ended. */
+export const isOutdated = ({ phase, liveAtMs }: Feed<unknown>): boolean =>
+  phase === "away" || (phase !== "live" && liveAtMs !== 0);
 
 type Entry = {
   readonly name: FeedName;
@@ -37,7 +37,8 @@ const GATHER_MS = 100;
 const KEPT_MAX = 16;
 
 const keyOf = ({ metadata }: ShownObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
-const nameOf = ({ cluster, kind, namespace = "" }: FeedName): string => `${kind}\n${namespace}\n${cluster}`;
+const nameOf = ({ cluster, kind, namespace, name, regarding }: FeedName): string =>
+  JSON.stringify([cluster, kind, namespace, name, regarding?.kind, regarding?.name]);
 
 export class LiveStore {
   readonly #entries = new Map<string, Entry>();
@@ -84,6 +85,29 @@ export class LiveStore {
     return this.#findEntry(name).feed;
   }
 
+  /** Several feeds as one source, whose snapshot is another only when one of them has changed. */
+  combine(names: readonly FeedName[]): {
+    readonly subscribe: (listener: () => void) => () => void;
+    readonly read: () => readonly Feed[];
+  } {
+    let last: readonly Feed[] = [];
+    return {
+      subscribe: (listener) => {
+        const ends = names.map((name) => this.subscribe(name, listener));
+        return () => {
+          for (const end of ends) {
+            end();
+          }
+        };
+      },
+      read: () => {
+        const feeds = names.map((name) => this.read(name));
+        last = feeds.every((feed, index) => feed === last[index]) ? last : feeds;
+        return last;
+      },
+    };
+  }
+
   /** Asks anew after a refusal. */
   watchAgain(name: FeedName): void {
     const entry = this.#findEntry(name);
@@ -128,8 +152,8 @@ export class LiveStore {
     }
   }
 
-  #ask({ id, name: { cluster, kind, namespace } }: Entry): void {
-    const request: WatchRequest = { tag: "watch", id, cluster, kind, namespace };
+  #ask({ id, name }: Entry): void {
+    const request: WatchRequest = { tag: "watch", id, ...name };
     this.#line.send(JSON.stringify(request));
   }
 
@@ -154,7 +178,7 @@ export class LiveStore {
         this.#tellAway(entry, "The API server does not answer.");
         break;
       case "refused":
-        this.#tell(entry, { phase: "refused", code: message.code, says: message.says });
+        this.#tellRefused(entry, message);
         break;
     }
   }
@@ -178,6 +202,12 @@ export class LiveStore {
     } else if (entry.feed.phase === "loading") {
       this.#tell(entry, { phase: "away", says });
     }
+  }
+
+  #tellRefused(entry: Entry, { code, says }: ConsoleTrouble): void {
+    const { phase, liveAtMs } = entry.feed;
+    entry.arriving = undefined;
+    this.#tell(entry, { phase: "refused", code, says, liveAtMs: phase === "live" ? this.#heardAtMs : liveAtMs });
   }
 
   #gather(entry: Entry): void {

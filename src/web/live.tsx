@@ -4,7 +4,6 @@ import {
   createContext,
   type MouseEvent,
   type ReactNode,
-  useCallback,
   useContext,
   useEffect,
   useMemo,
@@ -14,7 +13,9 @@ import {
 import { type ConsoleClusters, type WatchedKind } from "../api/console-protocol.ts";
 import { type ShownMachine, summarizeProtection } from "../decide/operations/protection-summary.ts";
 import { type ShownVm } from "../decide/operations/shown-vms.ts";
+import { present } from "../lib/assert.ts";
 import { type Feed, type FeedName, type LiveStore } from "./live-store.ts";
+import { noteOpenedCluster } from "./opened-clusters.ts";
 import { type MachineAddress, type Place, writePath } from "./route.ts";
 import { call } from "./server-talk.ts";
 
@@ -88,34 +89,44 @@ export function PageLink({ to, cluster, query, children, ...rest }: PageLinkProp
 }
 
 /** All objects of a kind in the cluster that is shown, as far as the user looks. */
-export function useFeed<T>(kind: WatchedKind): Feed<T> {
+export const useFeed = <T,>(kind: WatchedKind): Feed<T> => useNamedFeed(useFeedName(kind));
+
+export function useNamedFeed<T>(name: FeedName): Feed<T> {
+  return present(useFeeds<T>([name])[0], "the feed");
+}
+
+/** One feed for each name, of whichever cluster. */
+export function useFeeds<T>(names: readonly FeedName[]): readonly Feed<T>[] {
   const { store } = useConsole();
-  const { cluster, namespace } = useFeedName(kind);
-  const name = useMemo(() => ({ cluster, kind, namespace }), [cluster, kind, namespace]);
-  const subscribe = useCallback((listener: () => void) => store.subscribe(name, listener), [store, name]);
-  return useSyncExternalStore(subscribe, () => store.read(name)) as unknown as Feed<T>;
+  const text = JSON.stringify(names);
+  const { subscribe, read } = useMemo(() => store.combine(JSON.parse(text) as readonly FeedName[]), [store, text]);
+  return useSyncExternalStore(subscribe, read) as unknown as readonly Feed<T>[];
 }
 
 export const isOfCluster = (kind: WatchedKind): boolean => ["Node", "SplitSitePair", "DRPolicy"].includes(kind);
 
 export function useFeedName(kind: WatchedKind): FeedName {
   const { cluster, clusters, namespace } = useConsole();
-  const ofKind = kind === "GuestPair" ? clusters.systemNamespace : namespace;
+  const ofKind = kind === "GuestPair" || kind === "AgentPod" ? clusters.systemNamespace : namespace;
   return { cluster, kind, namespace: isOfCluster(kind) ? undefined : ofKind };
 }
 
 /** An object never changes: a change is another object. */
 const summaries = new WeakMap<ShownVm, ShownMachine>();
 
-function summarize(vm: ShownVm): ShownMachine {
+export function toShownMachine(vm: ShownVm): ShownMachine {
   const known = summaries.get(vm) ?? { vm, summary: summarizeProtection(vm) };
   summaries.set(vm, known);
   return known;
 }
 
 export function useMachines(): { readonly machines: readonly ShownMachine[]; readonly feed: Feed<ShownVm> } {
+  const { cluster, namespace } = useConsole();
+  useEffect(() => {
+    noteOpenedCluster({ cluster, namespace });
+  }, [cluster, namespace]);
   const feed = useFeed<ShownVm>("ProtectedVM");
-  const machines = useMemo(() => feed.objects.map(summarize), [feed.objects]);
+  const machines = useMemo(() => feed.objects.map(toShownMachine), [feed.objects]);
   return { machines, feed };
 }
 

@@ -100,8 +100,9 @@ const switchOver = (cluster: string, vm: ShownVm): Operation => {
   return requestOf(cluster, vm, offerSwitchover(vm), { label, verb: "Switch over", isDangerous: false });
 };
 
-export const clearFault = (cluster: string, vm: ShownVm, what: string): Operation =>
-  requestOf(cluster, vm, offerClear(vm, what), { label: "Use it again", verb: "Use it again", isDangerous: false });
+/** `what` is `all`, a COMPONENT, a NODE or NODE/COMPONENT. */
+export const clearFault = (cluster: string, vm: ShownVm, what: string, label: string): Operation =>
+  requestOf(cluster, vm, offerClear(vm, what), { label, verb: "Use it again", isDangerous: false });
 
 const failOver = (cluster: string, vm: ShownVm): Operation =>
   requestOf(cluster, vm, offerFailover(vm), { label: "Fail over", verb: "Kill the primary", isDangerous: true });

@@ -34,38 +34,48 @@ export type OpenPage = {
   readonly close: () => Promise<void>;
 };
 
+/** Both clusters have the same API server, unless a test gives the second one its own. A closed server no longer knows its address. */
+type SecondCluster = { own: { readonly api: PlayedApiServer; readonly url: URL } | undefined };
+
 export class ConsoleBrowser {
   readonly api: PlayedApiServer;
   readonly #server: ConsoleServer;
   readonly #visitor: LocalVisitor;
   readonly #browser: Browser;
+  readonly #second: SecondCluster;
 
   private constructor(parts: {
     readonly api: PlayedApiServer;
     readonly server: ConsoleServer;
     readonly visitor: LocalVisitor;
     readonly browser: Browser;
+    readonly second: SecondCluster;
   }) {
     this.api = parts.api;
     this.#server = parts.server;
     this.#visitor = parts.visitor;
     this.#browser = parts.browser;
+    this.#second = parts.second;
   }
 
   static async open(executablePath: string): Promise<ConsoleBrowser> {
     const api = await PlayedApiServer.open({ [TOKEN]: "anna" });
-    const access = { server: api.url, tls: {}, headers: { authorization: `Bearer ${TOKEN}` } };
-    const source = { read: () => Promise.resolve(access), forget: () => undefined };
+    const second: SecondCluster = { own: undefined };
+    const { url } = api;
+    const sourceOf = (find: () => URL) => ({
+      read: () => Promise.resolve({ server: find(), tls: {}, headers: { authorization: `Bearer ${TOKEN}` } }),
+      forget: () => undefined,
+    });
     const accesses = new Map([
-      ["plant-berlin", source],
-      ["plant-hamburg", source],
+      ["plant-berlin", sourceOf(() => url)],
+      ["plant-hamburg", sourceOf(() => second.own?.url ?? url)],
     ]);
     const visitor = new LocalVisitor({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
     const files = readPageFiles();
     const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, visitors: visitor, files, log: silentLog });
     const quiet = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"];
     const browser = await chromium.launch({ executablePath, args: [...quiet, "--disable-gpu", "--no-first-run"] });
-    return new ConsoleBrowser({ api, server, visitor, browser });
+    return new ConsoleBrowser({ api, server, visitor, browser, second });
   }
 
   /** Gives the API server a fresh sample cluster, and nothing else. */
@@ -79,6 +89,15 @@ export class ConsoleBrowser {
 
   async closePages(): Promise<void> {
     await Promise.all(this.#browser.contexts().map((context) => context.close()));
+    await this.#second.own?.api.close();
+    this.#second.own = undefined;
+  }
+
+  /** Gives plant-hamburg an empty API server of its own, until the pages are closed. */
+  async openSecondApi(): Promise<PlayedApiServer> {
+    const api = await PlayedApiServer.open({ [TOKEN]: "anna" });
+    this.#second.own = { api, url: api.url };
+    return api;
   }
 
   /** `path` is below the cluster, such as `machines/shop/web`. Errors that match `expected` are not counted. */
@@ -101,6 +120,7 @@ export class ConsoleBrowser {
     await this.#browser.close();
     await this.#server.close();
     await this.api.close();
+    await this.#second.own?.api.close();
   }
 
   #openContext(dark: boolean, width: number): Promise<BrowserContext> {

@@ -257,8 +257,36 @@ const buildEvent = ({ nowMs }: Moment, type: string, reason: string, note: strin
     regarding: { kind: "ProtectedVM", namespace: "shop", name: "web" },
   }) as PlayedObject;
 
+/** The GuestPair of web with the reports of both agents, and an event each of it and of the standby's instance. */
+export function buildPairOfWeb(moment: Moment): readonly PlayedObject[] {
+  const report = (node: string, role: string): Json => ({
+    node,
+    role,
+    state: "protected",
+    reportedAt: ago(moment.nowMs, 0.1),
+    term: 4,
+    epoch: 8_505_213,
+    syncPercent: 100,
+    takeoversCount: 0,
+    conditions: [condition("InSync", "True", ago(moment.nowMs, 39), "Protected", "")],
+    links: [{ name: "replication-1", alive: true, rttMs: 0.21 }],
+  });
+  const metadata = { name: "web-0a1b2c3d", namespace: "twinrun" };
+  const sides = [report("node-b", "primary"), report("node-c", "standby")];
+  const eventOf = (kind: string, { name, namespace }: typeof metadata, note: string): PlayedObject =>
+    alter(buildEvent(moment, "Normal", kind, note), { metadata: { namespace }, regarding: { kind, name, namespace } });
+  return [
+    alter(
+      { apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", metadata },
+      { spec: { sides: [{ node: "node-b" }, { node: "node-c" }] }, status: { sides } },
+    ),
+    eventOf("GuestPair", metadata, "both sides are connected"),
+    eventOf("VirtualMachineInstance", { name: "web-node-c", namespace: "twinrun-guests" }, "the instance has started"),
+  ];
+}
+
 /** A name that would do harm if it were anything but text. */
-export const HARMFUL = `<img src=x onerror="document.title='harmed'">\u202Etxt`;
+export const HARMFUL = `<img src=x onerror="document.title='harmed'"><script>document.title='harmed'</script>\u202Etxt`;
 
 /** A cluster with a machine in each state. */
 export const buildSampleCluster = (moment: Moment): readonly PlayedObject[] => [

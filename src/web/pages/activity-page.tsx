@@ -1,50 +1,88 @@
 import { type ReactNode } from "react";
+import { findChangeTask } from "../../decide/operations/change-steps.ts";
 import { toSentence } from "../../decide/operations/protection-summary.ts";
-import { countOccurrences, findEventTime, type KubeEvent, sortEvents } from "../../decide/operations/shown-objects.ts";
+import { type KubeEvent, type ObjectHead } from "../../decide/operations/shown-objects.ts";
 import { findSyncPercent, findVmCondition, type ShownVm } from "../../decide/operations/shown-vms.ts";
-import { writeAgeOf } from "../../lib/age.ts";
-import { PageLink, useFeed, useMachines, useNow, useTitle } from "../live.tsx";
+import { type Feed } from "../live-store.ts";
+import { goTo, PageLink, useAddress, useConsole, useFeed, useMachines } from "../live.tsx";
+import { EventList, MachineEvents } from "../parts/event-list.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { OpenChanges } from "../parts/open-changes.tsx";
-
-const EVENTS_MAX = 200;
+import { classOfFeeds, PageHead, sayIfLive, sayWhere } from "../parts/page-head.tsx";
 
 export function ActivityPage(): ReactNode {
-  useTitle("Activity");
-  const nowMs = useNow();
-  const { machines } = useMachines();
+  const { namespace } = useConsole();
+  const { feed } = useMachines();
   const events = useFeed<KubeEvent>("Event");
-  const running = machines.map(({ vm }) => vm).filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
-  const latest = sortEvents(events.objects).toReversed().slice(0, EVENTS_MAX);
+  const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
+  const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
+  const count = running.length + changes.length;
+  const sentence = count === 0 ? `Nothing is under way${sayWhere(namespace)}.` : `Under way: ${count}.`;
   return (
-    <>
-      <header className="tw-head">
-        <div>
-          <h1>Activity</h1>
-          <p className="tw-head__sentence">
-            {running.length === 0 ? "Nothing is under way." : `Under way: ${running.length}.`}
-          </p>
-        </div>
-      </header>
+    <div className={classOfFeeds(feed, events)}>
+      <PageHead title="Activity" sentence={sayIfLive(feed, sentence)} />
+      <FeedNotice feed={feed} kind="ProtectedVM" />
       <OpenChanges />
       {running.length > 0 && (
         <ul className="tw-tasks">
           {running.map((vm) => (
-            <Task key={`${vm.metadata.namespace ?? ""}/${vm.metadata.name}`} vm={vm} />
+            <Task key={writeKey(vm.metadata)} vm={vm} />
           ))}
         </ul>
       )}
-      <FeedNotice feed={events} kind="Event" />
-      <section className="tw-section" aria-labelledby="events">
-        <h2 id="events">Events</h2>
-        {latest.length === 0 && <p>Kubernetes keeps events for an hour, and there are none.</p>}
-        <ol className="tw-log">
-          {latest.map((event) => (
-            <EventItem key={event.metadata.uid ?? event.metadata.name} event={event} nowMs={nowMs} />
-          ))}
-        </ol>
-      </section>
-    </>
+      {events.phase !== feed.phase && <FeedNotice feed={events} kind="Event" />}
+      <Events feed={events} vms={feed.objects} />
+    </div>
+  );
+}
+
+const writeKey = ({
+  namespace = "",
+  name = "",
+}: {
+  readonly namespace?: string | undefined;
+  readonly name?: string;
+}): string => `${namespace}/${name}`;
+
+/** The one machine that has this name, or else the only one whose name contains the text. */
+function findMeant(vms: readonly ShownVm[], text: string): ShownVm | undefined {
+  const named = vms.filter(({ metadata }) => metadata.name === text || writeKey(metadata) === text);
+  const found = named.length > 0 ? named : vms.filter(({ metadata }) => writeKey(metadata).includes(text));
+  return text !== "" && found.length === 1 ? found[0] : undefined;
+}
+
+/** The filter stands in the address, so that it can be sent to somebody else. */
+function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: readonly ShownVm[] }): ReactNode {
+  const [path = "", query = ""] = useAddress().split("?");
+  const typed = new URLSearchParams(query).get("text") ?? "";
+  const text = typed.trim().toLowerCase();
+  const meant = findMeant(vms, text);
+  return (
+    <section className="tw-section" aria-labelledby="events">
+      <h2 id="events">{meant === undefined ? "Events" : `Events of ${writeKey(meant.metadata)}`}</h2>
+      <search className="tw-inline">
+        <input
+          type="search"
+          id="search"
+          aria-label="Find a name"
+          placeholder="Find a name"
+          value={typed}
+          onChange={({ target: { value } }) => {
+            goTo(value === "" ? path : `${path}?${new URLSearchParams({ text: value })}`, true);
+          }}
+        />
+        <p>Name one machine to see the events of its instances and its GuestPair as well.</p>
+      </search>
+      {meant === undefined ? (
+        <EventList
+          events={feed.objects.filter(({ regarding = {} }) => writeKey(regarding).includes(text))}
+          feeds={[feed]}
+          ofWhat={text === "" ? "" : " of such a name"}
+        />
+      ) : (
+        <MachineEvents vm={meant} />
+      )}
+    </section>
   );
 }
 
@@ -58,22 +96,6 @@ function Task({ vm }: { readonly vm: ShownVm }): ReactNode {
       {percent !== undefined && percent < 100 && (
         <progress value={percent} max="100" aria-label={`The copy of ${name}`} />
       )}
-    </li>
-  );
-}
-
-function EventItem({ event, nowMs }: { readonly event: KubeEvent; readonly nowMs: number }): ReactNode {
-  const { regarding, note = "", type, reason = "" } = event;
-  const { name = "", namespace = "" } = regarding ?? {};
-  const count = countOccurrences(event);
-  return (
-    <li>
-      <time dateTime={findEventTime(event)}>{writeAgeOf(findEventTime(event), nowMs)} ago</time>
-      <span>
-        {type === "Warning" && <b className="tw-warning">Warning </b>}
-        <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink> {toSentence(note === "" ? reason : note)}
-        {count > 1 && ` (${count} times)`}
-      </span>
     </li>
   );
 }

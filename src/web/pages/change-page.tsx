@@ -5,10 +5,11 @@ import { machineNameOf } from "../../api/recover-from.ts";
 import { type ClusterObject } from "../../decide/cluster/cluster-objects.ts";
 import { findChangeTask } from "../../decide/operations/change-steps.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
+import { type Feed } from "../live-store.ts";
 import { useFeed, useMachine } from "../live.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { MachineChange, MachineChangeForm } from "../parts/machine-change.tsx";
-import { PageHead, sayMissing } from "../parts/page-head.tsx";
+import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../parts/page-head.tsx";
 import { TemplateChange } from "../parts/template-change.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -50,11 +51,11 @@ export function ChangePage(address: MachineAddress): ReactNode {
         <MachineChange machine={machine} task={task} vm={vm} onProtected={finish} />,
       ];
     }
-    return vm === undefined ? [sayMissing(feed.phase)] : renderForm(vm, machine);
+    return vm === undefined ? [sayMissing(feed.phase)] : renderForm(vm, machine, all);
   };
   const [sentence, body] = renderBody();
   return (
-    <div className={feed.phase === "away" ? "tw-old" : ""}>
+    <div className={classOfFeeds(feed, all)}>
       <PageHead title={`Change ${address.name}`} sentence={sentence} of={address} />
       <FeedNotice feed={feed} kind="ProtectedVM" />
       {all.phase === "refused" && machineName !== undefined && <FeedNotice feed={all} kind="VirtualMachine" />}
@@ -63,11 +64,17 @@ export function ChangePage(address: MachineAddress): ReactNode {
   );
 }
 
-function renderForm(vm: ShownVm, machine: ClusterObject | undefined): readonly [string, ReactNode?] {
+function renderForm(
+  vm: ShownVm,
+  machine: ClusterObject | undefined,
+  all: Feed<unknown>,
+): readonly [string, ReactNode?] {
   const sentence = "Both sides have to be the same machine, so new hardware takes one restart.";
   if (machine !== undefined) {
     return [sentence, <MachineChangeForm machine={machine} vm={vm} />];
   }
   const hasTemplate = vm.spec?.virtualMachineTemplate !== undefined && vm.spec.recoverFrom === undefined;
-  return hasTemplate ? [sentence, <TemplateChange vm={vm} />] : ["It has no VirtualMachine that could be changed."];
+  return hasTemplate
+    ? [sentence, <TemplateChange vm={vm} />]
+    : [sayIfLive(all, "It has no VirtualMachine that could be changed.")];
 }

@@ -4,12 +4,13 @@ import { type CallRequest } from "../../api/console-protocol.ts";
 import { toSentence } from "../../decide/operations/protection-summary.ts";
 import { findStaleness, type IncidentReport, type ShownIncident } from "../../decide/watchdog/incident-report.ts";
 import { writeAgeOf } from "../../lib/age.ts";
+import { parseDuration } from "../../lib/duration.ts";
 import { type Known } from "../../lib/known.ts";
 import { useConsole, useNow } from "../live.tsx";
 import { AskingButton } from "../parts/asking-button.tsx";
-import { SelectField } from "../parts/form-controls.tsx";
+import { TextField } from "../parts/form-controls.tsx";
 import { NoticeBox } from "../parts/notice-box.tsx";
-import { PageHead } from "../parts/page-head.tsx";
+import { NOBODY_CAN_SAY, PageHead } from "../parts/page-head.tsx";
 import { StateMark } from "../parts/state-mark.tsx";
 import { call } from "../server-talk.ts";
 import { useAnswer } from "../single-answer.ts";
@@ -34,6 +35,7 @@ export function IncidentsPage(): ReactNode {
     cluster,
     systemNamespace,
   });
+  const nowMs = useNow();
   const [said, setSaid] = useState("");
   useEffect(() => {
     const timer = setInterval(askAgain, ASK_EVERY_MS);
@@ -46,16 +48,16 @@ export function IncidentsPage(): ReactNode {
   };
   return (
     <div className={trouble === "" ? "" : "tw-old"}>
-      <PageHead
-        title="Incidents"
-        sentence={trouble === "" ? sayIncidents(value) : "How it is now, nobody can say from here."}
-      >
+      <PageHead title="Incidents" sentence={trouble === "" ? sayIncidents(value, nowMs) : NOBODY_CAN_SAY}>
         {value?.tag === "known" && (
-          <AskingButton
-            label="Send a test message"
-            question={TEST_QUESTION}
-            onConfirm={() => tell({ verb: "notify", cluster, systemNamespace })}
-          />
+          <>
+            <AcknowledgeButton tell={tell} />
+            <AskingButton
+              label="Send a test message"
+              question={TEST_QUESTION}
+              onConfirm={() => tell({ verb: "notify", cluster, systemNamespace })}
+            />
+          </>
         )}
       </PageHead>
       {trouble !== "" && <NoticeBox tone="danger" title={toSentence(trouble)} />}
@@ -65,11 +67,14 @@ export function IncidentsPage(): ReactNode {
   );
 }
 
-function sayIncidents(answer: Known<IncidentReport> | undefined): string {
+function sayIncidents(answer: Known<IncidentReport> | undefined, nowMs: number): string {
   if (answer?.tag !== "known") {
     return answer === undefined
       ? "Loading"
       : toSentence(answer.tag === "unknown" ? answer.why : "there is no watchdog");
+  }
+  if (findStaleness(answer.value, nowMs) !== undefined) {
+    return NOBODY_CAN_SAY;
   }
   const { open } = answer.value;
   return open.length === 0
@@ -110,13 +115,44 @@ function Incidents({ report, tell }: { readonly report: IncidentReport; readonly
   );
 }
 
-const SILENCES = [
-  ["1800", "30 minutes"],
-  ["7200", "2 hours"],
-  ["28800", "8 hours"],
-  ["86400", "1 day"],
-  ["604800", "1 week"],
-] as const;
+/** As long as the watchdog allows. */
+const SILENCE_MS_MAX = 30 * 86_400_000;
+
+/** Without `incident` the user names one, which need not be open yet: before planned work, for example. */
+function AcknowledgeButton({ incident, tell }: { readonly incident?: string; readonly tell: Tell }): ReactNode {
+  const {
+    cluster,
+    clusters: { systemNamespace },
+  } = useConsole();
+  const [typed, setTyped] = useState("");
+  const [duration, setDuration] = useState("2h");
+  const question = {
+    asks: `Acknowledge ${incident ?? "an incident before it is open"}?`,
+    explains: ["Nobody gets notices of the incident for a while, not even that it goes on."],
+  };
+  const send = async (): Promise<void> => {
+    const ms = parseDuration(duration.trim()) ?? 0;
+    if (ms < 1_000 || ms > SILENCE_MS_MAX) {
+      throw new Error("the time must be one such as 30m, 2h or 3d, of up to 30d");
+    }
+    const seconds = Math.round(ms / 1_000);
+    await tell({ verb: "acknowledge", cluster, systemNamespace, incident: incident ?? typed.trim(), seconds });
+  };
+  const label = incident === undefined ? "Acknowledge in advance" : "Acknowledge";
+  return (
+    <AskingButton label={label} verb="Acknowledge" question={question} onConfirm={send}>
+      {incident === undefined && (
+        <TextField says="Incident" hint="Such as node/node-a." value={typed} onChange={setTyped} />
+      )}
+      <TextField
+        says="No notices for"
+        hint="Such as 30m, 2h or 3d; 30d at most."
+        value={duration}
+        onChange={setDuration}
+      />
+    </AskingButton>
+  );
+}
 
 function OpenIncident({
   shown,
@@ -127,16 +163,7 @@ function OpenIncident({
   readonly nowMs: number;
   readonly tell: Tell;
 }): ReactNode {
-  const {
-    cluster,
-    clusters: { systemNamespace },
-  } = useConsole();
-  const [seconds, setSeconds] = useState("7200");
   const { incident, severity, startedAt, users, failed, done, remedy } = shown;
-  const question = {
-    asks: `Acknowledge ${incident}?`,
-    explains: ["Nobody gets notices of the incident for a while, not even that it goes on."],
-  };
   return (
     <li className="tw-node">
       <div>
@@ -151,13 +178,7 @@ function OpenIncident({
           <b>What to do:</b> {toSentence(remedy)}
         </p>
       </div>
-      <AskingButton
-        label="Acknowledge"
-        question={question}
-        onConfirm={() => tell({ verb: "acknowledge", cluster, systemNamespace, incident, seconds: Number(seconds) })}
-      >
-        <SelectField says="No notices for" options={SILENCES} value={seconds} onChange={setSeconds} />
-      </AskingButton>
+      <AcknowledgeButton incident={incident} tell={tell} />
     </li>
   );
 }

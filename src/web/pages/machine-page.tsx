@@ -3,16 +3,20 @@ import { listTurns } from "../../decide/operations/lanes.ts";
 import { type ShownMachine, toSentence } from "../../decide/operations/protection-summary.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
+import { isOutdated } from "../live-store.ts";
 import { PageLink, useMachine, useNow, useConsole, useTitle } from "../live.tsx";
 import { findFirstOperation, listMoreOperations } from "../machine-operations.ts";
+import { MachineEvents } from "../parts/event-list.tsx";
 import { FactList } from "../parts/fact-list.tsx";
 import { FaultList } from "../parts/fault-list.tsx";
-import { GuestFigures } from "../parts/guest-figures.tsx";
+import { FiguresAge, GuestFigures } from "../parts/guest-figures.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { LastHour } from "../parts/last-hour.tsx";
+import { LazyFold } from "../parts/lazy-fold.tsx";
+import { MachineDetails } from "../parts/machine-details.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../parts/operation-button.tsx";
 import { PairMap } from "../parts/pair-map.tsx";
-import { sayMissing } from "../parts/page-head.tsx";
+import { classOfFeeds, NOBODY_CAN_SAY, sayMissing } from "../parts/page-head.tsx";
 import { StateMark } from "../parts/state-mark.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -21,9 +25,9 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
   const nowMs = useNow();
   const { machine, feed } = useMachine({ namespace, name });
   const [sent, setSent] = useState<SentOperation | undefined>();
-  const isOld = feed.phase === "away";
+  const isOld = isOutdated(feed);
   return (
-    <div className={isOld ? "tw-old" : ""}>
+    <div className={classOfFeeds(feed)}>
       <nav aria-label="Where this is" className="tw-crumbs">
         <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink> <span aria-hidden="true">›</span> {namespace}
       </nav>
@@ -38,11 +42,18 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
             <>
               <PairMap {...machine} />
               <GuestFigures vm={machine.vm} nowMs={nowMs} />
-              <LastHour vm={machine.vm} nowMs={isOld ? feed.liveAtMs : nowMs} />
+              <FiguresAge vm={machine.vm} nowMs={nowMs} />
+              <LastHour vm={machine.vm} nowMs={isOld ? feed.liveAtMs : nowMs} isLive={!isOld} />
             </>
           )}
           <FaultList vms={[machine.vm]} nowMs={nowMs} onSent={setSent} />
           <WhatHappened vm={machine.vm} nowMs={nowMs} />
+          <LazyFold says="Details" isSection>
+            <MachineDetails vm={machine.vm} nowMs={nowMs} />
+          </LazyFold>
+          <LazyFold says="Events" isSection>
+            <MachineEvents vm={machine.vm} />
+          </LazyFold>
           <Conditions vm={machine.vm} />
         </>
       )}
@@ -80,10 +91,10 @@ function Head({ machine: { vm, summary }, nowMs, liveAtMs, onSent }: HeadProps):
           <h1>{name}</h1>
           <p className="tw-state">
             <StateMark tone={tone} />
-            <b>{isOld ? `${word} ${writeAge(nowMs - liveAtMs)} ago` : word}</b>
+            <b>{isOld ? `${word} ${writeAge(Math.max(0, nowMs - liveAtMs))} ago` : word}</b>
             {!isOld && since !== undefined && <span> for {writeAgeOf(since, nowMs)}</span>}
           </p>
-          <p className="tw-head__sentence">{isOld ? "How it is now, nobody can say from here." : sentence}</p>
+          <p className="tw-head__sentence">{isOld ? NOBODY_CAN_SAY : sentence}</p>
         </div>
         <MachineButtons vm={vm} onSent={onSent} />
       </header>

@@ -14,6 +14,8 @@ import { goTo, PageLink, useAddress, useFeed, useMachines, useNow, useTitle } fr
 import { Button } from "../parts/button.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { OpenChanges } from "../parts/open-changes.tsx";
+import { OtherClusters } from "../parts/other-clusters.tsx";
+import { classOfFeeds, sayIfLive } from "../parts/page-head.tsx";
 import { PairGlyph } from "../parts/pair-glyph.tsx";
 
 /** More rows than anybody reads would make every change slow; the worst are the first. */
@@ -61,14 +63,19 @@ export function MachinesPage(): ReactNode {
     [machines],
   );
   if (feed.phase === "live" && machines.length === 0) {
-    return <NothingYet />;
+    return (
+      <>
+        <OtherClusters isBehind={false} />
+        <NothingYet />
+      </>
+    );
   }
   return (
-    <div className={feed.phase === "away" ? "tw-old" : ""}>
+    <div className={classOfFeeds(feed)}>
       <header className="tw-head">
         <div>
           <h1>Virtual machines</h1>
-          <p className="tw-head__sentence">{machines.length === 0 ? "Loading" : summarizeMachines(machines)}</p>
+          <p className="tw-head__sentence">{sayIfLive(feed, summarizeMachines(machines))}</p>
         </div>
         <div className="tw-head__do">
           <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
@@ -84,6 +91,7 @@ export function MachinesPage(): ReactNode {
       </header>
       <FeedNotice feed={feed} kind="ProtectedVM" />
       <OpenChanges />
+      <OtherClusters isBehind={feed.phase === "loading"} />
       <search className="tw-filter">
         <input
           type="search"

@@ -1,4 +1,5 @@
 import { type ReactNode, useEffect, useRef, useState } from "react";
+import { summarizeAgent } from "../../decide/operations/agent-summary.ts";
 import {
   decideBeginning,
   guestColumns,
@@ -16,15 +17,19 @@ import {
 import { type NodeSummary, summarizeNode } from "../../decide/operations/node-summary.ts";
 import { toSentence } from "../../decide/operations/protection-summary.ts";
 import { type Node } from "../../decide/operations/shown-objects.ts";
+import { type ShownPod } from "../../decide/operations/shown-pods.ts";
 import { type ShownPair, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { round } from "../../lib/round.ts";
-import { useFeed, useMachines, useMissingRight, useNow, useConsole, useTitle } from "../live.tsx";
+import { type Feed } from "../live-store.ts";
+import { PageLink, useFeed, useMachines, useMissingRight, useNow, useConsole, useTitle } from "../live.tsx";
 import { beginMaintenance, endMaintenance } from "../node-operations.ts";
 import { AskingButton } from "../parts/asking-button.tsx";
 import { ColumnTable } from "../parts/column-table.tsx";
 import { FactList } from "../parts/fact-list.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { TextField } from "../parts/form-controls.tsx";
+import { LazyFold } from "../parts/lazy-fold.tsx";
+import { classOfFeeds, sayIfLive } from "../parts/page-head.tsx";
 import { StateMark } from "../parts/state-mark.tsx";
 
 export function NodesPage(): ReactNode {
@@ -35,23 +40,18 @@ export function NodesPage(): ReactNode {
     .map((node) => summarizeNode(node, machines))
     .toSorted((one, other) => rank(one) - rank(other) || (one.node.metadata.name < other.node.metadata.name ? -1 : 1));
   return (
-    <div className={nodes.phase === "away" ? "tw-old" : ""}>
+    <div className={classOfFeeds(nodes, feed)}>
       <header className="tw-head">
         <div>
           <h1>Nodes</h1>
-          <p className="tw-head__sentence">
-            {nodes.phase === "live"
-              ? sayReady(summaries)
-              : nodes.phase === "loading"
-                ? "Loading"
-                : "How they are now, nobody can say from here."}
-          </p>
+          <p className="tw-head__sentence">{sayIfLive(nodes, sayReady(summaries))}</p>
         </div>
       </header>
       <FeedNotice feed={nodes} kind="Node" />
+      {nodes.phase === "live" && <FeedNotice feed={feed} kind="ProtectedVM" />}
       <ul className="tw-nodes">
         {summaries.map((summary) => (
-          <NodeItem key={summary.node.metadata.name} summary={summary} nodes={nodes.objects} vms={feed.objects} />
+          <NodeItem key={summary.node.metadata.name} summary={summary} nodes={nodes.objects} vms={feed} />
         ))}
       </ul>
     </div>
@@ -68,13 +68,13 @@ function sayReady(summaries: readonly NodeSummary[]): string {
 type NodeItemProps = {
   readonly summary: NodeSummary;
   readonly nodes: readonly Node[];
-  readonly vms: readonly ShownVm[];
+  readonly vms: Feed<ShownVm>;
 };
 
 function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
   const nowMs = useNow();
   const pairs = useFeed<ShownPair>("GuestPair");
-  const { node, isReady, maintenance, running, standingBy, sentence } = summary;
+  const { node, isReady, maintenance } = summary;
   const { name } = node.metadata;
   const facts: MaintenanceFacts = { node, nodes, pairs: pairs.objects };
   const unknown =
@@ -88,9 +88,8 @@ function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
           <StateMark tone={isReady ? (maintenance === undefined ? "good" : "mending") : "needsYou"} />
           <b>{maintenance === undefined ? word : "In maintenance"}</b>
         </p>
-        <p>
-          Runs {running.length}, standby of {standingBy.length}. {sentence}
-        </p>
+        <Agent node={node} pairs={pairs} nowMs={nowMs} />
+        <Guests summary={summary} feed={vms} />
         {maintenance !== undefined && (
           <p>
             {toSentence(sayMaintenance(node, maintenance, nowMs))}
@@ -99,10 +98,65 @@ function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
         )}
       </div>
       <MaintenanceButton facts={facts} unknown={unknown} isBegun={maintenance !== undefined} />
-      <NodeDetails node={node} vms={vms} />
+      <NodeDetails node={node} vms={vms.objects} />
       {maintenance !== undefined && <Leaving facts={facts} />}
     </li>
   );
+}
+
+type AgentProps = { readonly node: Node; readonly pairs: Feed<ShownPair>; readonly nowMs: number };
+
+function Agent({ node, pairs, nowMs }: AgentProps): ReactNode {
+  const { phase, objects } = useFeed<ShownPod>("AgentPod");
+  const pods = phase === "live" ? objects : undefined;
+  const { isWrong, sentence } = summarizeAgent(node, { pods, pairs: pairs.objects, nowMs });
+  return phase === "loading" ? null : <p className={isWrong ? "tw-warning" : ""}>{sentence}</p>;
+}
+
+/** What the loss of the node would mean is said only of guests that are seen as they are now. */
+function Guests({ summary, feed }: { readonly summary: NodeSummary; readonly feed: Feed<ShownVm> }): ReactNode {
+  const { namespace } = useConsole();
+  const { running, standingBy, sentence } = summary;
+  const ofLive = namespace === undefined ? sentence : `Of namespace ${namespace} alone: ${sentence}`;
+  return (
+    <>
+      <p>{feed.phase === "live" ? ofLive : "What its loss would mean is not known."}</p>
+      <GuestLinks says="Runs" keys={running} />
+      <GuestLinks says="Standby of" keys={standingBy} />
+    </>
+  );
+}
+
+const UNFOLDED_MAX = 8;
+
+/** `keys` are NAMESPACE/NAME. */
+function GuestLinks({ says, keys }: { readonly says: string; readonly keys: readonly string[] }): ReactNode {
+  if (keys.length > UNFOLDED_MAX) {
+    return (
+      <LazyFold says={`${says} ${keys.length.toLocaleString("en")} guests`}>
+        <p>
+          <Links keys={keys} />
+        </p>
+      </LazyFold>
+    );
+  }
+  return keys.length === 0 ? null : (
+    <p>
+      {says} <Links keys={keys} />.
+    </p>
+  );
+}
+
+function Links({ keys }: { readonly keys: readonly string[] }): ReactNode {
+  return keys.map((key, index) => {
+    const [namespace = "", name = ""] = key.split("/");
+    return (
+      <span key={key}>
+        {index > 0 && ", "}
+        <PageLink to={{ tag: "machine", namespace, name }}>{key}</PageLink>
+      </span>
+    );
+  });
 }
 
 /** The guests with a side on a node in maintenance, and what each waits for. */

@@ -12,7 +12,7 @@ import { FactList } from "../parts/fact-list.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { SelectField } from "../parts/form-controls.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../parts/operation-button.tsx";
-import { PageHead, sayMissing } from "../parts/page-head.tsx";
+import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../parts/page-head.tsx";
 import { StepList } from "../parts/step-list.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -21,10 +21,10 @@ export function PointsPage(address: MachineAddress): ReactNode {
   const [sent, setSent] = useState<SentOperation | undefined>();
   const vm = machine?.vm;
   return (
-    <div className={feed.phase === "away" ? "tw-old" : ""}>
+    <div className={classOfFeeds(feed)}>
       <PageHead
         title={`Recovery points of ${address.name}`}
-        sentence={vm === undefined ? sayMissing(feed.phase) : sayPoints(vm)}
+        sentence={vm === undefined ? sayMissing(feed.phase) : sayIfLive(feed, sayPoints(vm))}
         of={address}
       />
       <FeedNotice feed={feed} kind="ProtectedVM" />

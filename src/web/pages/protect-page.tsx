@@ -27,7 +27,7 @@ const keyOf = ({ metadata }: ClusterObject): string => `${metadata.namespace ?? 
 
 export function ProtectPage(): ReactNode {
   const virtualMachines = useFeed<ClusterObject>("VirtualMachine");
-  const { machines } = useMachines();
+  const { machines, feed } = useMachines();
   const taken = new Set(machines.map(({ vm }) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
   const free = virtualMachines.objects
     .filter((each) => !taken.has(keyOf(each)))
@@ -44,7 +44,7 @@ export function ProtectPage(): ReactNode {
         </PageLink>
       </PageHead>
       <FeedNotice feed={virtualMachines} kind="VirtualMachine" />
-      {free.length > 0 && <ProtectForm free={free} />}
+      {free.length > 0 && feed.phase !== "loading" && <ProtectForm free={free} />}
     </>
   );
 }

@@ -23,7 +23,7 @@ import { SelectField } from "../parts/form-controls.tsx";
 import { Figure } from "../parts/guest-figures.tsx";
 import { FoldedManifest } from "../parts/manifest-box.tsx";
 import { OperationButton } from "../parts/operation-button.tsx";
-import { PageHead } from "../parts/page-head.tsx";
+import { classOfFeeds, PageHead, sayIfLive } from "../parts/page-head.tsx";
 import { SiteCredentials } from "../parts/site-credentials.tsx";
 import { StateMark } from "../parts/state-mark.tsx";
 import { SummaryHead } from "../parts/summary-head.tsx";
@@ -35,11 +35,8 @@ export function RecoveryPage(): ReactNode {
   const vms = machines.map(({ vm }) => vm);
   const sending = vms.filter(hasPolicy);
   return (
-    <div className={feed.phase === "away" ? "tw-old" : ""}>
-      <PageHead
-        title="Recovery"
-        sentence={feed.phase === "loading" ? "Loading" : saySending(sending, feed.phase === "live")}
-      >
+    <div className={classOfFeeds(feed, policies)}>
+      <PageHead title="Recovery" sentence={sayIfLive(feed, saySending(sending))}>
         <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
           Bring a guest here
         </PageLink>
@@ -56,10 +53,7 @@ export function RecoveryPage(): ReactNode {
   );
 }
 
-function saySending(vms: readonly ShownVm[], isLive: boolean): string {
-  if (!isLive) {
-    return "How it is now, nobody can say from here.";
-  }
+function saySending(vms: readonly ShownVm[]): string {
   if (vms.length === 0) {
     return "No guest sends recovery points. With a DRPolicy they go to a vault at another site, where the guest can start after the loss of this one.";
   }

@@ -9,7 +9,7 @@ import { PageLink, useFeed, useMachines } from "../live.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { Figure } from "../parts/guest-figures.tsx";
 import { FoldedManifest } from "../parts/manifest-box.tsx";
-import { PageHead } from "../parts/page-head.tsx";
+import { classOfFeeds, PageHead, sayIfLive } from "../parts/page-head.tsx";
 import { LinkLine } from "../parts/pair-map.tsx";
 import { StateMark } from "../parts/state-mark.tsx";
 import { SummaryHead } from "../parts/summary-head.tsx";
@@ -18,11 +18,8 @@ export function SitesPage(): ReactNode {
   const feed = useFeed<ShownSites>("SplitSitePair");
   const pairs = sortWorstFirst(feed.objects, summarizeSites);
   return (
-    <div className={feed.phase === "away" ? "tw-old" : ""}>
-      <PageHead
-        title="Sites and quorum"
-        sentence={feed.phase === "loading" ? "Loading" : sayPairs(pairs, feed.phase === "live")}
-      />
+    <div className={classOfFeeds(feed)}>
+      <PageHead title="Sites and quorum" sentence={sayIfLive(feed, sayPairs(pairs))} />
       <FeedNotice feed={feed} kind="SplitSitePair" />
       {pairs.map((pair) => (
         <SitePair key={pair.object.metadata.name} {...pair} />
@@ -32,10 +29,7 @@ export function SitesPage(): ReactNode {
   );
 }
 
-function sayPairs(pairs: readonly Summarized<ShownSites>[], isLive: boolean): string {
-  if (!isLive) {
-    return "How they are now, nobody can say from here.";
-  }
+function sayPairs(pairs: readonly Summarized<ShownSites>[]): string {
   if (pairs.length === 0) {
     return "No sites are named. A SplitSitePair puts the two sides of a guest into two buildings, so that it survives the loss of one.";
   }
@@ -116,7 +110,7 @@ function Site({ pair, site }: SiteProps): ReactNode {
 
 function Quorums(): ReactNode {
   const { machines, feed } = useMachines();
-  const uses = listQuorumUses(machines.map(({ vm }) => vm));
+  const uses = feed.phase === "refused" ? [] : listQuorumUses(machines.map(({ vm }) => vm));
   return (
     <section className="tw-section" aria-labelledby="quorums">
       <h2 id="quorums">Quorum</h2>

@@ -7,14 +7,14 @@ import { type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { useFeed, useMachine } from "../live.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
 import { ManifestBox } from "../parts/manifest-box.tsx";
-import { PageHead, sayMissing } from "../parts/page-head.tsx";
+import { classOfFeeds, PageHead, sayMissing } from "../parts/page-head.tsx";
 import { type MachineAddress } from "../route.ts";
 
 export function YamlPage(address: MachineAddress): ReactNode {
   const { machine, feed } = useMachine(address);
   const title = `YAML of ${address.name}`;
   return (
-    <>
+    <div className={classOfFeeds(feed)}>
       <PageHead
         title={title}
         sentence={machine === undefined ? sayMissing(feed.phase) : "For kubectl apply, or for Git."}
@@ -27,7 +27,7 @@ export function YamlPage(address: MachineAddress): ReactNode {
           <OwnMachine vm={machine.vm} />
         </>
       )}
-    </>
+    </div>
   );
 }
 

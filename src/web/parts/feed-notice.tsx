@@ -17,13 +17,15 @@ export function FeedNotice({ feed, kind }: FeedNoticeProps): ReactNode {
   return feed.phase === "refused" ? <RefusalNotice feed={feed} kind={kind} /> : null;
 }
 
+const sayAge = (liveAtMs: number, nowMs: number): string =>
+  liveAtMs === 0 ? "" : ` What you see is ${writeAge(Math.max(0, nowMs - liveAtMs))} old.`;
+
 function AwayNotice({ feed: { says, liveAtMs } }: Pick<FeedNoticeProps, "feed">): ReactNode {
   const { store } = useConsole();
   const nowMs = useNow(1_000);
   const waitMs = store.nextAttemptAtMs - nowMs;
-  const age = liveAtMs === 0 ? "" : ` What you see is ${writeAge(nowMs - liveAtMs)} old.`;
   return (
-    <NoticeBox tone="danger" title={`${says}${age}`}>
+    <NoticeBox tone="danger" title={`${says}${sayAge(liveAtMs, nowMs)}`}>
       <p>
         Guests do not depend on it: they run on, and fail over, without it.
         {waitMs > 0 && ` The next attempt is in ${writeAge(waitMs)}.`}
@@ -42,7 +44,8 @@ function AwayNotice({ feed: { says, liveAtMs } }: Pick<FeedNoticeProps, "feed">)
   );
 }
 
-function RefusalNotice({ feed: { says, code }, kind }: FeedNoticeProps): ReactNode {
+function RefusalNotice({ feed: { says, code, liveAtMs }, kind }: FeedNoticeProps): ReactNode {
+  const nowMs = useNow();
   const { store, cluster, namespace } = useConsole();
   const name = useFeedName(kind);
   const plural = `${kind.replace(/y$/, "ie")}s`;
@@ -53,6 +56,7 @@ function RefusalNotice({ feed: { says, code }, kind }: FeedNoticeProps): ReactNo
       title={code === "NotFound" ? `${cluster} has no ${plural}.` : `You cannot see the ${plural} of ${where}.`}
     >
       <p>{says}</p>
+      {liveAtMs !== 0 && <p>{sayAge(liveAtMs, nowMs)}</p>}
       {code === "Unauthorized" && <SignInAgain />}
       {code === "Forbidden" && name.namespace === namespace && !isOfCluster(kind) && <NamespaceForm />}
       {code !== "Unauthorized" && (

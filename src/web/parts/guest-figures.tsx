@@ -1,10 +1,12 @@
 /** The figures of a guest that the operator writes every ten seconds. */
-import { type ReactNode } from "react";
+import { type ReactNode, useEffect, useState } from "react";
+import { findCheckpointFigures } from "../../decide/operations/latency-samples.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { hasPolicy, writeRecoveryPoint } from "../../decide/operations/recovery-text.ts";
 import { writeOutcome, writeVerified } from "../../decide/operations/verification-text.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { round } from "../../lib/round.ts";
+import "./guest-figures.css";
 
 type FigureProps = {
   readonly says: string;
@@ -63,6 +65,26 @@ export function GuestFigures({ vm, nowMs }: { readonly vm: ShownVm; readonly now
   );
 }
 
+/** The status does not say when its figures were written, so the page tells when it saw them change. */
+export function FiguresAge({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
+  const moving = findCheckpointFigures(vm) ?? vm.status?.resync;
+  const figures = JSON.stringify(moving ?? null);
+  const [seen, setSeen] = useState(() => ({ figures, atMs: Date.now(), isFirst: true }));
+  useEffect(() => {
+    const next = { figures, atMs: Date.now(), isFirst: false };
+    setSeen((before) => (before.figures === figures ? before : next));
+  }, [figures]);
+  const age = writeAge(Math.max(0, nowMs - seen.atMs));
+  return moving === undefined ? null : (
+    <p className="tw-figures-age">
+      {seen.isFirst
+        ? `These figures were there when the page was opened, ${age} ago.`
+        : `These figures came ${age} ago.`}{" "}
+      New ones come every ten seconds at most.
+    </p>
+  );
+}
+
 /** What is done now and then: recovery points, and the comparison of both sides. */
 function CareFigures({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
   const { verification } = vm.status ?? {};
@@ -91,8 +113,8 @@ const sayVerified = (last: Parameters<typeof writeOutcome>[0] | undefined): stri
   last === undefined ? "" : writeOutcome(last);
 
 function CheckpointFigures({ vm }: { readonly vm: ShownVm }): ReactNode {
-  const { checkpoint, resync } = vm.status ?? {};
-  if (checkpoint === undefined || resync !== undefined || vm.spec?.mode === "HighAvailability") {
+  const checkpoint = findCheckpointFigures(vm);
+  if (checkpoint === undefined) {
     return null;
   }
   const { addedLatency, perSecond, dirtyPagesP50 } = checkpoint;

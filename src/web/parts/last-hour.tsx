@@ -1,4 +1,4 @@
-/** Who ran the guest in the last hour, who held its copy, and what failed: a lane for each node, on one time axis. */
+/** Who ran the guest in the last hour, who held its copy, and what failed: a lane for each node, below the curve of its latency. */
 import {
   type KeyboardEvent,
   type PointerEvent,
@@ -16,7 +16,10 @@ import {
   measureProtected,
   type Span,
 } from "../../decide/operations/lanes.ts";
+import { findLatencyAt, type LatencySample } from "../../decide/operations/latency-samples.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
+import { round } from "../../lib/round.ts";
+import { CURVE_HEIGHT, LatencyCurve, LatencyLegend, useLatencySamples } from "./latency-curve.tsx";
 
 const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
@@ -32,7 +35,10 @@ const SAYS: Readonly<Record<LanePart, string>> = {
   lost: "down",
 };
 
-export function LastHour({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
+type LastHourProps = { readonly vm: ShownVm; readonly nowMs: number; readonly isLive: boolean };
+
+export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
+  const samples = useLatencySamples(vm, isLive);
   const [ref, width] = useWidth();
   const [atMs, setAt] = useState<number | undefined>();
   const span = { fromMs: nowMs - HOUR_MS, toMs: nowMs };
@@ -56,7 +62,7 @@ export function LastHour({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: 
     <section className="tw-section" aria-labelledby="last-hour">
       <header className="tw-hour__head">
         <h2 id="last-hour">The last hour</h2>
-        <p aria-live="polite">{atMs === undefined ? sayShare(percent) : readMoment(lanes, atMs)}</p>
+        <p aria-live="polite">{atMs === undefined ? sayShare(percent) : readMoment(lanes, samples, atMs)}</p>
       </header>
       <div
         ref={ref}
@@ -69,9 +75,11 @@ export function LastHour({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: 
           setAt(undefined);
         }}
       >
-        {width > 0 && <Drawing lanes={lanes} faults={faults} span={span} width={width} atMs={atMs} onPoint={setAt} />}
+        {width > 0 && (
+          <Drawing vm={vm} lanes={lanes} samples={samples} span={span} width={width} atMs={atMs} onPoint={setAt} />
+        )}
       </div>
-      <Legend />
+      <Legend hasCurve={samples.length > 0} />
     </section>
   );
 }
@@ -83,12 +91,14 @@ function sayShare(percent: number | undefined): string {
   return percent > 99.95 ? "Protected all the time that is known." : `Protected for ${Math.floor(percent)} % of it.`;
 }
 
-function readMoment(lanes: readonly Lane[], atMs: number): string {
+function readMoment(lanes: readonly Lane[], samples: readonly LatencySample[], atMs: number): string {
   const who = lanes.flatMap(({ node, stretches }) => {
     const found = stretches.findLast(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs);
     return found === undefined ? [] : [`${node} ${SAYS[found.part]}`];
   });
-  return `${writeClock(atMs)}: ${who.length === 0 ? "not known" : who.join(", ")}`;
+  const sample = findLatencyAt(samples, atMs);
+  const latency = sample && `; added latency ${round(sample.p50Ms)} ms, 1 in 100 above ${round(sample.p99Ms)} ms`;
+  return `${writeClock(atMs)}: ${who.length === 0 ? "not known" : who.join(", ")}${latency ?? ""}`;
 }
 
 export const writeClock = (ms: number): string =>
@@ -96,19 +106,22 @@ export const writeClock = (ms: number): string =>
 
 type DrawingProps = {
   readonly lanes: readonly Lane[];
-  readonly faults: NonNullable<NonNullable<ShownVm["status"]>["faults"]>;
+  readonly samples: readonly LatencySample[];
+  readonly vm: ShownVm;
   readonly span: Span;
   readonly width: number;
   readonly atMs: number | undefined;
   readonly onPoint: (atMs: number | undefined) => void;
 };
 
-function Drawing({ lanes, faults, span, width, atMs, onPoint }: DrawingProps): ReactNode {
+function Drawing({ vm, lanes, samples, span, width, atMs, onPoint }: DrawingProps): ReactNode {
+  const { faults = [] } = vm.status ?? {};
   const isNarrow = width < 560;
   const left = isNarrow ? 72 : 110;
   const scale = (width - left - RIGHT) / HOUR_MS;
   const x = (ms: number): number => left + (ms - span.fromMs) * scale;
-  const height = TOP + lanes.length * LANE_STEP + AXIS_HEIGHT;
+  const top = TOP + (samples.length === 0 ? 0 : CURVE_HEIGHT);
+  const height = top + lanes.length * LANE_STEP + AXIS_HEIGHT;
   const point = (event: PointerEvent<SVGSVGElement>): void => {
     const ms = span.fromMs + (event.clientX - event.currentTarget.getBoundingClientRect().left - left) / scale;
     onPoint(ms < span.fromMs || ms > span.toMs ? undefined : ms);
@@ -124,8 +137,11 @@ function Drawing({ lanes, faults, span, width, atMs, onPoint }: DrawingProps): R
       }}
     >
       <Patterns />
+      {samples.length > 0 && (
+        <LatencyCurve samples={samples} limitMs={vm.spec?.checkpoint?.maxAddedLatencyMs} span={span} x={x} />
+      )}
       {lanes.map(({ node, stretches }, index) => (
-        <g key={node} transform={`translate(0 ${TOP + index * LANE_STEP})`}>
+        <g key={node} transform={`translate(0 ${top + index * LANE_STEP})`}>
           <text className="tw-axis tw-axis--node" x={left - 10} y={LANE_HEIGHT / 2 + 4} textAnchor="end">
             {node.length > 14 ? `${node.slice(0, 13)}…` : node}
           </text>
@@ -204,9 +220,10 @@ function Patterns(): ReactNode {
   );
 }
 
-function Legend(): ReactNode {
+function Legend({ hasCurve }: { readonly hasCurve: boolean }): ReactNode {
   return (
     <ul className="tw-legend">
+      {hasCurve && <LatencyLegend />}
       {(["runs", "holds", "copies", "lost"] as const).map((part) => (
         <li key={part}>
           <svg width="26" height="12" aria-hidden="true">

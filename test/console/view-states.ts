@@ -1,0 +1,52 @@
+/** More states of the pages: other clusters, the details and events of a machine, and pages that cannot see their objects. */
+import { type Page } from "playwright-core";
+import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import type { PageState } from "./page-states.ts";
+import { buildManyVms, buildPairOfWeb, changeSample } from "./sample-clusters.ts";
+
+const withPair = (api: PlayedApiServer): void => {
+  api.put(...buildPairOfWeb({ nowMs: Date.now() }));
+};
+const withoutMachines = (api: PlayedApiServer): void => void api.forbidden.add("protectedvms");
+const clicking =
+  (text: string) =>
+  (page: Page): Promise<void> =>
+    page.getByText(text, { exact: true }).click();
+
+export const viewStates = {
+  "machines-other-cluster": {
+    path: "machines",
+    act: clicking("Watch plant-hamburg"),
+    says: "1 needs somebody, 1 not protected yet, 1 not running, 2 protected.",
+  },
+  "machine-details": {
+    path: "machines/shop/web",
+    arrange: withPair,
+    act: clicking("Details"),
+    says: "Report of the agent on node-c",
+  },
+  "machine-events": {
+    path: "machines/shop/web",
+    arrange: withPair,
+    act: clicking("Events"),
+    says: "The instance has started.",
+  },
+  "machine-clearing": { path: "machines/bank/ledger", act: clicking("Clear them"), says: "Use it again?" },
+  "nodes-many-guests": {
+    path: "nodes",
+    arrange: (api) => {
+      api.put(...buildManyVms(12, { nowMs: Date.now() }));
+      changeSample(api, "Pod", "twinrun-agent-node-d", { status: { conditions: [] } });
+    },
+    act: clicking("Runs 16 guests"),
+    says: "load/vm-11",
+  },
+  "faults-forbidden": { path: "faults", arrange: withoutMachines, says: /^You cannot see the ProtectedVMs/ },
+  "activity-forbidden": { path: "activity", arrange: withoutMachines, says: /^You cannot see the ProtectedVMs/ },
+  "activity-of-one": { path: "activity?text=web", arrange: withPair, says: "Events of shop/web" },
+  "incidents-in-advance": {
+    path: "incidents",
+    act: clicking("Acknowledge in advance"),
+    says: "Acknowledge an incident before it is open?",
+  },
+} satisfies Record<string, PageState>;

@@ -1,0 +1,216 @@
+/** What the pages tell of machines, nodes and other clusters, and that they give no all-clear for what they cannot see. */
+import { expect, test } from "@jest/globals";
+import { type Page } from "playwright-core";
+import { ANSWER_REFUSED, findOne, listDefects } from "./console-browser.ts";
+import { fill, press } from "./page-states.ts";
+import { describePages, see } from "./page-suite.ts";
+import { buildManyVms, buildPairOfWeb, buildSampleCluster, changeSample, findSample } from "./sample-clusters.ts";
+import { playWatchdog } from "./sample-installation.ts";
+
+const NOT_KNOWN = "How it is now, nobody can say from here.";
+const now = () => ({ nowMs: Date.now() });
+const readSentence = (page: Page): Promise<string> => page.locator(".tw-head__sentence").innerText();
+const go = (page: Page, name: string): Promise<void> =>
+  page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name }).click();
+const findOthers = (page: Page) => page.getByRole("region", { name: "Other clusters" });
+const findNode = (page: Page, name: string) =>
+  page.getByRole("listitem").filter({ has: page.getByRole("heading", { name }) });
+
+async function visit(page: Page, name: string): Promise<void> {
+  await go(page, name);
+  await page.getByRole("heading", { name, level: 1 }).waitFor();
+}
+
+describePages("what the console's pages tell", (browser) => {
+  test("a page that may not see the machines gives no all-clear, and does not load for ever", async () => {
+    browser().api.forbidden.add("protectedvms").add("events");
+    const { page } = await browser().openPage("machines");
+    for (const name of ["Virtual machines", "Faults", "Recovery", "Activity"]) {
+      await visit(page, name);
+      await see(page, /^You cannot see the ProtectedVMs/);
+      expect([name, await readSentence(page)]).toEqual([name, NOT_KNOWN]);
+    }
+    await see(page, "No event can be seen from here.");
+    await visit(page, "Nodes");
+    await see(page, "What its loss would mean is not known.");
+    expect(await page.getByText("No guest would stop").count()).toBe(0);
+  });
+
+  test("an all-clear is taken back when the API server goes away", async () => {
+    const second = await browser().openSecondApi();
+    const { page } = await browser().openPage("machines");
+    await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
+    await visit(page, "Activity");
+    await see(page, "Nothing is under way.");
+    await visit(page, "Faults");
+    await see(page, "Nothing has failed.");
+    await second.close();
+    for (const name of ["Faults", "Activity", "Virtual machines"]) {
+      await visit(page, name);
+      await see(page, /^The API server does not answer/);
+      expect([name, await readSentence(page), await page.locator(".tw-old").count()]).toEqual([name, NOT_KNOWN, 1]);
+    }
+  });
+
+  test("a guest that needs somebody is seen from another cluster, which is asked only once the user has opened it", async () => {
+    const second = await browser().openSecondApi();
+    second.put(...buildManyVms(3, now()));
+    // The frame asks the closed cluster for the user's name.
+    const { page, said } = await browser().openPage("machines", {}, ANSWER_REFUSED);
+    const others = findOthers(page);
+    await others.getByText("Not watched.").waitFor();
+    expect(second.requests).toEqual([]);
+    await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
+    await see(page, "All that run survive the loss of any one node.");
+    await others.getByText("1 needs somebody, 1 not protected yet, 1 not running, 2 protected.").waitFor();
+    await others.getByRole("link", { name: "plant-berlin" }).click();
+    await others.getByText("plant-hamburg 3 protected.").waitFor();
+    second.put(findSample(browser().api, "ProtectedVM", "ledger"));
+    await others.getByText("1 needs somebody, 3 protected.").waitFor();
+    await second.close();
+    await others.locator(".tw-cluster--unseen", { hasText: /Does not answer[.] \d+s ago: 1 needs somebody/ }).waitFor();
+    expect(await readSentence(page)).toBe("2 of 5 would stop if their node failed now.");
+    await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
+    await see(page, NOT_KNOWN);
+    await others.getByText("1 needs somebody, 1 not protected yet").waitFor();
+    expect([...said, ...(await listDefects(page))]).toEqual([]);
+  });
+
+  test("a cluster without machines shows the others too, and one that refuses the credentials needs a sign-in", async () => {
+    browser().api.clear();
+    const second = await browser().openSecondApi();
+    second.put(...buildSampleCluster(now()));
+    second.users.clear();
+    const { page } = await browser().openPage("machines");
+    await see(page, "No virtual machine is protected yet");
+    await press(page, "Watch plant-hamburg");
+    await findOthers(page).locator(".tw-cluster--unseen", { hasText: "Needs a sign-in." }).waitFor();
+  });
+
+  test("the added latency is drawn as its figures come, and they say how old they are", async () => {
+    const { page, said } = await browser().openPage("machines/shop/web");
+    await see(page, "added latency since this page was opened");
+    await see(page, "your limit, 50 ms");
+    await see(page, /^These figures were there when the page was opened, \d+s ago/);
+    const checkpoint = { epoch: 8_505_600, addedLatency: { p50Ms: 40, p99Ms: 80 } };
+    changeSample(browser().api, "ProtectedVM", "web", { status: { checkpoint } });
+    await see(page, /^These figures came \d+s ago/);
+    await page.locator(".tw-hour").getByText("80 ms").waitFor();
+    expect(await page.locator(".tw-hour .tw-curve__line").count()).toBeGreaterThan(0);
+    await page.locator(".tw-hour").focus();
+    while (!(await page.locator(".tw-hour__head").innerText()).includes("added latency 40 ms, 1 in 100 above 80 ms")) {
+      await page.keyboard.press("ArrowRight", { delay: 250 });
+    }
+    expect(said).toEqual([]);
+  });
+
+  test("any fault is cleared, or those of a node, or all", async () => {
+    const { api } = browser();
+    const { page } = await browser().openPage("machines/bank/ledger");
+    const clear = async (button: string): Promise<unknown> => {
+      api.requests.length = 0;
+      await press(page, button);
+      await page.getByRole("dialog").getByRole("button", { name: "Use it again" }).click();
+      await page.getByRole("dialog").waitFor({ state: "detached" });
+      return api.requests.findLast(({ method }) => method === "PATCH")?.body;
+    };
+    const sent = [await clear("Clear"), await clear("Clear them")];
+    await page.getByLabel("Several faults").selectOption("All of node-c");
+    expect([...sent, await clear("Clear them")]).toEqual(
+      ["node-a/host", "all", "node-c"].map((what) => ({
+        metadata: { uid: "bank/ledger", annotations: { "twinrun.dev/clear-faults": what } },
+      })),
+    );
+  });
+
+  test("the details of a machine have the fields of describe, and the agents' reports for those who may see them", async () => {
+    const { api } = browser();
+    api.put(...buildPairOfWeb(now()));
+    changeSample(api, "ProtectedVM", "web", { spec: { failover: { group: "tills" } } });
+    const { page, said } = await browser().openPage("machines/shop/web");
+    await page.getByText("Details", { exact: true }).click();
+    await see(page, "standby (protected), term 4, checkpoint 8505213");
+    expect(await page.locator(".tw-details dd").allInnerTexts()).toEqual(
+      expect.arrayContaining([
+        ...["FaultTolerant", "VirtualMachine web", "4", "rack=1", "tills", "500 ms of silence"],
+        "node-b (VirtualMachineInstance twinrun-guests/web-node-b)",
+      ]),
+    );
+    const asked = api.requests.filter(({ path }) => path.includes("/guestpairs"));
+    expect([...said, ...asked.filter(({ path }) => !path.includes("web-0a1b2c3d"))]).toEqual([]);
+    api.forbidden.add("guestpairs");
+    await page.reload();
+    await page.getByText("Details", { exact: true }).click();
+    await see(page, /^Not shown: .*guestpairs/);
+  });
+
+  test("events are found by name, and one machine has those of its instances and its GuestPair that the user may see", async () => {
+    const { api } = browser();
+    api.admit = ({ path }) => (path.includes("/namespaces/twinrun/events") ? "not for tenants" : undefined);
+    api.put(...buildPairOfWeb(now()));
+    const { page } = await browser().openPage("activity");
+    await fill(page, "Find a name", "nothing");
+    await see(page, "there are none of such a name.");
+    await fill(page, "Find a name", "web");
+    await see(page, "You cannot see its events in twinrun.");
+    await see(page, "VirtualMachineInstance web-node-c The instance has started.");
+    await see(page, "The guest runs alone.");
+    expect(await page.locator(".tw-log li").count()).toBe(3);
+    const listSelectors = (): readonly unknown[] =>
+      api.requests
+        .filter(({ path }) => path.includes("/events"))
+        .map(({ path }) => new URL(path, api.url).searchParams.get("fieldSelector"));
+    await findOne(() => new Set(listSelectors()).size === 6);
+    expect(listSelectors()).toContain("regarding.kind=GuestPair,regarding.name=web-0a1b2c3d");
+    expect(listSelectors()).not.toContain(null);
+  });
+
+  test("an incident is acknowledged before it is open, for as long as the watchdog allows", async () => {
+    const commands: string[] = [];
+    browser().api.onStream = (_kind, query) => (socket) => {
+      commands.push(query.getAll("command").slice(2, -1).join(" "));
+      playWatchdog(socket, query.getAll("command"), now());
+    };
+    const { page } = await browser().openPage("incidents", {}, ANSWER_REFUSED);
+    await press(page, "Acknowledge in advance");
+    const submit = page.getByRole("dialog").getByRole("button", { name: "Acknowledge" });
+    await fill(page, "Incident", "node/node-d");
+    await fill(page, "No notices for", "31d");
+    await submit.click();
+    await see(page, "of up to 30d");
+    await fill(page, "No notices for", "12d6h");
+    await submit.click();
+    await see(page, "took it: ack node/node-d");
+    expect(commands.filter((each) => each.startsWith("ack"))).toEqual([
+      "ack node/node-d --for=1058400s --by=twinrun-console",
+    ]);
+  });
+
+  test("a watchdog that has stopped writing gives no all-clear", async () => {
+    browser().api.onStream = (_kind, query) => (socket) => {
+      playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() - 3_600_000 });
+    };
+    const { page } = await browser().openPage("incidents");
+    await page.getByRole("alert").waitFor();
+    expect(await readSentence(page)).toBe(NOT_KNOWN);
+  });
+
+  test("a node names its guests and tells of its agent", async () => {
+    const { api } = browser();
+    api.put(...buildPairOfWeb(now()));
+    const { page, said } = await browser().openPage("nodes");
+    const node = findNode(page, "node-c");
+    await node.getByText(/^Its agent is ready[.] It last reported \w+ ago[.]$/).waitFor();
+    await node.getByText("Standby of office/mail, shop/orders-db, shop/web.").waitFor();
+    await findNode(page, "node-a").getByText("not known while the node is not ready").waitFor();
+    changeSample(api, "Pod", "twinrun-agent-node-c", { status: { conditions: [] } });
+    await node.getByText("Its agent is not ready.").waitFor();
+    api.remove(findSample(api, "Pod", "twinrun-agent-node-d"));
+    await findNode(page, "node-d").getByText("It has no agent").waitFor();
+    api.put(...buildManyVms(12, now()));
+    await node.getByText("Standby of 15 guests").click();
+    await node.getByRole("link", { name: "load/vm-11" }).click();
+    await page.getByRole("heading", { name: "vm-11" }).waitFor();
+    expect(said).toEqual([]);
+  });
+});
