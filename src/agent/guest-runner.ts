@@ -11,6 +11,7 @@
  * - At most one engine of the guest at any time.
  * - An engine knows only disks that its QEMU has: while a QEMU lives, engines get the `qemu` and `disks` that it was
  *   started with, however the assignment has changed since. A QEMU that is started later gets those of its engine.
+ * - No engine is told of a QEMU whose disks are still coming back from another site.
  * - A guest whose engine says `fenced` or `ended` has no QEMU afterwards, whatever the engine managed to say before.
  * - `ended` and `released` outlive the agent (the files `ended.json` and `released.json` in the guest's run directory), not
  *   the host. A released guest's QEMU is nobody's business here, whatever becomes of it.
@@ -51,6 +52,7 @@ import { GuestFreezer } from "./freeze/guest-freezer.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestSupply } from "./launch/guest-supply.ts";
 import { type GuestTraffic } from "./link-meter.ts";
+import { type BootObstacle } from "./recovery/courier-supervisor.ts";
 import { keepStateFile, readStateFile, removeStateFile } from "./state-file.ts";
 
 /** What every guest of this node shares. */
@@ -81,7 +83,7 @@ export type GuestRunnerOptions = {
   /** Something in the status has changed. */
   readonly onChanged: () => void;
   /** Asked before the guest is booted: the site that runs it by now, as far as anybody can tell within a moment. */
-  readonly findOtherSite: () => Promise<Whereabouts | undefined>;
+  readonly findOtherSite: () => Promise<BootObstacle | undefined>;
 };
 
 export type Supervision = "starting" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";
@@ -146,6 +148,8 @@ export class GuestRunner {
   /** The guest is to return from another site. The side that ran it here last boots it, and its disks come back before that. */
   #isToReturn = false;
   #isBooting = false;
+  /** Set while the guest has a QEMU in a pod that must not run, because its disks are not back from another site. */
+  #podReturn: AbortController | undefined;
   #quorum: readonly Endpoint[];
   #report: EngineReport | undefined;
   #trouble: string | undefined;
@@ -448,6 +452,7 @@ export class GuestRunner {
   /** To be called when the launcher saw this guest's QEMU die. */
   guestDied(pid: number): void {
     if (this.#supply.noteDeath(pid)) {
+      this.#podReturn?.abort();
       this.#send({ tag: "guestDied", pid });
     }
   }
@@ -618,8 +623,9 @@ export class GuestRunner {
     if (engine !== this.#engine) {
       return;
     }
-    this.#isBooting = false;
-    if (site !== undefined) {
+    const bringBack = site?.bringBack;
+    this.#isBooting = bringBack !== undefined;
+    if (site !== undefined && bringBack === undefined) {
       engine.send({ tag: "guestFailed", message: `${site.by} has started the guest at another site (${site.reason})` });
       return;
     }
@@ -628,9 +634,43 @@ export class GuestRunner {
       fresh,
       isWanted: () => engine === this.#engine,
       answer: (answer) => {
-        engine.send(answer);
+        if (bringBack !== undefined && answer.tag === "guestFound") {
+          void this.#answerWhenBack(engine, answer, bringBack);
+        } else {
+          engine.send(answer);
+        }
       },
     });
+  }
+
+  /** If the disks do not come back the engine ends, and the QEMU with it. */
+  async #answerWhenBack(
+    engine: EngineProcess,
+    found: Extract<AgentMessage, { tag: "guestFound" }>,
+    bringBack: NonNullable<BootObstacle["bringBack"]>,
+  ): Promise<void> {
+    const podReturn = new AbortController();
+    this.#podReturn = podReturn;
+    try {
+      const isBack = await bringBack(found, podReturn.signal);
+      if (!isBack || podReturn.signal.aborted) {
+        throw new Error("the guest's return from another site was broken off");
+      }
+      this.#podReturn = undefined;
+      this.#isBooting = false;
+      engine.send(found);
+    } catch (error) {
+      engine.send({ tag: "guestFailed", message: messageOf(error) });
+    }
+  }
+
+  /** The next engine would open the disks of the QEMU that it finds, while a courier writes to them. */
+  #endPodReturn(): void {
+    if (this.#podReturn !== undefined) {
+      this.#podReturn.abort();
+      this.#podReturn = undefined;
+      void this.#supply.kill();
+    }
   }
 
   #noteFault({ component, code, message, node }: Fault): void {
@@ -646,6 +686,7 @@ export class GuestRunner {
     this.#report = undefined;
     this.#isBooting = false;
     this.#supply.cancel();
+    this.#endPodReturn();
     this.#freezer.thaw();
     this.#options.listener.engineEnded(this.#guest, ended);
     for (const answer of this.#switchovers.values()) {

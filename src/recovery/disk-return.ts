@@ -1,6 +1,6 @@
 /**
  * Brings the disks of this side to a recovery point: the guest has run at its vault, ended there, and is to go on here. Nothing else
- * has the disks open meanwhile.
+ * uses the disks meanwhile.
  *
  * An engine has noted what was written here since a point that the vault knows, and the vault knows what has changed since: that is
  * what comes over the line. After a loss of power nobody knows what was written here. Then both sides' hashes are compared first.
@@ -17,6 +17,7 @@ import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from ".
 import { type TlsCredentials } from "../net/tls.ts";
 import { type DiskFrame, type PointPlace, VaultReader } from "../net/vault-reader.ts";
 import { type CourierConfig, type ReturnOrder, type Whereabouts } from "../protocol/recovery/order.ts";
+import { type PodReturnOrder } from "../protocol/recovery/pod-return.ts";
 import { LACK_HEAD_FILE, LACK_MARKS_FILE, LACK_VERSION, type LackHead } from "../protocol/recovery/source-port.ts";
 import { type DiskRun, HASH_BYTES, type KeptGuest, WANTED_RUNS_MAX } from "../protocol/recovery/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
@@ -25,7 +26,7 @@ import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs
 
 export type DiskReturnOptions = {
   readonly config: CourierConfig;
-  readonly returning: ReturnOrder;
+  readonly returning: PodReturnOrder;
   readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
   /** Called with the bytes of all disks that are done, and their total size. */
@@ -67,10 +68,12 @@ export class DiskReturn {
     const vault = await this.#connect();
     try {
       const kept = (await vault.listGuests(guest.name)).find((each) => each.guest.uid === guest.uid);
-      const disks = present(kept, "a vault that gives a guest back knows it").disks;
+      const all = present(kept, "a vault that gives a guest back knows it").disks;
+      const { afresh = [] } = this.#options.returning;
+      const disks = all.filter(({ id }) => !afresh.includes(id));
       const lack = await this.#readLack(disks);
-      for (const [index, disk] of disks.entries()) {
-        const place = { guest: guest.uid, point: point.number, disk: index };
+      for (const disk of disks) {
+        const place = { guest: guest.uid, point: point.number, disk: all.indexOf(disk) };
         await this.#bringDisk(vault, { place, disk, disks, lack });
       }
       await this.#noteLack(disks, point.id);
@@ -168,9 +171,10 @@ export class DiskReturn {
         `disk ${disk.id} cannot be written: ${why}; mend its volume`,
       );
     });
-    if (wholeSectors(opened.bytes) !== disk.bytes) {
+    // KubeVirt enlarges the file of a volume whenever it makes a pod for it, so a longer one is usual.
+    if (wholeSectors(opened.bytes) < disk.bytes) {
       await opened.file.close();
-      const says = `disk ${disk.id} (${path}) has ${opened.bytes} bytes here and ${disk.bytes} at the vault: make them equal`;
+      const says = `disk ${disk.id} has ${opened.bytes} bytes here and ${disk.bytes} at the vault: enlarge it here`;
       throw new CourierFailure({ code: "DiskReadFailed" }, says);
     }
     return opened;
@@ -180,9 +184,7 @@ export class DiskReturn {
     try {
       const text = await readFile(join(this.#runDirectory, LACK_HEAD_FILE), "utf8");
       const { version, disks: marked, points, writer } = JSON.parse(text) as LackHead;
-      const isSame = disks.every(({ id, bytes }) =>
-        marked.some((each) => each.id === id && wholeSectors(each.bytes) === bytes),
-      );
+      const isSame = hasSizesOf(marked, disks);
       if ((version as number) !== LACK_VERSION || writer !== null || points.length === 0 || !isSame) {
         return undefined;
       }
@@ -202,7 +204,10 @@ export class DiskReturn {
     }
   }
 
-  /** Writes empty marks, so that the next engine knows that the vault lacks nothing. */
+  /**
+   * Writes empty marks, so that the next engine knows that the vault lacks nothing. Where a disk is longer than the point's, or the
+   * engine has further disks, the notes do not fit and hashes are compared.
+   */
   async #noteLack(disks: readonly KeptDisk[], point: string): Promise<void> {
     const { disks: own } = this.#options.returning;
     const headPath = join(this.#runDirectory, LACK_HEAD_FILE);
@@ -210,6 +215,9 @@ export class DiskReturn {
     const sizes = await Promise.all(
       own.flatMap(({ id, path }) => (disks.some((disk) => disk.id === id) ? [measure(id, path)] : [])),
     );
+    if (!hasSizesOf(sizes, disks)) {
+      return;
+    }
     const marksBytes = sizes.reduce((sum, { bytes }) => sum + Math.ceil(Math.ceil(bytes / MARKED_BYTES) / 8), 0);
     await writeFile(join(this.#runDirectory, LACK_MARKS_FILE), Buffer.alloc(marksBytes), { mode: 0o600 });
     const head: LackHead = { version: LACK_VERSION, disks: sizes, points: [point], writer: null };
@@ -223,6 +231,9 @@ type DiskWork = {
   readonly disks: readonly KeptDisk[];
   readonly lack: Lack | undefined;
 };
+
+const hasSizesOf = (here: readonly KeptDisk[], kept: readonly KeptDisk[]): boolean =>
+  kept.every(({ id, bytes }) => here.some((each) => each.id === id && wholeSectors(each.bytes) === bytes));
 
 async function measure(id: string, path: string): Promise<KeptDisk> {
   const { file, bytes } = await openForReading(path);

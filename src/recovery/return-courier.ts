@@ -7,6 +7,7 @@ import {
   type FromCourier,
   type ReturnOrder,
 } from "../protocol/recovery/order.ts";
+import { type PodReturnOrder } from "../protocol/recovery/pod-return.ts";
 import { type Log } from "../telemetry/log.ts";
 import { sleep } from "../telemetry/sleep.ts";
 import { type CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
@@ -16,7 +17,7 @@ type ReturnPoint = ReturnOrder["point"];
 
 export type ReturnCourierOptions = {
   readonly config: CourierConfig;
-  readonly returning: ReturnOrder;
+  readonly returning: PodReturnOrder;
   readonly sendToAgent: (message: FromCourier) => void;
   readonly log: Log;
 };

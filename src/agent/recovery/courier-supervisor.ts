@@ -2,27 +2,30 @@
  * The recovery points of all guests of this node, as far as its agent has to do with them: couriers where points are sent from here,
  * what each of them may send, and whether another site runs a guest by now.
  *
- * A guest that ran at the vault and is to go on here gets its disks back before it is booted: nothing else has them open then.
+ * A guest that ran at the vault and is to go on here gets its disks back before it is booted: nothing else uses them then. The
+ * volumes of a cluster are reached only through a pod, so there the guest's QEMU is started first, and waits without having run.
  *
  * The engine says whether this side has the duty. A courier hears from the vault at once when the guest was started elsewhere. Where
  * no courier runs the agent asks: before a guest is booted, and every 20 s, for both sides of a pair have to know.
  */
 import { join } from "node:path";
 import { planCourierShares } from "../../decide/node/courier-shares.ts";
-import { type DiskAssignment, type EngineReport, type GuestAssignment } from "../../protocol/assignment.ts";
-import { type GroupCutStep } from "../../protocol/recovery/group-cut.ts";
 import {
-  type CourierReport,
-  type RecoveryOrder,
-  type ReturnOrder,
-  type Whereabouts,
-} from "../../protocol/recovery/order.ts";
+  type DiskAssignment,
+  type EngineReport,
+  type FoundGuest,
+  type GuestAssignment,
+} from "../../protocol/assignment.ts";
+import { type GroupCutStep } from "../../protocol/recovery/group-cut.ts";
+import { type CourierReport, type RecoveryOrder, type Whereabouts } from "../../protocol/recovery/order.ts";
+import { type PodReturnOrder } from "../../protocol/recovery/pod-return.ts";
 import { SOURCE_SOCKET } from "../../protocol/recovery/source-port.ts";
 import { type Log } from "../../telemetry/log.ts";
 import { askForOtherSite } from "./courier-question.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
 import { type EngineProgram } from "../engine-process.ts";
+import { openPodVolumes } from "./pod-volumes.ts";
 import { keepOtherSite, readOtherSite } from "./site-memory.ts";
 import { reportReturn, reportSuperseded } from "./superseded-report.ts";
 
@@ -45,6 +48,15 @@ export type GuestRecovery = {
   readonly order: RecoveryOrder;
   readonly courierPid: number | null;
   readonly report: CourierReport;
+};
+
+/** The site that keeps a guest from being booted here. */
+export type BootObstacle = Whereabouts & {
+  /**
+   * Set if the guest returns to volumes of a pod. Takes the QEMU of that pod, which must not run before this resolves with true:
+   * then its disks are back. Resolves with false if the guest does not return any more, or `signal` is aborted.
+   */
+  readonly bringBack?: ((qemu: FoundGuest, signal: AbortSignal) => Promise<boolean>) | undefined;
 };
 
 type Guest = {
@@ -185,9 +197,9 @@ export class CourierSupervisor {
 
   /**
    * To be asked before a guest is booted: the site that runs it by now, undefined when there is none, or nobody can tell for the
-   * moment. A guest that returns from there has its disks when this resolves, which may take hours.
+   * moment. On a plain host a guest that returns from there has its disks when this resolves, which may take hours.
    */
-  async findOtherSite(guest: string): Promise<Whereabouts | undefined> {
+  async findOtherSite(guest: string): Promise<BootObstacle | undefined> {
     const known = this.#guests.get(guest);
     if (known === undefined) {
       return undefined;
@@ -204,10 +216,14 @@ export class CourierSupervisor {
     });
     // Heard before any disk is written: a host that loses its power meanwhile must not boot from half of a return.
     const site = said === undefined ? null : this.#hear(guest, said);
-    if (site?.returnPoint !== undefined && this.#mayReturn(known)) {
-      return (await this.#bringBack(guest, known, site.returnPoint)) ? undefined : site;
+    if (site?.returnPoint === undefined) {
+      return site ?? undefined;
     }
-    return site ?? undefined;
+    const disks = known.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
+    if (disks.length < known.disks.length) {
+      return { ...site, bringBack: (qemu, signal) => this.#bringBackToPod(guest, known, { qemu, signal }) };
+    }
+    return (await this.#bringBack(guest, known, { point: site.returnPoint, disks })) ? undefined : site;
   }
 
   close(): void {
@@ -303,14 +319,36 @@ export class CourierSupervisor {
   }
 
   /** A guest that ran on here cannot return: nobody would know which of its two histories to keep. */
-  #mayReturn({ order, disks, said }: Guest): boolean {
-    const standsStill = order.whenSuperseded !== "Alert" || said?.isPlanned === true;
-    return standsStill && disks.every((disk) => "path" in disk);
+  #mayReturn({ order, said }: Guest): boolean {
+    return order.whenSuperseded !== "Alert" || said?.isPlanned === true;
+  }
+
+  async #bringBackToPod(
+    guest: string,
+    known: Guest,
+    { qemu, signal }: { readonly qemu: FoundGuest; readonly signal: AbortSignal },
+  ): Promise<boolean> {
+    const { close, ...volumes } = await openPodVolumes(qemu, known.disks);
+    const giveUp = (): void => {
+      known.returning?.end(false);
+    };
+    try {
+      // The vault may have said something else while the pod was made.
+      const point = known.said?.returnPoint;
+      if (signal.aborted || point === undefined) {
+        return !signal.aborted && known.said === null;
+      }
+      signal.addEventListener("abort", giveUp);
+      return await this.#bringBack(guest, known, { point, ...volumes });
+    } finally {
+      signal.removeEventListener("abort", giveUp);
+      close();
+    }
   }
 
   /** Resolves when the disks here hold the point, and the vault knows it. */
-  async #bringBack(guest: string, known: Guest, point: ReturnOrder["point"]): Promise<boolean> {
-    known.returning ??= this.#startReturn(guest, known, point);
+  async #bringBack(guest: string, known: Guest, order: PodReturnOrder): Promise<boolean> {
+    known.returning ??= this.#startReturn(guest, known, order);
     const isBack = await known.returning.isBack;
     if (isBack) {
       this.#hear(guest, null);
@@ -318,9 +356,8 @@ export class CourierSupervisor {
     return isBack;
   }
 
-  #startReturn(guest: string, known: Guest, point: ReturnOrder["point"]): Returning {
+  #startReturn(guest: string, known: Guest, returning: PodReturnOrder): Returning {
     const { runDirectory, program, log, onChanged } = this.#options;
-    const disks = known.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const end = (isBack: boolean): void => {
       courier.stop();
@@ -331,11 +368,11 @@ export class CourierSupervisor {
     known.courier?.stop();
     known.courier = undefined;
     log.info(
-      { guest, point },
+      { guest, point: returning.point, afresh: returning.afresh },
       "the guest returns from its vault: its disks are brought to the point that was made there",
     );
     const courier = new CourierRunner({
-      config: { ...this.#configOf(guest, known.order), returning: { point, disks } },
+      config: { ...this.#configOf(guest, known.order), returning },
       program: program(),
       runDirectory: join(runDirectory, guest),
       log: log.child({ guest }),
