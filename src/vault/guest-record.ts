@@ -25,6 +25,8 @@ export type GuestStart = {
   readonly isPlanned?: boolean | undefined;
   /** Absent while the guest is not to go back. */
   readonly returning?: GuestReturn | undefined;
+  /** A return was called off by another start, so the disks at the guest's site may hold a part of a point. */
+  readonly wasReturning?: boolean | undefined;
 };
 
 /** The point to which the guest's own site brings its disks when the guest returns. */
@@ -102,6 +104,10 @@ export async function readGuestRecord(directory: string): Promise<GuestRecord> {
 export async function writeGuestRecord(directory: string, record: GuestRecord): Promise<void> {
   await writeDurably(join(directory, FILE), `${JSON.stringify(record, undefined, 2)}\n`);
 }
+
+/** Whether the guest's site may have begun to write a point of this vault over its own disks. */
+export const hasBegunReturn = ({ start }: GuestRecord): boolean =>
+  start?.returning !== undefined || start?.wasReturning === true;
 
 /** What the guest's machine was like when that point was made. */
 export function machineAt({ machines, guest }: GuestRecord, point: number): RecoveredMachine {

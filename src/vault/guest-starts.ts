@@ -7,7 +7,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type GuestNetwork, type VaultConfig } from "../api/vault-config.ts";
 import { type Log } from "../telemetry/log.ts";
-import { type GuestRecord, type GuestRunRecord } from "./guest-record.ts";
+import { type GuestRecord, type GuestRunRecord, hasBegunReturn } from "./guest-record.ts";
 import { type GoingOn, type GoneOn, goOnFromMemory } from "./going-on.ts";
 import { configOf, planMachine, workDirectoryOf } from "./machine-plan.ts";
 import { GuestRun, type GuestRunState } from "./machine/guest-run.ts";
@@ -146,7 +146,9 @@ export class GuestStarts {
   /** Throws a {@link VaultRefusal} when the guest does not switch itself off in time. */
   async stop(guest: VaultGuest, { by, isForced, patienceMs, givesBack }: StopRequest): Promise<void> {
     const run = this.#runs.get(guest);
-    if (run === undefined && !givesBack) {
+    if (givesBack) {
+      assertUntouched(guest);
+    } else if (run === undefined) {
       throw new VaultRefusal("NotFound", `${guest.name} does not run here`);
     }
     if (run !== undefined) {
@@ -252,6 +254,16 @@ export class GuestStarts {
 
   async #noteOff(guest: VaultGuest): Promise<void> {
     await guest.change((record) => changeRun(record, (run) => ({ ...run, isWanted: false })));
+  }
+}
+
+/** A site that was given the guest back would boot it from disks that are half its own and half a point. */
+function assertUntouched({ name, record }: VaultGuest): void {
+  if (hasBegunReturn(record)) {
+    const says =
+      `${record.site} may have begun to bring the disks of ${name} back, so they are not as they were: finish that with ` +
+      "return; to drop what was written here, first stop the guest and start it from an earlier point";
+    throw new VaultRefusal("NotAllowed", says);
   }
 }
 

@@ -237,3 +237,18 @@ test("after a loss of power both sides' hashes tell what has changed, and a repe
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
   expect(said.join()).toContain(`brings its disks to point ${point.number}`);
 });
+
+test("a site that may hold half of a return is not given the guest back, also after another start", async () => {
+  await askSite();
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
+  await ask(start);
+  await ask(stop);
+  const calledOff = ask({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  calledOff.catch(() => undefined);
+  await awaitReturnPoint();
+  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+  await ask(start);
+  await expect(calledOff).rejects.toThrow(/started shop\/web here again/);
+  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+});

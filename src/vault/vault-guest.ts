@@ -7,7 +7,14 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { type Log } from "../telemetry/log.ts";
 import { GuestHistory } from "./guest-history.ts";
-import { type GuestRecord, machineAt, noteMachine, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
+import {
+  type GuestRecord,
+  hasBegunReturn,
+  machineAt,
+  noteMachine,
+  readGuestRecord,
+  writeGuestRecord,
+} from "./guest-record.ts";
 import { MemoryShelf, memoryStoreOf } from "./memory-shelf.ts";
 import { OpenStore } from "./open-store.ts";
 import { GuestStore, type StoreOptions, type WrittenOverlays } from "./store/guest-store.ts";
@@ -349,7 +356,8 @@ export class VaultGuest implements PointShelf {
   async supersede(start: Omit<NonNullable<GuestRecord["start"]>, "generation" | "at">): Promise<number> {
     await this.change((record) => {
       const generation = record.generation + 1;
-      return { ...record, generation, start: { ...start, generation, at: new Date().toISOString() } };
+      const wasReturning = hasBegunReturn(record) ? true : undefined;
+      return { ...record, generation, start: { ...start, generation, at: new Date().toISOString(), wasReturning } };
     });
     this.#courier?.supersede();
     return this.#record.generation;
