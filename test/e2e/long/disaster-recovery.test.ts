@@ -1,0 +1,297 @@
+/**
+ * A DRPolicy with everything real: agents and couriers in their pods, and a vault on a computer of its own, which has a network for
+ * the guests that it starts. The site is lost, its guest runs at the vault, and it comes home by the difference. In the end the
+ * same cluster plays the other site as well, and gets the guest under another name with `recoverFrom`.
+ */
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { type ChildProcess } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { killMarked } from "../../../src/agent/linux-process.ts";
+import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import { type KubeObject } from "../../../src/kube/kube-object.ts";
+import { present } from "../../../src/lib/assert.ts";
+import { type Json, mergeJson, readObject, readText } from "../../../src/lib/json-merge.ts";
+import { type TlsFiles } from "../../../src/protocol/endpoint.ts";
+import { VAULT_PORT } from "../../../src/protocol/recovery/vault-wire.ts";
+import { silentLog } from "../../../src/telemetry/log.ts";
+import { type ControlResults } from "../../../src/vault/control-messages.ts";
+import { issueShared } from "../../fixtures/agent-host.ts";
+import { accelerator } from "../../lab/accelerator.ts";
+import { type ClientLab, startClient } from "../../lab/clients/client-process.ts";
+import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
+import { guestPorts } from "../../lab/guests.ts";
+import { provideImage } from "../../lab/images.ts";
+import { LabClient } from "../../lab/kubernetes/lab-client.ts";
+import { buildProtectedGuest } from "../guest-manifests.ts";
+import { kubectl, twinrun } from "../kubectl.ts";
+import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { diskOf, qemuOf } from "../side-files.ts";
+import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+
+const MIB = 2 ** 20;
+const nodes = ["node-a", "node-b"];
+/** Nothing but what is done here is to move the guest, however busy the machine is. */
+const wish = {
+  name: "web",
+  kind: "busybox",
+  address: "10.77.0.80",
+  placement: { nodes },
+  detectionTimeoutMs: 5_000,
+} as const;
+const guest = buildProtectedGuest(wish) as KubeObject & Json;
+const domain = readObject(guest, "spec", "virtualMachineTemplate", "spec", "template", "spec", "domain");
+const kernelBoot = readObject(domain, "firmware", "kernelBoot");
+/** Data that does not compress, behind what the clients write: a return that copied everything would have to send it. */
+const ballast = { offset: 64 * MIB, bytes: 32 * MIB };
+const patienceMs = faultMsMax / 3;
+const vaultProgram = join(import.meta.dirname, "../../../src/main/vault.ts");
+const VAULT_MARKER = "TWINRUN_PLAYED_VAULT";
+const farTap = "tap-far";
+
+const findFreshness = ({ status }: ProtectedVm): { reason: string; message: string } | undefined =>
+  status?.conditions?.find(({ type }) => type === "RecoveryPointFresh");
+
+function encodeSecret(name: string, { certPath, keyPath, caPath }: TlsFiles): KubeObject {
+  const entries = Object.entries({ "tls.crt": certPath, "tls.key": keyPath, "ca.crt": caPath });
+  const data = Object.fromEntries(entries.map(([entry, path]) => [entry, readFileSync(path, "base64")]));
+  return { apiVersion: "v1", kind: "Secret", metadata: { namespace: systemNamespace, name }, data } as KubeObject;
+}
+
+/** The lab's guests boot from a kernel in an image, which a recovery does not take over from another site. */
+function encodeRecovery(name: string, recoverFrom: Json): KubeObject {
+  const template = { spec: { terminationGracePeriodSeconds: 0, domain: { firmware: { kernelBoot } } } };
+  const spec = {
+    ...readObject(guest, "spec"),
+    virtualMachineTemplate: { spec: { template } },
+    recoverFrom: { guest: "shop/web", ...recoverFrom },
+  };
+  return { ...guest, metadata: { name, namespace: tenantNamespace }, spec } as KubeObject;
+}
+
+/** The guest's disk at each side, the primary's first. */
+const listDisks = ({ status }: ProtectedVm): readonly string[] =>
+  [status?.primary, status?.standby].map((side) => diskOf(status?.guest ?? "", side?.node ?? ""));
+
+/** Has the guest write to its disk for a client at that place. Resolves with the number of writes that it has confirmed. */
+async function writeFrom(place: ClientLab, connection: number): Promise<number> {
+  const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, requestsMax: 30 };
+  const patience = { connectTimeoutMs: patienceMs, stallMs: patienceMs };
+  const { faults, acknowledged } = await startClient(place, "counted", { ...options, ...patience }).result;
+  expect(faults).toEqual([]);
+  expect(acknowledged[0]).toBeGreaterThan(0);
+  return acknowledged[0] ?? 0;
+}
+
+describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => {
+  let platform: Platform;
+  let directory: string;
+  /** The vault's computer. */
+  let far: LabClient;
+  let endpoint: string;
+  let vault: ChildProcess | undefined;
+
+  beforeAll(async () => {
+    directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, say });
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    vault?.kill("SIGKILL");
+    await killMarked(VAULT_MARKER, directory, silentLog);
+    await (platform as Platform | undefined)?.stop();
+    rmSync(directory, { recursive: true });
+  }, faultMsMax);
+
+  async function installChart(made: Platform): Promise<void> {
+    const { namespace, address } = made.lab.network.addComputer("third-1");
+    far = new LabClient(namespace);
+    endpoint = `${address}:${VAULT_PORT}`;
+    await far.execute("c", ["ip", "tuntap", "add", farTap, "mode", "tap"]);
+    await far.execute("c", ["ip", "address", "add", "10.77.0.200/24", "dev", farTap]);
+    await far.execute("c", ["ip", "link", "set", farTap, "up"]);
+    await startVault(address);
+    await made.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, say);
+    await made.apply(encodeSecret("reader", await issueShared("admin", "operator")));
+    await made.apply(encodeSecret("far-away", await issueShared("here", "site")));
+  }
+
+  async function startVault(host: string): Promise<void> {
+    const { kernel, initrd } = await provideImage("busybox", say);
+    const boot = { kernel, initrd, append: readText(kernelBoot, "kernelArgs") };
+    const proof = { port: guestPorts.echo, address: wish.address };
+    const config = {
+      listen: { host, port: VAULT_PORT },
+      directory: join(directory, "points"),
+      runDirectory: join(directory, "run"),
+      tls: await issueShared("far", "vault"),
+      sites: { here: { guests: { "shop/web": { ...boot, proof, networks: [{ tap: farTap }] } } } },
+      operators: ["admin"],
+      tests: { everyDays: 0 },
+      verify: { everyDays: 0 },
+      accelerator: accelerator.name,
+    };
+    mkdirSync(config.runDirectory);
+    writeFileSync(join(directory, "vault.json"), JSON.stringify(config));
+    const log = openSync(join(directory, "vault.log"), "a");
+    vault = far.spawn("c", encodeCommand(), {
+      stdio: ["ignore", log, log],
+      environment: { [VAULT_MARKER]: directory },
+    });
+    closeSync(log);
+  }
+
+  const encodeCommand = (...words: readonly string[]): readonly string[] => [
+    ...[process.execPath, vaultProgram, ...words],
+    ...["--config", join(directory, "vault.json")],
+  ];
+
+  async function askVault(...words: readonly string[]): Promise<string> {
+    const said = await far.execute("c", ["timeout", String(patienceMs / 1_000), ...encodeCommand(...words)]);
+    say(`twinrun vault ${words.join(" ")}: ${said.trim().slice(0, 500)}`);
+    return said;
+  }
+
+  const waitForPolicy = (condition: string): Promise<string> =>
+    kubectl(platform, "wait", "drpolicy/far-away", `--for=condition=${condition}`, `--timeout=${patienceMs}ms`);
+
+  const waitForFreshness = (reason: string): Promise<ProtectedVm> =>
+    platform.waitForProtectedVm("web", (vm) => findFreshness(vm)?.reason === reason, patienceMs);
+
+  /** What a tool for GitOps does in each round. */
+  async function applyFromGit(...items: readonly Json[]): Promise<void> {
+    const path = join(directory, "git.json");
+    writeFileSync(path, JSON.stringify({ apiVersion: "v1", kind: "List", items }));
+    await kubectl(platform, "apply", "--server-side", "--field-manager=gitops", "--filename", path);
+  }
+
+  /** Resolves with the uids and generations of what was applied, and of what follows from it. */
+  async function applyPolicy(): Promise<string> {
+    const target = { endpoint, credentialsSecretRef: { name: "far-away" } };
+    await applyFromGit(
+      {
+        apiVersion: "twinrun.dev/v1alpha1",
+        kind: "DRPolicy",
+        metadata: { name: "far-away" },
+        spec: { target, recoveryPointObjectiveSeconds: 30 },
+      },
+      mergeJson(guest, { spec: { disasterRecovery: { policyRef: { name: "far-away" } } } }),
+    );
+    await waitForPolicy("RecoveryPointsFresh");
+    await sleep(3_000); // For the operator to act on a change, if there was one.
+    const columns = "--output=custom-columns=:.kind,:.metadata.uid,:.metadata.generation";
+    return kubectl(platform, "get", "drpolicies,protectedvms,guestpairs", "--all-namespaces", columns);
+  }
+
+  /** Brings the guest home. Both sides have to hold the vault's newest point then, for which little may have crossed the line. */
+  async function expectReturn(connection: number, writtenCount: number): Promise<void> {
+    await askVault("return", "shop/web", "--yes", "--force");
+    const exported = join(directory, `returned-${connection}.raw`);
+    await askVault("export", "shop/web", "--to", exported);
+    const point = readFileSync(exported);
+    const isHome = (vm: ProtectedVm): boolean => isReady(vm) && findFreshness(vm)?.reason === "Fresh";
+    for (const disk of listDisks(await platform.waitForProtectedVm("web", isHome, patienceMs))) {
+      expect(findMissingInImage([disk], connection, writtenCount)).toBeUndefined();
+      expect(readFileSync(disk).subarray(0, point.length).equals(point)).toBe(true);
+    }
+    const [row] = JSON.parse(await askVault("report", "-o", "json")) as ControlResults["report"];
+    const returns = (row?.moves ?? []).filter(({ tag }) => tag === "returned");
+    say(`bytes over the line: ${returns.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
+    expect(returns.length).toBeGreaterThan(0);
+    expect(Math.max(...returns.map(({ bytes }) => bytes))).toBeLessThan(ballast.bytes / 16);
+  }
+
+  test(
+    "a guest with a DRPolicy has fresh points, and applying both again changes nothing",
+    async () => {
+      await applyFromGit(guest);
+      const data = randomBytes(ballast.bytes);
+      for (const disk of listDisks(await platform.waitUntilReady("web", patienceMs))) {
+        const file = openSync(disk, "r+");
+        writeSync(file, data, 0, data.length, ballast.offset);
+        closeSync(file);
+      }
+      const first = await applyPolicy();
+      say(first);
+      expect(first).toMatch(/^DRPolicy +\S+ +1$/m);
+      expect(await applyPolicy()).toBe(first);
+      expect(await twinrun(platform, "recovery", "points", "web", "--namespace", tenantNamespace)).toMatch(/Crash/);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "a test at the vault is in the report here",
+    async () => {
+      expect(await askVault("test", "shop/web")).toMatch(/^passed/m);
+      await waitForPolicy("RecoveryTested");
+      const report = await twinrun(platform, "recovery", "report", "-o", "csv", "--namespace", tenantNamespace);
+      say(report);
+      expect(report).toMatch(/^shop,web,far-away,30,.*Z,true/m);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "after the loss of the site the guest runs at the vault, and the site stands still when it comes back",
+    async () => {
+      const { status } = await platform.waitUntilReady("web", patienceMs);
+      await writeFrom(platform.lab, 0); // The vault may never get these writes; then the return has to undo them.
+      await Promise.all(nodes.map((node) => platform.lab.powerOff(node)));
+      await askVault("start", "shop/web", "--reason", "power loss", "--yes", "--force-owner");
+      await Promise.all(nodes.map((node) => platform.lab.powerOn(node)));
+      const vm = await waitForFreshness("Superseded");
+      say(JSON.stringify(vm.status?.conditions));
+      expect(findFreshness(vm)?.message).toContain("power loss");
+      expect(vm.status?.disasterRecovery?.points?.length).toBeGreaterThan(0);
+      await sleep(10_000);
+      expect(() => qemuOf(present(status?.guest, "the guest's name"), status?.primary?.node ?? "")).toThrow();
+    },
+    faultMsMax,
+  );
+
+  test(
+    "the guest returns by the difference, with what it wrote away from home",
+    async () => {
+      await expectReturn(1, await writeFrom(far, 1));
+      await writeFrom(platform.lab, 2);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "a guest that was moved to the vault stands still in its pod, and returns as well",
+    async () => {
+      const homeCount = await writeFrom(platform.lab, 3);
+      await askVault("move", "shop/web", "--reason", "new switches", "--yes");
+      await waitForFreshness("Superseded");
+      await expectReturn(4, await writeFrom(far, 4));
+      const [disk = ""] = listDisks(await platform.waitUntilReady("web", patienceMs));
+      expect(findMissingInImage([disk], 3, homeCount)).toBeUndefined();
+    },
+    faultMsMax,
+  );
+
+  test(
+    "a guest that moves into a cluster has every write that its client was told of, and stands still where it was",
+    async () => {
+      const connection = 5;
+      // It writes until the guest stands still for the move.
+      const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, thinkMs: 200 };
+      const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
+      await platform.apply(encodeRecovery("moved", { use: "Takeover", source: "Running", reason: "new switches" }));
+      const moved = await platform.waitUntilReady("moved", patienceMs);
+      await waitForFreshness("Superseded");
+      const [count = 0] = (await client.stop()).acknowledged;
+      say(`${count} writes were acknowledged; ${JSON.stringify(moved.status?.recovery)}`);
+      expect(count).toBeGreaterThan(0);
+      for (const disk of listDisks(moved)) {
+        expect(findMissingInImage([disk], connection, count)).toBeUndefined();
+      }
+    },
+    faultMsMax,
+  );
+});
