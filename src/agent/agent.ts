@@ -102,6 +102,7 @@ export class Agent implements NodeControl {
     this.#couriers = new CourierSupervisor({
       node: settings.node,
       runDirectory: settings.runDirectory,
+      markDirectory: options.source.recoveryDirectory,
       program: () => ({ ...this.#program, path: options.courierPath }),
       log,
       onChanged: (guest) => {

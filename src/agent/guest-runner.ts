@@ -82,7 +82,10 @@ export type GuestRunnerOptions = {
   readonly log: Log;
   /** Something in the status has changed. */
   readonly onChanged: () => void;
-  /** Asked before the guest is booted: the site that runs it by now, as far as anybody can tell within a moment. */
+  /**
+   * Asked before the guest is booted: the site that runs it by now, as far as anybody can tell within a moment. Rejects with a
+   * sentence for people if the disks here must not be booted.
+   */
   readonly findOtherSite: () => Promise<BootObstacle | undefined>;
 };
 
@@ -153,6 +156,8 @@ export class GuestRunner {
   #quorum: readonly Endpoint[];
   #report: EngineReport | undefined;
   #trouble: string | undefined;
+  /** Why the last boot was refused. An engine ends over that, and the next one reports before it asks again. */
+  #bootRefusal: string | undefined;
   #history = freshHistory;
   #restartsCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
@@ -478,7 +483,7 @@ export class GuestRunner {
       qemu: this.#supply.found ?? null,
       changePending: this.#supply.hasPendingChange,
       wantedShape: this.#supply.awaited ?? null,
-      trouble: this.#trouble ?? null,
+      trouble: this.#bootRefusal ?? this.#trouble ?? null,
       report: this.#report ?? null,
     };
   }
@@ -617,12 +622,35 @@ export class GuestRunner {
 
   async #provide(engine: EngineProcess, { as, fresh }: Extract<EngineMessage, { tag: "guestWanted" }>): Promise<void> {
     // A takeover wants no QEMU: one that waits as a standby goes on.
-    const isBoot = as === "primary" && this.#assignment.recovery !== undefined;
-    this.#isBooting = isBoot;
-    const site = isBoot ? await this.#options.findOtherSite() : undefined;
-    if (engine !== this.#engine) {
+    const isBoot = as === "primary";
+    this.#isBooting = isBoot && this.#assignment.recovery !== undefined;
+    let site: BootObstacle | undefined;
+    try {
+      site = isBoot ? await this.#options.findOtherSite() : undefined;
+    } catch (error) {
+      this.#refuseBoot(engine, messageOf(error));
       return;
     }
+    if (engine === this.#engine) {
+      this.#bootRefusal = undefined;
+      this.#provideUnless(site, engine, { as, fresh });
+    }
+  }
+
+  #refuseBoot(engine: EngineProcess, message: string): void {
+    if (engine === this.#engine) {
+      this.#isBooting = false;
+      this.#bootRefusal = message;
+      engine.send({ tag: "guestFailed", message });
+      this.#options.onChanged();
+    }
+  }
+
+  #provideUnless(
+    site: BootObstacle | undefined,
+    engine: EngineProcess,
+    { as, fresh }: { readonly as: GuestShape; readonly fresh: boolean },
+  ): void {
     const bringBack = site?.bringBack;
     this.#isBooting = bringBack !== undefined;
     if (site !== undefined && bringBack === undefined) {

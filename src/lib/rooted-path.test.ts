@@ -38,8 +38,11 @@ describe("a path of a process with another root", () => {
       why: "no link leads out of the root",
     },
     { path: "/../../etc", leads: "/etc", why: "nor do dots" },
-    { path: "/loop", leads: "/loop", why: "a link to itself ends" },
   ])("$path: $why", ({ path, leads }) => {
     expect(resolveInRoot(root, path, readLink)).toBe(`${root}${leads}`);
+  });
+
+  test("too many links are refused, and none is left for the kernel to follow", () => {
+    expect(() => resolveInRoot(root, "/loop/file", readLink)).toThrow(/more than 40 symbolic links/);
   });
 });

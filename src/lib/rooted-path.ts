@@ -9,7 +9,10 @@ export type ReadLink = (path: string) => string | undefined;
 /** The kernel follows at most as many links. */
 const LINKS_MAX = 40;
 
-/** The path as we have to name it; `root` is the other root as we see it. */
+/**
+ * The path as we have to name it; `root` is the other root as we see it. Throws if there are too many links, because the kernel
+ * would follow the remaining ones from our root.
+ */
 export function resolveInRoot(root: string, path: string, readLink: ReadLink): string {
   const base = root.replace(/\/+$/, "");
   const pending = path.split("/").reverse();
@@ -23,12 +26,15 @@ export function resolveInRoot(root: string, path: string, readLink: ReadLink): s
       resolved.pop();
       continue;
     }
-    const target = linksCount < LINKS_MAX ? readLink([base, ...resolved, part].join("/")) : undefined;
+    const target = readLink([base, ...resolved, part].join("/"));
     if (target === undefined) {
       resolved.push(part);
       continue;
     }
     linksCount += 1;
+    if (linksCount > LINKS_MAX) {
+      throw new Error(`${path} leads through more than ${LINKS_MAX} symbolic links`);
+    }
     if (target.startsWith("/")) {
       resolved.length = 0;
     }

@@ -14,10 +14,11 @@ import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { present } from "../lib/assert.ts";
 import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from "../memory/block-device.ts";
+import { readRunState } from "../net/monitor-question.ts";
 import { type TlsCredentials } from "../net/tls.ts";
 import { type DiskFrame, type PointPlace, VaultReader } from "../net/vault-reader.ts";
 import { type CourierConfig, type ReturnOrder, type Whereabouts } from "../protocol/recovery/order.ts";
-import { type PodReturnOrder } from "../protocol/recovery/pod-return.ts";
+import { type MarkedReturnOrder, RETURN_MARK } from "../protocol/recovery/return-mark.ts";
 import { LACK_HEAD_FILE, LACK_MARKS_FILE, LACK_VERSION, type LackHead } from "../protocol/recovery/source-port.ts";
 import { type DiskRun, HASH_BYTES, type KeptGuest, WANTED_RUNS_MAX } from "../protocol/recovery/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
@@ -26,7 +27,7 @@ import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs
 
 export type DiskReturnOptions = {
   readonly config: CourierConfig;
-  readonly returning: PodReturnOrder;
+  readonly returning: MarkedReturnOrder;
   readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
   /** Called with the bytes of all disks that are done, and their total size. */
@@ -36,6 +37,7 @@ export type DiskReturnOptions = {
 /** How many granules are compared at a time. They cover 256 MiB, and their hashes take 64 KiB. */
 const WINDOW_GRANULES = 4096;
 const ZEROS = Buffer.alloc(1024 * 1024);
+const MONITOR_TIMEOUT_MS = 10_000;
 const decompress = promisify(zstdDecompress);
 
 type KeptDisk = KeptGuest["disks"][number];
@@ -48,6 +50,8 @@ export class DiskReturn {
   /** How many bytes of each disk are done, by the disk's id. */
   readonly #doneBytes = new Map<string, number>();
   #point: ReturnOrder["point"] | undefined;
+  /** What was noted before the first write of this point. */
+  #lack: Promise<Lack | undefined> | undefined;
 
   constructor(options: DiskReturnOptions) {
     this.#options = options;
@@ -63,6 +67,7 @@ export class DiskReturn {
     if (point.id !== this.#point?.id) {
       this.#point = point;
       this.#doneBytes.clear();
+      this.#lack = undefined;
     }
     const { guest } = this.#options.config.order;
     const vault = await this.#connect();
@@ -71,15 +76,42 @@ export class DiskReturn {
       const all = present(kept, "a vault that gives a guest back knows it").disks;
       const { afresh = [] } = this.#options.returning;
       const disks = all.filter(({ id }) => !afresh.includes(id));
-      const lack = await this.#readLack(disks);
+      const lack = await (this.#lack ??= this.#readLack(disks));
+      // The notes do not cover what is written now. If this is broken off, a return to another point has to compare hashes.
+      await rm(join(this.#runDirectory, LACK_HEAD_FILE), { force: true });
+      await this.#mark(RETURN_MARK.part);
+      await this.#assertNotRun();
       for (const disk of disks) {
         const place = { guest: guest.uid, point: point.number, disk: all.indexOf(disk) };
         await this.#bringDisk(vault, { place, disk, disks, lack });
       }
+      await this.#assertNotRun();
       await this.#noteLack(disks, point.id);
+      await this.#mark(RETURN_MARK.whole);
       return await vault.tellReturned(guest.uid, point.number);
     } finally {
       vault.close();
+    }
+  }
+
+  async #mark(text: string): Promise<void> {
+    const { markPath } = this.#options.returning;
+    if (markPath !== undefined) {
+      await writeFile(markPath, text, { mode: 0o600, flush: true });
+    }
+  }
+
+  /** The vault must not let go of the guest if that has written to the disks here meanwhile. */
+  async #assertNotRun(): Promise<void> {
+    const { qmpPath } = this.#options.returning;
+    const state = qmpPath === undefined ? "prelaunch" : await readRunState(qmpPath, MONITOR_TIMEOUT_MS);
+    if (state === undefined) {
+      throw new CourierFailure({ code: "DiskReadFailed" }, "the guest's QEMU does not answer: delete its pod");
+    }
+    if (state !== "prelaunch") {
+      this.#doneBytes.clear();
+      this.#lack = undefined;
+      throw new CourierFailure({ code: "DiskReadFailed" }, "somebody has let the guest run: its pod is made anew");
     }
   }
 
@@ -211,7 +243,6 @@ export class DiskReturn {
   async #noteLack(disks: readonly KeptDisk[], point: string): Promise<void> {
     const { disks: own } = this.#options.returning;
     const headPath = join(this.#runDirectory, LACK_HEAD_FILE);
-    await rm(headPath, { force: true });
     const sizes = await Promise.all(
       own.flatMap(({ id, path }) => (disks.some((disk) => disk.id === id) ? [measure(id, path)] : [])),
     );

@@ -7,7 +7,7 @@ import {
   type FromCourier,
   type ReturnOrder,
 } from "../protocol/recovery/order.ts";
-import { type PodReturnOrder } from "../protocol/recovery/pod-return.ts";
+import { type MarkedReturnOrder } from "../protocol/recovery/return-mark.ts";
 import { type Log } from "../telemetry/log.ts";
 import { sleep } from "../telemetry/sleep.ts";
 import { type CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
@@ -17,7 +17,7 @@ type ReturnPoint = ReturnOrder["point"];
 
 export type ReturnCourierOptions = {
   readonly config: CourierConfig;
-  readonly returning: PodReturnOrder;
+  readonly returning: MarkedReturnOrder;
   readonly sendToAgent: (message: FromCourier) => void;
   readonly log: Log;
 };
@@ -32,17 +32,19 @@ type Asking = {
 };
 
 /**
- * Waits for the return point after `last`. If the return was called off, none comes; the agent ends this process when
- * it hears of that.
+ * Waits for a return point other than `last`; null if the vault has given the guest back. If the return was called off, none comes;
+ * the agent ends this process when it hears of that.
  */
-async function awaitNextPoint({ order, credentials, signal }: Asking, last: ReturnPoint): Promise<ReturnPoint> {
+async function awaitNextPoint({ order, credentials, signal }: Asking, last?: ReturnPoint): Promise<ReturnPoint | null> {
   const vault = await VaultReader.open({ target: order.vault, credentials, signal });
   try {
     for (;;) {
       const there = await vault.findOtherSite(order.guest.uid, true);
-      const next = there === null ? last : there.returnPoint;
-      if (next !== undefined && (there === null || next.id !== last.id)) {
-        return next;
+      if (there === null) {
+        return null;
+      }
+      if (there.returnPoint !== undefined && there.returnPoint.id !== last?.id) {
+        return there.returnPoint;
       }
       await sleep(LOOK_MS, signal);
     }
@@ -81,16 +83,21 @@ export class ReturnCourier {
         this.#leftBytes = allBytes - doneBytes;
       },
     });
-    const { order } = config;
-    for (let { point } = returning; ;) {
-      const brought = point;
-      const there = await this.#insist(() => disks.run(brought));
-      log.info({ point: brought.number }, "the guest's disks are as they were at its vault");
-      if (there === null) {
-        break;
+    const asking = { order: config.order, credentials, signal: this.#end.signal };
+    let brought: ReturnPoint | undefined;
+    // Each attempt asks the vault for the point. The one in the order is out of date if a courier before this one has brought it.
+    const bringNext = async (): Promise<boolean> => {
+      const point = await awaitNextPoint(asking, brought);
+      if (point === null) {
+        return true;
       }
+      const there = await disks.run(point);
+      brought = point;
+      log.info({ point: point.number }, "the guest's disks are as they were at its vault");
+      return there === null;
+    };
+    while (!(await this.#insist(bringNext))) {
       // The guest still runs there, and the rest follows when it has ended.
-      point = await this.#insist(() => awaitNextPoint({ order, credentials, signal: this.#end.signal }, brought));
     }
     sendToAgent({ tag: "returned" });
   }

@@ -162,7 +162,10 @@ export class GuestStarts {
       guest.log.warn({ by }, "the recovered guest was stopped");
     }
     if (givesBack && guest.record.start !== null) {
-      await guest.change((record) => ({ ...record, start: null }));
+      await guest.change((record) => {
+        assertUntouched({ name: guest.name, record }); // A return may have begun while the guest shut down.
+        return { ...record, start: null };
+      });
       await guest.history.add({ tag: "givenBack", at: new Date().toISOString(), by });
       guest.log.warn({ by }, "the guest's source may run it again");
     }
@@ -258,7 +261,7 @@ export class GuestStarts {
 }
 
 /** A site that was given the guest back would boot it from disks that are half its own and half a point. */
-function assertUntouched({ name, record }: VaultGuest): void {
+function assertUntouched({ name, record }: Pick<VaultGuest, "name" | "record">): void {
   if (hasBegunReturn(record)) {
     const says =
       `${record.site} may have begun to bring the disks of ${name} back, so they are not as they were: finish that with ` +

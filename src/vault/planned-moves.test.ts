@@ -232,10 +232,22 @@ test("after a loss of power both sides' hashes tell what has changed, and a repe
   await askSite();
   said = [];
   const again = ask(back);
-  expect((await bringBack(point)).equals(disk)).toBe(true);
+  // A courier that is started anew has the point in its order with which the return began.
+  expect((await bringBack({ number: point.number - 1, id: "ahead" })).equals(disk)).toBe(true);
   const { readBytes } = await again;
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
   expect(said.join()).toContain(`brings its disks to point ${point.number}`);
+});
+
+test("a guest is not given back if a return begins while it shuts down", async () => {
+  await ask({ tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true });
+  const { guests, starts } = present(bench.vault, "the vault");
+  const guest = present(guests[0], "a guest");
+  const stopped = starts.stop(guest, { by: "ann", isForced: true, patienceMs: 0, givesBack: true });
+  const returning = { number: 1, id: "first", by: "bob", since: new Date().toISOString(), isAhead: true };
+  await guest.change((record) => ({ ...record, start: record.start && { ...record.start, returning } }));
+  await expect(stopped).rejects.toThrow(/finish that with return/);
+  await guest.change((record) => ({ ...record, start: null }));
 });
 
 test("a site that may hold half of a return is not given the guest back, also after another start", async () => {

@@ -8,6 +8,8 @@
 import { type GuestAssignment } from "../../protocol/assignment.ts";
 
 export interface AssignmentSource {
+  /** The directory on a disk that this source puts into every recovery order; absent if each order names its own. */
+  readonly recoveryDirectory?: string;
   watch(listener: AssignmentListener): void;
   close(): void;
 }

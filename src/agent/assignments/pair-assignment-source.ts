@@ -69,6 +69,10 @@ export class PairAssignmentSource implements AssignmentSource {
     this.#keptPath = join(options.runDirectory, ".pairs.json");
   }
 
+  get recoveryDirectory(): string {
+    return this.#options.recoveryDirectory;
+  }
+
   watch(listener: AssignmentListener): void {
     this.#listener = listener;
     const kept = readStateFile(this.#keptPath) as { version?: unknown; pairs?: unknown } | undefined;

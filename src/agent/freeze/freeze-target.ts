@@ -1,6 +1,7 @@
 /** Who can freeze the file systems of a guest that runs on this node. */
 import { readFileSync, readlinkSync } from "node:fs";
 import { findGuestAgentChannel } from "../../decide/node/guest-agent-channel.ts";
+import { messageOf } from "../../lib/failure.ts";
 import { resolveInRoot } from "../../lib/rooted-path.ts";
 import { type FoundGuest, type QemuOrigin } from "../../protocol/assignment.ts";
 import { type FreezeTarget } from "../../protocol/recovery/freeze.ts";
@@ -22,14 +23,15 @@ export function findFreezeTarget(qemu: QemuOrigin, found: FoundGuest | undefined
   }
   const { namespace } = qemu;
   const domain = readDomainName(found.pid);
-  return domain?.startsWith(`${namespace}_`) === true
-    ? {
-        tag: "launcher",
-        socketPath: resolveInRoot(found.qemuRoot, LAUNCHER_SOCKET, readLink),
-        namespace,
-        name: domain.slice(namespace.length + 1),
-      }
-    : "its QEMU does not have the name that KubeVirt gives one";
+  if (domain?.startsWith(`${namespace}_`) !== true) {
+    return "its QEMU does not have the name that KubeVirt gives one";
+  }
+  try {
+    const socketPath = resolveInRoot(found.qemuRoot, LAUNCHER_SOCKET, readLink);
+    return { tag: "launcher", socketPath, namespace, name: domain.slice(namespace.length + 1) };
+  } catch (error) {
+    return messageOf(error);
+  }
 }
 
 /** libvirt starts QEMU with `-name guest=NAMESPACE_NAME,debug-threads=on`. */

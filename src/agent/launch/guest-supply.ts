@@ -21,7 +21,7 @@ import {
 import { type Log } from "../../telemetry/log.ts";
 import { type GuestLauncher, type LaunchedGuest, LaunchFailure } from "./guest-launcher.ts";
 import { killProcess } from "../linux-process.ts";
-import { readRunState } from "./monitor-question.ts";
+import { readRunState } from "../../net/monitor-question.ts";
 
 export type GuestSupplyOptions = {
   readonly launcher: GuestLauncher;

@@ -43,7 +43,7 @@ import {
   readUser,
   type ProcessIdentity,
 } from "../linux-process.ts";
-import { readRunState } from "./monitor-question.ts";
+import { readRunState } from "../../net/monitor-question.ts";
 import { type PodName } from "./node-pods.ts";
 import { readStateFile, removeStateFile, writeStateFile } from "../state-file.ts";
 

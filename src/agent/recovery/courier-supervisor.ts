@@ -4,10 +4,12 @@
  *
  * A guest that ran at the vault and is to go on here gets its disks back before it is booted: nothing else uses them then. The
  * volumes of a cluster are reached only through a pod, so there the guest's QEMU is started first, and waits without having run.
+ * Disks that hold a part of a return are marked (return-marks.ts), and are not booted whatever the order or the vault says.
  *
  * The engine says whether this side has the duty. A courier hears from the vault at once when the guest was started elsewhere. Where
  * no courier runs the agent asks: before a guest is booted, and every 20 s, for both sides of a pair have to know.
  */
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { planCourierShares } from "../../decide/node/courier-shares.ts";
 import {
@@ -18,20 +20,24 @@ import {
 } from "../../protocol/assignment.ts";
 import { type GroupCutStep } from "../../protocol/recovery/group-cut.ts";
 import { type CourierReport, type RecoveryOrder, type Whereabouts } from "../../protocol/recovery/order.ts";
-import { type PodReturnOrder } from "../../protocol/recovery/pod-return.ts";
-import { SOURCE_SOCKET } from "../../protocol/recovery/source-port.ts";
+import { type MarkedReturnOrder } from "../../protocol/recovery/return-mark.ts";
+import { LACK_HEAD_FILE, SOURCE_SOCKET } from "../../protocol/recovery/source-port.ts";
 import { type Log } from "../../telemetry/log.ts";
 import { askForOtherSite } from "./courier-question.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
 import { type EngineProgram } from "../engine-process.ts";
+import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
 import { openPodVolumes } from "./pod-volumes.ts";
+import { ReturnMarks } from "./return-marks.ts";
 import { keepOtherSite, readOtherSite } from "./site-memory.ts";
 import { reportReturn, reportSuperseded } from "./superseded-report.ts";
 
 export type CourierSupervisorOptions = {
   readonly node: string;
   readonly runDirectory: string;
+  /** On a disk of the node, for the marks of returns; see return-marks.ts. */
+  readonly markDirectory?: string | undefined;
   /** A courier is started like an engine, with main/courier.ts as its module. */
   readonly program: () => EngineProgram;
   readonly log: Log;
@@ -91,12 +97,20 @@ const STOP_AFTER_MS = 10_000;
 export class CourierSupervisor {
   readonly #options: CourierSupervisorOptions;
   readonly #guests = new Map<string, Guest>();
+  /** The disks of all guests of the node, with or without recovery points. */
+  #disks = new Map<string, readonly DiskAssignment[]>();
+  readonly #marks: ReturnMarks;
+  /** The guests whose disks were last seen to be marked. */
+  readonly #marked = new Set<string>();
+  /** The guests of which this side is a standby in sync. */
+  readonly #inSync = new Set<string>();
   readonly #timers: readonly NodeJS.Timeout[];
   /** Takes what engines report about the cut of a group. */
   readonly groupCutter: GroupCutter;
 
   constructor(options: CourierSupervisorOptions) {
     this.#options = options;
+    this.#marks = new ReturnMarks(options.markDirectory);
     this.groupCutter = new GroupCutter({
       listMembers: () =>
         [...this.#guests].map(([guest, { order, courier }]) => ({
@@ -125,6 +139,7 @@ export class CourierSupervisor {
 
   /** To be called with all guests of the node whenever one has changed. */
   follow(assignments: readonly GuestAssignment[]): void {
+    this.#disks = new Map(assignments.map(({ guest, disks }) => [guest, disks]));
     const orders = new Map(
       assignments.flatMap(({ guest, recovery, disks }) =>
         recovery === undefined ? [] : [[guest, { order: recovery, disks }] as const],
@@ -160,7 +175,8 @@ export class CourierSupervisor {
   }
 
   /** Takes an engine's report. It is also called when the engine has ended, then without `recovery`. */
-  reported(guest: string, { recovery }: Pick<EngineReport, "recovery">): void {
+  reported(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
+    this.#noteSync(guest, role === "standby" && state === "holding");
     const known = this.#guests.get(guest);
     if (known === undefined) {
       return;
@@ -173,6 +189,18 @@ export class CourierSupervisor {
       known.stopping ??= setTimeout(() => {
         this.#stop(guest);
       }, STOP_AFTER_MS);
+    }
+  }
+
+  /** A standby that is in sync has got its disks from the other side, so nothing is left of a return that was broken off. */
+  #noteSync(guest: string, isInSync: boolean): void {
+    if (!isInSync) {
+      this.#inSync.delete(guest);
+    } else if (!this.#inSync.has(guest)) {
+      this.#inSync.add(guest);
+      this.#unmark(guest).catch((error: unknown) => {
+        this.#options.log.error({ guest, error }, "cannot remove the mark of a return that was broken off");
+      });
     }
   }
 
@@ -198,13 +226,51 @@ export class CourierSupervisor {
   /**
    * To be asked before a guest is booted: the site that runs it by now, undefined when there is none, or nobody can tell for the
    * moment. On a plain host a guest that returns from there has its disks when this resolves, which may take hours.
+   * Rejects with a sentence for people if the disks here hold a part of a return that does not go on.
    */
   async findOtherSite(guest: string): Promise<BootObstacle | undefined> {
-    const known = this.#guests.get(guest);
-    if (known === undefined) {
-      return undefined;
+    const mark = await this.#marks.find(this.#withDisks(guest));
+    if (mark === undefined) {
+      this.#marked.delete(guest);
+    } else {
+      this.#marked.add(guest);
     }
-    const said = await this.#ask(known, BOOT_PATIENCE_MS).catch((error: unknown) => {
+    const known = this.#guests.get(guest);
+    const site = known === undefined ? undefined : await this.#askBeforeBoot(guest, known);
+    if (site?.bringBack === undefined) {
+      await this.#assertWhole(guest);
+    }
+    return site;
+  }
+
+  /** A return is complete when the disks hold a whole point and the vault has given the guest back. Its mark is removed then. */
+  async #assertWhole(guest: string): Promise<void> {
+    const mark = await this.#marks.find(this.#withDisks(guest));
+    if (mark === undefined) {
+      return;
+    }
+    const known = this.#guests.get(guest);
+    if (mark.isWhole && known?.said === null && known.isHeard) {
+      return this.#unmark(guest);
+    }
+    throw new Error(
+      `the guest's disks on ${this.#options.node} hold a part of a return from its vault, so it is not booted from them: ` +
+        "keep its disaster recovery or put that back, and finish the return with `twinrun vault return` at the vault; " +
+        `if the vault is lost, restore the disks and then delete ${mark.path} on that node`,
+    );
+  }
+
+  async #unmark(guest: string): Promise<void> {
+    await this.#marks.remove(this.#withDisks(guest));
+    this.#marked.delete(guest);
+  }
+
+  #withDisks(guest: string): Pick<GuestAssignment, "guest" | "disks"> {
+    return { guest, disks: this.#disks.get(guest) ?? [] };
+  }
+
+  async #askBeforeBoot(guest: string, known: Guest): Promise<BootObstacle | undefined> {
+    const said = await this.#ask(guest, known, BOOT_PATIENCE_MS).catch((error: unknown) => {
       const { log } = this.#options;
       const remembered = readOtherSite({ guest, order: known.order });
       const says =
@@ -297,7 +363,7 @@ export class CourierSupervisor {
    */
   #askIfAlone(guest: string, known: Guest): void {
     if (known.courier === undefined || known.courier.report?.state === "standsStill") {
-      this.#ask(known, ASK_TIMEOUT_MS)
+      this.#ask(guest, known, ASK_TIMEOUT_MS)
         .then((site) => {
           this.#hear(guest, site);
         })
@@ -307,9 +373,11 @@ export class CourierSupervisor {
     }
   }
 
-  async #ask(known: Guest, timeoutMs: number): Promise<Whereabouts | null> {
+  async #ask(guest: string, known: Guest, timeoutMs: number): Promise<Whereabouts | null> {
     try {
-      const said = await askForOtherSite({ order: known.order, takesBack: this.#mayReturn(known), timeoutMs });
+      // A guest that ran on here cannot return: nobody would know which of its two histories to keep.
+      const takesBack = this.#standsStill(guest, known.order, known.said);
+      const said = await askForOtherSite({ order: known.order, takesBack, timeoutMs });
       known.isHeard = true;
       return said;
     } catch (error) {
@@ -318,9 +386,9 @@ export class CourierSupervisor {
     }
   }
 
-  /** A guest that ran on here cannot return: nobody would know which of its two histories to keep. */
-  #mayReturn({ order, said }: Guest): boolean {
-    return order.whenSuperseded !== "Alert" || said?.isPlanned === true;
+  /** Whether the guest stands still here while another site runs it. After a part of a return it has nothing to run on from. */
+  #standsStill(guest: string, order: RecoveryOrder, said: Guest["said"]): boolean {
+    return order.whenSuperseded !== "Alert" || said?.isPlanned === true || this.#marked.has(guest);
   }
 
   async #bringBackToPod(
@@ -328,35 +396,65 @@ export class CourierSupervisor {
     known: Guest,
     { qemu, signal }: { readonly qemu: FoundGuest; readonly signal: AbortSignal },
   ): Promise<boolean> {
+    forbidRunning(qemu);
     const { close, ...volumes } = await openPodVolumes(qemu, known.disks);
-    const giveUp = (): void => {
-      known.returning?.end(false);
-    };
+    const over = new AbortController();
     try {
+      await this.#refuseIfRun(guest, await hasLeftPrelaunch(qemu));
       // The vault may have said something else while the pod was made.
       const point = known.said?.returnPoint;
-      if (signal.aborted || point === undefined) {
-        return !signal.aborted && known.said === null;
+      let isBack = !signal.aborted && known.said === null;
+      if (!signal.aborted && point !== undefined) {
+        const hasRun = watchForRun(qemu, AbortSignal.any([signal, over.signal]));
+        const order = { point, ...volumes, qmpPath: qemu.qmpPath };
+        isBack = await this.#bringBack(guest, known, { ...order, giveUp: hasRun });
+        over.abort();
+        await this.#refuseIfRun(guest, await hasRun);
       }
-      signal.addEventListener("abort", giveUp);
-      return await this.#bringBack(guest, known, { point, ...volumes });
+      if (isBack) {
+        await this.#assertWhole(guest);
+      }
+      return isBack;
     } finally {
-      signal.removeEventListener("abort", giveUp);
+      over.abort();
       close();
     }
   }
 
-  /** Resolves when the disks here hold the point, and the vault knows it. */
-  async #bringBack(guest: string, known: Guest, order: PodReturnOrder): Promise<boolean> {
-    known.returning ??= this.#startReturn(guest, known, order);
-    const isBack = await known.returning.isBack;
+  /** No engine has noted what such a guest wrote, so the next return has to compare hashes. */
+  async #refuseIfRun(guest: string, hasRun: boolean): Promise<void> {
+    if (hasRun) {
+      await rm(join(this.#options.runDirectory, guest, LACK_HEAD_FILE), { force: true });
+      throw new Error("somebody has let the guest run before its disks were back: its pod is made anew");
+    }
+  }
+
+  /** Resolves with true when the disks here hold the point, and the vault knows it. The return ends when `giveUp` resolves. */
+  async #bringBack(
+    guest: string,
+    known: Guest,
+    { giveUp, ...order }: MarkedReturnOrder & { readonly giveUp?: Promise<unknown> },
+  ): Promise<boolean> {
+    const markPath = await this.#marks.set(this.#withDisks(guest));
+    this.#marked.add(guest);
+    if (this.#guests.get(guest) !== known) {
+      return false;
+    }
+    const returning = (known.returning ??= this.#startReturn(guest, known, { ...order, markPath }));
+    void giveUp?.then(() => {
+      if (known.returning === returning) {
+        returning.end(false);
+      }
+    });
+    const isBack = await returning.isBack;
     if (isBack) {
+      known.isHeard = true;
       this.#hear(guest, null);
     }
     return isBack;
   }
 
-  #startReturn(guest: string, known: Guest, returning: PodReturnOrder): Returning {
+  #startReturn(guest: string, known: Guest, returning: MarkedReturnOrder): Returning {
     const { runDirectory, program, log, onChanged } = this.#options;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const end = (isBack: boolean): void => {
@@ -405,7 +503,7 @@ export class CourierSupervisor {
   }
 
   #tell(guest: string, known: Guest, said: Whereabouts | null): Whereabouts | null {
-    const site = known.order.whenSuperseded === "Alert" && said?.isPlanned !== true ? null : said;
+    const site = this.#standsStill(guest, known.order, said) ? said : null;
     if (JSON.stringify(known.otherSite) !== JSON.stringify(site)) {
       known.otherSite = site;
       this.#options.onOtherSite(guest, site);

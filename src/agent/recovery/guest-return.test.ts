@@ -1,7 +1,7 @@
 /** The real agent gets a guest back that ran at its vault: the engine is played, the vault and the couriers are real. */
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { AgentHost, until } from "../../../test/fixtures/agent-host.ts";
@@ -31,7 +31,16 @@ afterEach(async () => {
   await bench.remove();
 });
 
-test("a guest that ran at its vault boots here once its disks have what it wrote there", async () => {
+const asked = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
+const following = { ...asked, onProgress: () => undefined, signal: new AbortController().signal };
+
+const hears = (words: string): Promise<object> =>
+  until(`the engine hears ${words}`, () =>
+    host.heard("web").find(({ message }) => JSON.stringify(message).includes(words)),
+  );
+
+/** The guest has written at the vault, and its boot here was refused. */
+async function runAtVault() {
   const disk = randomBytes(bytes);
   const path = join(host.directory, "disk0");
   writeFileSync(path, disk);
@@ -50,7 +59,6 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
   if (guest === undefined) {
     throw new Error("the vault has no guest");
   }
-  const asked = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
   const { directory } = await vault.starts.start(guest, { ...asked, point: undefined });
   await vault.starts.stop(guest, { ...asked, givesBack: false });
   execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 1M 64k", join(directory, "disk-0.qcow2")]);
@@ -63,18 +71,54 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
   });
   const args = ["-machine", "none", "-display", "none"];
   const qemu = { tag: "local", binary: "qemu-system-x86_64", args } as const;
-  host.assign(buildAssignment({ disks: [{ id: "disk0", path }], qemu, recovery }));
+  const assignment = buildAssignment({ disks: [{ id: "disk0", path }], qemu, recovery });
+  host.assign(assignment);
   host.script("web", { wants: "primary" });
   await host.start();
-  const hears = (tag: string): Promise<object> =>
-    until(`the engine hears ${tag}`, () => host.heard("web").find(({ message }) => message.tag === tag));
   await hears("guestFailed");
+  return { disk, path, guest, assignment, recovery };
+}
 
-  const signal = new AbortController().signal;
-  const returned = vault.moves.bringBack(guest, { ...asked, onProgress: () => undefined, signal });
+test("a guest that ran at its vault boots here once its disks have what it wrote there", async () => {
+  const { disk, path, guest } = await runAtVault();
+  const returned = vault.moves.bringBack(guest, following);
   await host.say("web", { tag: "report", report: buildReport({ role: "primary" }) });
   await hears("guestFound");
   expect(readFileSync(path).equals(disk)).toBe(true);
   expect((await returned).readBytes).toBeLessThan(bytes / 4);
   expect(guest.record.start).toBeNull();
+  expect(existsSync(`${path}.returning.json`)).toBe(false);
+});
+
+test("half of a return is not booted without the order or with Alert, and the return can be finished", async () => {
+  const { disk, path, guest, assignment, recovery } = await runAtVault();
+  const countRefusals = (): number =>
+    host.heard("web").filter(({ message }) => JSON.stringify(message).includes("part of a return")).length;
+  const askForBoot = (): Promise<void> => host.say("web", { tag: "guestWanted", as: "primary", fresh: true });
+  truncateSync(path, bytes / 2);
+  const calledOff = vault.moves.bringBack(guest, following).catch(() => undefined);
+  await host.say("web", { tag: "report", report: buildReport({ role: "primary" }) });
+  await until("the return has begun", () => existsSync(`${path}.returning.json`) || undefined);
+
+  host.assign({ ...assignment, recovery: undefined });
+  await hears("part of a return");
+  expect((await host.guest("web"))?.trouble).toContain(`${path}.returning.json`);
+  await vault.starts.start(guest, { ...asked, point: undefined });
+  await calledOff;
+  await vault.starts.stop(guest, { ...asked, givesBack: false });
+  host.assign({ ...assignment, recovery: { ...recovery, whenSuperseded: "Alert" } });
+  await hears('"Alert"');
+  const before = countRefusals();
+  await askForBoot();
+  await until("the boot is refused again", () => countRefusals() > before || undefined);
+  expect((await host.guest("web"))?.qemu).toBeNull();
+
+  truncateSync(path, bytes);
+  const returned = vault.moves.bringBack(guest, following);
+  await until("the vault offers a point", () => guest.record.start?.returning);
+  await askForBoot();
+  await returned;
+  await hears("guestFound");
+  expect(readFileSync(path).equals(disk)).toBe(true);
+  expect(existsSync(`${path}.returning.json`)).toBe(false);
 });

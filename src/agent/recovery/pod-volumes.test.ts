@@ -2,7 +2,9 @@
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { AgentHost, until } from "../../../test/fixtures/agent-host.ts";
@@ -106,6 +108,7 @@ async function startAgent(): Promise<void> {
   couriers = new CourierSupervisor({
     node,
     runDirectory,
+    markDirectory: join(directory, "recovery"),
     program: () => programOf("../../main/courier.ts"),
     log: silentLog,
     onChanged: ignore,
@@ -165,6 +168,23 @@ async function startPod(): Promise<void> {
   });
 }
 
+/** The answer of the pod's QEMU to a line. */
+async function askQemu(line: string): Promise<string> {
+  const socket = connect(present(runner.readStatus().qemu ?? undefined, "a QEMU").qmpPath);
+  try {
+    let count = 0;
+    for await (const answer of createInterface({ input: socket })) {
+      if (answer.includes('"asked"')) {
+        return answer;
+      }
+      socket.write(['{"execute":"qmp_capabilities"}\n', `${line}\n`][count++] ?? "");
+    }
+    return "";
+  } finally {
+    socket.destroy();
+  }
+}
+
 const waitForTrouble = (words: string): Promise<boolean> =>
   until(words, () => (couriers.readReport(name)?.trouble?.message.includes(words) === true ? true : undefined));
 
@@ -177,6 +197,20 @@ test("the engine gets the pod's QEMU when its volume has what the guest wrote, a
   expect(couriers.readReport(name)).toBeUndefined();
   // The vault lacks the end of the file, so the next engine must not believe that it has everything.
   expect(existsSync(join(host.runDirectory, name, "recovery-lack.json"))).toBe(false);
+});
+
+test("an unpause is refused while the disks come back, and a pod whose guest ran all the same is replaced", async () => {
+  truncateSync(path, bytes / 2);
+  await beginReturn();
+  await waitForTrouble("enlarge it here");
+  expect(existsSync(join(host.directory, "recovery", `${name}.returning.json`))).toBe(true);
+  expect(await askQemu('{"execute":"cont","id":"asked"}')).toContain("has to stand still");
+  await askQemu('{"execute":"cont","arguments":{},"id":"asked"}');
+  await until("the boot fails", () =>
+    listHeard("guestFailed").find((each) => JSON.stringify(each).includes("run before")),
+  );
+  expect(listHeard("guestFound")).toEqual([]);
+  expect(vault.guests[0]?.record.start).not.toBeNull();
 });
 
 test("a return that cannot go on says why, and no engine gets a QEMU with half of the disks", async () => {

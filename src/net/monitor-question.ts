@@ -3,7 +3,7 @@
  * waits in its backlog. QEMU opens its monitor early and answers once its machine is built.
  */
 import { connect } from "node:net";
-import { startLateTimer } from "../../telemetry/late-timer.ts";
+import { startLateTimer } from "../telemetry/late-timer.ts";
 
 const QUESTION = '{"execute":"qmp_capabilities"}\n{"execute":"query-status","id":"state"}\n';
 const HEARD_MAX = 65_536;
