@@ -85,6 +85,10 @@ export type FeedMessage =
 
 export type ConsoleTrouble = { readonly code: string; readonly says: string };
 
+/** The most lines of each container in a support bundle, which is in the server's memory several times while it is made. */
+export const BUNDLE_LINES_MAX = 2_000;
+const TAIL_RULE = `a whole number from 1 to ${BUNDLE_LINES_MAX}`;
+
 const json = z.record(z.string(), z.unknown(), "an object");
 /** The server accepts only the calls that the pages have a button for. */
 const callRequest = z.discriminatedUnion("verb", [
@@ -147,6 +151,7 @@ const callRequest = z.discriminatedUnion("verb", [
     namespace: name.optional(),
     name: name.optional(),
     sinceSeconds: z.int("a number of seconds").min(1, "a number of seconds").optional(),
+    tailLines: z.int(TAIL_RULE).min(1, TAIL_RULE).max(BUNDLE_LINES_MAX, TAIL_RULE).optional(),
   }),
   /** Answers `{ manifest }`, the YAML of a Secret for another site; without it while the operator has not issued it. */
   z.strictObject({
@@ -154,6 +159,8 @@ const callRequest = z.discriminatedUnion("verb", [
     cluster,
     systemNamespace: name,
     site: z.string(SITE_NAME_RULE).regex(SITE_NAME, SITE_NAME_RULE),
+    /** What the Secret is called at the other site. */
+    secretName: name.optional(),
   }),
   /** Answers a Known IncidentReport. */
   z.strictObject({ verb: z.literal("incidents"), cluster, systemNamespace: name }),

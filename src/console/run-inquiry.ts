@@ -3,7 +3,7 @@
  * for the dates of their certificates. The only Secret that reaches a browser is the one that its user asks for, for another site.
  */
 import { readFileSync } from "node:fs";
-import { type CallRequest } from "../api/console-protocol.ts";
+import { BUNDLE_LINES_MAX, type CallRequest } from "../api/console-protocol.ts";
 import { parseProtectedVm } from "../api/protected-vm.ts";
 import { CARRIED_SECRET_NAME } from "../api/site-credentials.ts";
 import { type SupportBundle } from "../api/support-bundle.ts";
@@ -28,7 +28,7 @@ const { version: ownVersion } = JSON.parse(readFileSync(new URL("../../package.j
 type InquiryRequest = Exclude<CallRequest, { kind: string }>;
 
 /** A bundle is in this server's memory several times while it is made, so it is smaller than that of the command line. */
-const BUNDLE_LIMITS = { tailLines: 2_000, logsBytesMax: 32 * 1024 * 1024 };
+const LOGS_BYTES_MAX = 32 * 1024 * 1024;
 const BUNDLE_MS_MAX = 300_000;
 let isBundling = false;
 
@@ -45,7 +45,7 @@ export async function runInquiry(
       return makeBundle(inquiry, request);
     case "credentials": {
       await orderCredentials(inquiry, request.site, fieldManager);
-      const secret = await findCredentials(inquiry, request.site, CARRIED_SECRET_NAME);
+      const secret = await findCredentials(inquiry, request.site, request.secretName ?? CARRIED_SECRET_NAME);
       return secret === undefined ? {} : { manifest: `${encodeOutput(secret, "yaml")}\n` };
     }
     case "incidents":
@@ -101,7 +101,8 @@ async function makeBundle(
     const signal = AbortSignal.any([inquiry.call.signal, AbortSignal.timeout(BUNDLE_MS_MAX)]);
     const call = { ...inquiry.call, signal };
     const sinceMs = request.sinceSeconds === undefined ? undefined : 1_000 * request.sinceSeconds;
-    return await collectBundle({ ...inquiry, call }, { ...BUNDLE_LIMITS, vms, sinceMs });
+    const { tailLines = BUNDLE_LINES_MAX } = request;
+    return await collectBundle({ ...inquiry, call }, { tailLines, logsBytesMax: LOGS_BYTES_MAX, vms, sinceMs });
   } finally {
     isBundling = false;
   }

@@ -184,11 +184,17 @@ describePages("tasks in the console", (browser) => {
     const { page, said } = await openState(browser(), "doctor-bundle");
     api.requests.length = 0;
     await page.getByLabel("Logs", { exact: true }).selectOption("The last hour");
+    changeSample(api, "Pod", "twinrun-agent-node-b", { spec: { containers: [{ name: "agent" }] } });
+    await fill(page, "Lines of each container", "2001");
+    await press(page, "Save");
+    await see(page, "the number of lines must be a whole number from 1 to 2000");
+    await fill(page, "Lines of each container", "50");
     const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Save")]);
     const root = download.suggestedFilename().replace(/[.]tar$/, "");
     const path = await download.path();
     const read = (name: string): string => execFileSync("tar", ["-xOf", path, `${root}/${name}`], { encoding: "utf8" });
     expect(parse(read("objects/protectedvms/shop/web.yaml"))).toMatchObject({ metadata: { name: "web" } });
+    expect(api.requests.find((each) => each.path.includes("/log?"))?.path).toMatch(/tailLines=50\b/);
     expect(read("faults.txt")).toContain("disk/orders");
     expect(api.requests.filter((each) => each.path.includes("/secrets"))).toEqual([]);
     expect([...listChanges(api), ...said]).toEqual([]);
@@ -199,6 +205,7 @@ describePages("tasks in the console", (browser) => {
     const { page, said } = await browser().openPage("recovery");
     await press(page, "Credentials for a site");
     await fill(page, "Name of the other site", "hamburg");
+    await fill(page, "Name of the Secret there", "to-berlin");
     const download = page.waitForEvent("download");
     await press(page, "Save");
     await see(page, /^Waiting for the operator to issue the certificate/);
@@ -208,7 +215,7 @@ describePages("tasks in the console", (browser) => {
     expect(parse(readFileSync(await (await download).path(), "utf8"))).toEqual({
       apiVersion: "v1",
       kind: "Secret",
-      metadata: { name: "twinrun-vault", namespace: "twinrun" },
+      metadata: { name: "to-berlin", namespace: "twinrun" },
       type: "kubernetes.io/tls",
       data,
     });

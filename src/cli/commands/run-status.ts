@@ -3,7 +3,8 @@ import { keyOf } from "../../kube/kube-object.ts";
 import { writeDescription } from "../display/description.ts";
 import { sortEvents, type KubeEvent } from "../../decide/operations/shown-objects.ts";
 import { listEventColumns } from "../display/event-table.ts";
-import { isAbout, listEvents, listSubjects } from "../../doctor/guest-events.ts";
+import { isEventOf, listEventSubjects } from "../../decide/operations/event-subjects.ts";
+import { listEvents } from "../../doctor/guest-events.ts";
 import { followObjects } from "../shell/follow.ts";
 import { encodeOutput, type ObjectForm } from "../../kube/object-text.ts";
 import { encodeObjects } from "../shell/output.ts";
@@ -180,8 +181,8 @@ async function watchEvents(session: Session, namespace: string | undefined, vms:
   const current = new Map(vms.map((vm) => [keyOf(vm.metadata), vm]));
   let widths: readonly number[] | undefined;
   const show = (events: readonly KubeEvent[]): void => {
-    const subjects = listSubjects([...current.values()], session.systemNamespace);
-    const wanted = sortEvents(events.filter((event) => isAbout(event, subjects)));
+    const subjects = listEventSubjects([...current.values()], session.systemNamespace);
+    const wanted = sortEvents(events.filter((event) => isEventOf(event, subjects)));
     if (wanted.length === 0) {
       return;
     }

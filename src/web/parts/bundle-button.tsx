@@ -1,13 +1,15 @@
 /** The button for `kubectl twinrun logs`: saves a support bundle of the cluster, with all its machines or with one. */
 import { type ReactNode, useState } from "react";
+import { BUNDLE_LINES_MAX } from "../../api/console-protocol.ts";
 import { type SupportBundle } from "../../api/support-bundle.ts";
+import { findCountTrouble } from "../../decide/operations/form-fields.ts";
 import { listTarParts } from "../../image/tar-writer.ts";
 import { useConsole } from "../live.tsx";
 import { type MachineAddress } from "../route.ts";
 import { saveFile } from "../save-file.ts";
 import { call } from "../server-talk.ts";
 import { AskingButton } from "./asking-button.tsx";
-import { SelectField } from "./form-controls.tsx";
+import { SelectField, TextField } from "./form-controls.tsx";
 
 const QUESTION = {
   asks: "Save objects, events and logs for the person who helps you?",
@@ -30,10 +32,16 @@ export function BundleButton({ of }: { readonly of: MachineAddress | undefined }
     namespace,
   } = useConsole();
   const [seconds, setSeconds] = useState("");
+  const [lines, setLines] = useState(String(BUNDLE_LINES_MAX));
   const [isCollecting, setCollecting] = useState(false);
   const save = async (closed: AbortSignal): Promise<void> => {
+    const trouble = findCountTrouble(lines.trim(), 1, BUNDLE_LINES_MAX);
+    if (trouble !== undefined) {
+      throw new Error(`the number of lines ${trouble}`);
+    }
+    const tailLines = Number(lines);
     const sinceSeconds = seconds === "" ? undefined : Number(seconds);
-    const request = { verb: "bundle", cluster, systemNamespace, namespace, ...of, sinceSeconds } as const;
+    const request = { verb: "bundle", cluster, systemNamespace, namespace, ...of, sinceSeconds, tailLines } as const;
     setCollecting(true);
     const { name, madeAtMs, files } = await call<SupportBundle>(request, closed).finally(() => {
       setCollecting(false);
@@ -43,6 +51,7 @@ export function BundleButton({ of }: { readonly of: MachineAddress | undefined }
   return (
     <AskingButton label="Support bundle" verb="Save" question={QUESTION} onConfirm={save}>
       <SelectField says="Logs" options={PERIODS} value={seconds} onChange={setSeconds} />
+      <TextField says="Lines of each container" hint="The newest are taken." value={lines} onChange={setLines} />
       <p role="status">{isCollecting && "It is being collected, which may take some minutes."}</p>
     </AskingButton>
   );
