@@ -7,6 +7,7 @@ import { ANSWER_REFUSED, type ConsoleBrowser, type Look, type OpenPage } from ".
 import { endSession, forgetSession, loseApiServer, loseConsoleServer, visitAsStranger } from "./played-troubles.ts";
 import { buildArrivals, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, buildSites, condition } from "./sample-installation.ts";
+import { viewStates } from "./view-states.ts";
 
 export type PageState = {
   /** Below the cluster. */
@@ -425,7 +426,7 @@ const formStates = {
   },
 } satisfies Record<string, PageState>;
 
-export const pageStates = { ...shellStates, ...machineStates, ...clusterStates, ...recoveryStates, ...formStates };
+export const pageStates = { ...shellStates, ...machineStates, ...clusterStates, ...recoveryStates, ...formStates, ...viewStates };
 export type StateName = keyof typeof pageStates;
 
 /** Opens the page in a fresh sample cluster, and resolves when it is in that state. */

@@ -36,6 +36,17 @@ describePages("what the console's pages tell", (browser) => {
     expect(await page.getByText("No guest would stop").count()).toBe(0);
   });
 
+  test("the last hour is drawn also on a page that was opened before the machine ran", async () => {
+    const { api } = browser();
+    const web = findSample(api, "ProtectedVM", "web");
+    api.put({ ...web, status: {} } as typeof web);
+    const { page } = await browser().openPage("machines/shop/web");
+    await see(page, "Not running");
+    expect(await page.locator(".tw-hour").count()).toBe(0);
+    api.put(web);
+    await page.locator(".tw-hour svg").first().waitFor();
+  });
+
   test("an all-clear is taken back when the API server goes away", async () => {
     const second = await browser().openSecondApi();
     const { page } = await browser().openPage("machines");

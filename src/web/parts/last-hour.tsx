@@ -3,9 +3,8 @@ import {
   type KeyboardEvent,
   type PointerEvent,
   type ReactNode,
-  type RefObject,
-  useLayoutEffect,
-  useRef,
+  type RefCallback,
+  useCallback,
   useState,
 } from "react";
 import {
@@ -242,17 +241,14 @@ function Legend({ hasCurve }: { readonly hasCurve: boolean }): ReactNode {
   );
 }
 
-/** The element's own width, so that text in a drawing keeps its size. */
-function useWidth(): readonly [RefObject<HTMLDivElement | null>, number] {
-  const ref = useRef<HTMLDivElement>(null);
+/** The element's own width, so that text in a drawing keeps its size. The element comes late for a machine without a history. */
+function useWidth(): readonly [RefCallback<HTMLDivElement>, number] {
   const [width, setWidth] = useState(0);
-  useLayoutEffect(() => {
+  const ref = useCallback((element: HTMLDivElement) => {
     const observer = new ResizeObserver(([entry]) => {
       setWidth(Math.floor(entry?.contentRect.width ?? 0));
     });
-    if (ref.current !== null) {
-      observer.observe(ref.current);
-    }
+    observer.observe(element);
     return () => {
       observer.disconnect();
     };
