@@ -121,3 +121,10 @@ test.each([
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, ...outlook } } as ProtectedVmStatus;
   expect(sayConditions({ guests: [{ ...guest, status }] })).toContain(condition);
 });
+
+test("a guest that has points and no test is told that the chart's vault makes none by itself", () => {
+  const guest = buildGuest("web", "Fresh");
+  const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, lastTest: undefined } } as ProtectedVmStatus;
+  const tested = plan({ guests: [{ ...guest, status }] }).conditions?.find(({ type }) => type === "RecoveryTested");
+  expect(tested?.message).toMatch(/has not tested .*web yet.* unless vault\.tests\.everyDays is set$/);
+});

@@ -45,6 +45,8 @@ type Verdicts = { readonly [Type in DrPolicyConditionType]: Verdict<DrPolicyReas
 const WITHIN_MS = 30 * 86_400_000;
 /** A message names at most this many guests or nodes, because there may be hundreds. */
 const NAMED_MAX = 5;
+const WHY_UNTESTED =
+  ", or could not tell the result; a vault that the chart installs tests nothing unless vault.tests.everyDays is set";
 
 export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
   const { drPolicy, previous, credentials, guests, nowMs } = observed;
@@ -167,7 +169,8 @@ function judgeTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested"] 
   const untested = tests.filter(({ test }) => test === undefined).map(({ name }) => name);
   if (untested.length > 0 || guests.length === 0) {
     const message = `the vault has not tested ${guests.length === 0 ? "any guest" : sayNames(untested)} yet`;
-    return { status: "Unknown", reason: "NotTested", message };
+    const hasPoints = guests.some(({ status }) => status?.disasterRecovery?.newestPoint !== undefined);
+    return { status: "Unknown", reason: "NotTested", message: hasPoints ? `${message}${WHY_UNTESTED}` : message };
   }
   return { status: "True", reason: "Passed", message: "every guest has started in its last test at the vault" };
 }

@@ -93,8 +93,9 @@ function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefi
     return { status: "False", reason: "Superseded", message: `the guest returns from another site: ${returning}` };
   }
   const message =
-    `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; to go on here ` +
-    "instead, end the guest there, then take spec.disasterRecovery away";
+    `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; from a vault's ` +
+    "computer, twinrun vault return brings it back; to go on here without what it wrote there, end the guest there, " +
+    "then take spec.disasterRecovery away";
   return { status: "False", reason: "Superseded", message };
 }
 
