@@ -29,7 +29,11 @@ const BACKOFF_MAX_MS = 30_000;
 const PAGE_SIZE = 25;
 /** A page hears nothing while one message is on its way, and on a slow line it would take a long one for silence. */
 const OBJECTS_PER_MESSAGE = 25;
-const WATCH_TIMES = { timeoutSeconds: 300, answerMs: 15_000, silenceMs: 90_000 };
+/** The server ends a watch before its silence counts as a fault, because a watch of events gets no bookmarks. */
+const WATCH_TIMES = { timeoutSeconds: 60, answerMs: 15_000, silenceMs: 90_000 };
+
+/** A watch that has lasted so long was no failure, even if nothing happened in it. */
+const LASTED_MS = 1_000;
 
 export async function feedObjects(feed: Feed): Promise<void> {
   const { id, signal, send, backoffMinMs = 1_000 } = feed;
@@ -102,9 +106,12 @@ async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
   await backlog.whenCaughtUp();
   const behind = new AbortController();
   let resourceVersion = from;
-  let isFruitful = false;
+  const startedAtMs = performance.now();
+  const readResult = (): { readonly resourceVersion: string; readonly isFruitful: boolean } => ({
+    resourceVersion,
+    isFruitful: resourceVersion !== from || performance.now() - startedAtMs > LASTED_MS,
+  });
   const take = (event: WatchEvent<ShownObject>): void => {
-    isFruitful = true;
     if (event.tag === "bookmark") {
       resourceVersion = event.resourceVersion;
       return;
@@ -119,11 +126,11 @@ async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
   try {
     const either = AbortSignal.any([signal, behind.signal]);
     await cluster.watch<ShownObject>(kind, { ...scope, ...WATCH_TIMES, resourceVersion: from, signal: either }, take);
-    return { tag: "watchEnded", resourceVersion, isFruitful };
+    return { tag: "watchEnded", ...readResult() };
   } catch (error) {
     return behind.signal.aborted
-      ? { tag: "watchEnded", resourceVersion, isFruitful }
-      : { tag: "watchFailed", resourceVersion, isFruitful, error, doubt: doubtOf(error) };
+      ? { tag: "watchEnded", ...readResult() }
+      : { tag: "watchFailed", ...readResult(), error, doubt: doubtOf(error) };
   }
 }
 

@@ -55,7 +55,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
   const given = addRefusal(findings, observed);
-  const ready = decideReady(given, observed.protectedVm.spec.mode);
+  const ready = decideElsewhere(given, recovery) ?? decideReady(given, observed.protectedVm.spec.mode);
   const verdicts: Verdicts = {
     Ready: ready,
     Reconciling: decideReconciling(given, ready.reason),
@@ -112,6 +112,17 @@ const encodeRecoveryVerdict = (recovery: RecoveryReport | undefined): Readonly<R
 
 const encodeRecoveryStatus = (recovery: RecoveryReport | undefined): Pick<ProtectedVmStatus, "disasterRecovery"> =>
   recovery?.status === undefined ? {} : { disasterRecovery: recovery.status };
+
+/** The sides of a guest that runs at another site try to boot it again and again, and are not allowed to. */
+function decideElsewhere(
+  { view, deleting }: Findings,
+  recovery: RecoveryReport | undefined,
+): Verdict<ReadyReason> | undefined {
+  const isOff = view?.primary === undefined || isCold(view.primary);
+  return recovery?.verdict.reason === "Superseded" && isOff && deleting === undefined
+    ? { status: "False", reason: "NotRunning", message: recovery.verdict.message }
+    : undefined;
+}
 
 function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict<ReadyReason> {
   const { view, deleting } = findings;

@@ -76,6 +76,10 @@ export class LiveStore {
   subscribe(name: FeedName, listener: () => void): () => void {
     const { listeners } = this.#findEntry(name);
     listeners.add(listener);
+    // The other feeds of the page get their listeners in this same turn, and must not be taken for unused.
+    queueMicrotask(() => {
+      this.#makeRoom();
+    });
     return () => {
       listeners.delete(listener);
     };
@@ -120,7 +124,6 @@ export class LiveStore {
     if (found !== undefined) {
       return found;
     }
-    this.#makeRoom(name);
     const feed: Feed = { objects: [], phase: "loading", says: "", code: "", liveAtMs: 0 };
     const id = this.#nextId++;
     const entry: Entry = {
@@ -138,11 +141,9 @@ export class LiveStore {
     return entry;
   }
 
-  /** The server allows a tab only so many watches, so those of clusters and namespaces that are not shown any more give way. */
-  #makeRoom({ cluster, kind }: FeedName): void {
-    const isLeft = ({ name, listeners }: Entry): boolean =>
-      listeners.size === 0 && (name.cluster !== cluster || name.kind === kind);
-    const left = [...this.#entries.values()].filter(isLeft);
+  /** The server allows a tab only so many watches, so those that no page uses any more give way, the oldest first. */
+  #makeRoom(): void {
+    const left = [...this.#entries.values()].filter(({ listeners }) => listeners.size === 0);
     for (const { id, name, timer } of left.slice(0, Math.max(0, this.#entries.size - KEPT_MAX))) {
       const request: WatchRequest = { tag: "stop", id };
       clearTimeout(timer);

@@ -426,7 +426,14 @@ const formStates = {
   },
 } satisfies Record<string, PageState>;
 
-export const pageStates = { ...shellStates, ...machineStates, ...clusterStates, ...recoveryStates, ...formStates, ...viewStates };
+export const pageStates = {
+  ...shellStates,
+  ...machineStates,
+  ...clusterStates,
+  ...recoveryStates,
+  ...formStates,
+  ...viewStates,
+};
 export type StateName = keyof typeof pageStates;
 
 /** Opens the page in a fresh sample cluster, and resolves when it is in that state. */

@@ -1,12 +1,5 @@
 /** Who ran the guest in the last hour, who held its copy, and what failed: a lane for each node, below the curve of its latency. */
-import {
-  type KeyboardEvent,
-  type PointerEvent,
-  type ReactNode,
-  type RefCallback,
-  useCallback,
-  useState,
-} from "react";
+import { type KeyboardEvent, type PointerEvent, type ReactNode, type RefCallback, useCallback, useState } from "react";
 import {
   type Lane,
   type LanePart,
