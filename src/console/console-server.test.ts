@@ -2,6 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/g
 import { once } from "node:events";
 import { createServer, type IncomingHttpHeaders, request } from "node:http";
 import { type AddressInfo } from "node:net";
+import { gzipSync } from "node:zlib";
 import { WebSocket } from "ws";
 import { PlayedApiServer } from "../../test/fixtures/played-api-server.ts";
 import { buildShownVm } from "../../test/fixtures/shown-vms.ts";
@@ -16,7 +17,7 @@ import { feedObjects } from "./object-feed.ts";
 import { TokenVisitors } from "./token-visitors.ts";
 
 const sessionKey = { current: Buffer.alloc(32, 1) };
-const page = { type: "text/html; charset=utf-8", content: Buffer.from("<html>"), packed: Buffer.from("") };
+const page = { type: "text/html; charset=utf-8", packed: gzipSync("<html>") };
 const files = new Map([["/index.html", page]]);
 const vm = buildShownVm();
 

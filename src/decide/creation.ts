@@ -22,7 +22,7 @@ import { listFaults } from "./guest/pair-view.ts";
 import { planRemains } from "./sides/placed-anew.ts";
 import { decidePlacement, type PlacementInput } from "./pair/placement.ts";
 import { encodePlacementInput } from "./pair/placement-input.ts";
-import { type Action, type PlannedEvent } from "./guest/protected-vm-plan.ts";
+import { type Action, type PlannedEvent } from "./guest/plan-vocabulary.ts";
 import { type Findings } from "./protected-vm-status.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "./pair/volume-places.ts";
 

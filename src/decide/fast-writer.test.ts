@@ -4,7 +4,7 @@ import { buildReportedSide } from "../../test/fixtures/guest-pair-rows.ts";
 import { buildGuestPair } from "../../test/fixtures/resources.ts";
 import { parseGuestPair } from "../api/guest-pair.ts";
 import { viewPair } from "./guest/pair-view.ts";
-import { type Observed } from "./guest/protected-vm-plan.ts";
+import { type Observed } from "./guest/plan-vocabulary.ts";
 import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");

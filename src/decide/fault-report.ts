@@ -4,7 +4,7 @@ import { type ComponentsReason } from "../api/conditions.ts";
 import { type ProtectedVm } from "../api/protected-vm.ts";
 import { requestAnnotations } from "../api/requests.ts";
 import { isMeantBy, listWeighty } from "./faults/component-faults.ts";
-import { type Action, type Observed, type PlannedEvent } from "./guest/protected-vm-plan.ts";
+import { type Action, type Observed, type PlannedEvent } from "./guest/plan-vocabulary.ts";
 import { type Verdict } from "./guest/verdicts.ts";
 
 /** The message of a condition is limited to this length, because it is not the place for every detail. */

@@ -5,7 +5,7 @@ import { buildGuestPair, buildProtectedVm } from "../../test/fixtures/resources.
 import { parseGuestPair } from "../api/guest-pair.ts";
 import { parseProtectedVm } from "../api/protected-vm.ts";
 import { type GuestState } from "../protocol/assignment.ts";
-import { type Observed } from "./guest/protected-vm-plan.ts";
+import { type Observed } from "./guest/plan-vocabulary.ts";
 import { viewPair } from "./guest/pair-view.ts";
 import { planStatus } from "./protected-vm-status.ts";
 

@@ -15,7 +15,7 @@ import { judgeComponents, listFaultEvents } from "./fault-report.ts";
 import { encodeGroup, viewGroup } from "./pair/guest-group.ts";
 import { judgePlacement } from "./pair/misplacement.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "./guest/pair-view.ts";
-import { type EventReason, type Observed, type PlannedEvent } from "./guest/protected-vm-plan.ts";
+import { type EventReason, type Observed, type PlannedEvent } from "./guest/plan-vocabulary.ts";
 import { keepRecovery } from "./recovery/plan-recovery.ts";
 import { recordTurn } from "./turn-history.ts";
 import { findRoundTrip, isTooFar } from "./split-sites.ts";

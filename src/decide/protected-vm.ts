@@ -54,7 +54,7 @@ import {
   type Observed,
   type Plan,
   type PlannedEvent,
-} from "./guest/protected-vm-plan.ts";
+} from "./guest/plan-vocabulary.ts";
 import { reportRecovery } from "./recovery-report.ts";
 import { type Findings, planStatus, planStatusEvents } from "./protected-vm-status.ts";
 import { mayLoseStandby, planSideInstance } from "./sides/side-instance.ts";

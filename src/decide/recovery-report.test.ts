@@ -13,7 +13,7 @@ import { parseGuestPair } from "../api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { type Json } from "../lib/json-merge.ts";
 import { viewPair } from "./guest/pair-view.ts";
-import { type Observed } from "./guest/protected-vm-plan.ts";
+import { type Observed } from "./guest/plan-vocabulary.ts";
 import { type RecoveryReport, reportRecovery } from "./recovery-report.ts";
 
 const nowMs = Date.parse("2026-01-31T08:30:00Z");

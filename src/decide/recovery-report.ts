@@ -3,7 +3,7 @@ import { type Condition, isTrue, type ProtectedVmReason } from "../api/condition
 import { type DisasterRecoveryStatus, RECOVERY_TROUBLES } from "../api/recovery-schemas.ts";
 import { type Courier, findCourier, isSuperseded } from "./guest/courier-view.ts";
 import { type PairView } from "./guest/pair-view.ts";
-import { type Observed } from "./guest/protected-vm-plan.ts";
+import { type Observed } from "./guest/plan-vocabulary.ts";
 import { type Verdict } from "./guest/verdicts.ts";
 import { recordObjective } from "./objective-record.ts";
 
@@ -95,7 +95,7 @@ function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefi
   const message =
     `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; from a vault's ` +
     "computer, twinrun vault return brings it back; to go on here without what it wrote there, end the guest there, " +
-    "then take spec.disasterRecovery away";
+    "then take spec.disasterRecovery away, unless a return has begun";
   return { status: "False", reason: "Superseded", message };
 }
 

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type SplitSitePair } from "../api/split-site-pair.ts";
-import { type Action, type Observed } from "../decide/guest/protected-vm-plan.ts";
+import { type Action, type Observed } from "../decide/guest/plan-vocabulary.ts";
 import { QuorumFailure } from "../net/quorum-link.ts";
 import { type KubeClusterOptions, KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 

@@ -15,7 +15,7 @@ import {
   type Observed,
   type OperatorSettings,
   type PlannedEvent,
-} from "../decide/guest/protected-vm-plan.ts";
+} from "../decide/guest/plan-vocabulary.ts";
 import { listLinkUses } from "../decide/cluster/link-room.ts";
 import { findPlaceTaken } from "../decide/pair/misplacement.ts";
 import { type Neighbour } from "../decide/cluster/neighbours.ts";

@@ -1,6 +1,6 @@
 /** The operator's command line, turned into what it means or into a sentence that says what is wrong with it. */
 import { parseArgs } from "node:util";
-import { type HookMode, type OperatorSettings } from "../decide/guest/protected-vm-plan.ts";
+import { type HookMode, type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseHostPort } from "../lib/host-port.ts";

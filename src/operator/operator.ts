@@ -2,7 +2,7 @@
  * The operator: copies of the cluster, a queue of ProtectedVMs that need a look, and a reconciler that looks. Copies are kept
  * by every replica, so that the next leader knows the cluster when it begins; only the leader works.
  */
-import { type OperatorSettings } from "../decide/guest/protected-vm-plan.ts";
+import { type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
 import { type Cluster } from "../kube/cluster.ts";
 import { EventRecorder } from "../kube/event-recorder.ts";
 import { LeaderElection, type ElectionEnd, type Leadership } from "../kube/leader-election.ts";

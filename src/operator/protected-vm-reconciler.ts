@@ -6,7 +6,7 @@
  * and the events it told. All of it may be lost at any moment.
  */
 import { type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
-import { type Action, type Observed, type Plan, type PlannedEvent } from "../decide/guest/protected-vm-plan.ts";
+import { type Action, type Observed, type Plan, type PlannedEvent } from "../decide/guest/plan-vocabulary.ts";
 import { planProtectedVm } from "../decide/protected-vm.ts";
 import { decideStatusWrite, withoutFigures } from "../decide/status-write.ts";
 import { Failure } from "../lib/failure.ts";

@@ -34,7 +34,10 @@ export type OpenPage = {
   readonly close: () => Promise<void>;
 };
 
-/** Both clusters have the same API server, unless a test gives the second one its own. A closed server no longer knows its address. */
+/**
+ * Both clusters have the same API server, unless a test gives the second one its own. A closed server no longer knows its
+ * address.
+ */
 type SecondCluster = { own: { readonly api: PlayedApiServer; readonly url: URL } | undefined };
 
 export class ConsoleBrowser {

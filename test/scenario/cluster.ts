@@ -16,7 +16,7 @@ import { listUsedPorts } from "../../src/decide/cluster/engine-ports.ts";
 import { listIsolatedNodes } from "../../src/decide/faults/component-faults.ts";
 import { guestNameOf } from "../../src/decide/cluster/guest-names.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/decide/dr-policy-status.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../src/decide/guest/protected-vm-plan.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../src/decide/guest/plan-vocabulary.ts";
 import { listLinkUses } from "../../src/decide/cluster/link-room.ts";
 import { summarizePair } from "../../src/decide/cluster/pair-brief.ts";
 import { FINALIZER } from "../../src/decide/protected-vm.ts";

@@ -7,7 +7,7 @@ import { isJson, type Json, readObject, readObjects, readPath, readText } from "
 import { type VirtualMachine } from "../cluster/cluster-objects.ts";
 import { listTemplateObstacles, sayRefusal } from "../cluster/template-obstacles.ts";
 import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
-import { type Observed } from "./protected-vm-plan.ts";
+import { type Observed } from "./plan-vocabulary.ts";
 
 export type GuestSource = {
   readonly labels: Readonly<Record<string, string>>;

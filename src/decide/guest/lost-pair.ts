@@ -4,7 +4,7 @@
  * nothing is done for it until the pair is back, or a person gives the guest up.
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
-import { type Observed } from "./protected-vm-plan.ts";
+import { type Observed } from "./plan-vocabulary.ts";
 
 export type PairLoss = { readonly reason: "PairLost"; readonly message: string };
 

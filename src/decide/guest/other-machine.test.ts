@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { isOtherMachine } from "./other-machine.ts";
-import { type Observed } from "./protected-vm-plan.ts";
+import { type Observed } from "./plan-vocabulary.ts";
 
 const made = (day: number, annotations = {}) => ({
   metadata: {

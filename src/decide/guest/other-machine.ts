@@ -6,7 +6,7 @@ import { type GuestPair } from "../../api/guest-pair.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
 import { type ClusterObject } from "../cluster/cluster-objects.ts";
 import { parseNotes } from "../cluster/guest-notes.ts";
-import { type Observed } from "./protected-vm-plan.ts";
+import { type Observed } from "./plan-vocabulary.ts";
 
 /** On the ProtectedVM: the uid of the VirtualMachine that may take the adopted one's place. It says nothing about a later one. */
 const OVERWRITE_ANNOTATION = "twinrun.dev/overwrite-virtual-machine";

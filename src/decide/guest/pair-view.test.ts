@@ -6,7 +6,7 @@ import { parseGuestPair } from "../../api/guest-pair.ts";
 import { type PairReport } from "../cluster/cluster-objects.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../cluster/guest-notes.ts";
 import { type PairView, viewPair } from "./pair-view.ts";
-import { type Observed } from "./protected-vm-plan.ts";
+import { type Observed } from "./plan-vocabulary.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");
 const at = (offsetMs: number): string => new Date(nowMs + offsetMs).toISOString();

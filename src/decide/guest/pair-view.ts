@@ -12,7 +12,7 @@ import { sideMark } from "../cluster/guest-names.ts";
 import { findLackToMove } from "../cluster/hand-over-needs.ts";
 import { findMaintenance } from "../cluster/maintenance.ts";
 import { LOSS_GRACE_MS, type NodeState, readNodeState } from "../cluster/node-fitness.ts";
-import { type Observed } from "./protected-vm-plan.ts";
+import { type Observed } from "./plan-vocabulary.ts";
 
 export type SidePlace = "first" | "second";
 

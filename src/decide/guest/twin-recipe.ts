@@ -15,7 +15,7 @@ import { encodeOwnSidecar, HOOK_ANNOTATION, listHookSidecars, listOtherSidecars 
 import { kubevirtUuidOf, macOf, sideName, uuidOf } from "../cluster/guest-names.ts";
 import { isMemoryPluggable, readMemorySize, readSockets } from "../cluster/guest-size.ts";
 import { type GuestSource } from "./guest-source.ts";
-import { type HookMode, type Marks } from "./protected-vm-plan.ts";
+import { type HookMode, type Marks } from "./plan-vocabulary.ts";
 import { renameReferences } from "../cluster/references.ts";
 
 export type TwinRecipe = {

@@ -6,7 +6,7 @@
 import { isGoing } from "../cluster/cluster-objects.ts";
 import { compareAge, listNodesOf, type Neighbour, type NeighbourVm } from "../cluster/neighbours.ts";
 import { type Labels } from "../cluster/placement-rule.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 /** The nodes to avoid, each with the ProtectedVM that is there. */
 export type Avoided = ReadonlyMap<string, string>;

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { listNodesBeside, planGroupNote, viewGroup } from "./guest-group.ts";
 import { type GroupNote } from "../cluster/guest-notes.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 type Member = {
   readonly name: string;

@@ -18,7 +18,7 @@ import { type GroupNote, parseNotes } from "../cluster/guest-notes.ts";
 import { compareAge, listNodesOf, type Neighbour } from "../cluster/neighbours.ts";
 import { summarizePair } from "../cluster/pair-brief.ts";
 import { isMaintained, type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 type Member = {
   readonly guest: string;

@@ -7,7 +7,7 @@ import { type Avoided, listAvoided, listAvoidedElders } from "./apart.ts";
 import { findWhyToJoin, type Group, sayScattered, viewGroup } from "./guest-group.ts";
 import { listNodesOf } from "../cluster/neighbours.ts";
 import { type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 import { type Verdict } from "../guest/verdicts.ts";
 
 export type Misplacement = { readonly side: "primary" | "standby"; readonly why: string };

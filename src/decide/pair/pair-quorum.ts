@@ -10,7 +10,7 @@ import { chooseSeat, type SeatSight } from "../../protocol/quorum-seat.ts";
 import { type QuorumSeat } from "../../protocol/quorum-record.ts";
 import { type PairReport } from "../cluster/cluster-objects.ts";
 import { type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 type PairQuorum = NonNullable<GuestPair["spec"]["quorum"]>;
 type Address = PairQuorum["preferred"][number];

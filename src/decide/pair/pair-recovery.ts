@@ -7,7 +7,7 @@ import { type GuestPair } from "../../api/guest-pair.ts";
 import { present } from "../../lib/assert.ts";
 import { parseHostPort } from "../../lib/host-port.ts";
 import { type GuestSource } from "../guest/guest-source.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
 import { type GuestIdentity } from "../guest/twin-recipe.ts";
 

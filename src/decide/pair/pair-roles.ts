@@ -19,7 +19,7 @@ import {
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { findLack } from "../cluster/hand-over-needs.ts";
 import { findMoveLack, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Action, type Observed, type PlannedEvent } from "../guest/protected-vm-plan.ts";
+import { type Action, type Observed, type PlannedEvent } from "../guest/plan-vocabulary.ts";
 
 export type Roles = GuestPair["spec"]["roles"];
 

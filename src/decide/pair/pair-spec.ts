@@ -25,7 +25,7 @@ import { planPairRecovery } from "./pair-recovery.ts";
 import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
 import { type Placement } from "./placement.ts";
 import { type Work } from "./planned-work.ts";
-import { type DesiredPair, type Observed } from "../guest/protected-vm-plan.ts";
+import { type DesiredPair, type Observed } from "../guest/plan-vocabulary.ts";
 import { planStartAt } from "./start-turn.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-recipe.ts";
 

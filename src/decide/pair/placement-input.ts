@@ -5,7 +5,7 @@ import { findIsolation } from "../faults/component-faults.ts";
 import { type Subject } from "./pair-spec.ts";
 import { type PlacementInput } from "./placement.ts";
 import { type PlacementRule, resolvePlacement } from "../cluster/placement-rule.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 type Own = { readonly faults: readonly FaultStatus[] } & Pick<
   PlacementInput,

@@ -4,7 +4,7 @@ import { type ClusterNode, type Vmi } from "../cluster/cluster-objects.ts";
 import { type PairBrief } from "../cluster/pair-brief.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { planWork } from "./planned-work.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 const nowMs = Date.parse("2026-11-27T12:00:00Z");
 const at = (agoMs: number): string => new Date(nowMs - agoMs).toISOString();

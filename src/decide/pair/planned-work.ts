@@ -23,7 +23,7 @@ import {
   peerOf,
   type PairSide,
 } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 /** Other pairs see what is written a moment later. */
 const SETTLE_MS = 2_000;

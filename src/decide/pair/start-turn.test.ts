@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 import { findStartHold, planStartAt } from "./start-turn.ts";
 
 const at = (second: number): string => new Date(Date.UTC(2026, 10, 27, 12, 0, second)).toISOString();

@@ -10,7 +10,7 @@ import { findCondition, isGoing, type Pod } from "../cluster/cluster-objects.ts"
 import { listLatest } from "../cluster/pair-brief.ts";
 import { type Neighbour, type NeighbourVm } from "../cluster/neighbours.ts";
 import { isColdState, type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 /** When the guest began to wait for its start; undefined if it runs, rests, or has no guest to wait for. */
 export function planStartAt({ nowMs, protectedVm }: Observed, view: PairView): string | undefined {

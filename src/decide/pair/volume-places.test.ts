@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Json } from "../../lib/json-merge.ts";
 import { type Claim, type ClusterNode } from "../cluster/cluster-objects.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 import { findLastNode, findUnreachable, SELECTED_NODE_ANNOTATION } from "./volume-places.ts";
 
 const nodeOf = (name: string, labels: Readonly<Record<string, string>> = {}): ClusterNode => ({

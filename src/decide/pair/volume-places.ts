@@ -7,7 +7,7 @@
 import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
 import { type Claim, type ClusterNode } from "../cluster/cluster-objects.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 
 /** The scheduler writes this annotation on a claim whose volume is made on the node of its first pod. */
 export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";

@@ -18,7 +18,7 @@ import {
   type ObjectName,
 } from "../cluster/cluster-objects.ts";
 import { addRoom } from "../cluster/volume-room.ts";
-import { type Action, type Observed } from "../guest/protected-vm-plan.ts";
+import { type Action, type Observed } from "../guest/plan-vocabulary.ts";
 import { type VaultSite } from "../guest/recovery-facts.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-recipe.ts";
 import { fillerOf, isOfRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";

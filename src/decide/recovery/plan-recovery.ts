@@ -19,7 +19,7 @@ import { type PointSummary } from "../../protocol/recovery/order.ts";
 import { type ClusterObject, isGoing, type ObjectName } from "../cluster/cluster-objects.ts";
 import { readNodeState } from "../cluster/node-fitness.ts";
 import { hasLabels } from "../cluster/placement-rule.ts";
-import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/protected-vm-plan.ts";
+import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-vocabulary.ts";
 import { type RecoveryFacts, type VaultAnswer } from "../guest/recovery-facts.ts";
 import { type GuestIdentity } from "../guest/twin-recipe.ts";
 import { type Verdict } from "../guest/verdicts.ts";

@@ -3,7 +3,7 @@ import { readObjects, readPath } from "../../lib/json-merge.ts";
 import { findAnySource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/protected-vm-plan.ts";
+import { type Observed } from "../guest/plan-vocabulary.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { planAdoptedInstance, planReturn } from "./adoption.ts";
 

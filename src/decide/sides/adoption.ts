@@ -16,7 +16,7 @@ import { type GuestSource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../guest/protected-vm-plan.ts";
+import { type Action, deleteInstance, type Observed } from "../guest/plan-vocabulary.ts";
 import { encodeRecipe, encodeTwinSide, type SidePlan, type Trouble } from "./side-recipe.ts";
 import { encodeInstance } from "../guest/twin-recipe.ts";
 

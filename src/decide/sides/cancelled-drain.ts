@@ -4,7 +4,7 @@
  */
 import { type Json } from "../../lib/json-merge.ts";
 import { type PairSide } from "../guest/pair-view.ts";
-import { type Action } from "../guest/protected-vm-plan.ts";
+import { type Action } from "../guest/plan-vocabulary.ts";
 
 /** Takes the request out of an instance, as `virtctl evacuate-cancel` does. */
 export const WITHOUT_REQUEST: Json = { status: { evacuationNodeName: null } };

@@ -7,7 +7,7 @@ import { hasJson } from "../../lib/json-merge.ts";
 import { type Claim, type DataVolume, isGoing, type Vmi } from "../cluster/cluster-objects.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { type PairSide } from "../guest/pair-view.ts";
-import { type Action, type Observed } from "../guest/protected-vm-plan.ts";
+import { type Action, type Observed } from "../guest/plan-vocabulary.ts";
 import { encodeMarks } from "../guest/twin-recipe.ts";
 import { listSideVolumes } from "./volumes.ts";
 

@@ -12,7 +12,7 @@ import { isGoing } from "../cluster/cluster-objects.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { deletePair, isUnstarted, planClearance } from "./protected-vm-deletion.ts";
-import { type Action, deleteInstance } from "../guest/protected-vm-plan.ts";
+import { type Action, deleteInstance } from "../guest/plan-vocabulary.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-places.ts";
 
 type Step = { readonly actions: readonly Action[]; readonly waitsFor: string };

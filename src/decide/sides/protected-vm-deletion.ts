@@ -23,7 +23,7 @@ import { isOtherMachine } from "../guest/other-machine.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../cluster/node-fitness.ts";
 import { findMoveLack, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/protected-vm-plan.ts";
+import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-vocabulary.ts";
 import { listOriginalClaims } from "../pair/volume-places.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";

@@ -18,7 +18,7 @@ import { sideName } from "../cluster/guest-names.ts";
 import { findLack } from "../cluster/hand-over-needs.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { isUnderWay, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../guest/protected-vm-plan.ts";
+import { type Action, deleteInstance, type Observed } from "../guest/plan-vocabulary.ts";
 import { listReferences } from "../cluster/references.ts";
 import { encodeRecipe, encodeTwinSide, type Missing, type SidePlan, type Trouble } from "./side-recipe.ts";
 import { findStartHold } from "../pair/start-turn.ts";

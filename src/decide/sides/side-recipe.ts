@@ -3,7 +3,7 @@ import { type StalledReason } from "../../api/conditions.ts";
 import { type VmiShape } from "../../api/vmi-contract.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action } from "../guest/protected-vm-plan.ts";
+import { type Action } from "../guest/plan-vocabulary.ts";
 import { type TwinRecipe, type TwinSide } from "../guest/twin-recipe.ts";
 
 /** A reason for which a person has to act. */

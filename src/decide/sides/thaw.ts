@@ -6,7 +6,7 @@
  * after a takeover was so before; a later freeze is left to the tool that asked for it.
  */
 import { type PairView } from "../guest/pair-view.ts";
-import { type Action, type PlannedEvent } from "../guest/protected-vm-plan.ts";
+import { type Action, type PlannedEvent } from "../guest/plan-vocabulary.ts";
 
 /** KubeVirt asks the agent in the guest every few seconds, and a takeover may be reported late. */
 const THAW_WITHIN_MS = 120_000;

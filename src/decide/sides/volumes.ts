@@ -10,7 +10,7 @@ import { type Claim, type ClusterObject, type DataVolume, type ObjectName } from
 import { isOfSide, sideName } from "../cluster/guest-names.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action, type Observed } from "../guest/protected-vm-plan.ts";
+import { type Action, type Observed } from "../guest/plan-vocabulary.ts";
 import { encodeMarks, type GuestIdentity, ownedIn } from "../guest/twin-recipe.ts";
 
 export type SideVolume = {
