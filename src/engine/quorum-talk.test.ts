@@ -9,7 +9,11 @@ const forced = { owner: "b", peer: "a", term: 2, override: { ...order, term: 2 }
 test.each([
   ["was recorded", forced, ["the disks are accepted", "recordRead", "recordRead"]],
   ["was not recorded", { owner: "a", peer: "b", term: 1 }, ["recordRead", "recordRead"]],
-  ["is not the recorded one", { ...forced, override: { ...forced.override, at: "before" } }, ["recordRead", "recordRead"]],
+  [
+    "is not the recorded one",
+    { ...forced, override: { ...forced.override, at: "before" } },
+    ["recordRead", "recordRead"],
+  ],
   ["was followed by other owners", { ...forced, term: 4 }, ["recordRead", "recordRead"]],
 ])("an override whose answer is lost, and that %s", async (_what, record, expected) => {
   const did: string[] = [];
@@ -18,7 +22,14 @@ test.each([
     force: async () => ({ tag: "unknown", why: "the connection ended" }),
     read: async () => ({ tag: "read", record: record as QuorumRecord }),
   } as unknown as QuorumTalkOptions["seats"];
-  const talk = new QuorumTalk({ guest: "web", peerNode: "a", seats, log: silentLog, problems, post: ({ tag }) => did.push(tag) });
+  const talk = new QuorumTalk({
+    guest: "web",
+    peerNode: "a",
+    seats,
+    log: silentLog,
+    problems,
+    post: ({ tag }) => did.push(tag),
+  });
   await talk.force(order, () => did.push("the disks are accepted"));
   expect([did, problems.get("override")]).toEqual([[], expect.stringMatching(/not known yet.*the connection ended/)]);
   talk.performers.readRecord({ tag: "readRecord" });
