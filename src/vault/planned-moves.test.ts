@@ -127,14 +127,20 @@ function writeAtVault(directory: string, offset: number): void {
 
 test("a guest starts at the vault from its last point, and one that is called off goes on at its site", async () => {
   const move = { tag: "move", guest: name, by: "ann", reason: "repair" } as const;
-  const courier = await connect();
+  const ofPrimary = await connect();
   await expect(ask(move)).rejects.toThrow(/no recovery point yet/);
-  await sendPoint(courier, 0, "first");
+  await sendPoint(ofPrimary, 0, "first");
 
+  // The move is asked for just while the standby takes over the sending of points.
+  ofPrimary.close();
+  while (bench.vault?.guests[0]?.isConnected === true) {
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
   const leaving = new AbortController();
   const calledOff = ask(move, leaving.signal);
   calledOff.catch(() => undefined);
-  const { elsewhere: former } = await courier.expect("site");
+  const courier = await connect();
+  const { elsewhere: former } = await Promise.race([courier.expect("site"), calledOff as Promise<never>]);
   expect(former).toMatchObject({ by: "ann", reason: "repair", isPlanned: true });
   leaving.abort();
   await expect(calledOff).rejects.toThrow(/called off; the guest goes on at its site/);

@@ -44,6 +44,8 @@ export type ReturnedGuest = {
 const MOVE_MS_MAX = 15 * 60_000;
 /** How long a host's request for the guest stays valid. Hosts ask every 20 s whether the guest is theirs. */
 const TAKES_BACK_MS = 60_000;
+/** When the other side of a pair takes over the sending of points, no courier is connected for a moment. */
+const COURIER_CHANGE_MS = 15_000;
 const LOOK_MS = 500;
 const TELL_MS = 10_000;
 
@@ -54,6 +56,14 @@ const refuse = (says: string): never => {
   throw new VaultRefusal("NotAllowed", says);
 };
 const secondsSince = (ms: number): number => Math.round((Date.now() - ms) / 100) / 10;
+
+/** Resolves when a courier of the guest is connected, or the last one has been gone for longer than a change of couriers takes. */
+async function awaitCourier(guest: VaultGuest): Promise<void> {
+  const untilMs = Math.min(guest.heardAtMs, Date.now()) + COURIER_CHANGE_MS;
+  while (!guest.isConnected && guest.record.start === null && Date.now() < untilMs) {
+    await sleep(LOOK_MS);
+  }
+}
 
 export class PlannedMoves {
   readonly #starts: GuestStarts;
@@ -73,6 +83,7 @@ export class PlannedMoves {
 
   /** Throws a {@link VaultRefusal} with the remedy; then the guest goes on where it was. */
   async move(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
+    await awaitCourier(guest);
     this.#assertMovable(guest);
     this.#moving.add(guest);
     try {
@@ -94,6 +105,7 @@ export class PlannedMoves {
     if (start?.isPlanned === true && start.run === null) {
       return start.generation;
     }
+    await awaitCourier(guest);
     this.#assertMovable(guest);
     this.#moving.add(guest);
     try {
