@@ -97,6 +97,7 @@ export const recoveryStatus = struct({
     ),
     message: text(4_096).describe("What was seen."),
     at: time().describe("When it was seen."),
+    durationSeconds: counter().optional().describe("How long the guest of the test had existed by then."),
   })
     .optional()
     .describe("How the test ended."),

@@ -10,6 +10,7 @@ import { Failure } from "../lib/failure.ts";
 import { type Whereabouts } from "../protocol/recovery/order.ts";
 import { VaultDecoder } from "../protocol/recovery/vault-decoder.ts";
 import {
+  type ClusterTest,
   type DiskRun,
   encodeVaultMessage,
   type FromVault,
@@ -90,6 +91,11 @@ export class VaultReader {
   /** Retention leaves the point alone for an hour from now. */
   async pin(guest: string, point: number): Promise<void> {
     await this.#ask({ tag: "pinWanted", guest, point }, "pinned");
+  }
+
+  /** The vault keeps the result for its report. The same test may be told more than once. */
+  async tellTested(guest: string, test: ClusterTest): Promise<void> {
+    await this.#ask({ tag: "tested", guest, ...test }, "testNoted");
   }
 
   /** The guest runs here from now on. Returns its generation. */

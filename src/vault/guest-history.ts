@@ -14,7 +14,7 @@ export type TestEvent = BootVerdict & {
   readonly point: number;
   readonly pointAt: string;
   readonly durationSeconds: number;
-  /** A folder with the console's last lines and the screen. */
+  /** A folder with the console's last lines and the screen, or the ProtectedVM of a test in a cluster. */
   readonly evidence: string;
   /** Set if this point was tested because a later one does not start. */
   readonly isSearch?: true;

@@ -52,6 +52,8 @@ export type GuestRunRecord = {
    * were cut.
    */
   readonly cuts?: readonly (readonly DiskFile[])[] | undefined;
+  /** The id of the point that has all that the guest has written here; absent once it runs again. */
+  readonly keptAs?: string | undefined;
   /** False once it was stopped, or has switched itself off. */
   readonly isWanted: boolean;
 };

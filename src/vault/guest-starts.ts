@@ -129,6 +129,30 @@ export class GuestStarts {
     return cuts;
   }
 
+  /**
+   * Makes a point of what a guest has written here before it was stopped, so that whoever takes the newest point leaves nothing
+   * behind. Resolves with the run that the newest point has all of, or with undefined for a guest that runs here or never did.
+   */
+  async keepStopped(guest: VaultGuest): Promise<GuestRunRecord | undefined> {
+    const run = guest.record.start?.run ?? undefined;
+    if (run === undefined || run.isWanted) {
+      return undefined;
+    }
+    if (isRunKept(guest)) {
+      return run;
+    }
+    this.#assertStartable(guest, { isForced: true });
+    this.#starting.add(guest); // A guest that ran meanwhile would change the files that are read.
+    try {
+      const { point: base, disks, cuts = [] } = run;
+      const { id } = await guest.keepRun({ base, files: [...cuts, disks] });
+      await guest.change((record) => changeRun(record, (known) => ({ ...known, keptAs: id })));
+      return run;
+    } finally {
+      this.#starting.delete(guest);
+    }
+  }
+
   /** Builds the guest's machine from its newest point, and takes it down before it runs. Throws why it cannot be built. */
   async rehearse(guest: VaultGuest): Promise<void> {
     this.#assertStartable(guest, { isForced: true });
@@ -204,7 +228,7 @@ export class GuestStarts {
   async #chooseDisks(guest: VaultGuest, wanted: KeptPoint | undefined): Promise<GuestRunRecord> {
     const before = guest.record.start?.run;
     if (wanted === undefined && before !== undefined && before !== null) {
-      return { ...before, isWanted: true };
+      return { ...before, isWanted: true, keptAs: undefined };
     }
     const point = wanted ?? guest.points[0];
     if (point === undefined) {
@@ -268,6 +292,13 @@ function assertUntouched({ name, record }: Pick<VaultGuest, "name" | "record">):
       "return; to drop what was written here, first stop the guest and start it from an earlier point";
     throw new VaultRefusal("NotAllowed", says);
   }
+}
+
+/** Whether the newest point has all that the stopped guest wrote here. The last step of a return makes such a point, too. */
+function isRunKept({ record: { start }, points: [newest] }: VaultGuest): boolean {
+  const { run, returning } = start ?? {};
+  const returned = returning?.isAhead === true ? undefined : returning?.id;
+  return newest !== undefined && [run?.keptAs, returned].includes(newest.id);
 }
 
 function changeRun(record: GuestRecord, changed: (run: GuestRunRecord) => GuestRunRecord): GuestRecord {

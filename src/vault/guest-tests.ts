@@ -6,6 +6,7 @@ import { rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { type VaultConfig } from "../api/vault-config.ts";
+import { type ClusterTest } from "../protocol/recovery/vault-wire.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type TestEvent } from "./guest-history.ts";
 import { planMachine, proofOf, workDirectoryOf } from "./machine-plan.ts";
@@ -16,7 +17,7 @@ import { type KeptPoint } from "./store/kept-point.ts";
 import { VaultStoreFailure } from "./store/vault-store-failure.ts";
 import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOutcome } from "./test-plan.ts";
 import { type VaultGuest } from "./vault-guest.ts";
-import { toRefusal } from "./vault-refusal.ts";
+import { toRefusal, VaultRefusal } from "./vault-refusal.ts";
 
 export type GuestTestsOptions = {
   readonly config: () => VaultConfig;
@@ -58,6 +59,27 @@ export class GuestTests {
     const tested = this.#last.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
     this.#last = tested.catch(() => undefined);
     return tested;
+  }
+
+  /**
+   * Records a test that a cluster has made, once however often it is reported. Only a pass is noted with the point: a guest may
+   * fail to start there for reasons of the cluster, and a recovery would pass over a point that has failed.
+   */
+  async noteOfCluster(guest: VaultGuest, test: ClusterTest): Promise<void> {
+    const { at, point, pointAt, result, message, durationSeconds, by: evidence } = test;
+    if (Number.isNaN(Date.parse(at)) || Number.isNaN(Date.parse(pointAt))) {
+      throw new VaultRefusal("BadRequest", "at and pointAt of a test have to be times in ISO 8601");
+    }
+    if (
+      guest.history.events.some((known) => known.tag === "tested" && known.at === at && known.evidence === evidence)
+    ) {
+      return;
+    }
+    const event: TestEvent = { tag: "tested", at, point, pointAt, result, message, durationSeconds, evidence };
+    await guest.history.add(event);
+    if (result === "Passed" && guest.points.some(({ number }) => number === point)) {
+      await this.#note(guest, event);
+    }
   }
 
   /** Tests the guest whose turn it is by the schedule, if there is one. */

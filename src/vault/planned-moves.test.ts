@@ -21,14 +21,17 @@ jest.setTimeout(300_000);
 const MIB = 1024 * 1024;
 const GRANULE_BYTES = 65_536;
 const diskBytes = 8 * MIB;
-const config = { sites: { hamburg: {} } };
+const config = { sites: { hamburg: {} }, operators: ["admin"] };
 const uid = "web";
 const name = "shop/web";
 
 let bench: VaultBench;
 let said: string[] = [];
 beforeAll(async () => {
-  bench = await VaultBench.create([{ service: "site", name: "hamburg" }]);
+  bench = await VaultBench.create([
+    { service: "site", name: "hamburg" },
+    { service: "operator", name: "admin" },
+  ]);
   await bench.start(config);
 });
 afterAll(async () => {
@@ -269,4 +272,42 @@ test("a site that may hold half of a return is not given the guest back, also af
   await ask(start);
   await expect(calledOff).rejects.toThrow(/started shop\/web here again/);
   await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+});
+
+test("what a stopped guest wrote here is in what is exported, and in what a cluster recovers", async () => {
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
+  const vault = present(bench.vault, "the vault");
+  const guest = present(vault.guests[0], "a guest");
+  const readNewest = (offset: number): Promise<unknown> =>
+    guest.store.use(async (store) => {
+      const reader = await store.openPoint(present(guest.points[0], "a point").number);
+      return reader.read(0, offset, 4096).finally(() => reader.close());
+    });
+  const exportDisk = async (): Promise<void> => {
+    const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
+    const { stream } = await new VaultControl(vault).carryOut(
+      { tag: "export", guest: name, point: {}, disk: null },
+      call,
+    );
+    await stream?.end();
+  };
+  await ask(stop).catch(() => undefined); // The test before leaves it running.
+  const { directory } = await ask(start);
+  await ask(stop);
+  writeAtVault(directory, 2 * MIB);
+  await exportDisk();
+  expect(await readNewest(2 * MIB)).toEqual(disk.subarray(2 * MIB, 2 * MIB + 4096));
+  const [exported] = guest.points;
+  await exportDisk();
+  expect(guest.points[0]?.id).toBe(exported?.id);
+
+  await ask(start);
+  await ask(stop);
+  writeAtVault(directory, 3 * MIB);
+  const admin = await bench.connect("operator", "admin");
+  await admin.ask({ tag: "startWanted", guest: uid, by: "ann", reason: "the cluster is built" }, "started");
+  admin.close();
+  expect(await readNewest(3 * MIB)).toEqual(disk.subarray(3 * MIB, 3 * MIB + 4096));
+  expect(existsSync(directory)).toBe(false);
 });

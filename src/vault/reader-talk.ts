@@ -1,5 +1,6 @@
 /** The vault's half of the talk with a reader that recovers guests elsewhere (protocol/recovery/vault-wire.ts). */
 import {
+  type ClusterTest,
   encodeVaultMessage,
   type FromVault,
   type KeptGuest,
@@ -18,10 +19,14 @@ import { VaultRefusal } from "./vault-refusal.ts";
 export interface ReaderHost {
   /** Lists the guests of the reader's own site, or all guests for an operator. */
   listGuests(): readonly VaultGuest[];
+  /** Whether the reader may see the guest's points and machine: an operator always, a site only while the guest returns to it. */
+  mayRead(guest: VaultGuest): boolean;
   /** Only for an operator; throws a {@link VaultRefusal} otherwise. Resolves with the guest's new generation. */
   startElsewhere(guest: VaultGuest, wanted: StartWanted): Promise<number>;
   /** Keeps a point from retention for a while. Only for an operator; throws a {@link VaultRefusal} otherwise. */
   pin(guest: VaultGuest, point: number): Promise<void>;
+  /** Records a test that a cluster has made. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  noteTest(guest: VaultGuest, test: ClusterTest): Promise<void>;
   /** Reports that the disks at the guest's site hold that point. Throws a {@link VaultRefusal} for other readers. */
   takeBack(guest: VaultGuest, point: number): Promise<void>;
 }
@@ -66,6 +71,10 @@ export class ReaderTalk {
     if (message.tag === "pinWanted") {
       await this.#host.pin(this.#find(message.guest), message.point);
       return this.#send(encodeVaultMessage({ tag: "pinned" }));
+    }
+    if (message.tag === "tested") {
+      await this.#host.noteTest(this.#find(message.guest), message);
+      return this.#send(encodeVaultMessage({ tag: "testNoted" }));
     }
     return this.#answerSite(message);
   }
@@ -124,7 +133,8 @@ export class ReaderTalk {
 
   /** A message has a greatest length, so a long list has fewer points of each guest: ask for one by its name to get them all. */
   #listGuests(name: string | null): readonly KeptGuest[] {
-    const guests = this.#host.listGuests().filter((guest) => name === null || guest.name === name);
+    const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
+    const guests = readable.filter((guest) => name === null || guest.name === name);
     for (let pointsMax = POINTS_MAX; ; pointsMax = Math.floor(pointsMax / 2)) {
       const list = guests.slice(0, GUESTS_MAX).map((guest) => describeKeptGuest(guest, pointsMax, name !== null));
       if (pointsMax === 0 || Buffer.byteLength(JSON.stringify(list)) < VAULT_PAYLOAD_BYTES_MAX.message - 64) {
@@ -143,6 +153,12 @@ export class ReaderTalk {
 
   async #openPoint(uid: string, point: number): Promise<OpenPoint> {
     const guest = this.#find(uid);
+    if (!this.#host.mayRead(guest)) {
+      throw new VaultRefusal(
+        "NotAllowed",
+        `a site reads points only while a guest returns to it: ${guest.name} does not`,
+      );
+    }
     if (this.#open?.guest === uid && this.#open.point === point) {
       return this.#open;
     }

@@ -186,6 +186,9 @@ export class VaultControl {
 
   async #export({ guest: name, point: wish, disk: wanted }: Request<"export">): Promise<ControlOutcome> {
     const guest = this.#find(name);
+    if (wish.number === undefined && wish.atMs === undefined) {
+      await this.#vault.starts.keepStopped(guest);
+    }
     const point = choosePoint(guest, wish);
     const ids = point.disks.map(({ id }) => id).join(", ");
     const index = wanted === null ? 0 : point.disks.findIndex(({ id }) => id === wanted);

@@ -159,10 +159,45 @@ describe("one site", () => {
     expect(await thief.ask(helloOf("private", diskBytes), "refused")).toMatchObject({ code: "NotAllowed" });
   });
 
-  test("sees its own, and only an operator who is named sees all and starts guests elsewhere", async () => {
+  test("neither lists nor reads its own guests, for its certificate may be stolen", async () => {
     const own = await bench.connect("site", "hamburg");
-    const { guests } = await own.ask({ tag: "guestsWanted", name: "shop/private" }, "guests");
-    expect(guests).toMatchObject([{ site: "hamburg", guest: { uid: "private" }, points: [{ number: 1 }] }]);
+    expect((await own.ask({ tag: "guestsWanted", name: "shop/private" }, "guests")).guests).toEqual([]);
+    const place = { guest: "private", point: 1, disk: 0 };
+    const run = { offset: 0, bytes: 512 };
+    for (const question of [
+      { tag: "readWanted", ...place, ...run },
+      { tag: "differenceWanted", ...place, since: [], runs: [run], from: 0 },
+      { tag: "pointHashesWanted", ...place, firstGranule: 0, count: 1 },
+    ] as const) {
+      const thief = await bench.connect("site", "hamburg");
+      expect(await thief.ask(question, "refused")).toMatchObject({ code: "NotAllowed" });
+    }
+    own.close();
+  });
+
+  test("reports no tests; one of a cluster is in the report once, however often it is told", async () => {
+    const at = new Date().toISOString();
+    const seen = { point: 1, pointAt: at, at, result: "Passed", message: "it answered", durationSeconds: 9 } as const;
+    const tested = { tag: "tested", guest: "private", by: "ProtectedVM shop/trial", ...seen } as const;
+    const own = await bench.connect("site", "hamburg");
+    expect(await own.ask(tested, "refused")).toMatchObject({ code: "NotAllowed" });
+    const admin = await bench.connect("operator", "admin");
+    await admin.ask(tested, "testNoted");
+    await admin.ask(tested, "testNoted");
+    admin.close();
+    const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
+    const control = new VaultControl(present(bench.vault, "the vault"));
+    const { result } = await control.carryOut({ tag: "report", sinceMs: 0 }, call);
+    const tests = [{ tag: "tested", evidence: "ProtectedVM shop/trial", ...seen }];
+    expect(result).toContainEqual(expect.objectContaining({ guest: "shop/private", tests }));
+    const courier = await bench.connect("site", "hamburg");
+    const { outlook, points } = await courier.ask(helloOf("private", diskBytes), "welcome");
+    expect([outlook?.lastTest?.passed, points[0]?.test?.passed]).toEqual([true, true]);
+    courier.close();
+  });
+
+  test("starts no guests elsewhere, and only an operator who is named sees any", async () => {
+    const own = await bench.connect("site", "hamburg");
     const start = { tag: "startWanted", guest: "private", by: "me", reason: "fun" } as const;
     expect(await own.ask(start, "refused")).toMatchObject({ code: "NotAllowed" });
     const other = await bench.connect("operator", "other");

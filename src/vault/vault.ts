@@ -7,7 +7,7 @@
  *   DIRECTORY/SITE/UID/runs/TIME/     disks and console of a guest that was started here
  *   DIRECTORY/SITE/UID/tests/...      see guest-history.ts
  */
-import { mkdir, readdir } from "node:fs/promises";
+import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type VaultConfig } from "../api/vault-config.ts";
 import { type PeerIdentity } from "../net/peer-identity.ts";
@@ -184,20 +184,26 @@ export class Vault implements VaultHost {
         `${service} ${name} may not read: name it under ${field} in the vault's configuration`,
       );
     }
+    const assertOperator = (does: string): void => {
+      if (!isOperator) {
+        throw new VaultRefusal("NotAllowed", `only an operator of the vault's own site ${does}`);
+      }
+    };
     return {
       listGuests: () => this.guests.filter(({ record }) => isOperator || record.site === name),
+      mayRead: ({ record }) => isOperator || record.start?.returning !== undefined,
       startElsewhere: async (guest, { by: asker, reason, isPlanned = false }) => {
-        if (!isOperator) {
-          throw new VaultRefusal("NotAllowed", "only an operator of the vault's own site starts guests elsewhere");
-        }
+        assertOperator("starts guests elsewhere");
         const by = `${asker} (operator ${name})`.slice(0, BY_LENGTH_MAX);
         return isPlanned ? this.moves.moveElsewhere(guest, by, reason) : this.#startElsewhere(guest, by, reason);
       },
       pin: async (guest, point) => {
-        if (!isOperator) {
-          throw new VaultRefusal("NotAllowed", "only an operator of the vault's own site has points pinned");
-        }
+        assertOperator("has points pinned");
         return guest.pin(point);
+      },
+      noteTest: async (guest, test) => {
+        assertOperator("reports tests");
+        return this.tests.noteOfCluster(guest, test);
       },
       takeBack: async (guest, point) => {
         if (isOperator) {
@@ -228,7 +234,11 @@ export class Vault implements VaultHost {
     if (this.starts.stateOf(guest) !== undefined) {
       throw new VaultRefusal("NotAllowed", `${guest.name} runs on the vault's own computer: stop it there first`);
     }
+    const kept = await this.starts.keepStopped(guest);
     const generation = await guest.supersede({ by, reason, run: null });
+    if (kept !== undefined) {
+      await rm(kept.directory, { recursive: true, force: true });
+    }
     const at = new Date().toISOString();
     await guest.history.add({ tag: "started", at, by, reason, generation, point: null });
     guest.log.warn({ by, reason, generation }, "the guest is started elsewhere; its source is superseded");

@@ -15,6 +15,7 @@ type Known = {
   answer?: VaultAnswer;
   started?: { uid: string; generation: number };
   pinned?: RecoveryFacts["pinned"];
+  toldTest?: RecoveryFacts["toldTest"];
   isolation?: RecoveryFacts["isolation"];
 };
 
@@ -85,9 +86,9 @@ export class SimulatedRecoverySite {
 
   observe({ metadata, spec }: ProtectedVm): RecoveryFacts | undefined {
     const template: unknown = spec.virtualMachineTemplate;
-    const { answer, pinned, isolation } = this.#recall(metadata.uid);
+    const { answer, pinned, toldTest, isolation } = this.#recall(metadata.uid);
     const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
-    const facts = { template: isJson(template) ? template : undefined, site, answer, pinned, isolation };
+    const facts = { template: isJson(template) ? template : undefined, site, answer, pinned, toldTest, isolation };
     return spec.recoverFrom === undefined ? undefined : { ...facts, filledBytes: new Map() };
   }
 
@@ -119,6 +120,10 @@ export class SimulatedRecoverySite {
       case "pinPoint":
         known.pinned = { point: step.point, atMs: nowMs };
         this.#cluster.say("vault", `pins point ${step.point}`);
+        return;
+      case "tellTest":
+        known.toldTest = { at: step.test.at, atMs: nowMs, isKept: true };
+        this.#cluster.say("vault", `notes the test of point ${step.test.point}: ${step.test.result}`);
         return;
       case "removePod":
         this.#cluster.remove("Pod", { namespace: "twinrun", name: step.name });

@@ -1,6 +1,6 @@
 /** What the operator knows of a guest that is recovered besides its objects, and what it can do about it. See decide/recovery. */
 import { type Json } from "../../lib/json-merge.ts";
-import { type KeptGuest } from "../../protocol/recovery/vault-wire.ts";
+import { type ClusterTest, type KeptGuest } from "../../protocol/recovery/vault-wire.ts";
 import { type ObjectName } from "../cluster/cluster-objects.ts";
 
 /** The vault of this site, and what it takes to read from it in a pod. */
@@ -35,6 +35,8 @@ export type RecoveryFacts = {
   readonly answer: VaultAnswer | undefined;
   /** When the vault was last asked to pin a point, and which. */
   readonly pinned?: { readonly point: number; readonly atMs: number } | undefined;
+  /** The time of the test whose result the vault was last told, when that was tried, and whether the vault has it. */
+  readonly toldTest?: { readonly at: string; readonly atMs: number; readonly isKept: boolean } | undefined;
   /** How many bytes of a disk are there, by the pod that fills it. */
   readonly filledBytes: ReadonlyMap<string, number>;
   /** The network of a test. `open`: another NetworkPolicy lets something through. */
@@ -57,6 +59,8 @@ export type RecoveryStep =
     }
   /** Keeps the vault from merging the point while volumes are filled from it. */
   | { readonly tag: "pinPoint"; readonly uid: string; readonly point: number }
+  /** Gives the vault the result of a test, which would otherwise go with the ProtectedVM. */
+  | { readonly tag: "tellTest"; readonly uid: string; readonly test: Omit<ClusterTest, "by"> }
   | { readonly tag: "readFilledBytes"; readonly pod: string }
   /** Gives the volume behind one claim to another one, which need not exist yet. */
   | { readonly tag: "moveVolume"; readonly volume: string; readonly from: ObjectName; readonly to: ObjectName }

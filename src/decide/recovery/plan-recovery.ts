@@ -35,7 +35,7 @@ import {
   RECOVERED_ANNOTATION,
   TEST_LABEL,
 } from "./recovery-names.ts";
-import { encodeTestInstance, judgeTest } from "./recovery-test.ts";
+import { encodeTestInstance, judgeTest, planTestReport } from "./recovery-test.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 
 type RecoveryRequest = NonNullable<ProtectedVmSpec["recoverFrom"]>;
@@ -379,7 +379,7 @@ function planMachine(subject: Subject, recovery: RecoveryStatus, origin: string)
   const { answer } = facts;
   const kept = answer?.tag === "listed" ? answer.guests.find(({ guest }) => guest.uid === recovery.uid) : undefined;
   if (recovery.test !== undefined) {
-    return planJudged(recovery, recovery.test);
+    return planJudged(subject, recovery, recovery.test);
   }
   if (kept === undefined) {
     return askForMachine(subject, recovery);
@@ -443,7 +443,8 @@ type Tested = { readonly machine: MadeMachine; readonly origin: string };
 
 const policyOf = ({ namespace, guest }: GuestIdentity): ObjectName => ({ namespace, name: `recovery-test-${guest}` });
 
-function planTest({ observed, identity, facts }: Subject, recovery: RecoveryStatus, tested: Tested): RecoveryPlan {
+function planTest(subject: Subject, recovery: RecoveryStatus, tested: Tested): RecoveryPlan {
+  const { observed, identity, facts } = subject;
   const { isolation } = facts;
   const { namespace, name, guest } = identity;
   const vmi = observed.findVmi({ namespace, name });
@@ -455,7 +456,7 @@ function planTest({ observed, identity, facts }: Subject, recovery: RecoveryStat
     const waitsFor = `the guest to boot (${vmi.status?.phase ?? "Pending"})`;
     return judged === undefined
       ? { actions: [], findings: { recovery, waitsFor }, events: [] }
-      : planJudged({ ...recovery, test: { ...judged, at: encodeTime(observed.nowMs) } }, judged);
+      : planJudged(subject, { ...recovery, test: judged }, judged);
   }
   if (isolation?.tag === "open") {
     const message =
@@ -475,7 +476,7 @@ function planTest({ observed, identity, facts }: Subject, recovery: RecoveryStat
   return { actions, findings: { recovery, waitsFor: "the guest of the test", settlesInMs: SOON_MS }, events: [] };
 }
 
-type TestResult = Pick<NonNullable<RecoveryStatus["test"]>, "result" | "message">;
+type TestResult = NonNullable<RecoveryStatus["test"]>;
 
 const READY_OF = {
   Passed: { status: "True", reason: "TestPassed" },
@@ -483,9 +484,10 @@ const READY_OF = {
   Failed: { status: "False", reason: "TestFailed" },
 } as const;
 
-function planJudged(recovery: RecoveryStatus, { result, message }: TestResult): RecoveryPlan {
-  const says = `point ${recovery.point} of ${recovery.at}: ${message}`;
-  return { actions: [], findings: { recovery, ready: { ...READY_OF[result], message: says } }, events: [] };
+function planJudged({ observed, facts }: Subject, recovery: RecoveryStatus, test: TestResult): RecoveryPlan {
+  const says = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
+  const actions = planTestReport(recovery, test, { toldTest: facts.toldTest, nowMs: observed.nowMs });
+  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message: says } }, events: [] };
 }
 
 type Clearing = { readonly actions: readonly Action[]; readonly says: string };

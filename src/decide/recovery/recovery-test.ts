@@ -3,8 +3,11 @@
  * It has none of the guest's labels, by which Services would send it the clients of the real one.
  */
 import { type RecoveryStatus } from "../../api/protected-vm.ts";
+import { encodeTime } from "../../lib/encode-time.ts";
 import { mergeJson, readObjects, readPath } from "../../lib/json-merge.ts";
 import { type ClusterObject, findCondition, isFinal, type Vmi } from "../cluster/cluster-objects.ts";
+import { type Action } from "../guest/plan-vocabulary.ts";
+import { type RecoveryFacts } from "../guest/recovery-facts.ts";
 import { encodeMarks, type GuestIdentity, ownedIn } from "../guest/twin-recipe.ts";
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import { type MadeMachine } from "./recovered-machine.ts";
@@ -36,16 +39,36 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachin
 }
 
 type TestResult = NonNullable<RecoveryStatus["test"]>;
-type Judged = Omit<TestResult, "at">;
+type Judged = Pick<TestResult, "result" | "message">;
 
 /** How long a guest may take until its probe answers, and how long one without a probe and an agent is watched. */
 const BOOT_MS_MAX = 15 * 60_000;
 const WATCHED_MS = 5 * 60_000;
+const TELL_AGAIN_MS = 60_000;
 
 /** Undefined while the test is still running. */
-export function judgeTest(vmi: Vmi, { spec }: MadeMachine, nowMs: number): Judged | undefined {
-  const { phase = "Pending" } = vmi.status ?? {};
+export function judgeTest(vmi: Vmi, machine: MadeMachine, nowMs: number): TestResult | undefined {
   const ageMs = readAgeMs(vmi, nowMs);
+  const judged = judgeBoot(vmi, machine, ageMs);
+  return judged && { ...judged, at: encodeTime(nowMs), durationSeconds: Math.round(ageMs / 1_000) };
+}
+
+/** Tells the vault the result until it has it, for its report and for the condition `RecoveryTested` at the guest's site. */
+export function planTestReport(
+  { uid, point, at: pointAt }: RecoveryStatus,
+  { at, result, message, durationSeconds = 0 }: TestResult,
+  { toldTest: told, nowMs }: Pick<RecoveryFacts, "toldTest"> & { readonly nowMs: number },
+): readonly Action[] {
+  if (told?.at === at && (told.isKept || nowMs - told.atMs < TELL_AGAIN_MS)) {
+    return [];
+  }
+  const known = result === "Unproven" ? "Unknown" : result;
+  const test = { point, pointAt, at, result: known, message, durationSeconds } as const;
+  return [{ tag: "recover", step: { tag: "tellTest", uid, test } }];
+}
+
+function judgeBoot(vmi: Vmi, { spec }: MadeMachine, ageMs: number): Judged | undefined {
+  const { phase = "Pending" } = vmi.status ?? {};
   const after = `after ${Math.round(ageMs / 1_000)} s`;
   if (isFinal(vmi)) {
     return { result: "Failed", message: `the guest has ended ${after} (${phase})` };

@@ -126,6 +126,16 @@ test("the vault is asked to pin a point, and one that is away is not asked again
   expect(vault.questions.at(-1)?.question).toEqual({ tag: "pinWanted", guest: "1", point: 7 });
 });
 
+test("the vault is told the result of a test, and one that is away is known not to have it", async () => {
+  const at = "2026-01-31T08:30:00Z";
+  const seen = { point: 7, pointAt: at, at, result: "Passed", message: "it answered", durationSeconds: 9 } as const;
+  for (const [recoveries, isKept] of [[open(), true] as const, [open(1), false] as const]) {
+    await recoveries.perform({ tag: "tellTest", uid: "1", test: seen }, build());
+    expect(recoveries.observe(build())?.toldTest).toEqual({ at, atMs: 5, isKept });
+  }
+  expect(vault.questions.at(-1)?.question).toEqual({ tag: "tested", guest: "1", by: "ProtectedVM shop/web", ...seen });
+});
+
 test("what stands in the way is said with its consequence", async () => {
   const step = { tag: "supersedeSource", guest: "shop/web", uid: "1", reason: "fire", isPlanned: false } as const;
   expect(await answerTo(step, build(), open(1))).toMatchObject({

@@ -47,11 +47,13 @@ const MOVE_MS_MAX = 120_000;
 const NAME_LENGTH_MAX = 253;
 
 type Question = Extract<RecoveryStep, { readonly tag: "askVault" | "supersedeSource" }>;
+type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
 
 type Known = {
   answer?: VaultAnswer;
   started?: { readonly uid: string; readonly generation: number };
   pinned?: RecoveryFacts["pinned"];
+  toldTest?: RecoveryFacts["toldTest"];
   isolation?: RecoveryFacts["isolation"];
   readonly filledBytes: Map<string, number>;
 };
@@ -91,6 +93,7 @@ export class Recoveries {
       },
       answer: known.answer,
       pinned: known.pinned,
+      toldTest: known.toldTest,
       filledBytes: known.filledBytes,
       isolation: known.isolation,
     };
@@ -112,6 +115,9 @@ export class Recoveries {
         return;
       case "pinPoint":
         known.pinned = await this.#pin(step.uid, step.point);
+        return;
+      case "tellTest":
+        known.toldTest = await this.#tellTest(step, protectedVm);
         return;
       case "readFilledBytes":
         known.filledBytes.set(
@@ -164,17 +170,31 @@ export class Recoveries {
 
   /** A failure is not told: the pod that reads the point meets the same one, and says it. */
   async #pin(uid: string, point: number): Promise<RecoveryFacts["pinned"]> {
-    const { openCredentials, nowMs = Date.now } = this.#options;
+    const { nowMs = Date.now } = this.#options;
+    await this.#tryTo((reader) => reader.pin(uid, point));
+    return { point, atMs: nowMs() };
+  }
+
+  async #tellTest({ uid, test }: TellTest, { metadata }: ProtectedVm): Promise<RecoveryFacts["toldTest"]> {
+    const { nowMs = Date.now } = this.#options;
+    const by = `ProtectedVM ${metadata.namespace ?? ""}/${metadata.name}`.slice(0, NAME_LENGTH_MAX);
+    const isKept = await this.#tryTo((reader) => reader.tellTested(uid, { ...test, by }));
+    return { at: test.at, atMs: nowMs(), isKept };
+  }
+
+  /** False if it failed. For requests that are repeated a minute later. */
+  async #tryTo(tell: (reader: VaultReader) => Promise<void>): Promise<boolean> {
     let reader: VaultReader | undefined;
     try {
-      reader = await VaultReader.open({ target: await this.#findVault(), credentials: await openCredentials() });
-      await reader.pin(uid, point);
+      const credentials = await this.#options.openCredentials();
+      reader = await VaultReader.open({ target: await this.#findVault(), credentials });
+      await tell(reader);
+      return true;
     } catch {
-      // It is asked again in a minute.
+      return false;
     } finally {
       reader?.close();
     }
-    return { point, atMs: nowMs() };
   }
 
   async #findVault(): Promise<Target> {

@@ -20,7 +20,7 @@
  *   courier -> vault   hello, memoryOf {point}      what follows is the memory of that point, which the vault has already
  *   courier -> vault   blocks* zeros* pointEnd      with the same id
  *
- * Whoever recovers a guest reads: the operator of the vault's own site all guests, a site its own ones.
+ * Whoever recovers a guest reads: the operator of the vault's own site all guests, a site only those that are returning to it.
  *
  *   reader  -> vault   guestsWanted {name}
  *   vault   -> reader  guests {guests}              without their manifests unless `name` was given
@@ -28,6 +28,8 @@
  *   vault   -> reader  blocks* zeros* readEnd       all of the part, in the order of the disk
  *   reader  -> vault   pinWanted {guest, point}     it is read later, or more than once: retention leaves it alone for an hour
  *   vault   -> reader  pinned
+ *   reader  -> vault   tested {guest, point, result, ...}   how a test of that point has ended in the reader's cluster
+ *   vault   -> reader  testNoted
  *   reader  -> vault   startWanted {guest, by, reason}      the guest runs here from now on: its source is superseded
  *   vault   -> reader  started {generation}
  *
@@ -98,6 +100,18 @@ export const VAULT_PAYLOAD_BYTES_MAX: Readonly<Record<VaultFrameTag, number>> = 
   hashes: 8 + HASHES_PER_FRAME_MAX * HASH_BYTES,
 };
 
+/** A test of a point that a cluster has made. Times are ISO 8601. */
+export type ClusterTest = {
+  readonly point: number;
+  readonly pointAt: string;
+  readonly at: string;
+  readonly result: "Passed" | "Failed" | "Unknown";
+  readonly message: string;
+  readonly durationSeconds: number;
+  /** The object that asked for the test. */
+  readonly by: string;
+};
+
 export type ToVault =
   | {
       readonly tag: "hello";
@@ -121,6 +135,7 @@ export type ToVault =
   /** `guest` is its uid. */
   | ({ readonly tag: "readWanted"; readonly guest: string; readonly point: number; readonly disk: number } & DiskRun)
   | { readonly tag: "pinWanted"; readonly guest: string; readonly point: number }
+  | ({ readonly tag: "tested"; readonly guest: string } & ClusterTest)
   /** With `isPlanned` the source stops the guest cleanly, and sends its last point before this is answered. */
   | {
       readonly tag: "startWanted";
@@ -232,6 +247,7 @@ export type FromVault =
   | { readonly tag: "guests"; readonly guests: readonly KeptGuest[] }
   | { readonly tag: "readEnd" }
   | { readonly tag: "pinned" }
+  | { readonly tag: "testNoted" }
   | { readonly tag: "started"; readonly generation: number }
   /** Null: the site that asks may run the guest. */
   | { readonly tag: "site"; readonly elsewhere: Whereabouts | null }

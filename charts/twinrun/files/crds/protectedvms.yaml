@@ -1175,6 +1175,10 @@ spec:
                           type: string
                           format: date-time
                           description: When it was seen.
+                        durationSeconds:
+                          description: How long the guest of the test had existed by then.
+                          type: integer
+                          minimum: 0
                       required:
                         - result
                         - message
