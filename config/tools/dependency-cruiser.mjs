@@ -1,4 +1,4 @@
-/** Who may import whom. A folder may use its own files and the folders listed; nothing else. */
+/** Who may import whom. A folder may use its own files and the folders or files listed; nothing else. */
 const mayUse = {
   lib: [],
   api: ["lib"],
@@ -6,12 +6,15 @@ const mayUse = {
   decide: ["api", "protocol", "lib"],
   telemetry: ["lib"],
   kube: ["api", "lib", "telemetry"],
-  qemu: ["lib", "telemetry"],
-  memory: ["lib", "telemetry"],
-  net: ["protocol", "lib", "telemetry"],
-  engine: ["protocol", "qemu", "memory", "net", "lib", "telemetry"],
+  // How root reaches the files and sockets of a pod.
+  pod: ["lib"],
+  qemu: ["pod", "lib", "telemetry"],
+  memory: ["pod", "lib", "telemetry"],
+  net: ["protocol", "pod", "lib", "telemetry"],
+  engine: ["protocol", "qemu", "memory", "net", "pod", "lib", "telemetry"],
   // net: agents exchange heartbeats over the replication links, with the same TLS as engines, and ask for its certificates.
-  agent: ["api", "protocol", "decide", "kube", "net", "lib", "telemetry"],
+  // Of memory only the layout of the shim, which needs no foreign calls: an agent forbids a QEMU to run.
+  agent: ["api", "protocol", "decide", "kube", "net", "pod", "memory/shim-layout.ts", "lib", "telemetry"],
   // net: the operator issues the certificates for that TLS.
   operator: ["api", "decide", "kube", "net", "protocol", "lib", "telemetry"],
   quorum: ["protocol", "decide", "net", "lib", "telemetry"],
@@ -165,7 +168,7 @@ export default {
       name: `${folder}-uses-only-what-it-may`,
       severity: "error",
       from: { path: `^src/${folder}/`, pathNot: test },
-      to: { path: "^src/", pathNot: `^src/(${[folder, ...uses].join("|")})/` },
+      to: { path: "^src/", pathNot: `^src/(${[folder, ...uses].join("|")})(/|$)` },
     })),
     ...Object.entries(roomsMayUse).flatMap(([folder, rooms]) =>
       Object.entries(rooms).map(([room, uses]) => ({

@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 import { type HeardMessage, until } from "../../test/fixtures/agent-host.ts";
 import { buildReport } from "../../test/fixtures/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/guest-assignment.ts";
+import { silentListener } from "../../test/fixtures/silent-listener.ts";
 import { type AgentMessage, type EngineMessage } from "../protocol/assignment.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
@@ -36,14 +37,7 @@ function createRunner(launcher: Partial<GuestLauncher>): GuestRunner {
     settings: { node: "host-a", runDirectory: directory, quorum: [], tls },
     program: { path: ENGINE, cacheDirectory: join(directory, "cache"), logLevel: "silent" },
     launcher: { ownsGuests: false, kill: () => Promise.resolve(), ...launcher } as GuestLauncher,
-    listener: {
-      reported: ignore,
-      changed: ignore,
-      engineEnded: ignore,
-      faulted: ignore,
-      repaired: ignore,
-      groupCutNews: ignore,
-    },
+    listener: silentListener,
     log: silentLog,
     onChanged: ignore,
     findOtherSite: () => Promise.resolve(undefined),

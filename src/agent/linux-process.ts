@@ -8,7 +8,7 @@
  * Strays (processes whose record was never written because the agent died in between) are found by an entry of their
  * environment, which the kernel keeps readable in /proc/PID/environ from exec on.
  */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Log } from "../telemetry/log.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
@@ -171,5 +171,14 @@ export function hasBusyThread(pid: number): boolean {
     );
   } catch {
     return false;
+  }
+}
+
+/** The text of a link in /proc, such as a process's program or one of its descriptors; undefined if it is gone. */
+export function readLink(path: string): string | undefined {
+  try {
+    return readlinkSync(path);
+  } catch {
+    return undefined;
   }
 }

@@ -15,3 +15,7 @@ export class Failure<Detail extends { readonly code: string }> extends Error {
 
 /** The text of anything that was thrown, which need not be an Error. */
 export const messageOf = (thrown: unknown): string => (thrown instanceof Error ? thrown.message : String(thrown));
+
+/** Whether what was thrown is the error of a system call with this code, such as ENOENT. */
+export const hasErrorCode = (thrown: unknown, code: string): boolean =>
+  typeof thrown === "object" && thrown !== null && "code" in thrown && thrown.code === code;

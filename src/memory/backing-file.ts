@@ -5,6 +5,7 @@
  * Reached through QEMU's own descriptor in /proc/PID/fd, since a memfd has no name and another mount namespace hides the others.
  */
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs";
+import { pinDescriptor } from "../pod/pinned-path.ts";
 import { type RamBlock } from "./ram-blocks.ts";
 
 export type BackingFile = { readonly fd: number; readonly offset: number };
@@ -56,12 +57,16 @@ function readArea(pid: number, address: number): Area | undefined {
 
 /** Stats only the file whose path matches the mapping's, because a stat of a file on a hanging disk would block. */
 function openDescriptorOf(pid: number, area: Area): number | undefined {
+  const openIfMapped = (pinned: string): number | undefined => {
+    const found = statSync(pinned);
+    return found.isFile() && found.ino === area.inode ? openSync(pinned, "r+") : undefined;
+  };
   for (const name of readdirSync(`/proc/${pid}/fd`)) {
     const path = `/proc/${pid}/fd/${name}`;
     try {
-      const found = readlinkSync(path) === area.path ? statSync(path) : undefined;
-      if (found?.isFile() === true && found.ino === area.inode) {
-        return openSync(path, "r+");
+      const fd = readlinkSync(path) === area.path ? pinDescriptor(path).use(openIfMapped) : undefined;
+      if (fd !== undefined) {
+        return fd;
       }
     } catch {
       // The descriptor was closed meanwhile, or this process may not open its file.

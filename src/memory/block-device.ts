@@ -7,6 +7,7 @@
  */
 import { constants } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
+import { pinFile } from "../pod/pinned-path.ts";
 import { check, addressOf, fallocate, ioctl, posixFadvise, readErrno } from "./libc.ts";
 import { constants as system } from "node:os";
 
@@ -19,7 +20,11 @@ const NO_ARGUMENT = new Uint8Array(8);
 export type OpenedDisk = { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean };
 
 /** Opens a disk for reading while a running QEMU writes to it. A block device is read past the page cache. */
-export async function openForReading(path: string): Promise<OpenedDisk> {
+export async function openForReading(name: string): Promise<OpenedDisk> {
+  return pinFile(name).useUntilSettled(openPastCache);
+}
+
+async function openPastCache(path: string): Promise<OpenedDisk> {
   const file = await open(path, "r");
   const stat = await file.stat();
   if (!stat.isBlockDevice()) {
@@ -35,8 +40,8 @@ export async function openForReading(path: string): Promise<OpenedDisk> {
  * device may be older than the device. Those of a file or a device may also be the only copy of a failed write, which
  * the kernel reports once and then treats as written.
  */
-export async function openForWriting(path: string): Promise<OpenedDisk> {
-  const file = await open(path, "r+");
+export async function openForWriting(name: string): Promise<OpenedDisk> {
+  const file = await pinFile(name).useUntilSettled((path) => open(path, "r+"));
   const stat = await file.stat();
   if (!stat.isBlockDevice()) {
     const DONT_NEED = 4;

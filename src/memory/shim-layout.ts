@@ -1,6 +1,8 @@
 /**
  * The shared memory of the preload shim, as laid out by `struct shared` in shim/shim.h: places of the 32-bit words and the
  * meaning of their values. Both files change together, with SHIM_VERSION.
+ *
+ * This file imports nothing, because the agent loads it too, and makes no foreign calls.
  */
 export const SHIM_MAGIC = 0x4e525754;
 export const SHIM_VERSION = 2;

@@ -6,8 +6,9 @@
  *
  * Works from another mount namespace: everything is reached through /proc/PID/fd and pidfd_getfd.
  */
-import { closeSync, openSync, readdirSync, readlinkSync, readSync } from "node:fs";
+import { closeSync, readdirSync, readlinkSync, readSync } from "node:fs";
 import { Failure } from "../lib/failure.ts";
+import { reopenDescriptor } from "../pod/pinned-files.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { flock, openDuplicate, openMapping, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
@@ -200,13 +201,14 @@ class OpenShim implements Shim {
 
 function openSharedMemory(pid: number): number {
   const found = listLinks(pid).find(({ link }) => link === layout.SHIM_LINK);
-  if (found === undefined) {
+  const fd = found === undefined ? undefined : reopenDescriptor(`/proc/${pid}/fd/${found.fd}`, found.link);
+  if (fd === undefined) {
     throw new ShimFailure(
       { code: "ShimMissing", pid },
       `QEMU ${pid} runs without the twinrun shim: name twinrun-shim.so as "shim" in the agent's file and start the guest anew`,
     );
   }
-  return openSync(`/proc/${pid}/fd/${found.fd}`, "r+");
+  return fd;
 }
 
 function listLinks(pid: number): { fd: string; link: string }[] {

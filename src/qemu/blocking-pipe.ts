@@ -6,12 +6,17 @@
  *
  * The pipe belongs to the FIFO's inode and lives as long as somebody has it open; the keeper, a non-blocking reader, does
  * all the time. It also makes the writer's open return at once: what a writer waits for is room, never a reader.
+ *
+ * The FIFO is opened again only through the keeper. Its path may be a pod's, which can put something else there, and which vanishes
+ * with the QEMU that was to write.
  */
 import { execFile } from "node:child_process";
-import { closeSync, constants, open, openSync, readSync, unlinkSync, writeSync } from "node:fs";
+import { closeSync, constants, fchmodSync, fstatSync, open, openSync, readSync, writeSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { promisify } from "node:util";
-import { Failure } from "../lib/failure.ts";
+import { Failure, hasErrorCode } from "../lib/failure.ts";
+import { removeEntry } from "../pod/pinned-files.ts";
+import { pinEntry } from "../pod/pinned-path.ts";
 
 export type BlockingPipeFailureDetail =
   | { readonly code: "FifoUnusable"; readonly path: string }
@@ -27,11 +32,15 @@ const SYNCHRONOUS_WAIT_MS = 20;
 const POLL_MS = 0.03;
 const WAKE_AGAIN_MS = 5;
 
+const AS_READER = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
+
 const run = promisify(execFile);
 
 export class BlockingPipe {
   readonly path: string;
   readonly #keeper: number;
+  /** Empty once the pipe is closed, because the keeper's number may be another file's then. */
+  #keeperPath: string;
   readonly #enlarge: EnlargePipe;
   readonly #junk = Buffer.alloc(64 * 1024);
   readonly #sleepCell = new Int32Array(new SharedArrayBuffer(4));
@@ -42,6 +51,7 @@ export class BlockingPipe {
   private constructor(path: string, keeper: number, enlarge: EnlargePipe) {
     this.path = path;
     this.#keeper = keeper;
+    this.#keeperPath = `/proc/self/fd/${keeper}`;
     this.#enlarge = enlarge;
   }
 
@@ -49,8 +59,8 @@ export class BlockingPipe {
   static async create(path: string, mode: number, enlarge: EnlargePipe = () => -1): Promise<BlockingPipe> {
     releaseWriter(path);
     try {
-      await run("mkfifo", ["-m", mode.toString(8), path]);
-      return new BlockingPipe(path, openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), enlarge);
+      const keeper = await pinEntry(path).useUntilSettled((entry) => makeFifo(entry, mode));
+      return new BlockingPipe(path, keeper, enlarge);
     } catch (error) {
       const remedy = "the directory must exist, be writable and on a file system that takes FIFOs";
       throw new BlockingPipeFailure({ code: "FifoUnusable", path }, `no FIFO at ${path}: ${remedy}`, { cause: error });
@@ -62,7 +72,7 @@ export class BlockingPipe {
    * the pipe is small and cannot be enlarged, and none the first time.
    */
   fill(roomBytes: number): number {
-    const writer = openSync(this.path, constants.O_WRONLY | constants.O_NONBLOCK);
+    const writer = openSync(this.#keeperPath, constants.O_WRONLY | constants.O_NONBLOCK);
     try {
       if (this.#capacityBytes === 0) {
         this.#capacityBytes = writeUntilFull(writer, this.#junk);
@@ -90,7 +100,7 @@ export class BlockingPipe {
   /** Resolves when a writer has opened the FIFO, or when `wake` was called. Takes a thread of libuv's pool meanwhile. */
   opened(): Promise<void> {
     return new Promise((resolve, reject) => {
-      open(this.path, constants.O_RDONLY, (error, reader) => {
+      open(this.#keeperPath, constants.O_RDONLY, (error, reader) => {
         if (error !== null) {
           reject(error);
           return;
@@ -114,13 +124,9 @@ export class BlockingPipe {
     }
   }
 
-  /**
-   * Opens the FIFO through its descriptor, because its path is in the root of a pod and vanishes with the QEMU that was
-   * to write.
-   */
   wakeOnce(): void {
     try {
-      closeSync(openSync(`/proc/self/fd/${this.#keeper}`, constants.O_WRONLY | constants.O_NONBLOCK));
+      closeSync(openSync(this.#keeperPath, constants.O_WRONLY | constants.O_NONBLOCK));
     } catch {
       // The pipe is closed, so nobody waits any more.
     }
@@ -158,8 +164,9 @@ export class BlockingPipe {
   }
 
   close(): void {
+    this.#keeperPath = "";
     closeSync(this.#keeper);
-    removeIfThere(this.path);
+    removeEntry(this.path);
   }
 
   /** How many of the writer's bytes were read; 0 at the end of the file, -1 when it has to be waited for. */
@@ -183,23 +190,30 @@ export class BlockingPipe {
  */
 export function releaseWriter(path: string): void {
   try {
-    closeSync(openSync(path, constants.O_RDONLY | constants.O_NONBLOCK));
+    closeSync(pinEntry(path).use((entry) => openSync(entry, AS_READER)));
   } catch (error) {
-    if (isCode(error, "ENOENT")) {
-      return;
-    }
-    throw error;
-  }
-  removeIfThere(path);
-}
-
-function removeIfThere(path: string): void {
-  try {
-    unlinkSync(path);
-  } catch (error) {
-    if (!isCode(error, "ENOENT")) {
+    // ELOOP: a link has the name, and is removed like a FIFO.
+    if (!hasErrorCode(error, "ENOENT") && !hasErrorCode(error, "ELOOP")) {
       throw error;
     }
+  }
+  removeEntry(path);
+}
+
+/** Returns a reader of the new FIFO. */
+async function makeFifo(entry: string, mode: number): Promise<number> {
+  // Not `mkfifo -m`, which sets the mode by name afterwards. The child has none of our descriptors, so it is shown ours.
+  await run("mkfifo", [entry.replace(/^\/proc\/self\//, `/proc/${process.pid}/`)]);
+  const reader = openSync(entry, AS_READER);
+  try {
+    if (!fstatSync(reader).isFIFO()) {
+      throw new Error(`${entry} was replaced`);
+    }
+    fchmodSync(reader, mode);
+    return reader;
+  } catch (error) {
+    closeSync(reader);
+    throw error;
   }
 }
 
@@ -207,7 +221,7 @@ function readNow(descriptor: number, target: Buffer, at: number, size: number): 
   try {
     return readSync(descriptor, target, at, size, null);
   } catch (error) {
-    if (isCode(error, "EAGAIN")) {
+    if (hasErrorCode(error, "EAGAIN")) {
       return -1;
     }
     throw error;
@@ -221,13 +235,9 @@ function writeUntilFull(descriptor: number, junk: Buffer): number {
       bytes += writeSync(descriptor, junk);
     }
   } catch (error) {
-    if (!isCode(error, "EAGAIN")) {
+    if (!hasErrorCode(error, "EAGAIN")) {
       throw error;
     }
     return bytes;
   }
-}
-
-function isCode(error: unknown, code: string): boolean {
-  return typeof error === "object" && error !== null && "code" in error && error.code === code;
 }

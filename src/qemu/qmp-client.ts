@@ -20,7 +20,8 @@
  * before, with two thread hops for each; with it the whole batch is queued at once. And `yank` out of band is the only
  * command that still works while QEMU's main loop hangs in a disk request.
  */
-import { connect as connectSocket, type Socket } from "node:net";
+import { type Socket } from "node:net";
+import { connectPinned } from "../pod/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 import { type QmpCommandName, type QmpCommands, type QmpRequest } from "./qmp-commands.ts";
@@ -102,7 +103,7 @@ export class QmpClient {
   /** Connects, waits for the greeting and negotiates; all of it within the time given. */
   static async connect(path: string, options: { readonly connectTimeoutMs?: number } = {}): Promise<QmpClient> {
     const connectTimeoutMs = options.connectTimeoutMs ?? 5_000;
-    const client = new QmpClient(path, connectSocket({ path }));
+    const client = new QmpClient(path, connectPinned(path));
     const stopTimer = startLateTimer(connectTimeoutMs, () => {
       // A monitor that somebody else holds accepts the connection and stays silent.
       client.#end(`no greeting within ${connectTimeoutMs} ms (is another client connected to it?)`);

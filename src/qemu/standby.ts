@@ -19,10 +19,10 @@
  * `-global migration.send-configuration=off`; give `machineType` where that was not set, and the section is put in:
  * after the 8 bytes of magic and version, 0x07, the length of the name as a big-endian u32, the name.
  */
-import { readFileSync, rmSync } from "node:fs";
-import { connect, type Socket } from "node:net";
+import { type Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 import { Failure } from "../lib/failure.ts";
+import { connectPinned, readPinned, removeEntry } from "../pod/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { type QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
@@ -52,6 +52,8 @@ export type ResizedNode = { readonly node: string; readonly bytes: number };
 const LOAD_TIMEOUT_MS = 10_000;
 /** Five announcements within half a second: switches learn the new place of the guest's addresses from the first. */
 const ANNOUNCE = { initial: 20, max: 200, rounds: 5, step: 50 };
+/** A device state has 0.1 to 0.5 MiB. */
+const BOOT_STATE_BYTES_MAX = 64 * 1024 * 1024;
 const HEADER_BYTES = 8;
 const SECTION_CONFIGURATION = 0x07;
 /** The memory of the guest or of its display has at least this size; firmware, ROMs and tables are smaller. */
@@ -111,10 +113,10 @@ export class Standby {
    * guest's memory is looked at; the reset after it lays out what a boot needs (kernel, ACPI tables).
    */
   async boot(file: StateFile, options: ActivateOptions = {}): Promise<Activation> {
-    rmSync(file.own, { force: true });
+    removeEntry(file.own);
     await this.#qmp.execute("xen-save-devices-state", { filename: file.inQemu, live: false });
-    const state = readFileSync(file.own);
-    rmSync(file.own, { force: true });
+    const state = readPinned(file.own, BOOT_STATE_BYTES_MAX);
+    removeEntry(file.own);
     const loaded = await this.#load(state, options);
     const reset = waitForReset(this.#qmp);
     try {
@@ -264,7 +266,7 @@ function waitForReset(qmp: QmpClient): { readonly done: Promise<void>; readonly 
 
 function connectTo(path: string): Promise<Socket> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ path });
+    const socket = connectPinned(path);
     socket.once("error", reject);
     socket.once("connect", () => {
       socket.off("error", reject);

@@ -17,9 +17,9 @@
  * Tried with QEMU 7.2 and 10.0.
  */
 import { once } from "node:events";
-import { rmSync } from "node:fs";
-import { connect, type Socket } from "node:net";
+import { type Socket } from "node:net";
 import { Failure } from "../lib/failure.ts";
+import { connectPinned, removeEntry } from "../pod/pinned-files.ts";
 import { type QmpClient } from "./qmp-client.ts";
 
 export type NotedDisk = {
@@ -118,7 +118,7 @@ export class UnseenWrites {
     if (exports.some(({ id }) => id.startsWith(PREFIX))) {
       await this.#qmp.execute("nbd-server-stop", {}); // An engine that died while reading left the server running.
     }
-    rmSync(this.#socket.own, { force: true });
+    removeEntry(this.#socket.own);
     const address = { type: "unix", data: { path: this.#socket.inQemu } } as const;
     await this.#qmp.execute("nbd-server-start", { addr: address, "max-connections": 1 });
     try {
@@ -135,7 +135,7 @@ export class UnseenWrites {
       return runs;
     } finally {
       await this.#qmp.execute("nbd-server-stop", {});
-      rmSync(this.#socket.own, { force: true });
+      removeEntry(this.#socket.own);
     }
   }
 }
@@ -166,7 +166,7 @@ const CHUNK = { blockStatus: 5, isLast: 1 } as const;
 const BYTES_PER_REQUEST = 2 ** 31;
 
 async function readBitmap(path: string, exported: Exported): Promise<readonly Extent[]> {
-  const socket = connect({ path });
+  const socket = connectPinned(path);
   socket.setTimeout(READ_TIMEOUT_MS, () => socket.destroy(new Error("QEMU's NBD server does not answer")));
   try {
     await shakeHands(socket, exported);

@@ -1,8 +1,7 @@
 /** Who can freeze the file systems of a guest that runs on this node. */
-import { readFileSync, readlinkSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { findGuestAgentChannel } from "../../decide/node/guest-agent-channel.ts";
-import { messageOf } from "../../lib/failure.ts";
-import { resolveInRoot } from "../../lib/rooted-path.ts";
+import { nameInRoot } from "../../pod/pinned-path.ts";
 import { type FoundGuest, type QemuOrigin } from "../../protocol/assignment.ts";
 import { type FreezeTarget } from "../../protocol/recovery/freeze.ts";
 
@@ -26,12 +25,8 @@ export function findFreezeTarget(qemu: QemuOrigin, found: FoundGuest | undefined
   if (domain?.startsWith(`${namespace}_`) !== true) {
     return "its QEMU does not have the name that KubeVirt gives one";
   }
-  try {
-    const socketPath = resolveInRoot(found.qemuRoot, LAUNCHER_SOCKET, readLink);
-    return { tag: "launcher", socketPath, namespace, name: domain.slice(namespace.length + 1) };
-  } catch (error) {
-    return messageOf(error);
-  }
+  const socketPath = nameInRoot(found.qemuRoot, LAUNCHER_SOCKET);
+  return { tag: "launcher", socketPath, namespace, name: domain.slice(namespace.length + 1) };
 }
 
 /** libvirt starts QEMU with `-name guest=NAMESPACE_NAME,debug-threads=on`. */
@@ -41,13 +36,5 @@ function readDomainName(pid: number): string | undefined {
     return /^guest=([^,]+)/.exec(args[args.indexOf("-name") + 1] ?? "")?.[1];
   } catch {
     return undefined; // The process has ended.
-  }
-}
-
-function readLink(path: string): string | undefined {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return undefined;
   }
 }

@@ -10,8 +10,8 @@
  * A gRPC message is one byte that is 0 (not compressed), its length in four (big-endian), and protobuf.
  */
 import { connect as connectSession, constants, type ClientHttp2Session, type IncomingHttpHeaders } from "node:http2";
-import { connect } from "node:net";
 import { messageOf } from "../../lib/failure.ts";
+import { connectPinned } from "../../pod/pinned-files.ts";
 import { type FreezeTarget } from "../../protocol/recovery/freeze.ts";
 import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
 
@@ -108,7 +108,7 @@ export class LauncherClient implements Freezer {
   }
 
   #open(fail: (error: Error) => void): ClientHttp2Session {
-    const session = connectSession("http://launcher", { createConnection: () => connect(this.#socketPath) });
+    const session = connectSession("http://launcher", { createConnection: () => connectPinned(this.#socketPath) });
     session.on("error", fail);
     session.on("close", () => {
       if (this.#session === session) {

@@ -17,11 +17,12 @@
  * that are assigned; one that it has not keeps the guest from being protected. While the monitor of such a QEMU does not answer,
  * nobody knows whether it runs the guest, and adoption fails.
  */
-import { existsSync, lchownSync, mkdirSync, readFileSync, readdirSync, readlinkSync } from "node:fs";
+import { readFileSync, readdirSync } from "node:fs";
 import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QMP_PATH_IN_POD, qemuEnvironment, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
-import { resolveInRoot } from "../../lib/rooted-path.ts";
+import { makeDirectoryFor, readPinned, statPinned } from "../../pod/pinned-files.ts";
+import { nameInRoot, pinFile } from "../../pod/pinned-path.ts";
 import {
   type DiskAssignment,
   type FoundGuest,
@@ -40,6 +41,7 @@ import {
   readBootId,
   readEnvironment,
   readIdentity,
+  readLink,
   readUser,
   type ProcessIdentity,
 } from "../linux-process.ts";
@@ -83,6 +85,7 @@ const QEMU_PROGRAM = /^qemu-(kvm|system-[a-z0-9_]+)( \(deleted\))?$/;
 /** What libvirt keeps of each of its guests, as a user and as root (KubeVirt's gate Root); its state is the first thing in it. */
 const LIBVIRT_STATUS_DIRECTORIES = ["/var/run/libvirt/qemu/run", "/var/run/libvirt/qemu"];
 const LIBVIRT_STARTING = /<domstatus state='[a-z]+' reason='starting up'/;
+const LIBVIRT_STATUS_BYTES_MAX = 4 * 1024 * 1024;
 const FRESH_STATE: Readonly<Record<GuestShape, string>> = {
   primary: "prelaunch",
   standby: "inmigrate",
@@ -231,11 +234,7 @@ export class PodLauncher implements GuestLauncher {
 
   /** Makes the directory for the sockets and pipes that QEMU's user shares with us. An old pod may have it already. */
   #prepareDirectory(identity: ProcessIdentity): void {
-    const directory = resolveInRoot(rootOf(identity), SHARED_DIRECTORY_IN_POD, readLink);
-    const { uid, gid } = readUser(identity.pid) ?? { uid: 0, gid: 0 };
-    mkdirSync(directory, { recursive: true, mode: 0o700 });
-    // No symbolic link is followed, because QEMU owns the folder above.
-    lchownSync(directory, uid, gid);
+    makeDirectoryFor(rootOf(identity) + SHARED_DIRECTORY_IN_POD, readUser(identity.pid) ?? { uid: 0, gid: 0 });
   }
 
   async #readRunState({ identity }: PodQemu): Promise<string | undefined> {
@@ -306,11 +305,11 @@ export class PodLauncher implements GuestLauncher {
 
 const rootOf = ({ pid }: ProcessIdentity): string => `/proc/${pid}/root`;
 
-const qmpPathOf = (identity: ProcessIdentity): string => resolveInRoot(rootOf(identity), QMP_PATH_IN_POD, readLink);
+const qmpPathOf = (identity: ProcessIdentity): string => nameInRoot(rootOf(identity), QMP_PATH_IN_POD);
 
 /** No engine has had a QEMU that has no monitor yet, or that libvirt is still setting up. */
 const mayHaveRun = (identity: ProcessIdentity): boolean =>
-  isAlive(identity) && existsSync(qmpPathOf(identity)) && !isStartingUp(rootOf(identity));
+  isAlive(identity) && statPinned(qmpPathOf(identity)) !== undefined && !isStartingUp(rootOf(identity));
 
 function throwIfCancelled(guest: string, signal: AbortSignal): void {
   if (signal.aborted) {
@@ -324,15 +323,15 @@ function readShape(pid: number): GuestShape {
 
 /** Whether libvirt is still setting up a new QEMU, on a monitor of its own. Without libvirt nothing else does that. */
 function isStartingUp(root: string): boolean {
-  return LIBVIRT_STATUS_DIRECTORIES.map((path) => resolveInRoot(root, path, readLink))
+  return LIBVIRT_STATUS_DIRECTORIES.map((path) => root + path)
     .flatMap((directory) => listFiles(directory).map((file) => join(directory, file)))
     .filter((path) => path.endsWith(".xml"))
-    .some((path) => LIBVIRT_STARTING.test(readText(path)));
+    .some((path) => LIBVIRT_STARTING.test(readStatus(path)));
 }
 
 function listFiles(directory: string): readonly string[] {
   try {
-    return readdirSync(directory);
+    return pinFile(directory).use((path) => readdirSync(path));
   } catch {
     return [];
   }
@@ -346,10 +345,10 @@ function readText(path: string): string {
   }
 }
 
-function readLink(path: string): string | undefined {
+function readStatus(path: string): string {
   try {
-    return readlinkSync(path);
+    return readPinned(path, LIBVIRT_STATUS_BYTES_MAX).toString("utf8");
   } catch {
-    return undefined;
+    return "";
   }
 }

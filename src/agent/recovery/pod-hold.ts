@@ -5,32 +5,30 @@
  * The shim refuses libvirt's `cont` while its memory says that the guest may not run. The engine lifts that when it boots the guest.
  * A `cont` that comes another way shows in the run state.
  */
-import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
+import { closeSync, readSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { MAY_RUN, SHIM_LINK, SHIM_MAGIC, SHIM_VERSION, WORD } from "../../memory/shim-layout.ts";
 import { readRunState } from "../../net/monitor-question.ts";
+import { reopenDescriptor } from "../../pod/pinned-files.ts";
 import { type FoundGuest } from "../../protocol/assignment.ts";
-import { listDescriptors, readLinkText } from "./open-files.ts";
+import { listDescriptors } from "./open-files.ts";
 
-/** As in memory/shim-layout.ts, which an agent does not load. */
-const SHIM = { link: "/memfd:twinrun-shim (deleted)", magic: 0x4e525754, version: 2, mayRunOffset: 60, no: 1 } as const;
+const WORD_BYTES = Uint32Array.BYTES_PER_ELEMENT;
 const LOOK_MS = 1_000;
 const MONITOR_TIMEOUT_MS = 5_000;
 
 /** Without effect on a QEMU that lacks the shim of this release. */
 export function forbidRunning({ pid }: FoundGuest): void {
-  const [path] = listDescriptors(pid, SHIM.link);
-  if (path === undefined) {
+  const [path] = listDescriptors(pid, SHIM_LINK);
+  const fd = path === undefined ? undefined : reopenDescriptor(path, SHIM_LINK);
+  if (fd === undefined) {
     return;
   }
-  const fd = openSync(path, constants.O_RDWR | constants.O_NONBLOCK);
   try {
-    // QEMU may have given the number to another file meanwhile.
-    if (readLinkText(`/proc/self/fd/${fd}`) === SHIM.link) {
-      const head = new Uint32Array(2);
-      readSync(fd, head, 0, head.byteLength, 0);
-      if (head[0] === SHIM.magic && head[1] === SHIM.version) {
-        writeSync(fd, Uint32Array.of(SHIM.no), 0, Uint32Array.BYTES_PER_ELEMENT, SHIM.mayRunOffset);
-      }
+    const head = new Uint32Array(WORD.version + 1);
+    readSync(fd, head, 0, head.byteLength, 0);
+    if (head[WORD.magic] === SHIM_MAGIC && head[WORD.version] === SHIM_VERSION) {
+      writeSync(fd, Uint32Array.of(MAY_RUN.no), 0, WORD_BYTES, WORD.mayRun * WORD_BYTES);
     }
   } finally {
     closeSync(fd);

@@ -11,6 +11,7 @@ import { AgentHost, until } from "../../../test/fixtures/agent-host.ts";
 import { buildReport } from "../../../test/fixtures/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/guest-assignment.ts";
 import { LauncherPod } from "../../../test/fixtures/launcher-pod.ts";
+import { silentListener } from "../../../test/fixtures/silent-listener.ts";
 import { VaultBench } from "../../../test/fixtures/vault-bench.ts";
 import { helloOf } from "../../../test/fixtures/vault-peer.ts";
 import { present } from "../../lib/assert.ts";
@@ -121,14 +122,7 @@ async function startAgent(): Promise<void> {
     settings: { node, runDirectory, quorum: [], tls },
     program: programOf("../../../test/fixtures/fake-engine.ts"),
     launcher,
-    listener: {
-      reported: ignore,
-      changed: ignore,
-      engineEnded: ignore,
-      faulted: ignore,
-      repaired: ignore,
-      groupCutNews: ignore,
-    },
+    listener: silentListener,
     log: silentLog,
     onChanged: ignore,
     findOtherSite: () => couriers.findOtherSite(name),

@@ -14,7 +14,8 @@
  * must be closed to all others; NBD itself has no authentication here.
  */
 import { createServer, type Server, type Socket } from "node:net";
-import { rmSync } from "node:fs";
+import { removeEntry } from "../../pod/pinned-files.ts";
+import { type Pin, pinEntry } from "../../pod/pinned-path.ts";
 
 export interface MirrorExport {
   readonly name: string;
@@ -51,22 +52,28 @@ const EINVAL = 22;
 const NO_SPACE = 28;
 
 export class MirrorTarget {
-  readonly path: string;
+  /** Held for as long as the server listens, because closing the server removes the path that it was given. */
+  readonly #pin: Pin;
   readonly #server: Server;
   readonly #connections = new Set<Socket>();
   /** Counts connections that ended without notice, because a write may have been under way on them. */
   #cutCount = 0;
   #whenLeft: () => void = () => undefined;
 
-  private constructor(path: string, server: Server) {
-    this.path = path;
+  private constructor(pin: Pin, server: Server) {
+    this.#pin = pin;
     this.#server = server;
   }
 
+  get path(): string {
+    return this.#pin.name;
+  }
+
   static async listen(path: string, exports: readonly MirrorExport[], sink: MirrorSink): Promise<MirrorTarget> {
-    rmSync(path, { force: true });
+    removeEntry(path);
+    const pin = pinEntry(path);
     const server = createServer();
-    const target = new MirrorTarget(path, server);
+    const target = new MirrorTarget(pin, server);
     server.on("connection", (socket) => {
       target.#connections.add(socket);
       const connection = new MirrorConnection(socket, exports, sink);
@@ -81,8 +88,11 @@ export class MirrorTarget {
       server.once("error", reject);
       // Not chmod afterwards: in a folder that QEMU may write to, the name could lead to another file by then.
       const umask = process.umask(0o111);
-      server.listen(path, resolve);
+      server.listen(pin.path, resolve);
       process.umask(umask);
+    }).catch((error: unknown) => {
+      target.close();
+      throw pin.explain(error);
     });
     return target;
   }
@@ -101,7 +111,7 @@ export class MirrorTarget {
     for (const socket of this.#connections) {
       socket.destroy();
     }
-    rmSync(this.path, { force: true });
+    this.#pin.close();
   }
 }
 

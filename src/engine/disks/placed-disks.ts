@@ -1,4 +1,5 @@
 /** Where the disks that an assignment names are: in QEMU, and as a file or block device that this process can open. */
+import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { type DiskAssignment } from "../../protocol/assignment.ts";
 import { type MachineDisk } from "../../qemu/machine.ts";
 
@@ -7,7 +8,7 @@ export type PlacedDisk = {
   readonly id: string;
   /** What QEMU's block commands take for it; may differ between the sides. */
   readonly device: string;
-  /** The path under which this process can open the disk. */
+  /** This process's name for the disk. In a pod it has to be pinned for each use (pod/pinned-path.ts). */
   readonly path: string;
   /** The guest only reads the disk, so its content is copied once and not mirrored. */
   readonly isReadOnly: boolean;
@@ -44,7 +45,7 @@ export function placeDisks(
       continue;
     }
     const { id, device, isOfPod = false } = disk;
-    const found = findDisk(machine, device);
+    const found = findDisk(machine.disks, device);
     const path = found === undefined ? undefined : parseFilename(found.path);
     if (found === undefined || path === undefined) {
       missing.push(
@@ -66,48 +67,4 @@ export function placeDisks(
     });
   }
   return { disks, missing };
-}
-
-/** The disk of the device with this id. */
-export function findDisk(machine: { readonly disks: readonly MachineDisk[] }, device: string): MachineDisk | undefined {
-  return machine.disks.find(({ qdev }) => isDevice(qdev, device));
-}
-
-/**
- * Whether the path `qdev` names the device. It is /machine/peripheral/NAME/virtio-backend for a virtio device, and
- * /machine/peripheral/NAME for others.
- */
-function isDevice(qdev: string, device: string): boolean {
-  return (
-    qdev
-      .replace(/\/virtio-backend$/, "")
-      .split("/")
-      .at(-1) === device
-  );
-}
-
-/**
- * Returns the absolute path in a block node's file name; undefined if there is none. QEMU gives the name as JSON when a
- * plain name cannot express all of the node's options.
- */
-export function parseFilename(given: string): string | undefined {
-  if (!given.startsWith("json:")) {
-    return given.startsWith("/") ? given : undefined;
-  }
-  try {
-    return findFilename(JSON.parse(given.slice("json:".length)));
-  } catch {
-    return undefined;
-  }
-}
-
-function findFilename(node: unknown): string | undefined {
-  if (typeof node !== "object" || node === null) {
-    return undefined;
-  }
-  const { filename, file } = node as {
-    readonly filename?: unknown;
-    readonly file?: unknown;
-  };
-  return typeof filename === "string" && filename.startsWith("/") ? filename : findFilename(file);
 }

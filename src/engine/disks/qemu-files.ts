@@ -2,12 +2,13 @@
  * Translates paths for a QEMU that may have another root directory than this process, as it has in a pod.
  *
  * The sockets and pipes that both use are in one directory that QEMU's user may write to. It was made when this QEMU
- * was prepared for Twinrun. In a pod its path for this process, /proc/PID/root/..., is some bytes longer than QEMU's,
- * which matters because the path of a unix socket may have only 107 bytes.
+ * was prepared for Twinrun.
+ *
+ * What comes from here are names. The pod can change what they lead to, so each use has to pin them (pod/pinned-path.ts).
  */
-import { readlinkSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { resolveInRoot } from "../../lib/rooted-path.ts";
+import { statPinned } from "../../pod/pinned-files.ts";
+import { nameInRoot } from "../../pod/pinned-path.ts";
 import { type FoundGuest } from "../../protocol/assignment.ts";
 
 /** The paths of one file for this process and for QEMU. */
@@ -24,24 +25,15 @@ export class QemuFiles {
 
   /** A path of QEMU's as this process has to name it. */
   own(path: string): string {
-    return this.#root === "/" ? path : resolveInRoot(this.#root, path, readLink);
+    return nameInRoot(this.#root, path);
   }
 
   /** Whether what is at a path as {@link own} gives it is a regular file; it need not be there. */
   isFile(ownPath: string): boolean {
-    return statSync(ownPath, { throwIfNoEntry: false })?.isFile() === true;
+    return statPinned(ownPath)?.isFile() === true;
   }
 
   shared(name: string): SharedPath {
-    const inQemu = join(this.#sharedDirectory, name);
-    return { own: this.own(inQemu), inQemu };
-  }
-}
-
-function readLink(path: string): string | undefined {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return undefined;
+    return { own: join(this.own(this.#sharedDirectory), name), inQemu: join(this.#sharedDirectory, name) };
   }
 }

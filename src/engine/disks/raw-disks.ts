@@ -8,14 +8,15 @@
  * done anew.
  */
 import { constants } from "node:fs";
-import { open, rm, stat, statfs } from "node:fs/promises";
-import { dirname } from "node:path";
-import { messageOf } from "../../lib/failure.ts";
+import { open, stat, statfs, unlink } from "node:fs/promises";
+import { basename, dirname } from "node:path";
+import { hasErrorCode, messageOf } from "../../lib/failure.ts";
+import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
+import { pinEntry, pinFile } from "../../pod/pinned-path.ts";
 import { type DiskAssignment } from "../../protocol/assignment.ts";
 import { type Machine, type MachineDisk } from "../../qemu/machine.ts";
 import { type QmpClient } from "../../qemu/qmp-client.ts";
 import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../qemu/raw-node.ts";
-import { findDisk, parseFilename } from "./placed-disks.ts";
 
 /** How far the copy of a disk is. */
 export type RawProgress = (id: string, percent: number) => void;
@@ -57,7 +58,7 @@ function listFound(assigned: DiskAssignment, index: number, machine: Machine): r
   if (!("device" in assigned) || assigned.isOfPod !== true) {
     return [];
   }
-  const disk = findDisk(machine, assigned.device);
+  const disk = findDisk(machine.disks, assigned.device);
   return disk?.driver === "qcow2" && !disk.isReadOnly
     ? [{ id: assigned.id, device: assigned.device, index, disk }]
     : [];
@@ -70,7 +71,9 @@ async function makeRaw({ id, index, device, disk }: Found, context: Context): Pr
     throw new Error("its guest runs already; stop and start the guest");
   }
   await removeRawNode(qmp, index);
-  await createLike(files.own(pathOf(disk)), files.own(path), disk.bytes);
+  // A link in the image's place is replaced, not followed.
+  const ownPath = `${files.own(dirname(path))}/${basename(path)}`;
+  await createLike(files.own(pathOf(disk)), ownPath, disk.bytes);
   try {
     await addRawNode(qmp, { index, path, isDirect: disk.isDirect });
     if (machine.runState === "inmigrate") {
@@ -83,19 +86,29 @@ async function makeRaw({ id, index, device, disk }: Found, context: Context): Pr
     });
   } catch (error) {
     await removeRawNode(qmp, index).catch(() => undefined);
-    await rm(files.own(path), { force: true });
+    await pinEntry(ownPath).useUntilSettled(removeImage);
     throw error;
   }
 }
 
 const pathOf = ({ path }: MachineDisk): string => parseFilename(path) ?? path;
 
-/** Follows no symbolic link, because the folder belongs to the pod. */
+/** Unlike `removeEntry` it leaves the event loop free, because a large file takes long to remove. */
+async function removeImage(entry: string): Promise<void> {
+  await unlink(entry).catch((error: unknown) => {
+    if (!hasErrorCode(error, "ENOENT")) {
+      throw error;
+    }
+  });
+}
+
 async function createLike(model: string, path: string, bytes: number): Promise<void> {
   const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDWR } = constants;
-  const { uid, gid } = await stat(model);
-  await rm(path, { force: true });
-  const file = await open(path, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW, 0o640);
+  const { uid, gid } = await pinFile(model).useUntilSettled((pinned) => stat(pinned));
+  const file = await pinEntry(path).useUntilSettled(async (entry) => {
+    await removeImage(entry);
+    return open(entry, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW, 0o640);
+  });
   try {
     await file.truncate(bytes);
     await file.chown(uid, gid);
@@ -107,7 +120,9 @@ async function createLike(model: string, path: string, bytes: number): Promise<v
 /** Describes the disk's size and the free space for an error message; empty if they cannot be read. */
 async function readRoom({ disk }: Found, { files }: Context): Promise<string> {
   try {
-    const { bavail, bsize } = await statfs(dirname(files.own(pathOf(disk))));
+    const { bavail, bsize } = await pinFile(files.own(dirname(pathOf(disk)))).useUntilSettled((pinned) =>
+      statfs(pinned),
+    );
     const [size, room] = [disk.bytes, bavail * bsize].map((bytes) => Math.round(bytes / 2 ** 20));
     return `; it holds up to ${size} MiB, the pod's storage has room for ${room}: free some on the node, or use a volume (PVC)`;
   } catch {
