@@ -1,5 +1,5 @@
 /**
- * Keeps one guest's engine running; its QEMU comes from guest-supply.ts.
+ * Keeps one guest's engine running; its QEMU comes from guest-supply.ts, by way of boot-gate.ts.
  *
  *   starting --engine up--> running --engine ended--> waiting --backoff over--> running
  *                              |                                                  |
@@ -16,7 +16,6 @@
  * - `ended` and `released` outlive the agent (the files `ended.json` and `released.json` in the guest's run directory), not
  *   the host. A released guest's QEMU is nobody's business here, whatever becomes of it.
  */
-import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -46,7 +45,9 @@ import { type GroupCutNews, type GroupCutStep } from "../protocol/recovery/group
 import { type CourierReport, type Whereabouts } from "../protocol/recovery/order.ts";
 import { OTHER_SITE_FILE } from "../protocol/recovery/other-site-file.ts";
 import { type Log } from "../telemetry/log.ts";
+import { BootGate } from "./boot-gate.ts";
 import { type EngineEnded, EngineProcess, type EngineProgram } from "./engine-process.ts";
+import { stopEngine, type StopOrder } from "./engine-stop.ts";
 import { findFreezeTarget } from "./freeze/freeze-target.ts";
 import { GuestFreezer } from "./freeze/guest-freezer.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
@@ -54,6 +55,7 @@ import { GuestSupply } from "./launch/guest-supply.ts";
 import { type GuestTraffic } from "./link-meter.ts";
 import { type BootObstacle } from "./recovery/courier-supervisor.ts";
 import { keepStateFile, readStateFile, removeStateFile } from "./state-file.ts";
+import { SwitchoverRequests } from "./switchover-requests.ts";
 
 /** What every guest of this node shares. */
 export type NodeSettings = {
@@ -125,11 +127,8 @@ const LEFT_HELD =
   "the guest's pair is gone while its output is held: it runs on, but nothing of it can be seen; " +
   "protect it again, or delete its VirtualMachineInstance; to end protection in order delete the ProtectedVM";
 
-const SWITCHOVER_ANSWER_MS = 10_000;
 const ADOPT_RETRY_MS = 1_000;
 const FORK_RETRY_MS = 5_000;
-/** How long an engine gets after `keepGuest` to hear from the quorum and let go of QEMU, before it is killed. */
-const KEEP_GUEST_MS = 5_000;
 /** An engine reports at least every 5 s. One that is silent for this long hangs. */
 const ENGINE_SILENCE_MS_MAX = 30_000;
 /** An agent's first assignments may be those that it kept. For this long they may lack `recovery` without freeing the guest. */
@@ -142,6 +141,7 @@ export class GuestRunner {
   #supervision: Supervision = "starting";
   #engine: EngineProcess | undefined;
   readonly #supply: GuestSupply;
+  readonly #gate: BootGate;
   readonly #freezer: GuestFreezer;
   #isImpaired = false;
   /** The share of the links that the engine was last told. */
@@ -150,20 +150,15 @@ export class GuestRunner {
   #superseded: Extract<AgentMessage, { tag: "superseded" }> | undefined;
   /** The guest is to return from another site. The side that ran it here last boots it, and its disks come back before that. */
   #isToReturn = false;
-  #isBooting = false;
-  /** Set while the guest has a QEMU in a pod that must not run, because its disks are not back from another site. */
-  #podReturn: AbortController | undefined;
   #quorum: readonly Endpoint[];
   #report: EngineReport | undefined;
   #trouble: string | undefined;
-  /** Why the last boot was refused. An engine ends over that, and the next one reports before it asks again. */
-  #bootRefusal: string | undefined;
   #history = freshHistory;
   #restartsCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
   #restartAtOnce = false;
   #freeingTimer: NodeJS.Timeout | undefined;
-  readonly #switchovers = new Map<string, (answer: SwitchoverAnswer) => void>();
+  readonly #switchovers = new SwitchoverRequests();
   readonly #whenEngineEnded = new Set<() => void>();
 
   constructor(assignment: GuestAssignment, options: GuestRunnerOptions) {
@@ -180,6 +175,13 @@ export class GuestRunner {
       onTrouble: (trouble) => {
         this.#trouble = trouble;
       },
+    });
+    this.#gate = new BootGate({
+      supply: this.#supply,
+      isCurrent: (engine) => engine === this.#engine,
+      hasRecovery: () => this.#assignment.recovery !== undefined,
+      findOtherSite: options.findOtherSite,
+      onChanged: options.onChanged,
     });
     this.#freezer = new GuestFreezer({
       runDirectory: this.#runDirectory,
@@ -334,12 +336,12 @@ export class GuestRunner {
    * asks for a boot. The other side keeps to what it was told until the guest is back, so it cannot take over what it has of it.
    */
   #beginReturn(): boolean {
-    if (!this.#isToReturn || (!this.#isBooting && this.#report?.role !== "primary")) {
+    if (!this.#isToReturn || (!this.#gate.isBooting && this.#report?.role !== "primary")) {
       return false;
     }
     this.#isToReturn = false;
     this.#superseded = { tag: "superseded", by: null, reason: "" };
-    if (!this.#isBooting) {
+    if (!this.#gate.isBooting) {
       this.#log.warn({}, "the guest returns from another site: what is left of it here makes room");
       this.restartEngine(this.#assignment);
       void this.#supply.kill();
@@ -379,19 +381,7 @@ export class GuestRunner {
     if (this.#engine === undefined) {
       return Promise.resolve({ accepted: false, message: `no engine runs for ${this.#guest}; see its status` });
     }
-    const requestId = randomUUID();
-    return new Promise((resolve) => {
-      const answer = (given: SwitchoverAnswer): void => {
-        clearTimeout(timer);
-        this.#switchovers.delete(requestId);
-        resolve(given);
-      };
-      const timer = setTimeout(() => {
-        answer({ accepted: false, message: "the engine did not answer; look at the status before asking again" });
-      }, SWITCHOVER_ANSWER_MS);
-      this.#switchovers.set(requestId, answer);
-      this.#send({ tag: "switchover", requestId });
-    });
+    return this.#switchovers.ask(this.#engine);
   }
 
   /**
@@ -399,13 +389,10 @@ export class GuestRunner {
    * longer to copy among it.
    */
   stop(timeoutMs: number): Promise<void> {
-    return this.#stop(timeoutMs, { handOver: true, mayStay: true });
+    return this.#stop({ timeoutMs, handOver: true, mayStay: true });
   }
 
-  async #stop(
-    timeoutMs: number,
-    { handOver, mayStay }: { readonly handOver: boolean; readonly mayStay: boolean },
-  ): Promise<void> {
+  async #stop(order: StopOrder): Promise<void> {
     clearTimeout(this.#restartTimer);
     clearTimeout(this.#freeingTimer);
     this.#supervision = "stopping";
@@ -413,22 +400,7 @@ export class GuestRunner {
     const engine = this.#engine;
     if (engine !== undefined) {
       const ended = new Promise<void>((resolve) => this.#whenEngineEnded.add(resolve));
-      const kill = (): void => {
-        this.#log.warn({ timeoutMs }, "the engine did not stop in time; killing it");
-        engine.kill();
-      };
-      const keep = (): void => {
-        this.#log.warn(
-          { timeoutMs },
-          "the hand-over takes too long; the guest stays, and runs alone until the next agent",
-        );
-        engine.send({ tag: "keepGuest" });
-        timer = setTimeout(kill, KEEP_GUEST_MS);
-      };
-      let timer = setTimeout(mayStay ? keep : kill, timeoutMs);
-      engine.send({ tag: "stop", handOver });
-      await ended;
-      clearTimeout(timer);
+      await stopEngine(engine, ended, order, this.#log);
     }
     await this.#supply.settled;
     this.#supervision = "stopped";
@@ -442,7 +414,7 @@ export class GuestRunner {
     const { ownsGuests } = this.#options.launcher;
     const { outputMode, role } = this.#report ?? {};
     const isSeen = this.#supervision === "released" || outputMode === "open";
-    await this.#stop(timeoutMs, { handOver: ownsGuests, mayStay: false });
+    await this.#stop({ timeoutMs, handOver: ownsGuests, mayStay: false });
     // If the guest comes back here later, this state would be out of date.
     removeStateFile(this.#endedPath);
     removeStateFile(join(this.#runDirectory, DISK_FAULTS_FILE));
@@ -457,7 +429,7 @@ export class GuestRunner {
   /** To be called when the launcher saw this guest's QEMU die. */
   guestDied(pid: number): void {
     if (this.#supply.noteDeath(pid)) {
-      this.#podReturn?.abort();
+      this.#gate.noteQemuDeath();
       this.#send({ tag: "guestDied", pid });
     }
   }
@@ -483,7 +455,7 @@ export class GuestRunner {
       qemu: this.#supply.found ?? null,
       changePending: this.#supply.hasPendingChange,
       wantedShape: this.#supply.awaited ?? null,
-      trouble: this.#bootRefusal ?? this.#trouble ?? null,
+      trouble: this.#gate.refusal ?? this.#trouble ?? null,
       report: this.#report ?? null,
     };
   }
@@ -592,7 +564,7 @@ export class GuestRunner {
         this.#freezer.follow(message.wish);
         break;
       case "guestWanted":
-        void this.#provide(engine, message);
+        void this.#gate.provide(engine, message);
         break;
       case "killGuest":
         void this.#supply.kill((pid) => {
@@ -600,7 +572,7 @@ export class GuestRunner {
         });
         break;
       case "switchoverAnswered":
-        this.#switchovers.get(message.requestId)?.({ accepted: message.accepted, message: message.message });
+        this.#switchovers.noteAnswer(message.requestId, message);
         break;
       case "exiting":
         this.#log.info({ reason: message.reason, says: message.message }, "the engine leaves");
@@ -620,87 +592,6 @@ export class GuestRunner {
     }
   }
 
-  async #provide(engine: EngineProcess, { as, fresh }: Extract<EngineMessage, { tag: "guestWanted" }>): Promise<void> {
-    // A takeover wants no QEMU: one that waits as a standby goes on.
-    const isBoot = as === "primary";
-    this.#isBooting = isBoot && this.#assignment.recovery !== undefined;
-    let site: BootObstacle | undefined;
-    try {
-      site = isBoot ? await this.#options.findOtherSite() : undefined;
-    } catch (error) {
-      this.#refuseBoot(engine, messageOf(error));
-      return;
-    }
-    if (engine === this.#engine) {
-      this.#bootRefusal = undefined;
-      this.#provideUnless(site, engine, { as, fresh });
-    }
-  }
-
-  #refuseBoot(engine: EngineProcess, message: string): void {
-    if (engine === this.#engine) {
-      this.#isBooting = false;
-      this.#bootRefusal = message;
-      engine.send({ tag: "guestFailed", message });
-      this.#options.onChanged();
-    }
-  }
-
-  #provideUnless(
-    site: BootObstacle | undefined,
-    engine: EngineProcess,
-    { as, fresh }: { readonly as: GuestShape; readonly fresh: boolean },
-  ): void {
-    const bringBack = site?.bringBack;
-    this.#isBooting = bringBack !== undefined;
-    if (site !== undefined && bringBack === undefined) {
-      engine.send({ tag: "guestFailed", message: `${site.by} has started the guest at another site (${site.reason})` });
-      return;
-    }
-    this.#supply.provide({
-      as,
-      fresh,
-      isWanted: () => engine === this.#engine,
-      answer: (answer) => {
-        if (bringBack !== undefined && answer.tag === "guestFound") {
-          void this.#answerWhenBack(engine, answer, bringBack);
-        } else {
-          engine.send(answer);
-        }
-      },
-    });
-  }
-
-  /** If the disks do not come back the engine ends, and the QEMU with it. */
-  async #answerWhenBack(
-    engine: EngineProcess,
-    found: Extract<AgentMessage, { tag: "guestFound" }>,
-    bringBack: NonNullable<BootObstacle["bringBack"]>,
-  ): Promise<void> {
-    const podReturn = new AbortController();
-    this.#podReturn = podReturn;
-    try {
-      const isBack = await bringBack(found, podReturn.signal);
-      if (!isBack || podReturn.signal.aborted) {
-        throw new Error("the guest's return from another site was broken off");
-      }
-      this.#podReturn = undefined;
-      this.#isBooting = false;
-      engine.send(found);
-    } catch (error) {
-      engine.send({ tag: "guestFailed", message: messageOf(error) });
-    }
-  }
-
-  /** The next engine would open the disks of the QEMU that it finds, while a courier writes to them. */
-  #endPodReturn(): void {
-    if (this.#podReturn !== undefined) {
-      this.#podReturn.abort();
-      this.#podReturn = undefined;
-      void this.#supply.kill();
-    }
-  }
-
   #noteFault({ component, code, message, node }: Fault): void {
     const isAsked = component === "qemu" && this.#supply.wasFailed;
     if (!isAsked) {
@@ -712,14 +603,10 @@ export class GuestRunner {
     this.#keepRest(ended);
     this.#engine = undefined;
     this.#report = undefined;
-    this.#isBooting = false;
-    this.#supply.cancel();
-    this.#endPodReturn();
+    this.#gate.noteEngineEnd();
     this.#freezer.thaw();
     this.#options.listener.engineEnded(this.#guest, ended);
-    for (const answer of this.#switchovers.values()) {
-      answer({ accepted: false, message: "the engine ended before it answered" });
-    }
+    this.#switchovers.noteEngineEnd();
     if (!this.#restartAtOnce) {
       this.#noteEnd(ended);
     }
