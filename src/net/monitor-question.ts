@@ -1,6 +1,6 @@
 /**
- * One question to a QEMU that no engine holds yet, such as how far it is. Asking takes the monitor for a moment; whoever connects next
- * waits in its backlog. QEMU opens its monitor early and answers once its machine is built.
+ * One question to a QEMU that no engine holds yet, such as how far it is. Asking takes the monitor for a moment; whoever connects
+ * next waits in its backlog. QEMU opens its monitor early and answers once its machine is built.
  */
 import { connectPinned } from "../pod/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";

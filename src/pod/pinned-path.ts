@@ -130,7 +130,7 @@ export function nameInRoot(root: string, path: string): string {
 
 type Step = { readonly fd: number; readonly name: string };
 
-/** Returns an O_PATH descriptor, which the caller closes, of the file that is `path` to a process with that root. It is never a link. */
+/** Returns an O_PATH descriptor of the file that is `path` to a process with that root, never of a link. The caller closes it. */
 export function walkInRoot(root: string, path: string): Step {
   const walk = new Walk(root);
   try {
