@@ -9,6 +9,7 @@ import {
   encodeHashes,
   encodeVaultMessage,
   type FromVault,
+  HASHES_PER_FRAME_MAX,
   SECTOR_BYTES,
   type ToVault,
   type VaultFrame,
@@ -16,6 +17,8 @@ import {
 } from "../protocol/recovery/vault-wire.ts";
 import { type StoreLoan } from "./open-store.ts";
 import { summaryOf } from "./store/kept-point.ts";
+import { splitZeros } from "./store/open-disk.ts";
+import { GUEST_DISK_BYTES_MAX } from "./store/store-record.ts";
 import { type Hello, type PointShelf, type SeatedCourier } from "./point-shelf.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
@@ -165,8 +168,11 @@ export class CourierTalk {
   }
 
   async #writeZeros({ disk, runs }: Zeros): Promise<void> {
-    for (const { offset, bytes } of runs) {
-      await this.#loan.store.zero(disk, offset, bytes);
+    for (const run of runs) {
+      for (const { offset, bytes, tableBytes } of splitZeros(run)) {
+        await this.#checkRoom(tableBytes);
+        await this.#loan.store.zero(disk, offset, bytes);
+      }
     }
   }
 
@@ -185,6 +191,10 @@ export class CourierTalk {
   }
 
   async #sendHashes({ disk, firstGranule, count }: HashesWanted): Promise<void> {
+    // The answer waits in memory until the courier reads it.
+    if (count > HASHES_PER_FRAME_MAX) {
+      throw new VaultRefusal("BadRequest", `${count} hashes at a time; ask for ${HASHES_PER_FRAME_MAX} at most`);
+    }
     for (let done = 0; done < count; done += HASHES_AT_A_TIME) {
       const first = firstGranule + done;
       const hashes = await this.#loan.store.hashes(disk, first, Math.min(HASHES_AT_A_TIME, count - done));
@@ -283,6 +293,8 @@ function memoryOf(host: CourierHost, { name, points, memory, record: { site } }:
 
 /** A uid is the name of a folder. */
 const UID = /^[A-Za-z0-9][-\w.]{0,127}$/;
+/** The most that a site can be configured with. With more, the vault would never say that a guest's points are late. */
+const OBJECTIVE_SECONDS_MAX = 86_400;
 const YEAR_10000_MS = 253_402_300_800_000;
 const isTime = (ms: number): boolean => ms < YEAR_10000_MS;
 
@@ -299,8 +311,15 @@ function assertHello({ guest, disks, objectiveSeconds, nowMs }: Hello): void {
   if (disks.length === 0 || new Set(disks.map(({ id }) => id)).size < disks.length || !isWhole) {
     refuse(`disks must have at least one, each with an id of its own and a multiple of ${SECTOR_BYTES} bytes`);
   }
-  if (objectiveSeconds === 0 || !isTime(nowMs)) {
-    refuse("objectiveSeconds or nowMs is none");
+  const allBytes = disks.reduce((sum, { bytes }) => sum + bytes, 0);
+  if (allBytes > GUEST_DISK_BYTES_MAX) {
+    refuse(`disks have ${allBytes} bytes together, and a vault takes ${GUEST_DISK_BYTES_MAX} of a guest at most`);
+  }
+  if (objectiveSeconds === 0 || objectiveSeconds > OBJECTIVE_SECONDS_MAX) {
+    refuse(`objectiveSeconds must be from 1 to ${OBJECTIVE_SECONDS_MAX}, not ${objectiveSeconds}`);
+  }
+  if (!isTime(nowMs)) {
+    refuse(`nowMs is ${nowMs}, which is no time`);
   }
 }
 

@@ -216,10 +216,24 @@ describe("one site", () => {
       "BadRequest",
       "a uid is never used anew",
     ],
+    ["has a disk that no layer can hold", "hamburg", helloOf("private", 2 ** 52), "BadRequest", "bytes together"],
+    [
+      "wants its points never to be late",
+      "hamburg",
+      helloOf("private", diskBytes, { objectiveSeconds: 2 ** 40 }),
+      "BadRequest",
+      "objectiveSeconds must be",
+    ],
     ["has no disk", "hamburg", helloOf("y", diskBytes, { disks: [] }), "BadRequest", "disks must have at least one"],
   ])("is told what is wrong when it %s", async (...[, site, hello, code, says]) => {
     const courier = await bench.connect("site", site);
     expect(await courier.ask(hello, "refused")).toMatchObject({ code, message: expect.stringContaining(says) });
+  });
+
+  test("is not given more hashes at a time than fit into a frame", async () => {
+    const courier = await greet("hamburg", helloOf("private", diskBytes));
+    const refused = await courier.ask({ tag: "hashesWanted", disk: 0, firstGranule: 0, count: 2 ** 30 }, "refused");
+    expect(refused.message).toContain("hashes at a time");
   });
 
   test("has no more guests and no more room than it is given", async () => {

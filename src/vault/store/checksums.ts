@@ -3,13 +3,16 @@
  *
  * Format: `checksums/CCCC-NNNNNNNNNN` has for disk CCCC and point NNNNNNNNNN 16 bytes a granule of 64 KiB, in the order of the
  * disk: half of the SHA-256 of the granule as the point shows it, 16 bytes 0xff for zeros. 16 zero bytes, which are holes of
- * the file mostly, say that the point did not change that granule. Where the file is missing the next verification makes it.
+ * the file mostly, say that the point did not change that granule. A missing file is made by early-hashing.ts, or by the next
+ * verification.
  */
+import { randomUUID } from "node:crypto";
 import { mkdir, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { HASH_BYTES } from "../../protocol/recovery/vault-wire.ts";
 import { isFile, listWholeFiles, removeBroken, removeDurably } from "./durable-files.ts";
 import { parseLayerFile } from "./layer-file.ts";
+import { HASHED_BYTES } from "./open-disk.ts";
 import { type PointManifest } from "./point-manifest.ts";
 
 /** The hashes of consecutive granules of a disk. */
@@ -18,7 +21,8 @@ export type GranuleHashes = { readonly firstGranule: number; readonly hashes: Bu
 const FOLDER = "checksums";
 const NOTHING = Buffer.alloc(HASH_BYTES);
 const OF_ZEROS = Buffer.alloc(HASH_BYTES, 0xff);
-const READ_BYTES = 64 * 1024;
+const READ_BYTES = 256 * 1024;
+const HOLE = Buffer.alloc(4096);
 
 /** The files of a point, one a disk, in the order of its disks. */
 export function listChecksumFiles(directory: string, { number, disks }: PointManifest): readonly string[] {
@@ -36,23 +40,31 @@ export async function openChecksums(directory: string, points: readonly PointMan
 }
 
 export async function writeChecksums(path: string, parts: AsyncIterable<GranuleHashes>): Promise<void> {
-  const file = await open(`${path}.new`, "w", 0o600);
+  const newPath = `${path}.${randomUUID()}.new`; // A verification may hash a point that is being hashed already.
+  const file = await open(newPath, "w", 0o600);
   try {
     for await (const { firstGranule, hashes } of parts) {
       const slots = replaceHashes(hashes, NOTHING, OF_ZEROS);
       await file.write(slots, 0, slots.length, firstGranule * HASH_BYTES);
     }
     await file.sync();
+  } catch (error) {
+    await rm(newPath, { force: true });
+    throw error;
   } finally {
     await file.close();
   }
-  await rename(`${path}.new`, path);
+  await rename(newPath, path);
 }
 
 /** What the file says, as {@link writeChecksums} was given it; the parts may be cut elsewhere. */
 export async function* readChecksums(path: string): AsyncGenerator<GranuleHashes> {
   for await (const { at, slots } of readSlots(path)) {
     for (let start = 0; start < slots.length; start += HASH_BYTES) {
+      if (start % HOLE.length === 0 && HOLE.equals(slots.subarray(start, start + HOLE.length))) {
+        start += HOLE.length - HASH_BYTES; // Most of the file of a large disk is holes.
+        continue;
+      }
       const end = findNothing(slots, start);
       if (end > start) {
         const hashes = replaceHashes(slots.subarray(start, end), OF_ZEROS, NOTHING);
@@ -80,7 +92,8 @@ export async function hasChecksum(path: string, granule: number): Promise<boolea
 
 /**
  * Gives a point the checksums of the older points that are merged into it. If any file is missing for a disk, the point
- * has no checksums for that disk afterwards.
+ * has no checksums for that disk afterwards. Nor has it if the disk has grown from the middle of a granule, whose hash was that
+ * of a part.
  */
 export async function joinChecksums(
   directory: string,
@@ -88,11 +101,16 @@ export async function joinChecksums(
   into: PointManifest,
 ): Promise<void> {
   const older = merged.flatMap((point) => listChecksumFiles(directory, point));
-  for (const path of listChecksumFiles(directory, into)) {
+  const olderDisks = merged.flatMap(({ disks }) => disks);
+  for (const [index, path] of listChecksumFiles(directory, into).entries()) {
+    const disk = into.disks[index];
+    const hasGrown = olderDisks.some(
+      ({ id, bytes }) => id === disk?.id && bytes < disk.bytes && bytes % HASHED_BYTES !== 0,
+    );
     const chainPart = path.slice(0, path.lastIndexOf("-"));
     const files = [...older.filter((file) => file.startsWith(`${chainPart}-`)), path];
     const isThere = await Promise.all(files.map(isFile));
-    if (isThere.includes(false)) {
+    if (hasGrown || isThere.includes(false)) {
       await removeDurably(isThere.at(-1) === true ? [path] : []);
     } else if (files.length > 1) {
       await writeChecksums(path, joinParts(files));

@@ -1,9 +1,19 @@
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { silentLog } from "../../telemetry/log.ts";
 import { GuestStore, type StoreOptions } from "./guest-store.ts";
 import { DEFAULT_RETENTION } from "../../../test/fixtures/vault-retention.ts";
@@ -108,6 +118,45 @@ async function refusalOf(attempt: Promise<unknown>): Promise<unknown> {
     (cause: unknown) => cause as Error,
   );
   return `${error.name}: ${error.message}`;
+}
+
+function editRecord(old: string, by: string): void {
+  const path = join(folder, "store.json");
+  writeFileSync(path, readFileSync(path, "utf8").replace(old, by));
+}
+
+/** Changes some letters of a text in the layer that holds it. */
+function damage(text: string): void {
+  for (const file of readdirSync(join(folder, "layers"))) {
+    const bytes = readFileSync(join(folder, "layers", file));
+    if (bytes.includes(text + text)) {
+      bytes.write(text.toUpperCase(), bytes.indexOf(text + text));
+      writeFileSync(join(folder, "layers", file), bytes);
+    }
+  }
+}
+
+async function waitForHashes(point: number): Promise<void> {
+  const path = join(folder, "checksums", `0002-${String(point).padStart(10, "0")}`);
+  for (const endMs = Date.now() + 10_000; !existsSync(path) && Date.now() < endMs;) {
+    await sleep(10);
+  }
+}
+
+async function onVolume(mebibytes: number, act: () => Promise<void>): Promise<void> {
+  mkdirSync(folder);
+  execFileSync("mount", ["-t", "tmpfs", "-o", `size=${mebibytes}m`, "tmpfs", folder]);
+  try {
+    await act();
+    await store.close();
+  } finally {
+    execFileSync("umount", ["--lazy", folder]);
+  }
+}
+
+/** Fills the volume with another file, but for so many bytes. */
+async function leaveFree(bytes: number): Promise<void> {
+  writeFileSync(join(folder, "other"), Buffer.alloc((await store.room()).freeBytes - bytes));
 }
 
 describe("a store", () => {
@@ -317,6 +366,93 @@ describe("a store", () => {
     ]);
   });
 
+  test("finds damage to hourly and daily points from before its first verification", async () => {
+    await openStore({ retention: { ...optionsOf().retention, hourlyMs: 24 * 60 * MINUTE_MS } });
+    await write(0, 0, Buffer.alloc(65536, "first"));
+    await waitForHashes(await keep());
+    await write(0, MIB, Buffer.alloc(65536, "passing")); // Its point is merged into the next hourly one.
+    await keep();
+    uptimeMs += 60 * MINUTE_MS;
+    await write(0, 0, randomBytes(65536));
+    const hourly = await keep();
+    uptimeMs += 5 * MINUTE_MS;
+    const newest = await keep();
+    await waitForHashes(hourly);
+    await store.close();
+    damage("first");
+    damage("passing");
+    await openStore();
+    const problem = `disk root: the 64 KiB at ${MIB} are not what was kept`;
+    expect((await store.verify(() => undefined)).badPoints).toEqual([
+      { number: 1, problem: "disk root: the 64 KiB at 0 are not what was kept" },
+      { number: hourly, problem },
+      { number: newest, problem },
+    ]);
+  });
+
+  test("does not take a disk that has grown for a damaged one", async () => {
+    await openStore();
+    await write(1, MIB, randomBytes(512));
+    await keep();
+    await store.setDisks([
+      { id: "root", bytes: 4 * MIB },
+      { id: "data", bytes: 2 * MIB },
+    ]);
+    uptimeMs += 2 * MINUTE_MS;
+    await keep();
+    await store.verify(() => undefined);
+    uptimeMs += MINUTE_MS;
+    await keep();
+    await store.tidy();
+    expect(numbers()).toEqual([3, 2]);
+    expect((await store.verify(() => undefined)).badPoints).toEqual([]);
+  });
+
+  test("keeps its disks and points when it cannot have other disks", async () => {
+    await openStore();
+    await keepMany(1);
+    const root = { id: "root", bytes: 8 * MIB };
+    expect(await refusalOf(store.setDisks([{ id: "root", bytes: 2 ** 52 }]))).toMatch(/^StoreOptions: .*at most/);
+    const blocker = join(folder, "layers", "0003-0000000002.qcow2");
+    mkdirSync(blocker);
+    expect(await refusalOf(store.setDisks([root, { id: "more", bytes: MIB }]))).toMatch(/^StoreBroken/);
+    await store.close();
+    rmSync(blocker, { recursive: true });
+    await openStore();
+    expect(store.disks).toEqual(optionsOf().disks);
+    await keepMany(1);
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("opens although its record names sizes that no layer can have", async () => {
+    await openStore();
+    await keepMany(1);
+    await store.close();
+    editRecord(`"bytes": ${4 * MIB}`, `"bytes": ${2 ** 52}`);
+    editRecord('"disks": [', `"disks": [{ "id": "more", "bytes": ${2 ** 52}, "chain": 7 },`);
+    await openStore();
+    expect(await listChanged()).toEqual([]);
+    expect(await store.setDisks(optionsOf().disks ?? [])).toEqual([]);
+    await keepMany(1);
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("keeps the points of a guest that has had 10,000 disks", async () => {
+    await openStore();
+    await store.close();
+    editRecord('"nextChain": 3', '"nextChain": 9999');
+    await openStore();
+    await store.setDisks(store.disks, true);
+    await write(1, 0, randomBytes(4096));
+    await keepMany(7);
+    await store.tidy();
+    await store.close();
+    await openStore();
+    expect(numbers()).not.toContain(1);
+    expect(store.basePoint?.number).toBe(7);
+    expect(await listChanged()).toEqual([]);
+  });
+
   test("encrypts with a key file, which stock tools take as well", async () => {
     const keyFile = join(directory, "key");
     writeFileSync(keyFile, randomBytes(48).toString("base64"));
@@ -404,4 +540,47 @@ test("a full volume costs no point, and takes new ones as soon as it has room", 
   } finally {
     execFileSync("umount", ["--lazy", folder]);
   }
+});
+
+describe("a nearly full volume", () => {
+  const options = { reserveBytes: 0, retention: { ...optionsOf().retention, recentMax: 10 } };
+
+  /** Keeps a point with 3 MiB of new data, and two small ones. Then lets all expire, with one MiB of room. */
+  async function expireLargePoint(): Promise<void> {
+    await write(0, MIB, randomBytes(3 * MIB));
+    await keep();
+    await keepMany(2);
+    await store.tidy();
+    await leaveFree(MIB);
+    uptimeMs += 60 * MINUTE_MS;
+    await store.makeRoom();
+  }
+
+  test("merges what fits, also behind points that do not", () =>
+    onVolume(24, async () => {
+      await openStore(options);
+      await store.zero(0, 0, 4 * MIB); // The layer has all of the disk then, but no room for any of it.
+      await keep();
+      await expireLargePoint();
+      expect(numbers()).toEqual([4, 3, 1]);
+      expect(readdirSync(join(folder, "layers"))).toHaveLength(2 * 4);
+      expect(await listChanged()).toEqual([]);
+    }));
+
+  test("merges a large layer that overwrites the one below", () =>
+    onVolume(24, async () => {
+      await openStore(options);
+      await write(0, MIB, randomBytes(3 * MIB));
+      await keep();
+      await expireLargePoint();
+      expect(numbers()).toEqual([4, 3]);
+      expect((await store.room()).freeBytes).toBeGreaterThan(3 * MIB);
+      expect(await listChanged()).toEqual([]);
+    }));
+
+  test("refuses zeros before their tables use the room that merging needs", () =>
+    onVolume(128, async () => {
+      await openStore({ reserveBytes: 126 * MIB, disks: [{ id: "root", bytes: 2 ** 40 }] });
+      expect(await refusalOf(store.zero(0, 0, 2 ** 40))).toMatch(/^StoreFull: .*that merging needs/);
+    }));
 });

@@ -26,14 +26,14 @@ import { Housekeeping } from "./housekeeping.ts";
 import { type KeptPoint, type NewPoint, type PointTest, type StoredDisk } from "./kept-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { type DiskPart, NBD_REQUEST_BYTES_MAX, NbdFailure } from "./nbd-client.ts";
-import { checkRange, hashDiskGranules, type OpenDisk } from "./open-disk.ts";
+import { checkRange, hashDiskGranules, type OpenDisk, splitZeros } from "./open-disk.ts";
 import { PointFiles, readPointManifests } from "./point-files.ts";
 import { moveLayers, type PointManifest, type StoreRecord, toKeptPoint } from "./point-manifest.ts";
 import { checkRetention, decideTier, type Retention } from "./retention.ts";
 import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
 import { type PassStep, StorageDaemon } from "./storage-daemon.ts";
 import { findLayers, type LayerExport, StoreLayers, throwFirst, type WriteHold } from "./store-layers.ts";
-import { provideStoreRecord, withStoredDisks, writeStoreRecord } from "./store-record.ts";
+import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
 import { verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
@@ -133,11 +133,12 @@ export class GuestStore {
    */
   static async open(directory: string, options: StoreOptions): Promise<GuestStore> {
     checkRetention(options.retention);
-    const { record, keyFile } = await provideStoreRecord(directory, options).catch(rethrow);
+    const { record: written, keyFile } = await provideStoreRecord(directory, options).catch(rethrow);
     const daemon = await StorageDaemon.start(directory, keyFile);
     try {
       const points = await PointFiles.open(directory);
-      const found = await findLayers(directory, record.disks, points.all);
+      const found = await findLayers(directory, written.disks, points.all);
+      const record = await withPossibleSizes(directory, written, found.chains);
       for (const { number, disks } of points.all) {
         if (disks.some(({ layer }) => found.moved.has(layer))) {
           await points.change(number, (point) => moveLayers(point, found.moved));
@@ -208,8 +209,14 @@ export class GuestStore {
   /** Resolves when there is room for more. */
   async zero(disk: number, offset: number, bytes: number): Promise<void> {
     const open = this.#openDisk(disk);
-    open.zero(offset, bytes);
-    await open.writes.room();
+    checkRange(open, offset, bytes);
+    for (const part of splitZeros({ offset, bytes })) {
+      this.#openDisk(disk).zero(part.offset, part.bytes);
+      if (!this.#room.take(part.tableBytes)) {
+        await this.#checkRoom();
+      }
+      await open.writes.room();
+    }
   }
 
   /** Hashes what the disk holds now: 16 bytes for each granule of 64 KiB (see vault-wire.ts). Holes are not read. */
@@ -238,12 +245,26 @@ export class GuestStore {
       const record = withStoredDisks(isRenewed ? { ...this.#record, disks: [] } : this.#record, disks);
       const old = this.#record;
       if (JSON.stringify(record.disks) !== JSON.stringify(old.disks)) {
-        await writeStoreRecord(this.#directory, record);
-        this.#record = record;
-        await this.#layers.setDisks(record.disks);
+        await this.#changeDisks(record);
       }
       return record.disks.filter(({ chain }) => chain >= old.nextChain).map(({ id }) => id);
     });
+  }
+
+  /**
+   * The record follows the layers, so it never names disks that cannot be had. After a failure or a kill in between, the next
+   * opening brings the layers back to the old record.
+   */
+  async #changeDisks(record: StoreRecord): Promise<void> {
+    try {
+      await this.#layers.setDisks(record.disks);
+      await writeStoreRecord(this.#directory, record);
+    } catch (error) {
+      const says = `the disks were not changed: ${String(error)}; look at the store's volume, then open the store again`;
+      this.#refusal = new VaultStoreFailure("StoreBroken", says, error);
+      throw this.#refusal;
+    }
+    this.#record = record;
   }
 
   /** Holds the point against retention until it is closed. */

@@ -8,11 +8,13 @@ import { type Log } from "../../telemetry/log.ts";
 import { firstWithin } from "../../telemetry/sleep.ts";
 import { joinChecksums, removeChecksums } from "./checksums.ts";
 import { isFile } from "./durable-files.ts";
+import { EarlyHashing } from "./early-hashing.ts";
 import { type FreeRoom } from "./free-room.ts";
 import { type LayerDrop, type LayerMerge } from "./layer-chains.ts";
+import { measureMerge } from "./merge-room.ts";
 import { type PointFiles } from "./point-files.ts";
 import { moveLayers, type PointManifest } from "./point-manifest.ts";
-import { listExpired, type Retention } from "./retention.ts";
+import { listExpired, listSettled, type Retention } from "./retention.ts";
 import { type PassStep } from "./storage-daemon.ts";
 import { type StoreLayers } from "./store-layers.ts";
 
@@ -35,6 +37,7 @@ export class Housekeeping {
   readonly #parts: HousekeepingParts;
   /** The number of readers of each point. */
   readonly #holds = new Map<number, number>();
+  readonly #hashing: EarlyHashing;
   #running: Promise<void> | undefined;
   /** The number of callers that wait for the merge under way to end. */
   #interrupts = 0;
@@ -44,6 +47,18 @@ export class Housekeeping {
 
   constructor(parts: HousekeepingParts) {
     this.#parts = parts;
+    this.#hashing = new EarlyHashing({
+      ...parts,
+      hold: (point) => {
+        this.#count(point, 1);
+        return () => {
+          this.#count(point, -1);
+        };
+      },
+      whenHashed: () => {
+        this.start();
+      },
+    });
   }
 
   /** Starts merging in the background. What fails is tried again after the next point. */
@@ -98,6 +113,7 @@ export class Housekeeping {
   async end(): Promise<void> {
     this.#isOver = true;
     await this.#interrupt();
+    await this.#hashing.stop();
   }
 
   async #interrupt(): Promise<void> {
@@ -124,27 +140,67 @@ export class Housekeeping {
 
   async #tidy(fullAtMs: number | undefined): Promise<void> {
     const { points, retention, isNeeded, log } = this.#parts;
+    const isFull = fullAtMs !== undefined;
+    if (isFull) {
+      await this.#hashing.stop(); // It holds a point that may have to go now.
+    }
     await this.#forgetOverlays();
     await this.#mergeAll();
     const nowMs = fullAtMs ?? points.all.at(-1)?.ranMs ?? 0;
-    const isFull = fullAtMs !== undefined;
     const all = points.all.map((point) => (isNeeded(point.id) ? { ...point, lockedForMs: Infinity } : point));
+    const tooLarge: number[] = [];
     for (const row of listExpired(all, retention, { nowMs, inUseNumber: this.#inUseNumber, isFull })) {
-      const isGoing = (number: number): boolean => row.includes(number);
-      if (!this.#mayGoOn || Math.min(...row) <= this.#inUseNumber) {
-        return;
-      }
-      if (!(await this.#fits(this.#plan(isGoing)))) {
-        log.warn({ points: row }, "the volume has too little room to merge points that are not needed any more");
-        return;
-      }
-      const going = points.all.filter(({ number }) => isGoing(number));
-      await this.#joinChecksums(going);
-      await points.remove(row);
-      await removeChecksums(this.#parts.directory, going);
-      await this.#parts.passStep("pointsExpired");
-      await this.#mergeAll();
+      tooLarge.push(...(await this.#expire(row)));
     }
+    if (tooLarge.length > 0) {
+      log.warn({ points: tooLarge }, "the volume has too little room to merge points that are not needed any more");
+    }
+    if (!isFull && this.#mayGoOn) {
+      await this.#hashing.startNext(listSettled(points.all, retention));
+    }
+  }
+
+  /**
+   * Merges a row of points into the next one. If there is no room for that, they are tried one by one, so that one large layer
+   * does not keep all others. Returns the points for which there is no room.
+   */
+  async #expire(row: readonly number[]): Promise<readonly number[]> {
+    const { points, directory, passStep } = this.#parts;
+    const going = points.all.filter(({ number }) => row.includes(number));
+    const isFree = (): boolean => this.#mayGoOn && Math.min(...row) > this.#inUseNumber;
+    const fits = isFree() && (await this.#fitsWithout(going));
+    if (!isFree()) {
+      return [];
+    }
+    if (!fits) {
+      return row.length === 1 ? row : this.#expireEach(row);
+    }
+    await this.#joinChecksums(going);
+    await points.remove(row);
+    await removeChecksums(directory, going);
+    await passStep("pointsExpired");
+    await this.#mergeAll();
+    return [];
+  }
+
+  async #expireEach(row: readonly number[]): Promise<readonly number[]> {
+    const tooLarge: number[] = [];
+    for (const number of row) {
+      tooLarge.push(...(await this.#expire([number])));
+    }
+    return tooLarge;
+  }
+
+  /** Whether there is room for each merge that follows when these points go. They are done one after the other. */
+  async #fitsWithout(going: readonly PointManifest[]): Promise<boolean> {
+    const files = new Set(going.flatMap(({ disks }) => disks.map(({ layer }) => layer)));
+    for (const plan of this.#plan((number) => going.some((point) => point.number === number))) {
+      const isTheirs = plan.tag === "merge" && [plan.base, ...plan.merged].some((file) => files.has(file));
+      if (isTheirs && !(await this.#fits(plan))) {
+        return false;
+      }
+    }
+    return true;
   }
 
   async #joinChecksums(going: readonly PointManifest[]): Promise<void> {
@@ -157,8 +213,8 @@ export class Housekeeping {
 
   async #mergeAll(): Promise<void> {
     while (this.#mayGoOn) {
-      const plan = this.#plan(() => false);
-      if (plan === undefined || !(await this.#fits(plan))) {
+      const plan = await this.#findFitting();
+      if (plan === undefined) {
         return;
       }
       if (plan.tag === "drop") {
@@ -167,6 +223,15 @@ export class Housekeeping {
         await this.#merge(plan);
       }
     }
+  }
+
+  async #findFitting(): Promise<LayerMerge | LayerDrop | undefined> {
+    for (const plan of this.#plan(() => false)) {
+      if (plan.tag === "drop" || (await this.#fits(plan))) {
+        return plan;
+      }
+    }
+    return undefined;
   }
 
   async #merge(plan: LayerMerge): Promise<void> {
@@ -190,7 +255,7 @@ export class Housekeeping {
     await passStep("layersRemoved");
   }
 
-  #plan(isGoing: (point: number) => boolean): LayerMerge | LayerDrop | undefined {
+  #plan(isGoing: (point: number) => boolean): readonly (LayerMerge | LayerDrop)[] {
     const { layers, points } = this.#parts;
     const layersOf = (isMeant: (number: number) => boolean): ReadonlySet<string> =>
       new Set(
@@ -204,12 +269,11 @@ export class Housekeeping {
   }
 
   /** Whether there is room for a merge, which copies what the merged layers hold before they are removed. */
-  async #fits(plan: LayerMerge | LayerDrop | undefined): Promise<boolean> {
-    if (plan?.tag !== "merge") {
-      return true;
-    }
-    const { freeBytes, reserveBytes } = await this.#parts.room.measure();
-    return (await this.#parts.layers.storedBytes(plan.merged)) <= freeBytes + reserveBytes;
+  async #fits(plan: LayerMerge): Promise<boolean> {
+    const { layers, room } = this.#parts;
+    const { freeBytes, reserveBytes } = await room.measure();
+    const roomBytes = freeBytes + reserveBytes;
+    return (await layers.storedBytes(plan.merged)) <= roomBytes || (await measureMerge(layers, plan)) <= roomBytes;
   }
 
   /** The youngest point that somebody reads; 0: none. */

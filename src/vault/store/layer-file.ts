@@ -6,8 +6,8 @@
  * encrypted one would take seconds, because LUKS measures the processor first. So all layers of a store have one LUKS master
  * key.
  *
- * All names are of one length. A merge that gives a layer another backing file changes a few digits within one sector, which a
- * loss of power leaves as they were or as they are to be.
+ * All names of a chain are of one length. A merge that gives a layer another backing file changes a few digits within one sector,
+ * which a loss of power leaves as they were or as they are to be.
  */
 import { execFile } from "node:child_process";
 import { copyFile, open, rename } from "node:fs/promises";
@@ -21,7 +21,8 @@ export type LayerHeader = { readonly bytes: number; readonly backing: string | n
 /** The id of the secret with the store's key, wherever QEMU's programs open a layer. */
 export const KEY_ID = "twinrun-vault";
 
-const LAYER_NAME = /\d{4}-\d{10}[.]qcow2/;
+/** The number of a chain has more than four digits once a guest has had 10,000 disks. */
+const LAYER_NAME = /(\d{4,})-(\d{10})[.]qcow2/;
 const MAGIC = 0x514649fb;
 const HEADER_BYTES = 32;
 const BACKING_LENGTH_MAX = 1023;
@@ -40,9 +41,8 @@ export const layerFile = (chain: number, number: number): string =>
 
 /** Undefined for a file that is no layer. */
 export function parseLayerFile(file: string): { readonly chain: number; readonly number: number } | undefined {
-  return new RegExp(`^${LAYER_NAME.source}$`).test(file)
-    ? { chain: Number(file.slice(0, 4)), number: Number(file.slice(5, 15)) }
-    : undefined;
+  const found = LAYER_NAME.exec(file);
+  return found?.[0] === file ? { chain: Number(found[1]), number: Number(found[2]) } : undefined;
 }
 
 /**

@@ -19,6 +19,9 @@ export class NbdFailure extends Failure<NbdFailureDetail> {
 
 export type DiskPart = { readonly offset: number; readonly bytes: number };
 
+/** What a connection can list: which layers hold a part, or which parts are holes. */
+export type NbdView = "layers" | "holes";
+
 /** The size limit of one read or write. */
 export const NBD_REQUEST_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -37,13 +40,16 @@ const CHUNK_ERRORS = 0x8000;
 const DONE_FLAG = 1;
 /** The size limit of requests without data; the protocol allows 4 GiB. */
 const RANGE_BYTES_MAX = 1024 * 1024 * 1024;
-const ALLOCATION = "qemu:allocation-depth";
+const CONTEXTS: Readonly<Record<NbdView, string>> = { layers: "qemu:allocation-depth", holes: "base:allocation" };
 const OWN_DEPTH = 1;
 
 /** Bytes that come next, and what is expected after them. */
 type Part = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => Part };
-/** `depth` counts the layers from the export's own one, which is 1; 0 where none holds anything. */
-type Extent = DiskPart & { readonly depth: number };
+/**
+ * In the view of layers, `status` counts them from the export's own one, which is 1; 0 where none holds anything. In the view of
+ * holes it is 0 for data.
+ */
+type Extent = DiskPart & { readonly status: number };
 type Answer = { data?: Buffer; extents?: readonly Extent[]; errno?: number };
 type Pending = DiskPart & {
   readonly answer: Answer;
@@ -62,12 +68,12 @@ export class NbdClient {
   #isGathering = false;
   #opened: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
 
-  private constructor(socket: Socket, name: string) {
+  private constructor(socket: Socket, name: string, view: NbdView) {
     this.#socket = socket;
     this.#part = {
       buffer: Buffer.alloc(GREETING_BYTES),
       then: () => {
-        this.#socket.write(encodeOptions(name));
+        this.#socket.write(encodeOptions(name, view));
         return this.#optionReply();
       },
     };
@@ -82,8 +88,8 @@ export class NbdClient {
     });
   }
 
-  static async connect(path: string, name: string): Promise<NbdClient> {
-    const client = new NbdClient(connectSocket({ path }), name);
+  static async connect(path: string, name: string, view: NbdView = "layers"): Promise<NbdClient> {
+    const client = new NbdClient(connectSocket({ path }), name, view);
     await new Promise<void>((resolve, reject) => {
       client.#opened = { resolve, reject };
     });
@@ -121,8 +127,17 @@ export class NbdClient {
    * What the uppermost `layersCount` layers hold, in order; the first of them is the export's own. The export must have been made
    * with `allocation-depth`.
    */
-  async listAllocated({ offset, bytes }: DiskPart, layersCount = OWN_DEPTH): Promise<readonly DiskPart[]> {
-    const allocated: DiskPart[] = [];
+  listAllocated(part: DiskPart, layersCount = OWN_DEPTH): Promise<readonly DiskPart[]> {
+    return this.#listParts(part, (depth) => depth >= OWN_DEPTH && depth <= layersCount);
+  }
+
+  /** The parts that read as zeros without any data behind them, in order. The connection must have the view `holes`. */
+  listHoles(part: DiskPart): Promise<readonly DiskPart[]> {
+    return this.#listParts(part, (flags) => flags !== 0);
+  }
+
+  async #listParts({ offset, bytes }: DiskPart, isWanted: (status: number) => boolean): Promise<readonly DiskPart[]> {
+    const lists: (readonly DiskPart[])[] = [];
     const end = offset + bytes;
     for (let at = offset; at < end;) {
       const { extents = [] } = await this.#ask(REQUEST.blockStatus, {
@@ -133,10 +148,10 @@ export class NbdClient {
       if (last === undefined) {
         throw new NbdFailure(0, "the storage daemon does not say what a layer holds");
       }
-      allocated.push(...extents.filter(({ depth }) => depth >= OWN_DEPTH && depth <= layersCount));
+      lists.push(extents.filter(({ status }) => isWanted(status)));
       at = last.offset + last.bytes;
     }
-    return allocated;
+    return lists.flat();
   }
 
   close(): void {
@@ -311,7 +326,7 @@ function encodeRequest(type: number, handle: number, { offset, bytes }: DiskPart
   return head;
 }
 
-function encodeOptions(name: string): Buffer {
+function encodeOptions(name: string, view: NbdView): Buffer {
   const flags = Buffer.alloc(4);
   flags.writeUInt32BE(CLIENT_FLAGS);
   const count = Buffer.alloc(4);
@@ -319,7 +334,7 @@ function encodeOptions(name: string): Buffer {
   return Buffer.concat([
     flags,
     encodeOption(OPTION.structuredReply, []),
-    encodeOption(OPTION.setMetaContext, [encodeText(name), count, encodeText(ALLOCATION)]),
+    encodeOption(OPTION.setMetaContext, [encodeText(name), count, encodeText(CONTEXTS[view])]),
     encodeOption(OPTION.go, [encodeText(name), Buffer.alloc(2)]),
   ]);
 }
@@ -339,13 +354,13 @@ function encodeText(text: string): Buffer {
   return Buffer.concat([length, bytes]);
 }
 
-/** A list of [u32 bytes, u32 depth] behind the number of the context. */
+/** A list of [u32 bytes, u32 status] behind the number of the context. */
 function decodeExtents(payload: Buffer, { offset }: DiskPart): readonly Extent[] {
   const extents: Extent[] = [];
   let at = offset;
   for (let place = 4; place < payload.length; place += 8) {
     const bytes = payload.readUInt32BE(place);
-    extents.push({ offset: at, bytes, depth: payload.readUInt32BE(place + 4) });
+    extents.push({ offset: at, bytes, status: payload.readUInt32BE(place + 4) });
     at += bytes;
   }
   return extents;

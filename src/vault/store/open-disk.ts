@@ -1,6 +1,6 @@
 /** A disk of the guest as a courier writes it: the open layer over all that was kept before. */
 import { createHash } from "node:crypto";
-import { type NbdClient, NBD_REQUEST_BYTES_MAX, splitParts } from "./nbd-client.ts";
+import { type DiskPart, type NbdClient, NBD_REQUEST_BYTES_MAX, splitParts } from "./nbd-client.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { HASH_BYTES, SECTOR_BYTES } from "../../protocol/recovery/vault-wire.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -11,6 +11,9 @@ const ZERO_GRANULE = Buffer.alloc(HASHED_BYTES);
 const ZERO_HASH = Buffer.alloc(HASH_BYTES);
 /** What a request without data takes of the memory that writes may hold. */
 const REQUEST_BYTES = 512;
+/** A layer notes zeros in its tables, with 16 bytes for 64 KiB. */
+const ZEROS_PER_TABLE_BYTE = 4096;
+const ZEROS_AT_A_TIME = 2 ** 32;
 
 export class OpenDisk {
   readonly id: string;
@@ -37,7 +40,9 @@ export class OpenDisk {
 
   zero(offset: number, bytes: number): void {
     checkRange(this, offset, bytes);
-    this.writes.add({ offset, bytes, bufferedBytes: REQUEST_BYTES, run: () => this.client.zero(offset, bytes) });
+    // Their tables count as well, so that zeros get no further ahead of the check for room than data does.
+    const bufferedBytes = REQUEST_BYTES + Math.floor(bytes / ZEROS_PER_TABLE_BYTE);
+    this.writes.add({ offset, bytes, bufferedBytes, run: () => this.client.zero(offset, bytes) });
   }
 
   /** Hashes granules after all earlier writes have ended. */
@@ -45,6 +50,13 @@ export class OpenDisk {
     const goOn = await this.writes.barrier();
     goOn();
     return hashDiskGranules(this, this.client, firstGranule, count);
+  }
+}
+
+/** Zeros take room as well, 256 MiB for a TiB. They are written in parts, so that the room can be checked in between. */
+export function* splitZeros(zeros: DiskPart): Generator<DiskPart & { readonly tableBytes: number }> {
+  for (const part of splitParts(zeros, ZEROS_AT_A_TIME)) {
+    yield { ...part, tableBytes: Math.ceil(part.bytes / ZEROS_PER_TABLE_BYTE) };
   }
 }
 

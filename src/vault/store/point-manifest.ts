@@ -8,8 +8,8 @@
  *   empty.qcow2              what a new layer is a copy of; see layer-file.ts
  *   daemon.sock, nbd.sock    of the storage daemon, while the store is open
  *
- * CCCC counts the disks that the guest ever had. A point is read through its layer and all those below. Stock tools open it as
- * well, also while the store is open (-U). `layer` stands in the point's manifest:
+ * CCCC counts the disks that the guest ever had, in four digits or more. A point is read through its layer and all those below.
+ * Stock tools open it as well, also while the store is open (-U). `layer` stands in the point's manifest:
  *
  *   qemu-img convert -U -O raw layers/LAYER disk.raw
  *   qemu-nbd --read-only -f qcow2 layers/LAYER

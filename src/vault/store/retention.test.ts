@@ -101,6 +101,26 @@ describe("the schedule of retention", () => {
     expect(listSteps(later)).toEqual(listSteps(first));
   });
 
+  test.each<[string, (ranMs: number) => number]>([
+    ["was a month ahead at a daily point", (ranMs) => (ranMs < HOUR_MS ? ranMs + 30 * DAY_MS : ranMs)],
+    ["stands still", () => 0],
+  ])("a group keeps hourly and daily points although its clock %s", (_, readClock) => {
+    const group = { name: "shop/db", size: 2 };
+    const points: AgedPoint[] = [];
+    for (let ranMs = 0; ranMs < 4 * DAY_MS; ranMs += 5 * MINUTE_MS) {
+      const point = { ranMs, kind: "Crash", group, at: new Date(readClock(ranMs)).toISOString() } as const;
+      points.push({ number: points.length, ...point, ...decideTier(points, point, DEFAULT_RETENTION) });
+    }
+    const gapOf = (...tiers: readonly string[]): number =>
+      Math.max(
+        ...points
+          .filter(({ tier }) => tiers.includes(tier))
+          .map(({ ranMs }, index, all) => (all[index + 1]?.ranMs ?? 4 * DAY_MS) - ranMs),
+      );
+    expect(gapOf("hourly", "daily")).toBeLessThanOrEqual(75 * MINUTE_MS);
+    expect(gapOf("daily")).toBeLessThanOrEqual(30 * HOUR_MS);
+  });
+
   test("every point of the last half hour is there while they are few", () => {
     const { points } = live({ everyMs: 70 * SECOND_MS, forMs: 5 * DAY_MS });
     const nowMs = points.at(-1)?.ranMs ?? 0;

@@ -51,6 +51,8 @@ const EARLY_MS = 5 * MINUTE_MS;
 const STEP_MS = { daily: DAY_MS, hourly: HOUR_MS } as const;
 /** How long the choice of an hourly or daily point waits for a frozen one, or one of the whole group. */
 const WAIT_FOR_BETTER_MS = { daily: HOUR_MS, hourly: 20 * MINUTE_MS } as const;
+/** After so many hours or days a group's next point is due by the vault's run time. The quarter is for points that travel long. */
+const OVERDUE_STEPS = 1.25;
 /**
  * How many expired points may wait to be merged together. That costs less than merging them one by one, but more would
  * slow down reading.
@@ -111,8 +113,11 @@ function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model:
   }
   // All guests of a group have to keep the same instants, so they go by the one clock that they share, their source's.
   // That clock alone makes nothing due: half a step must also have passed in the vault's run time.
+  // Nor does it hold anything up for long, when it stands still or was ahead at the last point.
+  const passedSteps = sinceMs(point, last) / STEP_MS[step];
+  const isOverdue = passedSteps >= OVERDUE_STEPS + waitMs / STEP_MS[step];
   const countSteps = (at: string, lessMs: number): number => Math.floor((Date.parse(at) - lessMs) / STEP_MS[step]);
-  return countSteps(point.at, waitMs) > countSteps(last.at, 0) && sinceMs(point, last) >= STEP_MS[step] / 2;
+  return isOverdue || (countSteps(point.at, waitMs) > countSteps(last.at, 0) && passedSteps >= 1 / 2);
 }
 
 /** The hourly and daily points are to be as good as the last one: frozen, and of one instant with others. */
@@ -157,6 +162,21 @@ export function listExpired(
   // The last one of a long row stays, for the others to be merged into.
   const settled = isLong ? older.slice(0, -1) : older.slice(0, firstWaiting);
   return listRows(settled, isExpired);
+}
+
+/**
+ * The hourly and daily points into which no recent ones will be merged any more, the oldest first. Their layers stay as they are
+ * for long.
+ */
+export function listSettled<Point extends AgedPoint>(
+  points: readonly Point[],
+  { recentMs }: Retention,
+): readonly Point[] {
+  const isLasting = ({ tier }: AgedPoint): boolean => tier === "daily" || tier === "hourly";
+  const nowMs = points.at(-1)?.ranMs ?? 0;
+  return points.filter(
+    (point, index) => isLasting(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLasting)),
+  );
 }
 
 function listRows(

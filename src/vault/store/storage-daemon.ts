@@ -20,12 +20,17 @@ import { PATIENT, socketPath, startDaemon, type StartedDaemon } from "./daemon-s
 import { syncPath } from "./durable-files.ts";
 import { type LayerMerge } from "./layer-chains.ts";
 import { KEY_ID, nameBacking } from "./layer-file.ts";
-import { NbdClient } from "./nbd-client.ts";
+import { NbdClient, type NbdView } from "./nbd-client.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 const NBD_SOCKET = "nbd.sock";
 const THROTTLE_GROUP = "no-limit";
 const MERGE = "merge";
+/**
+ * By default QEMU caches up to 32 MiB of each layer's tables, for ten minutes. One MiB covers 4 GiB of a disk, which is plenty
+ * for couriers, merges and readers: they go through a disk in its order, and the page cache has what was read before.
+ */
+const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "cache-clean-interval": 10 } as const;
 
 /** The steps of a cut and a merge, in order. A kill after any of them must leave all points whole. */
 export type StoreStep =
@@ -109,14 +114,14 @@ export class StorageDaemon {
   }
 
   /** An export of the open layer stays that of the open layer, whichever that is. */
-  async exportLayer(file: string, name: string, isWritable: boolean): Promise<NbdClient> {
+  async exportLayer(file: string, name: string, isWritable: boolean, view?: NbdView): Promise<NbdClient> {
     const options = { writable: isWritable, "allocation-depth": true };
     await this.#qmp.execute(
       "block-export-add",
       { id: name, type: "nbd", "node-name": nodeOf(file), name, ...options },
       PATIENT,
     );
-    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name);
+    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name, view);
   }
 
   /** Resolves when the layer is free again. */
@@ -215,6 +220,7 @@ export class StorageDaemon {
       backing: backing === null ? null : nodeOf(backing),
       "read-only": !isWritable,
       discard: "unmap",
+      ...LAYER_CACHE,
       ...(this.#isEncrypted ? { encrypt: { format: "luks", "key-secret": KEY_ID } } : {}),
     };
     return options;

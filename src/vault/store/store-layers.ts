@@ -7,7 +7,7 @@ import { QmpFailure } from "../../qemu/qmp-failure.ts";
 import { ignoreMissing, removeDurably, syncPath } from "./durable-files.ts";
 import { type ArrangedLayers, arrangeLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
 import { layerFile, LayerMaker, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
-import { type NbdClient } from "./nbd-client.ts";
+import { type NbdClient, type NbdView } from "./nbd-client.ts";
 import { OpenDisk } from "./open-disk.ts";
 import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
 import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
@@ -175,15 +175,17 @@ export class StoreLayers {
     });
   }
 
-  /** Plans the next merge or drop that is due. `inUse` are the layers that are being read. */
-  plan(needed: ReadonlySet<string>, inUse: ReadonlySet<string>): LayerMerge | LayerDrop | undefined {
+  /** Plans all merges and drops that are due. Each is outdated once another is done. `inUse` are the layers that are being read. */
+  plan(needed: ReadonlySet<string>, inUse: ReadonlySet<string>): readonly (LayerMerge | LayerDrop)[] {
+    const plans: (LayerMerge | LayerDrop)[] = [];
     for (const row of this.#rows.values()) {
-      const plan = planMerge(row, { needed, floor: row.sealed.findLast((file) => inUse.has(file)) });
-      if (plan !== undefined) {
-        return plan;
+      let plan = planMerge(row, { needed, floor: row.sealed.findLast((file) => inUse.has(file)) });
+      while (plan !== undefined) {
+        plans.push(plan);
+        plan = plan.tag === "merge" ? planMerge(row, { needed, floor: plan.top }) : undefined;
       }
     }
-    return undefined;
+    return plans;
   }
 
   /** Afterwards `base` has the point of `top`, and the merged layers are still there as files. */
@@ -209,9 +211,9 @@ export class StoreLayers {
   }
 
   /** Exports the layer, with all below it, for reading. */
-  async export(layer: string): Promise<LayerExport> {
+  async export(layer: string, view?: NbdView): Promise<LayerExport> {
     const name = `read-${this.#nextExport++}`;
-    const client = await this.#daemon.exportLayer(layer, name, false);
+    const client = await this.#daemon.exportLayer(layer, name, false, view);
     return { client, end: () => this.#daemon.endExport(name, client) };
   }
 

@@ -3,6 +3,8 @@ import { chmod, mkdir, readdir, readFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { ignoreMissing, writeDurably } from "./durable-files.ts";
 import { type StoredDisk } from "./kept-point.ts";
+import { type LayerChain } from "./layer-chains.ts";
+import { readLayerHeader } from "./layer-file.ts";
 import {
   type CurrentDisk,
   STORED_DISKS_MAX,
@@ -15,6 +17,11 @@ import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 const FILE = "store.json";
 const KEY_LENGTH_MIN = 32;
+/**
+ * The most bytes of all disks of a guest together, 64 TiB. Every open layer has a table in memory that grows with the size of
+ * the disks, and QEMU makes no layer of more than a PiB.
+ */
+export const GUEST_DISK_BYTES_MAX = 2 ** 46;
 
 export type RecordOptions = {
   readonly guest: string;
@@ -70,6 +77,25 @@ export function withStoredDisks(record: StoreRecord, disks: readonly StoredDisk[
   return { ...record, disks: next, nextChain };
 }
 
+/**
+ * A record of an earlier release may name a size that no layer can have, and then nothing of the store would open. Such a disk
+ * gets the size of its uppermost layer. One without a layer holds nothing, and gets the least size until a courier names another.
+ */
+export async function withPossibleSizes(
+  directory: string,
+  record: StoreRecord,
+  chains: readonly LayerChain[],
+): Promise<StoreRecord> {
+  const correct = async (disk: CurrentDisk): Promise<CurrentDisk> => {
+    const layers = chains.find(({ chain }) => chain === disk.chain);
+    const top = layers?.open ?? layers?.sealed.at(-1);
+    const header = top === undefined ? undefined : await readLayerHeader(join(directory, "layers", top));
+    return { ...disk, bytes: header?.bytes ?? SECTOR_BYTES };
+  };
+  const disks = record.disks.map(async (disk) => (disk.bytes > GUEST_DISK_BYTES_MAX ? correct(disk) : disk));
+  return { ...record, disks: await Promise.all(disks) };
+}
+
 async function makeRecord(directory: string, { guest, disks, keyFile }: RecordOptions): Promise<StoreRecord> {
   if ((await readdir(join(directory, "layers"))).length > 0) {
     const remedy = "put it back from a copy of the store, or move the folder away";
@@ -99,6 +125,9 @@ function checkDisks(disks: readonly StoredDisk[]): void {
         `disk ${id} has ${bytes} bytes; give a multiple of ${SECTOR_BYTES} that is more than 0`,
       );
     }
+  }
+  if (disks.reduce((sum, { bytes }) => sum + bytes, 0) > GUEST_DISK_BYTES_MAX) {
+    throw new VaultStoreFailure("StoreOptions", `disks: give ${GUEST_DISK_BYTES_MAX} bytes at most, all together`);
   }
 }
 

@@ -1,8 +1,8 @@
 /**
  * Reads all points and says which are bad.
  *
- * Of each point only what it changed is read: the rest is in older ones, which are read as well. The first time there is nothing to
- * compare with, so the hashes are kept for the next time; what cannot be read at all is seen at once.
+ * Of each point only what it changed is read: the rest is in older ones, which are read as well. A point that has no hashes yet
+ * (see early-hashing.ts) gets them for the next time; what cannot be read at all is seen at once.
  */
 import { parseLayerFile } from "./layer-file.ts";
 import { type NbdClient, NbdFailure } from "./nbd-client.ts";
@@ -73,6 +73,35 @@ export async function verifyPoints(
   }
   onProgress({ readBytes, donePoints: points.length, allPoints: points.length });
   return { readBytes, badPoints: await spreadDamages(directory, points, damages) };
+}
+
+/** Records the hashes of those disks of a point that have none. Throws if something cannot be read, or the signal is aborted. */
+export async function recordHashes(
+  directory: string,
+  { number, disks }: PointManifest,
+  { openLayer, signal }: { readonly openLayer: (layer: string) => Promise<LayerExport>; readonly signal: AbortSignal },
+): Promise<void> {
+  for (const { id, layer, bytes } of disks) {
+    const path = checksumFile(directory, parseLayerFile(layer)?.chain ?? 0, number);
+    if (await isFile(path)) {
+      continue;
+    }
+    const report = (granule: number, what: string): never => {
+      throw new Error(`disk ${id}: the 64 KiB at ${granule * HASHED_BYTES} ${what}`);
+    };
+    const { client, end } = await openLayer(layer);
+    const breakOff = (): void => {
+      client.close();
+    };
+    signal.addEventListener("abort", breakOff);
+    try {
+      signal.throwIfAborted();
+      await writeChecksums(path, hashAllocated({ client, bytes, count: () => undefined, report }));
+    } finally {
+      signal.removeEventListener("abort", breakOff);
+      await end();
+    }
+  }
 }
 
 async function compareAll(path: string, reading: Reading): Promise<void> {
