@@ -1,5 +1,5 @@
 /**
- * Runs simulations.
+ * Runs simulations. Each seed is the life of a pair (world.ts), and that of its recovery points (point-world.ts).
  *
  * usage: node test/sim/main.ts --seed N                              one run, with a log to read
  *        node test/sim/main.ts --seeds N [--from M] [--workers W]    many; prints the first failing seeds and how to replay
@@ -9,12 +9,14 @@
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
 import { parseArgs } from "node:util";
 import { type Counts, zeroCounts } from "./checks.ts";
+import { PointWorld } from "./point-world.ts";
 import { type Outcome, World, type WorldOptions } from "./world.ts";
 
 type Totals = Counts & { seeds: number; events: number; faults: number; replies: number; virtualMs: number };
 type Failed = { readonly seed: number; readonly violation: string };
 type Batch = {
   readonly totals: Totals;
+  readonly points: readonly PointWorld["counts"][];
   readonly failed: readonly Failed[];
   readonly slowestMs: number;
   readonly outageMs: number;
@@ -38,6 +40,7 @@ const print = (line: string): void => {
 async function runSeeds({ from, count }: Range): Promise<Batch> {
   const totals = zeroTotals();
   const failed: Failed[] = [];
+  const points: PointWorld["counts"][] = [];
   let slowestMs = 0;
   let outageMs = 0;
   for (let seed = from; seed < from + count; seed += 1) {
@@ -45,11 +48,14 @@ async function runSeeds({ from, count }: Range): Promise<Batch> {
     addOutcome(totals, outcome);
     slowestMs = Math.max(slowestMs, outcome.recoveredMs ?? 0);
     outageMs = Math.max(outageMs, outcome.outageMs);
-    if (outcome.violation !== undefined) {
-      failed.push({ seed, violation: outcome.violation });
+    const pointWorld = new PointWorld(seed);
+    const violation = outcome.violation ?? pointWorld.run();
+    points.push(pointWorld.counts);
+    if (violation !== undefined) {
+      failed.push({ seed, violation });
     }
   }
-  return { totals, failed, slowestMs, outageMs };
+  return { totals, points, failed, slowestMs, outageMs };
 }
 
 function zeroTotals(): Totals {
@@ -123,6 +129,10 @@ function report(batches: readonly Batch[], seconds: number): number {
   print(
     `  slowest return of protection ${inSeconds(slowestMs)}, longest wait of a client after one fault ${inSeconds(outageMs)}`,
   );
+  const points = batches.flatMap((batch) => batch.points);
+  const sum = (key: keyof PointWorld["counts"]): number => points.reduce((all, counts) => all + counts[key], 0);
+  print(`  ${sum("points")} recovery points through ${sum("faults")} faults of pair, line and vault;`);
+  print(`  ${sum("Refused")} couriers refused for their term, ${sum("Superseded")} told that the guest runs elsewhere`);
   print(failed.length === 0 ? "all hold" : `${failed.length} seeds FAILED`);
   return failed.length === 0 ? 0 : 1;
 }
@@ -132,8 +142,10 @@ function inSeconds(ms: number): string {
 }
 
 async function runOne(seed: number): Promise<number> {
-  const { violation, ...figures } = await worldOf(seed, { log: print }).run();
-  print(JSON.stringify({ ...figures, traces: undefined }));
+  const { violation: ofPair, ...figures } = await worldOf(seed, { log: print }).run();
+  const pointWorld = new PointWorld(seed);
+  const violation = ofPair ?? pointWorld.run();
+  print(JSON.stringify({ ...figures, traces: undefined, recovery: pointWorld.counts }));
   if (violation !== undefined) {
     print(`seed ${seed} FAILED: ${violation}`);
     return 1;

@@ -1,6 +1,6 @@
 /** TWINRUN_POINT_SEEDS=20000 simulates that many lives. */
 import { expect, test } from "@jest/globals";
-import { pointMutants, PointWorld } from "./point-world.ts";
+import { type PointMutant, pointMutants, PointWorld } from "./point-world.ts";
 
 const seeds = Array.from({ length: Number(process.env["TWINRUN_POINT_SEEDS"] ?? 200) }, (_, index) => index + 1);
 
@@ -10,6 +10,6 @@ test("in simulated lives of couriers and their vault no point is torn, and point
   }
 });
 
-test.each(pointMutants)("the simulation of points finds the mistake %s", (mutant) => {
-  expect(seeds.some((seed) => new PointWorld(seed, mutant).run()?.includes("is torn") === true)).toBe(true);
+test.each(Object.keys(pointMutants) as PointMutant[])("the simulation of points finds the mistake %s", (mutant) => {
+  expect(seeds.some((seed) => new PointWorld(seed, mutant).run()?.includes(pointMutants[mutant]) === true)).toBe(true);
 });

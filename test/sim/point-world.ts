@@ -2,10 +2,12 @@
  * A simulated life of a pair, its two couriers and their vault. A seed decides the order of all steps and faults, block by block and
  * message by message, so every run can be repeated exactly.
  *
- * Which side sends (duty.ts) and what the vault lacks (vault-lack.ts) is decided by the product's code. Couriers and the vault are
- * models of point-making.ts and courier-talk.ts; `make points` runs the real ones.
+ * The product's code decides which side sends (duty.ts), what the vault lacks (vault-lack.ts), who counts as another sender
+ * (point-shelf.ts) and how long a refused courier waits (courier-failure.ts). The rest of couriers and vault are models of
+ * point-making.ts and courier-talk.ts; `make points` runs the real ones.
  *
- * What must hold: each point equals the sender's disk at the cut, and once faults end the standby sends points again.
+ * What must hold: each point equals the sender's disk at the cut, and none is of an older term than the vault has heard, or of a
+ * guest that runs elsewhere. Once faults end the standby sends points again, and a guest that is then started elsewhere stands still.
  */
 import { GRANULE_BYTES } from "../../src/engine/disks/dirty-map.ts";
 import { beginDuty, type Duty, followDuty } from "../../src/engine/recovery/duty.ts";
@@ -13,16 +15,20 @@ import { GranuleMap } from "../../src/engine/recovery/granule-map.ts";
 import { type Stretch, VaultLack } from "../../src/engine/recovery/vault-lack.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
+import { decideRetryMs } from "../../src/recovery/courier-failure.ts";
+import { helloOf } from "../fixtures/vault-peer.ts";
+import { SimulatedVault, vaultMutants } from "./point-vault.ts";
 
-/** Rules that are broken on purpose, to see that the simulation notices. */
-export const pointMutants = [
-  "keepsBlocksOfOtherSender",
-  "endsPointAfterCopy",
-  "trustsUnknownPoint",
-  "ignoresFullLog",
-  "tellsEpochOfEarlierSession",
-] as const;
-type PointMutant = (typeof pointMutants)[number];
+/** Rules that are broken on purpose, each with what the simulation has to say then. */
+export const pointMutants = {
+  ...vaultMutants,
+  endsPointAfterCopy: "is torn",
+  trustsUnknownPoint: "is torn",
+  ignoresFullLog: "is torn",
+  tellsEpochOfEarlierSession: "is torn",
+  leavesSupersededCourier: "runs elsewhere",
+} as const;
+export type PointMutant = keyof typeof pointMutants;
 
 type Write = readonly [granule: number, value: number];
 type PeerPoint = { readonly epoch: number; readonly id: string };
@@ -45,6 +51,8 @@ const granules = Array.from({ length: 16 }, (_, granule) => granule);
 const beginLack = (): VaultLack => new VaultLack(new GranuleMap([granules.length * GRANULE_BYTES]));
 const STEPS_WITH_FAULTS = 3_000;
 const CALM_STEPS_MAX = 20_000;
+const STEP_MS = 100;
+const FAULTS = ["line", "vaultPower", "fullLog", "link", "standbyPower", "takeover", "split", "start"] as const;
 
 class Side {
   readonly name: string;
@@ -57,6 +65,10 @@ class Side {
   /** From the other side: the writes of an epoch, or news of a point. */
   inbox: (Write[] | PeerPoint)[] = [];
   courier: Courier | undefined;
+  /** The term that it knows: an old one while it is cut off, and takes itself for the primary. */
+  term = 1;
+  /** How often in a row its courier was turned away, and the step at which it tries again. */
+  retry = { count: 0, atStep: 0 };
 
   constructor(name: string, as: Duty["as"]) {
     this.name = name;
@@ -96,7 +108,7 @@ class Side {
 }
 
 export class PointWorld {
-  readonly counts = { points: 0, byStandby: 0, faults: 0 };
+  readonly counts = { points: 0, byStandby: 0, faults: 0, Refused: 0, Superseded: 0 };
   readonly #random: Random;
   readonly #mutant: PointMutant | undefined;
   #primary = new Side("a", "primary");
@@ -104,12 +116,15 @@ export class PointWorld {
   #term = 1;
   #staged: Write[] = [];
   #lastValue = 0;
-  /** `open` is the newest point with all that has arrived since. */
-  readonly #vault = { newest: "", kept: granules.map(() => 0), open: granules.map(() => 0), sender: "" };
+  #stepsCount = 0;
+  /** The pair has heard that its guest runs elsewhere. */
+  #standsStill = false;
+  readonly #vault: SimulatedVault;
 
   constructor(seed: number, mutant?: PointMutant) {
     this.#random = new Random(seed);
     this.#mutant = mutant;
+    this.#vault = new SimulatedVault(granules.length, mutant);
   }
 
   /** Returns what was violated, if anything. */
@@ -121,14 +136,21 @@ export class PointWorld {
           this.#strike();
         }
       }
+      this.#vault.isSuperseded = false;
       const wanted = this.counts.byStandby + 2;
-      for (let step = 0; this.counts.byStandby < wanted; step += 1) {
-        assert(step < CALM_STEPS_MAX, "the standby sends no points after the last fault");
-        this.#step();
-      }
+      this.#stepUntil(() => this.counts.byStandby >= wanted, "the standby sends no points after the last fault");
+      this.#startElsewhere();
+      this.#stepUntil(() => this.#standsStill, "the guest runs elsewhere, and does not stand still here");
       return undefined;
     } catch (error) {
       return String(error);
+    }
+  }
+
+  #stepUntil(isDone: () => boolean, otherwise: string): void {
+    for (let step = 0; !isDone(); step += 1) {
+      assert(step < CALM_STEPS_MAX, otherwise);
+      this.#step();
     }
   }
 
@@ -137,12 +159,10 @@ export class PointWorld {
   }
 
   #step(): void {
+    this.#stepsCount += 1;
     const drawn = this.#random.below(100);
     if (drawn < 8) {
-      this.#lastValue += 1;
-      const write = [this.#random.below(granules.length), this.#lastValue] as const;
-      this.#primary.write(write);
-      this.#staged.push(write);
+      this.#write();
     } else if (drawn < 16) {
       this.#endEpoch();
     } else if (drawn < 40) {
@@ -154,28 +174,55 @@ export class PointWorld {
     }
   }
 
+  /** A side that is cut off writes what the other one never sees. */
+  #write(): void {
+    this.#lastValue += 1;
+    const write = [this.#random.below(granules.length), this.#lastValue] as const;
+    if (this.#isSplit && this.#random.chance(0.5)) {
+      this.#standby.write(write);
+    } else if (!this.#standsStill) {
+      this.#primary.write(write);
+      this.#staged.push(write);
+    }
+  }
+
+  get #isSplit(): boolean {
+    return this.#standby.term < this.#term;
+  }
+
   #strike(): void {
     this.counts.faults += 1;
     const side = this.#pickSide();
-    const faults = ["line", "vaultPower", "fullLog", "link", "standbyPower", "takeover"] as const;
-    const fault = present(faults[this.#random.below(faults.length)], "a fault");
+    const fault = present(FAULTS[this.#random.below(FAULTS.length)], "a fault");
     if (fault === "line") {
       side.courier = undefined;
     } else if (fault === "vaultPower") {
       this.#dropCouriers();
-      const { open, kept } = this.#vault;
-      this.#vault.open = open.map((value, granule) => (this.#random.chance(0.5) ? value : (kept[granule] ?? 0)));
+      this.#vault.losePower(() => this.#random.chance(0.5));
     } else if (fault === "fullLog") {
       if (side.courier !== undefined) {
         side.courier.isLogFull = true;
       }
-    } else {
+    } else if (fault !== "start") {
       this.#breakPair(fault);
+    } else if (!this.#vault.isSuperseded && this.#random.chance(0.3)) {
+      this.#startElsewhere();
+    } else {
+      this.#vault.isSuperseded = false; // The guest is given back.
     }
   }
 
-  #breakPair(fault: "link" | "standbyPower" | "takeover"): void {
-    if (fault === "takeover" && this.#standby.epoch > 0) {
+  #startElsewhere(): void {
+    this.#vault.isSuperseded = true;
+    if (this.#mutant !== "leavesSupersededCourier") {
+      this.#dropCouriers();
+    }
+  }
+
+  /** In a `split` the standby takes over from a primary that lives on, and still reaches the vault. */
+  #breakPair(fault: "link" | "standbyPower" | "takeover" | "split"): void {
+    const takesOver = (fault === "takeover" || fault === "split") && this.#standby.epoch > 0;
+    if (takesOver) {
       [this.#primary, this.#standby] = [this.#standby, this.#primary];
       this.#primary.courier = undefined;
     } else if (fault === "standbyPower") {
@@ -183,13 +230,29 @@ export class PointWorld {
       this.#standby.courier = undefined;
     }
     this.#term += 1;
+    this.#primary.term = this.#term;
     this.#primary.endSession("primary");
+    if (takesOver && fault === "split") {
+      this.#standby.endSession("primary");
+    } else {
+      this.#joinStandby();
+    }
+  }
+
+  #joinStandby(): void {
+    this.#standby.term = this.#term;
     this.#standby.endSession("standby");
   }
 
   /** Without a session this begins one, with a resynchronisation. */
   #endEpoch(): void {
     const [primary, standby] = [this.#primary, this.#standby];
+    if (this.#isSplit) {
+      if (this.#random.chance(0.05)) {
+        this.#joinStandby();
+      }
+      return;
+    }
     if (primary.epoch === 0) {
       for (const write of [...primary.disk.entries()].filter(([granule, value]) => standby.disk[granule] !== value)) {
         standby.write(write);
@@ -235,15 +298,31 @@ export class PointWorld {
   }
 
   #connect(side: Side): void {
-    const [vault, sender] = [this.#vault, `${side.name} ${this.#term}`];
-    this.#dropCouriers();
-    if (vault.sender !== sender && vault.newest !== "" && this.#mutant !== "keepsBlocksOfOtherSender") {
-      vault.open = [...vault.kept];
+    if (this.#stepsCount < side.retry.atStep) {
+      return;
     }
-    vault.sender = sender;
-    const isKnown = side.lack.points.includes(vault.newest) || this.#mutant === "trustsUnknownPoint";
+    const answer = this.#vault.greet(helloOf("guest", 0, { node: side.name, term: side.term, nowMs: 0 }));
+    if (answer !== "welcome") {
+      this.counts[answer] += 1;
+      this.#standsStill ||= answer === "Superseded";
+      this.#turnAway(side, answer);
+      return;
+    }
+    const other = side === this.#primary ? this.#standby : this.#primary;
+    if (other.courier !== undefined) {
+      this.#turnAway(other, "Refused");
+    }
+    side.retry = { count: 0, atStep: 0 };
+    this.#standsStill = false;
+    const isKnown = side.lack.points.includes(this.#vault.newest) || this.#mutant === "trustsUnknownPoint";
     side.courier = { log: [], marks: isKnown ? side.listLacking() : [...granules], isLogFull: false, piece: undefined };
     side.lack.begin(side.afterEpoch);
+  }
+
+  #turnAway(side: Side, why: "Refused" | "Superseded"): void {
+    const waitMs = decideRetryMs(why, side.retry.count, this.#random.below(100) / 100);
+    side.retry = { count: side.retry.count + 1, atStep: this.#stepsCount + waitMs / STEP_MS };
+    side.courier = undefined;
   }
 
   #cut(side: Side, { log, marks, isLogFull }: Courier): void {
@@ -275,13 +354,9 @@ export class PointWorld {
   }
 
   #keep(side: Side, { held }: Piece): string {
-    const vault = this.#vault;
     this.counts.points += 1;
-    this.counts.byStandby += Number(side === this.#standby);
-    vault.newest = `point ${this.counts.points}`;
-    vault.kept = [...vault.open];
-    assert(vault.kept.join() === held, `${vault.newest} is torn: it has ${vault.kept.join()}, the disk had ${held}`);
-    return vault.newest;
+    this.counts.byStandby += Number(side.duty.as === "standby");
+    return this.#vault.keep(held);
   }
 
   #tellKept(side: Side, { keptAs: id, next, epoch, term }: Piece): void {

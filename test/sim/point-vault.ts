@@ -1,0 +1,67 @@
+/** The vault of point-world.ts: a model of courier-talk.ts and of the seat in vault-guest.ts, with the rules that its points obey. */
+import { assert } from "../../src/lib/assert.ts";
+import { type Hello, nameSender } from "../../src/vault/point-shelf.ts";
+
+/** Rules of the vault that are broken on purpose, each with what the simulation has to say then. */
+export const vaultMutants = {
+  keepsBlocksOfOtherSender: "is torn",
+  listensToOlderTerm: "goes back to term",
+  welcomesSupersededSource: "runs elsewhere",
+} as const;
+
+export class SimulatedVault {
+  pointsCount = 0;
+  /** The id of the newest point; empty without one. */
+  newest = "";
+  /** The newest point with all that has arrived since. */
+  open: number[];
+  isSuperseded = false;
+  readonly #mutant: string | undefined;
+  #kept: readonly number[];
+  #sender = "";
+  /** Of the courier that is listened to. Like the real vault, this one forgets it when it is restarted. */
+  #term = 0;
+  /** The highest of all couriers that were welcomed since that restart. */
+  #highestTerm = 0;
+
+  constructor(granulesCount: number, mutant: string | undefined) {
+    this.#mutant = mutant;
+    this.#kept = Array.from({ length: granulesCount }, () => 0);
+    this.open = [...this.#kept];
+  }
+
+  /** After a welcome, the vault listens to no other courier. */
+  greet(hello: Hello): "welcome" | "Refused" | "Superseded" {
+    if (this.isSuperseded && this.#mutant !== "welcomesSupersededSource") {
+      return "Superseded";
+    }
+    if (hello.term < this.#term && this.#mutant !== "listensToOlderTerm") {
+      return "Refused";
+    }
+    if (this.#sender !== nameSender(hello) && this.newest !== "" && this.#mutant !== "keepsBlocksOfOtherSender") {
+      this.open = [...this.#kept];
+    }
+    this.#sender = nameSender(hello);
+    this.#term = hello.term;
+    this.#highestTerm = Math.max(this.#highestTerm, hello.term);
+    return "welcome";
+  }
+
+  /** `held` is the sender's disk at the cut. Returns the point's id. */
+  keep(held: string): string {
+    this.pointsCount += 1;
+    this.newest = `point ${this.pointsCount}`;
+    this.#kept = [...this.open];
+    assert(this.#kept.join() === held, `${this.newest} is torn: it has ${this.#kept.join()}, the disk had ${held}`);
+    assert(this.#term >= this.#highestTerm, `${this.newest} goes back to term ${this.#term} from ${this.#highestTerm}`);
+    assert(!this.isSuperseded, `${this.newest} is of a guest that runs elsewhere`);
+    return this.newest;
+  }
+
+  /** `survives` decides for each granule whether what arrived since the newest point has reached the disk. */
+  losePower(survives: () => boolean): void {
+    this.open = this.open.map((value, granule) => (survives() ? value : (this.#kept[granule] ?? 0)));
+    this.#term = 0;
+    this.#highestTerm = 0;
+  }
+}
