@@ -86,6 +86,7 @@ const recoveryFaults: readonly FaultRow[] = [
     answer: "new points are refused and said to be, none is given up",
     tests: [
       "a full volume costs no point, and takes new ones as soon as it has room",
+      "a nearly full volume merges what fits, also behind points that do not",
       "a policy repeats what its vault says: StorageSufficient",
       "a full vault is trouble for as long as it is full, and says so",
     ],
@@ -123,6 +124,7 @@ const recoveryFaults: readonly FaultRow[] = [
     tests: [
       "a clock that is set back neither makes points younger nor keeps the next one waiting",
       "a store merges what retention does not keep, whatever a clock says",
+      "the schedule of retention a group keeps hourly and daily points although its clock",
     ],
   },
   {
@@ -154,7 +156,10 @@ const recoveryFaults: readonly FaultRow[] = [
   {
     fault: "the vault is away when a guest boots or is taken over",
     answer: "the guest does not wait for it",
-    tests: ["a guest whose vault is away boots all the same, and the log says so"],
+    tests: [
+      "a guest whose vault is away boots all the same, and the log says so",
+      "every point is one instant of the guest's disk, whatever dies on the way, also in a takeover while the vault is down",
+    ],
   },
 ];
 

@@ -1,6 +1,7 @@
 /**
  * Recovery points of a guest that clients work with, in a vault at a third place, while everything between the two dies in turn: the
- * line, the courier, the engine that logs, the vault, and the guest's own QEMU. Every point is one instant of the guest's disk.
+ * line, the courier, the engine that logs, the vault, and the guest's own QEMU while the vault is down. Every point is one instant of
+ * the guest's disk.
  *
  * The guest writes numbers in their order, each flushed before its reply. So a point has all up to one of them, and that one is what
  * the clients had got to at the instant that the point says it shows.
@@ -27,7 +28,7 @@ const objectiveSeconds = 5;
 const connectionBytes = syncedLayout.sectorsEach * syncedLayout.sectorBytes;
 
 test(
-  "every point is one instant of the guest's disk, whatever dies on the way",
+  "every point is one instant of the guest's disk, whatever dies on the way, also in a takeover while the vault is down",
   async () => {
     await tellOfGuest({ mode: "FaultTolerant" }, async (story) => {
       const { lab, cluster, guest } = story;
@@ -53,9 +54,15 @@ test(
       await waitForPoints(story, 2);
       await cluster.waitUntilProtected(stepMs);
 
+      // The vault stays down until clients are served by the other side, and the guest has a standby again.
+      await vault.process.stop("SIGKILL");
       await cluster.killQemu("a", guest.name);
       await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", stepMs);
+      const repliesCount = replies.count;
+      await cluster.waitFor("clients are served without the vault", () => replies.count > repliesCount + 10, stepMs);
       await cluster.waitUntilProtected(stepMs);
+      expect(vault.process.isRunning).toBe(false);
+      vault.process.start();
       await waitForPoints(story, 3);
 
       const verdict = sumVerdicts(await replies.stop());
@@ -91,6 +98,10 @@ class ReplyLog {
     this.#watch = setInterval(() => {
       this.#seen.push({ atMs: Date.now(), count: countReplies(witnesses) });
     }, 100);
+  }
+
+  get count(): number {
+    return countReplies(this.#witnesses);
   }
 
   async stop(): ReturnType<typeof stopWitnesses> {
