@@ -27,10 +27,11 @@ const NBD_SOCKET = "nbd.sock";
 const THROTTLE_GROUP = "no-limit";
 const MERGE = "merge";
 /**
- * By default QEMU caches up to 32 MiB of each layer's tables, for ten minutes. One MiB covers 4 GiB of a disk, which is plenty
- * for couriers, merges and readers: they go through a disk in its order, and the page cache has what was read before.
+ * By default QEMU caches up to 32 MiB of each layer's tables, and the daemon does not give that back. One MiB covers 4 GiB of a
+ * disk, which is plenty for couriers, merges and readers: they go through a disk in its order. The entries are whole tables,
+ * because each changed entry that leaves the cache may cost a flush.
  */
-const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "cache-clean-interval": 10 } as const;
+const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "l2-cache-entry-size": 64 * 1024 } as const;
 
 /** The steps of a cut and a merge, in order. A kill after any of them must leave all points whole. */
 export type StoreStep =
