@@ -4,11 +4,13 @@
  *
  * What is worth a write, and when, is decided in decide/node/side-status.ts. A write that fails is tried again with a growing pause,
  * always with what is true by then: nothing is queued, so an API server that comes back after an hour gets one write a guest.
+ * What the CustomResourceDefinition of an earlier release does not know is left out (kube/schema-fit.ts).
  */
 import { type GuestPairStatus } from "../api/guest-pair.ts";
 import { type PairObject } from "../decide/node/pair-assignment.ts";
 import { decideWrite, isPassing, planSideStatus, type SideStatus, type SideView } from "../decide/node/side-status.ts";
 import { stepTakeover, type NotedTakeover, type TakeoverTrack } from "../decide/faults/takeover-track.ts";
+import { SchemaFit } from "../kube/schema-fit.ts";
 import { type EngineTransition } from "../protocol/assignment.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
@@ -59,10 +61,12 @@ type Reported = {
 export class PairReporter {
   readonly #options: PairReporterOptions;
   readonly #guests = new Map<string, Reported>();
+  readonly #schemaFit: SchemaFit;
   #isClosed = false;
 
   constructor(options: PairReporterOptions) {
     this.#options = options;
+    this.#schemaFit = new SchemaFit(options.log);
   }
 
   /** To be called with every change of state of an engine. */
@@ -139,15 +143,8 @@ export class PairReporter {
     reported.isWriting = true;
     try {
       const status = { sides: [side] };
-      await applyStatus(
-        {
-          apiVersion,
-          kind: "GuestPair",
-          metadata: { namespace, name },
-          status,
-        },
-        `twinrun-agent-${node}`,
-      );
+      const intent: AppliedStatus = { apiVersion, kind: "GuestPair", metadata: { namespace, name }, status };
+      await this.#schemaFit.apply(intent, (fitted) => applyStatus(fitted, `twinrun-agent-${node}`));
       reported.written = side;
       reported.writtenAtMs = monotonicMs();
       reported.takeoversCount -= takeoversCount;

@@ -27,6 +27,7 @@ import { type Cluster } from "../kube/cluster.ts";
 import { type EventRecorder } from "../kube/event-recorder.ts";
 import { hasKubeCode } from "../kube/kube-failure.ts";
 import { keyOf, type KubeObject, type ResourceKind } from "../kube/kube-object.ts";
+import { type SchemaFit } from "../kube/schema-fit.ts";
 import { Failure } from "../lib/failure.ts";
 import { type Json } from "../lib/json-merge.ts";
 import { QuorumFailure } from "../net/quorum-link.ts";
@@ -41,6 +42,7 @@ export const OPERATOR_FIELD_MANAGER = "twinrun-operator";
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
 
 export type KubeClusterOptions = {
+  readonly schemaFit: SchemaFit;
   readonly cluster: Cluster;
   readonly caches: ObjectCaches;
   readonly events: Pick<EventRecorder, "record">;
@@ -211,8 +213,10 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   async writeStatus({ apiVersion, kind, metadata }: ProtectedVm, status: ProtectedVmStatus): Promise<void> {
     this.#assertLeader();
     const { namespace, name } = metadata;
-    await this.#options.cluster
-      .applyStatus({ apiVersion, kind, metadata: { namespace, name }, status }, OPERATOR_FIELD_MANAGER)
+    const { cluster, schemaFit } = this.#options;
+    const intent = { apiVersion, kind, metadata: { namespace, name }, status };
+    await schemaFit
+      .apply(intent, (fitted) => cluster.applyStatus(fitted, OPERATOR_FIELD_MANAGER))
       .catch((error: unknown) => {
         if (!hasKubeCode(error, "NotFound")) {
           throw error; // NotFound is ignored: the object is gone, and nobody will read its status.
@@ -340,7 +344,8 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     // Seen by others from now on, so that none of them takes the same port.
     this.#applied.set(name, before ?? { pair, atMs: nowMs });
     try {
-      const stored = await this.#options.cluster.apply<KubeObject & GuestPair>(pair, OPERATOR_FIELD_MANAGER);
+      const { cluster, schemaFit } = this.#options;
+      const stored = await schemaFit.apply(pair, (fitted) => cluster.apply<KubeObject>(fitted, OPERATOR_FIELD_MANAGER));
       this.#applied.set(name, { pair: parseGuestPair(stored, name), atMs: nowMs });
     } catch (error) {
       this.#applied.delete(name);

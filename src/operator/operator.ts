@@ -6,6 +6,8 @@ import { type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
 import { type Cluster } from "../kube/cluster.ts";
 import { EventRecorder } from "../kube/event-recorder.ts";
 import { LeaderElection, type ElectionEnd, type Leadership } from "../kube/leader-election.ts";
+import { type KubeObject } from "../kube/kube-object.ts";
+import { SchemaFit } from "../kube/schema-fit.ts";
 import { WorkQueue } from "../kube/work-queue.ts";
 import { encodeOperatorNews } from "../decide/watchdog/operator-news.ts";
 import { type Log } from "../telemetry/log.ts";
@@ -117,6 +119,7 @@ export class Operator {
     const events = new EventRecorder({ cluster, controller: "twinrun.dev/operator", instance: identity, log });
     const view = new KubeProtectedVmCluster({
       cluster,
+      schemaFit: new SchemaFit(log),
       caches: this.#caches,
       events,
       settings,
@@ -181,7 +184,7 @@ export class Operator {
     const { cluster, settings, log } = this.#options;
     const { namespace } = settings;
     const reconciler = new SplitSitePairReconciler({
-      cluster,
+      cluster: fitStatuses(cluster, log),
       caches: this.#caches,
       namespace,
       isLeader,
@@ -201,7 +204,12 @@ export class Operator {
     const { namespace } = settings;
     const shared = { cluster, namespace, isLeader, nowMs: Date.now };
     const credentials = new RecoveryCredentials(shared);
-    const reconciler = new DrPolicyReconciler({ ...shared, caches: this.#caches, credentials });
+    const reconciler = new DrPolicyReconciler({
+      ...shared,
+      cluster: fitStatuses(cluster, log),
+      caches: this.#caches,
+      credentials,
+    });
     const queue = new WorkQueue({ work: (name) => reconciler.reconcile(name), workerCount: 1, log });
     this.#policiesQueue = queue;
     [NO_POLICY, ...this.#caches.drPolicies.keys()].forEach((name) => {
@@ -229,4 +237,12 @@ export class Operator {
       agents: this.#caches.agents.list(),
     });
   }
+}
+
+function fitStatuses(cluster: Cluster, log: Log): Pick<Cluster, "applyStatus"> {
+  const schemaFit = new SchemaFit(log);
+  return {
+    applyStatus: <T extends KubeObject>(intent: T, fieldManager: string): Promise<T> =>
+      schemaFit.apply(intent, (fitted) => cluster.applyStatus(fitted, fieldManager)),
+  };
 }

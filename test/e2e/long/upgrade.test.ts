@@ -129,6 +129,12 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
     const silentMs = silences.map((end) => Math.round(end()));
     say(`${what}: ${working.map(({ name }) => name).join(" and ")} answered nobody for ${silentMs.join(" and ")} ms`);
     expect(seen.filter(({ unprotectedMs, copyMs }) => unprotectedMs - copyMs > agentsCount * agentMsMax)).toEqual([]);
+    if (agentsCount === 1) {
+      // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
+      // operator has replaced the next agent without waiting for the copy.
+      const counts = working.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
+      expect(counts).toEqual([2, 2]);
+    }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
     expect(opened.map(({ status }) => status?.sides?.length)).toEqual([2, 2, 2]);
