@@ -12,11 +12,14 @@ export type HookSocket = { readonly name: string; readonly opensAfterMs: number 
 /** The other hooks get enough time to start an interpreter on a busy node. */
 const OTHERS_START_MS = 3_000;
 
-/** `containerName` is what KubeVirt calls the sidecar, hook-sidecar-NUMBER; undefined before KubeVirt 1.6. */
+/**
+ * `containerName` is what KubeVirt calls the sidecar, hook-sidecar-NUMBER; undefined before KubeVirt 1.6. Without it the hook
+ * cannot tell whether others come before it, so it waits.
+ */
 export function planHookSocket(containerName: string | undefined): HookSocket {
-  const position = Number(/-([0-9]+)$/.exec(containerName ?? "")?.[1] ?? 0);
+  const isFirst = containerName?.endsWith("-0") === true;
   return {
     name: containerName === undefined ? "twinrun.sock" : `twinrun-${containerName}.sock`,
-    opensAfterMs: position === 0 ? 0 : OTHERS_START_MS,
+    opensAfterMs: isFirst ? 0 : OTHERS_START_MS,
   };
 }
