@@ -180,6 +180,19 @@ describe("the volumes of its disks", () => {
     expect(list(first, vm, pair)).toEqual([`system shop/system-${markA ?? ""}`, `data shop/data-${markA ?? ""}`]);
   });
 
+  test("a read-only one is exported only from the side it was started from, because the other may have zeros", () => {
+    const disks = [{ name: "system" }, { name: "data", disk: { readonly: true } }, { name: "iso", cdrom: {} }];
+    const readOnly = { template: { spec: { ...machine.template.spec, domain: { devices: { disks } } } } };
+    const choose = (side: Omit<CurrentSide, "isRunning">, wanted?: string): readonly string[] => {
+      const all = listGuestDisks({ vm, pair: undefined, side: { ...side, isRunning: true }, machine: readOnly });
+      return chooseDisks(all, wanted, true).map(({ disk }) => disk);
+    };
+    expect(choose(first)).toEqual(["system", "data"]);
+    expect(choose(second, "system")).toEqual(["system"]);
+    expect(() => choose(second)).toThrow("disk data is read-only, so it was not copied to node-b");
+    expect(() => choose(second, "data")).toThrow("may be empty there");
+  });
+
   test("one of them is chosen by name, all of them for an OVA", () => {
     const disks = ["system", "data"].map((disk) => ({ disk, namespace: "shop", claim: disk }));
     expect(chooseDisks(disks, "data", false)).toEqual([disks[1]]);

@@ -1,5 +1,6 @@
 /** Finds the volume that has the present content of a guest's disk, and decides whether it may be read. */
 import { completeInstance } from "../api/kubevirt-defaults.ts";
+import { isWrittenDisk } from "../api/written-disk.ts";
 import { sideMark, sideName } from "../decide/cluster/guest-names.ts";
 import { parseNotes } from "../decide/cluster/guest-notes.ts";
 import { readMemorySize } from "../decide/cluster/guest-size.ts";
@@ -17,7 +18,13 @@ export type CurrentSide = {
   readonly isRunning: boolean;
 };
 
-export type GuestDisk = { readonly disk: string; readonly namespace: string; readonly claim: string };
+export type GuestDisk = {
+  readonly disk: string;
+  readonly namespace: string;
+  readonly claim: string;
+  /** The node of this side, if the disk is read-only and so was never copied there. */
+  readonly mayBeEmptyOn?: string;
+};
 
 /** The side that runs the guest, or the one that it ran on last. Throws Refused with what to do. */
 export function decideCurrentSide(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): CurrentSide {
@@ -86,23 +93,24 @@ export type DiskQuestion = {
   readonly machine: Json;
 };
 
-/** The guest's disks on volumes, on this side. */
+/** The guest's disks on volumes, on this side. Only the side that it was started from is sure to have the read-only ones. */
 export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): readonly GuestDisk[] {
   const { uid = "", namespace = "" } = vm.metadata;
   const instance = completeInstance(readObject(machine, "template", "spec"));
-  const written = readObjects(instance, "domain", "devices", "disks").filter((disk) => disk["cdrom"] === undefined);
-  const names = new Set(written.map((disk) => readText(disk, "name")));
+  const disks = readObjects(instance, "domain", "devices", "disks").filter((disk) => disk["cdrom"] === undefined);
   const templates = readObjects(machine, "dataVolumeTemplates").map((each) => readText(each, "metadata", "name"));
   const isOrigin = isOriginSide(side, pair, namespace);
   /** Whether the operator made the volume, under a name of its own. */
   const isMade = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
   return readObjects(instance, "volumes").flatMap((volume) => {
     const [disk, given] = [readText(volume, "name") ?? "", readClaim(volume)];
-    if (given === undefined || !names.has(disk)) {
+    const attached = disks.find((each) => readText(each, "name") === disk);
+    if (given === undefined || attached === undefined) {
       return [];
     }
+    const doubt = isOrigin || isWrittenDisk(attached) ? {} : { mayBeEmptyOn: side.node };
     return isMade(given)
-      ? [{ disk, claim: sideName(disk, sideMark(uid, side.node)), namespace: side.vmi.namespace }]
+      ? [{ disk, claim: sideName(disk, sideMark(uid, side.node)), namespace: side.vmi.namespace, ...doubt }]
       : [{ disk, claim: given, namespace }];
   });
 }
@@ -116,8 +124,23 @@ function isOriginSide({ node, vmi }: CurrentSide, pair: ShownPair | undefined, n
   return notes === undefined ? vmi.namespace === namespace : notes.origin === node;
 }
 
-/** The ones that are wanted: all for an OVA, else one. */
+/** The ones that are wanted: all for an OVA, else one. Throws Refused if zeros might be exported in the place of one of them. */
 export function chooseDisks(
+  disks: readonly GuestDisk[],
+  wanted: string | undefined,
+  isOva: boolean,
+): readonly GuestDisk[] {
+  const chosen = findWantedDisks(disks, wanted, isOva);
+  const { disk, mayBeEmptyOn } = chosen.find((each) => each.mayBeEmptyOn !== undefined) ?? {};
+  if (disk !== undefined) {
+    const says = `disk ${disk} is read-only, so it was not copied to ${mayBeEmptyOn ?? ""} and may be empty there`;
+    const remedy = "export the guest on the node that it was first started on, or name another disk with --disk";
+    throw new CliFailure("Refused", `${says}: ${remedy}`);
+  }
+  return chosen;
+}
+
+function findWantedDisks(
   disks: readonly GuestDisk[],
   wanted: string | undefined,
   isOva: boolean,
