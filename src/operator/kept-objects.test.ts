@@ -14,8 +14,11 @@ const instance = {
 
 test("a guest that was frozen when it was taken over is thawed", () => {
   const at = "2026-11-28T02:00:00Z";
-  const primary = { vmiName: { namespace: "twinrun-guests", name: "web-node-b" }, report: { lastTakeover: { at } } };
-  const view = { primary: { ...primary, vmi: keepVmi(instance) } } as unknown as PairView;
+  const primary = {
+    vmiName: { namespace: "twinrun-guests", name: "web-node-b" },
+    report: { lastTakeover: { at, term: 2 } },
+  };
+  const view = { primary: { ...primary, vmi: keepVmi(instance) }, notes: {} } as unknown as PairView;
   expect(planThaw(view, Date.parse(at) + 5_000).actions).toEqual([{ tag: "thawInstance", name: primary.vmiName }]);
 });
 

@@ -123,8 +123,13 @@ export function keepClaim(object: Given): Kept<Claim> {
 }
 
 export function keepDataVolume(object: Given): Kept<DataVolume> {
-  const { phase } = (object as DataVolume).status ?? {};
-  return { apiVersion: object.apiVersion, kind: object.kind, metadata: keepMarks(object), status: { phase } };
+  const { phase, restartCount } = (object as DataVolume).status ?? {};
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: keepMarks(object),
+    status: { phase, restartCount },
+  };
 }
 
 export function keepAffinity(object: Given): Kept<Volume> {

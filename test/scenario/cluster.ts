@@ -60,6 +60,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   hasDataVolumes = true;
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
+  /** Whether addresses of images answer CDI's pods in the namespace of second sides. */
+  canFetch = true;
   /** So long the QEMU of an instance that was deleted goes on; see terminationGracePeriodSeconds. */
   graceSeconds = 0;
   /** Of engines. */
@@ -574,8 +576,20 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (readText(volume.status, "phase") === undefined) {
       const spec = readObject(volume.spec, "storage");
       this.put({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { ...nameOf(volume) }, spec });
-      volume.status = { phase: "Succeeded" };
     }
+    if (readText(volume.status, "phase") !== "Succeeded") {
+      const isFetched = readText(volume.spec, "source", "http", "url") !== undefined;
+      const fails = isFetched && !this.canFetch && volume.metadata.namespace === GUESTS;
+      const restartCount = Number(volume.status?.["restartCount"] ?? -1) + 1;
+      volume.status = fails ? { phase: "ImportInProgress", restartCount } : { phase: "Succeeded" };
+    }
+  }
+
+  #isFilling({ metadata: { namespace }, spec }: Stored): boolean {
+    return readObjects(spec, "volumes").some((volume) => {
+      const found = this.get("DataVolume", { namespace, name: readText(volume, "dataVolume", "name") ?? "" });
+      return readText(found?.status, "phase") === "ImportInProgress";
+    });
   }
 
   /** One that waits for its first pod is bound with it; see `vm` in story.ts. */
@@ -639,6 +653,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   /** Undefined while no node has what it needs. */
   #schedule(vmi: Stored): string | undefined {
+    return this.#isFilling(vmi) ? undefined : this.#chooseNode(vmi);
+  }
+
+  #chooseNode(vmi: Stored): string | undefined {
     const asked = readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname");
     const namespace = vmi.metadata.namespace ?? "";
     const locals = readObjects(vmi.spec, "volumes").flatMap((volume) => {

@@ -15,7 +15,7 @@
  *   start-late NAME [NODE]                       KubeVirt starts it by what it had read before it was adopted; it runs on NODE by now
  *   bind NAME NODE                               its volume is bound there now, whoever did it
  *   apply NAME nodes=A,B | select=label=value | sites=NAME | ref=VM | reprotect=Manual | mode=HighAvailability | secret |
- *     claim (its disk was there before, as that of an imported guest) |
+ *     claim (its disk was there before, as that of an imported guest) | cd (it has one, from a web server) |
  *     recover=GUEST [use=Takeover] [source=Running] [at=POINT] |
  *     policy=NAME | group=NAME | order=NUMBER | labels=label=value | apart=label=value ...
  *   keep GUEST NUMBER [SITE]                     this site's own vault has so many points of the guest, the last one of now
@@ -38,6 +38,9 @@
  *   declare NODE MIB                             the capacity of its links
  *   freeze NAMESPACE/NAME-PREFIX                 the agent in the guest says that its file systems are frozen
  *   fail-starts MESSAGE..., allow-starts         the pods of new instances end with this message, or work again
+ *   fail-fetches, allow-fetches                  addresses of images do not answer second sides, or do again
+ *   operator off|on                              no operator leads, or a new one does
+ *   volumes                                      prints what each DataVolume is filled from, and the disks that are noted as empty
  *   power NODE off|on, cordon NODE, uncordon NODE, drain NODE, kill NODE [NAME], shutdown NODE
  *   agent NODE off|on                            it is replaced by another one
  *   maintain NODE, maintained NODE, resume NODE  kubectl twinrun maintenance NODE begin, status, end
@@ -66,7 +69,7 @@ import {
   judgeNode,
   type MaintenanceFacts,
 } from "../../src/decide/operations/node-maintenance.ts";
-import { diffJson, type Json, mergeJson, readObjects } from "../../src/lib/json-merge.ts";
+import { diffJson, type Json, mergeJson, readObject, readObjects } from "../../src/lib/json-merge.ts";
 import { type FaultCode, type FaultComponent } from "../../src/protocol/faults.ts";
 import { ProtectedVmReconciler } from "../../src/operator/protected-vm-reconciler.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
@@ -102,6 +105,18 @@ function encodeDisk(guest: string): Disk {
   return { dataVolumeTemplates: [{ metadata: { name }, spec }], system: { dataVolume: { name } } };
 }
 
+function encodeCd(guest: string, hasCd: boolean): Readonly<Record<"disks" | "volumes" | "templates", readonly Json[]>> {
+  const name = `${guest}-iso`;
+  const source = { http: { url: "https://images.example/tools.iso" } };
+  return hasCd
+    ? {
+        disks: [{ name: "iso", cdrom: { bus: "sata" } }],
+        volumes: [{ name: "iso", dataVolume: { name } }],
+        templates: [{ metadata: { name }, spec: { source, storage: { resources: { requests: { storage: "1Gi" } } } } }],
+      }
+    : { disks: [], volumes: [], templates: [] };
+}
+
 function encodeSource({ recover, use = "Test", at, ref, source }: Json, virtualMachineTemplate: Json): Json {
   if (recover === undefined) {
     return ref === undefined ? { virtualMachineTemplate } : { virtualMachineRef: { name: ref } };
@@ -121,6 +136,7 @@ export class Story {
   readonly #deaths = new Set<string>();
   #reconciler = this.#begin();
   #isDeadly = false;
+  #hasOperator = true;
 
   /** Dies after every action from the start, whatever the commands say. */
   constructor(isDeadly = false) {
@@ -324,6 +340,20 @@ export class Story {
       "allow-starts": () => {
         this.#cluster.startFailure = undefined;
       },
+      "fail-fetches": () => {
+        this.#cluster.canFetch = false;
+      },
+      "allow-fetches": () => {
+        this.#cluster.canFetch = true;
+      },
+      operator: ([state = ""]) => {
+        this.#hasOperator = state === "on";
+        this.#reconciler = this.#begin();
+        this.#cluster.say("cluster", this.#hasOperator ? "an operator leads again" : "no operator leads");
+      },
+      volumes: () => {
+        this.#sayVolumes();
+      },
       outdate: () => {
         this.#cluster.outdateInstances();
       },
@@ -390,6 +420,14 @@ export class Story {
     for (const step of steps) {
       this.#agents.fault(node, fault, step);
     }
+  }
+
+  #sayVolumes(): void {
+    const volumes = this.#cluster
+      .listKind("DataVolume")
+      .map(({ metadata, spec }) => `${metadata.name} ${Object.keys(readObject(spec, "source")).join()}`);
+    const blank = this.#cluster.listPairs().flatMap((pair) => parseNotes(pair)?.blank ?? []);
+    this.#cluster.say("volumes", `${volumes.join(", ")}; noted as empty: ${blank.join(", ") || "none"}`);
   }
 
   #addNode(name: string, options: readonly string[]): void {
@@ -506,20 +544,21 @@ export class Story {
       ? [{ name: "init", cloudInitNoCloud: { secretRef: { name: "web-init" } } }]
       : [];
     const { dataVolumeTemplates, system } = given.has("claim") ? this.#addDisk(name) : encodeDisk(name);
+    const cd = encodeCd(name, given.has("cd"));
     const template = {
       spec: {
-        dataVolumeTemplates,
+        dataVolumeTemplates: [...dataVolumeTemplates, ...cd.templates],
         template: {
           spec: {
             domain: {
               memory: { guest: "1Gi" },
               devices: {
-                disks: [{ name: "system", disk: { bus: "virtio" } }],
+                disks: [{ name: "system", disk: { bus: "virtio" } }, ...cd.disks],
                 interfaces: [{ name: "lan", bridge: {} }],
               },
             },
             networks: [{ name: "lan", multus: { networkName: "lan" } }],
-            volumes: [{ name: "system", ...system }, ...cloudInit],
+            volumes: [{ name: "system", ...system }, ...cloudInit, ...cd.volumes],
           },
         },
       },
@@ -711,7 +750,9 @@ export class Story {
       this.#cluster.runKubeVirt();
       this.#agents.run();
       this.#cluster.reportPolicies();
-      await this.#reconcileAll();
+      if (this.#hasOperator) {
+        await this.#reconcileAll();
+      }
     }
   }
 

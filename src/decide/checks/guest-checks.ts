@@ -14,8 +14,10 @@ import { listFlagValues } from "../operations/workloads.ts";
 import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import { type KubeCondition, type Node, type ShownVirtualMachine, type ShownVmi } from "../operations/shown-objects.ts";
 import { valueOr } from "../../lib/known.ts";
+import { checkLaterDrain } from "./drain-checks.ts";
 import { findGitTool } from "./owners.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
+import { judgeReadOnlyDisks } from "./read-only-disks.ts";
 import { findVmCondition, isAdopted, type ShownVm } from "../operations/shown-vms.ts";
 import { checkPlacement, checkQuorumPlaces } from "./placement-checks.ts";
 
@@ -27,6 +29,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkFaults(guest.vm),
     ...checkSides(guest, cluster.nowMs),
     ...checkVirtualMachine(guest),
+    ...checkLaterDrain(cluster, guest),
     ...checkGuestSpec(cluster, guest),
     ...checkPlacement(cluster, guest.vm),
     ...checkVolumes(cluster, guest),
@@ -227,7 +230,7 @@ function checkGuestSpec({ workloads }: ClusterFacts, guest: GuestFacts): readonl
     return [failure("GuestSpec", `${preset.field} of the VM: ${preset.message}`, preset.remedy)];
   }
   const [hookMode] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
-  const obstacles = listTemplateObstacles(template, hookMode);
+  const obstacles = judgeReadOnlyDisks(guest, listTemplateObstacles(template, hookMode));
   return obstacles.length === 0
     ? [ok("GuestSpec", "nothing in it that cannot be copied")]
     : obstacles.map((obstacle) => encodeObstacle(obstacle, isAdopted(guest.vm)));

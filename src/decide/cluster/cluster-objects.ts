@@ -109,7 +109,13 @@ export type Claim = ObjectHead & {
 /** A PersistentVolume: what is behind a claim that is bound. */
 export type Volume = ObjectHead & { readonly spec?: { readonly nodeAffinity?: Json | undefined } | undefined };
 
-export type DataVolume = ObjectHead & { readonly status?: { readonly phase?: string | undefined } };
+export type DataVolume = ObjectHead & {
+  readonly status?: {
+    readonly phase?: string | undefined;
+    /** How often the pod that fills it has failed. */
+    readonly restartCount?: number | undefined;
+  };
+};
 
 export type ObjectName = { readonly namespace: string; readonly name: string };
 

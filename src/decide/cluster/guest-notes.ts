@@ -37,6 +37,12 @@ export type GuestNotes = {
   readonly virtualMachineUid?: string | undefined;
   /** The uids of the claims that have the guest's data, by node and volume; see owner-volumes.ts. */
   readonly claims?: Readonly<Record<string, Readonly<Record<string, string>>>> | undefined;
+  /** The last takeover, and when an operator first saw it; see thaw.ts. */
+  readonly takeover?: { readonly term: number; readonly seenAt: string } | undefined;
+  /** Claims of CDs and read-only disks that could not be fetched and are to be made empty; see fetch-notes.ts. */
+  readonly unfetched?: readonly string[] | undefined;
+  /** Disks that have an address to be fetched from, and are empty on a side all the same. Doctor warns of them. */
+  readonly blank?: readonly string[] | undefined;
 };
 
 export const encodeNotes = (notes: GuestNotes): string => JSON.stringify(notes);
@@ -66,7 +72,15 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     group: parseGroup(parsed),
     virtualMachineUid: readText(parsed, "virtualMachineUid"),
     claims: parseClaims(readObject(parsed, "claims")),
+    takeover: parseTakeover(parsed),
+    unfetched: readTexts(readPath(parsed, "unfetched")),
+    blank: readTexts(readPath(parsed, "blank")),
   };
+}
+
+function parseTakeover(parsed: unknown): GuestNotes["takeover"] {
+  const [term, seenAt] = [readPath(parsed, "takeover", "term"), readText(parsed, "takeover", "seenAt")];
+  return typeof term === "number" && seenAt !== undefined ? { term, seenAt } : undefined;
 }
 
 function parseClaims(claims: Json): GuestNotes["claims"] {

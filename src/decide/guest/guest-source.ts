@@ -2,8 +2,9 @@
 import { type StalledReason } from "../../api/conditions.ts";
 import { findPresetObstacle } from "../../api/guest-obstacles.ts";
 import { completeInstance } from "../../api/kubevirt-defaults.ts";
+import { isWrittenDisk } from "../../api/written-disk.ts";
 import { present } from "../../lib/assert.ts";
-import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
+import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { type VirtualMachine } from "../cluster/cluster-objects.ts";
 import { listTemplateObstacles, sayRefusal } from "../cluster/template-obstacles.ts";
 import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
@@ -117,13 +118,13 @@ export const claimNameOf = (volume: Json): string | undefined =>
 
 type CopiedDisk = { readonly name: string; readonly isOfPod: boolean };
 
-/** The disks that are copied. */
+/** The disks that are copied. A CD or read-only disk on a claim is not; see fetched-disks.ts. */
 export function listCopiedDisks({ spec }: GuestSource): readonly CopiedDisk[] {
   const volumes = readObjects(spec, "volumes");
   return readObjects(spec, "domain", "devices", "disks").flatMap((disk) => {
     const name = present(readText(disk, "name"), "a disk has a name");
     const volume = volumes.find((each) => readText(each, "name") === name) ?? {};
-    const isWritten = !isJson(disk["cdrom"]) && readPath(disk, "disk", "readonly") !== true;
+    const isWritten = isWrittenDisk(disk);
     const isOf = (kinds: readonly string[]): boolean => kinds.some((kind) => isJson(volume[kind]));
     const isOfPod = isOf(POD_SETTINGS) || (isWritten && isOf(POD_IMAGES));
     return isOfPod || (isWritten && isVolumeOnClaim(volume)) ? [{ name, isOfPod }] : [];

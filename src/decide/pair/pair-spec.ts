@@ -26,6 +26,8 @@ import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from
 import { type Placement } from "./placement.ts";
 import { type Work } from "./planned-work.ts";
 import { type DesiredPair, type Observed } from "../guest/plan-vocabulary.ts";
+import { planFetchNotes } from "../guest/fetch-notes.ts";
+import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-turn.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-recipe.ts";
 
@@ -186,6 +188,8 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
       group: planGroupNote(viewGroup(subject.observed), view.pair.metadata.name),
       virtualMachineUid: readMachineUid(subject),
       claims,
+      takeover: planTakeoverNote(view, subject.observed.nowMs),
+      ...planFetchNotes(subject.observed, subject.source, view),
     },
     failoverFrom: rolePlan.failoverFrom,
     isStartAsked: rolePlan.isStartAsked,

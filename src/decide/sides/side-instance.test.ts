@@ -31,7 +31,7 @@ test.each([
     vmi: { metadata: { name: "web" }, status: { phase: "Running" } },
     report: { role: "primary", wantedShape: "primary" },
   };
-  const view = { faults: [] };
+  const view = { faults: [], notes: {} };
   const plan = planSideInstance(
     subject as unknown as Subject,
     view as unknown as PairView,

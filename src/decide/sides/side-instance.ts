@@ -11,6 +11,7 @@ import { vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
 import { planAdoptedInstance } from "./adoption.ts";
 import { findCondition, isFinal, isGoing, type Vmi, type VmiCondition } from "../cluster/cluster-objects.ts";
 import { listOtherSidecars } from "../cluster/hook-sidecars.ts";
+import { planFailedFetch } from "./failed-fetch.ts";
 import { findStartFailure, type StartFailure } from "./start-failure.ts";
 import { readText } from "../../lib/json-merge.ts";
 import { findIsolation } from "../faults/component-faults.ts";
@@ -30,7 +31,10 @@ import { planVolumes } from "./volumes.ts";
 
 const nothing: SidePlan = { actions: [] };
 
-export function planSideInstance(subject: Subject, view: PairView, side: PairSide): SidePlan {
+export const planSideInstance = (subject: Subject, view: PairView, side: PairSide): SidePlan =>
+  planFailedFetch(subject.observed, view, side) ?? planInstance(subject, view, side);
+
+function planInstance(subject: Subject, view: PairView, side: PairSide): SidePlan {
   const { vmi } = side;
   const wanted = decideShape(view, side);
   if (vmi === undefined) {
@@ -168,7 +172,8 @@ function planMissing(subject: Subject, view: PairView, missing: Missing): SidePl
   if (idle !== undefined) {
     return idle;
   }
-  const input = { source: subject.source, identity: subject.identity, side, peer: peerOf(view, side) };
+  const { source, identity } = subject;
+  const input = { source, identity, side, peer: peerOf(view, side), unfetched: view.notes.unfetched };
   const { actions, waitsFor, trouble, sources } = planVolumes(subject.observed, input);
   if (waitsFor !== undefined || trouble !== undefined) {
     return { actions, waitsFor, trouble: storageUnusable(trouble) };

@@ -1,13 +1,22 @@
 /**
  * The volumes of a side. The origin has those the guest is started from: made by the dataVolumeTemplates, or there already. The
  * other side receives a copy of everything that was ever written, so it gets empty ones, as large as the originals.
+ * A CD or a read-only disk is not copied, so that side fetches it if it can (cluster/fetched-disks.ts).
  */
 import { type ProtectedVmSpec } from "../../api/protected-vm.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { present } from "../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readPath, readText } from "../../lib/json-merge.ts";
-import { type Claim, type ClusterObject, type DataVolume, type ObjectName } from "../cluster/cluster-objects.ts";
+import {
+  type Claim,
+  type ClusterObject,
+  type DataVolume,
+  isGoing,
+  type ObjectName,
+} from "../cluster/cluster-objects.ts";
 import { isOfSide, sideName } from "../cluster/guest-names.ts";
+import { listFetchedDisks } from "../cluster/fetched-disks.ts";
+import { FETCHED_ANNOTATION } from "../guest/fetch-notes.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, type Observed } from "../guest/plan-vocabulary.ts";
@@ -20,6 +29,8 @@ export type SideVolume = {
   readonly isOurs: boolean;
   /** How the volume is filled; undefined if it exists already, or receives a copy. */
   readonly template: Json | undefined;
+  /** The source of its DataVolume, if it receives no copy and is not on the origin. */
+  readonly fetchedFrom?: Json | undefined;
 };
 
 export type VolumePlan = {
@@ -33,13 +44,14 @@ export type VolumePlan = {
 };
 
 export function listSideVolumes(source: GuestSource, side: PairSide, namespace: string): readonly SideVolume[] {
+  const fetched = listFetchedDisks(source);
   return listClaimVolumes(source).map((volume) => {
     const name = present(readText(volume, "name"), "a volume has a name");
     const own = { namespace: side.vmiName.namespace, name: sideName(name, side.mark) };
     const given = claimNameOf(volume) ?? "";
     const template = source.dataVolumeTemplates.find((each) => readText(each, "metadata", "name") === given);
     if (!side.isOrigin) {
-      return { volume: name, claim: own, isOurs: true, template: undefined };
+      return { volume: name, claim: own, isOurs: true, template: undefined, fetchedFrom: fetched.get(name) };
     }
     // The DataVolumes of a VirtualMachine are made by KubeVirt, under the names in its templates.
     return template === undefined || source.virtualMachine !== undefined
@@ -53,6 +65,8 @@ export type VolumeInput = {
   readonly identity: GuestIdentity;
   readonly side: PairSide;
   readonly peer: PairSide;
+  /** Names of claims that are made empty, because they could not be fetched. */
+  readonly unfetched?: readonly string[] | undefined;
 };
 
 export function planVolumes(observed: Observed, input: VolumeInput): VolumePlan {
@@ -87,7 +101,7 @@ function planVolume(observed: Observed, input: VolumeInput, { volume, original }
     source: usesDataVolume ? { dataVolume: { name: name.name } } : { persistentVolumeClaim: { claimName: name.name } },
   };
   if (present !== undefined) {
-    return { ...part, ...checkPresent(present), ...(isOurs ? checkOwner(present, input) : {}) };
+    return { ...part, ...checkPresent(present), ...(isOurs ? checkOwn(present, input) : {}) };
   }
   return isOurs
     ? { ...part, ...planMissing(observed, input, { volume, original }) }
@@ -100,6 +114,12 @@ function checkPresent({ metadata, status }: DataVolume | Claim): Pick<VolumePart
     ? { trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} is ${phase}; look at its events, then delete it` }
     : {};
 }
+
+/** An instance that is made while its volume is being deleted would wait for that volume for ever. */
+const checkOwn = (present: DataVolume | Claim, input: VolumeInput): Partial<VolumePart> => ({
+  ...(isGoing(present) ? { waitsFor: `the end of volume ${present.metadata.name}` } : {}),
+  ...checkOwner(present, input),
+});
 
 /** Names of second sides are made from what tenants choose, and all tenants' are in one namespace. */
 function checkOwner({ metadata }: DataVolume | Claim, { identity }: VolumeInput): Pick<VolumePart, "trouble"> {
@@ -135,7 +155,7 @@ function planMissing(observed: Observed, input: VolumeInput, { volume, original 
     };
   }
   const receiver = { volume, storage, size, like: claim };
-  const object = observed.hasDataVolumes ? encodeBlank(receiver, identity) : encodeClaim(receiver, identity);
+  const object = observed.hasDataVolumes ? encodeDataVolume(receiver, input) : encodeClaim(receiver, identity);
   return { action: { tag: "createObject", object } };
 }
 
@@ -192,12 +212,16 @@ function readClass({ spec }: Claim): Json {
   return name === undefined ? {} : { storageClassName: name };
 }
 
-function encodeBlank(receiver: Receiver, identity: GuestIdentity): ClusterObject {
+function encodeDataVolume(receiver: Receiver, { identity, unfetched = [] }: VolumeInput): ClusterObject {
+  const { claim, fetchedFrom } = receiver.volume;
+  const source = unfetched.includes(claim.name) ? undefined : fetchedFrom;
+  const metadata = encodeMetadata(receiver.volume, identity);
+  const mark = source === undefined ? {} : { [FETCHED_ANNOTATION]: "true" };
   return {
     apiVersion: "cdi.kubevirt.io/v1beta1",
     kind: "DataVolume",
-    metadata: encodeMetadata(receiver.volume, identity),
-    spec: { source: { blank: {} }, storage: encodeRoom(receiver) },
+    metadata: { ...metadata, annotations: { ...metadata.annotations, ...mark } },
+    spec: { source: source ?? { blank: {} }, storage: encodeRoom(receiver) },
   };
 }
 
@@ -219,15 +243,15 @@ export function planVolumeGarbage(observed: Observed, sides: PairView["sides"]):
     sides.some(({ vmiName, mark }) => vmiName.namespace === namespace && isOfSide(name, mark));
   return [...observed.dataVolumes, ...observed.claims]
     .filter((object) => !isKept(object) && object.metadata.deletionTimestamp === undefined)
-    .map(deleteVolume);
+    .map((object) => deleteVolume(object));
 }
 
-export function deleteVolume({ kind, metadata }: ClusterObject): Action {
+export function deleteVolume({ kind, metadata }: ClusterObject, why = "no side of the guest uses it any more"): Action {
   return {
     tag: "deleteObject",
     kind: kind === "DataVolume" ? "DataVolume" : "PersistentVolumeClaim",
     name: { namespace: metadata.namespace ?? "", name: metadata.name },
     uid: metadata.uid,
-    why: "no side of the guest uses it any more",
+    why,
   };
 }

@@ -1,0 +1,54 @@
+/**
+ * What is noted of CDs and read-only disks that a side fetches (cluster/fetched-disks.ts). An address may be dead years after the
+ * guest was made, and CDI tries for ever while KubeVirt waits for the volume. A guest with an empty CD on one side is better off than
+ * a guest without a standby, so such a volume is given up.
+ *
+ *   fetching fails --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
+ *
+ * Once the empty volume is there the failure is forgotten: if somebody deletes that volume, the next one is fetched again.
+ */
+import { type DataVolume } from "../cluster/cluster-objects.ts";
+import { listFetchedDisks } from "../cluster/fetched-disks.ts";
+import { sideName } from "../cluster/guest-names.ts";
+import { type GuestNotes } from "../cluster/guest-notes.ts";
+import { type GuestSource } from "./guest-source.ts";
+import { type PairView } from "./pair-view.ts";
+import { type Observed } from "./plan-vocabulary.ts";
+
+/** On a DataVolume that is fetched from an address, and not made empty. */
+export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
+
+/** With the kubelet's pauses between restarts, a server gets about half a minute. */
+const RESTARTS_MAX = 3;
+
+const isFetched = ({ metadata }: DataVolume): boolean => metadata.annotations?.[FETCHED_ANNOTATION] !== undefined;
+
+export function hasFetchFailed(dataVolume: DataVolume): boolean {
+  const { phase, restartCount = 0 } = dataVolume.status ?? {};
+  return isFetched(dataVolume) && phase !== "Succeeded" && (phase === "Failed" || restartCount >= RESTARTS_MAX);
+}
+
+export function planFetchNotes(
+  observed: Observed,
+  source: GuestSource,
+  { sides, notes }: PairView,
+): Pick<GuestNotes, "unfetched" | "blank"> {
+  const fetches = [...listFetchedDisks(source).keys()].flatMap((disk) =>
+    sides
+      .filter(({ isOrigin }) => !isOrigin)
+      .map(({ mark, vmiName: { namespace } }) => {
+        const name = sideName(disk, mark);
+        return { disk, name, dataVolume: observed.findDataVolume({ namespace, name }) };
+      }),
+  );
+  const unfetched = fetches
+    .filter(({ name, dataVolume }) =>
+      dataVolume === undefined ? notes.unfetched?.includes(name) === true : hasFetchFailed(dataVolume),
+    )
+    .map(({ name }) => name);
+  // Earlier releases made all of them empty.
+  const blank = fetches
+    .filter(({ dataVolume }) => dataVolume !== undefined && !isFetched(dataVolume))
+    .map(({ disk }) => disk);
+  return { unfetched: unfetched.length === 0 ? undefined : unfetched, blank: blank.length === 0 ? undefined : blank };
+}
