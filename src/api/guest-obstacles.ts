@@ -7,6 +7,7 @@
 
 import { readText } from "../lib/json-merge.ts";
 import { completeInstance } from "./kubevirt-defaults.ts";
+import { isWrittenDisk } from "./written-disk.ts";
 
 /** Whatever was read from an API server; only fields that are looked at are checked. */
 type Json = Readonly<Record<string, unknown>>;
@@ -280,8 +281,7 @@ function listDiskObstacles(spec: Json): readonly GuestObstacle[] {
     if (disk["shareable"] === true) {
       return refuse("DiskIsShared", "is shared with other guests", "give this guest a disk of its own");
     }
-    const isWritten = disk["cdrom"] === undefined && objectAt(disk, "disk")["readonly"] !== true;
-    const found = findVolumeObstacle(volumes.get(name) ?? {}, isWritten);
+    const found = findVolumeObstacle(volumes.get(name) ?? {}, isWrittenDisk(disk));
     return found === undefined ? [] : [{ ...found, field, message: `disk ${name} ${found.message}` }];
   });
 }

@@ -12,8 +12,9 @@
  *
  * A pin keeps its mount busy, so it is held for one piece of work only. A walk takes some microseconds for each part.
  */
-import { closeSync, constants, fstatSync, openSync, readlinkSync } from "node:fs";
+import { closeSync, constants, openSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
+import { hasErrorCode } from "../lib/failure.ts";
 
 /** Refers to a file without opening it, so that neither a pipe nor a device in its place notices anything. */
 const O_PATH = 0o10_000_000;
@@ -130,13 +131,28 @@ export function nameInRoot(root: string, path: string): string {
 
 type Step = { readonly fd: number; readonly name: string };
 
-/** Returns an O_PATH descriptor of the file that is `path` to a process with that root, never of a link. The caller closes it. */
+/** Returns an O_PATH descriptor of the file that is `path` to a process with that root. The caller closes it. */
 export function walkInRoot(root: string, path: string): Step {
   const walk = new Walk(root);
   try {
     return walk.follow(path);
   } finally {
     walk.close();
+  }
+}
+
+/**
+ * Undefined if the entry is no link. A stat would tell that too, but on NFS it waits until the file's dirty pages are written.
+ * If a link was pinned and then replaced, the pin still leads nowhere: the kernel does not follow a link behind a descriptor.
+ */
+function readTarget(entry: string): string | undefined {
+  try {
+    return readlinkSync(entry);
+  } catch (error) {
+    if (hasErrorCode(error, "EINVAL")) {
+      return undefined;
+    }
+    throw error;
   }
 }
 
@@ -180,7 +196,7 @@ class Walk {
     const target = new Pin(name, `${pathOfDescriptor(directory.fd)}/${part}`).use((entry) => {
       const fd = openSync(entry, O_PATH | constants.O_NOFOLLOW);
       this.#steps.push({ fd, name });
-      return fstatSync(fd).isSymbolicLink() ? readlinkSync(entry) : undefined;
+      return readTarget(entry);
     });
     if (target === undefined) {
       return;

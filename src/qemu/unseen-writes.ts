@@ -167,6 +167,7 @@ const BYTES_PER_REQUEST = 2 ** 31;
 
 async function readBitmap(path: string, exported: Exported): Promise<readonly Extent[]> {
   const socket = connectPinned(path);
+  socket.on("error", () => undefined); // An error that comes while nothing is read ends the next read.
   socket.setTimeout(READ_TIMEOUT_MS, () => socket.destroy(new Error("QEMU's NBD server does not answer")));
   try {
     await shakeHands(socket, exported);
@@ -246,7 +247,7 @@ async function read(socket: Socket, bytes: number): Promise<Buffer> {
       return found;
     }
     if (socket.readableEnded || socket.destroyed) {
-      throw notRead("the connection ended");
+      throw notRead(socket.errored?.message ?? "the connection ended");
     }
     const heard = new AbortController(); // Aborting removes the listener of the event that did not come.
     const next = ["readable", "end"].map((event) => once(socket, event, { signal: heard.signal }));

@@ -363,7 +363,7 @@ const formStates = {
   "create-iso": {
     path: "create",
     act: (page) => page.getByLabel(/^An ISO/).check(),
-    says: "The second node does not get this CD.",
+    says: "The second node fetches this CD, too.",
   },
   "create-template": {
     path: "create",

@@ -179,11 +179,8 @@ function SourceControls({
       {hasIsoVolume(form.values) && (
         <>
           <TextField says="Room for the ISO" {...form.bind("isoSize")} />
-          <NoticeBox tone="warning" title="The second node does not get this CD.">
-            <p>
-              After a failover or a switchover the drive is empty, so finish the installation first. An ISO from a
-              registry is on both nodes.
-            </p>
+          <NoticeBox tone="info" title="The second node fetches this CD, too.">
+            <p>If the address does not answer that node, the drive is empty there, and Doctor says so.</p>
           </NoticeBox>
         </>
       )}
