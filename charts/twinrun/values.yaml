@@ -169,7 +169,7 @@ vault:
   # HOST:PORT of a vault of this site outside of the cluster. Guests are recovered from there; leave enabled false then.
   endpoint: ""
   # With endpoint: the Secret in the namespace of the release with the certificate that this vault takes from an operator (ca.crt,
-  # tls.crt and tls.key).
+  # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/recover-elsewhere.md.
   tlsSecret: ""
   # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
   # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/api/vault-config.ts has all fields.

@@ -6,11 +6,12 @@
  * ProtectedVM's name, which is protected from then on like any other that exists, and stays when the ProtectedVM is deleted.
  */
 import { counter, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
+import { returnStatus } from "./recovery-return.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 
 /**
- * On a ProtectedVM: the name of the person who asks for a takeover, for the vault's records; the API server refuses any other
- * (the chart's policies/recovery-starts.yaml). The operator takes it away when the vault has been told.
+ * On a ProtectedVM: the name of the person who asks for a takeover or a return, for the vault's records; the API server refuses
+ * any other (the chart's policies/recovery-starts.yaml). The operator takes it away when the vault has been told.
  */
 export const RECOVERY_ASKED_BY_ANNOTATION = "twinrun.dev/recovery-asked-by";
 
@@ -101,6 +102,7 @@ export const recoveryStatus = struct({
   })
     .optional()
     .describe("How the test ended."),
+  return: returnStatus.optional(),
 }).describe("The recovery point that the guest was made from, and how far that is.");
 
 type Sourced = {

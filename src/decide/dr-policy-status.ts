@@ -7,6 +7,7 @@ import { type DrPolicy, type DrPolicyStatus } from "../api/dr-policy.ts";
 import { type GuestPair } from "../api/guest-pair.ts";
 import { type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { type ClusterNode, type Pod } from "./cluster/cluster-objects.ts";
+import { findReturnOrder } from "./guest/courier-view.ts";
 import { readNodeState } from "./cluster/node-fitness.ts";
 import { encodeConditions, type Verdict } from "./guest/verdicts.ts";
 import { findWithinPercent, summarizeObjective } from "./objective-record.ts";
@@ -25,7 +26,7 @@ export type PolicyGuest = {
   /** NAMESPACE/NAME of the ProtectedVM. */
   readonly name: string;
   readonly status: ProtectedVmStatus | undefined;
-  readonly pair: Pick<GuestPair, "status"> | undefined;
+  readonly pair: Partial<Pick<GuestPair, "spec" | "status">> | undefined;
 };
 
 export type ObservedPolicy = {
@@ -104,6 +105,7 @@ function judgeStalled(credentials: PolicyCredentials): Verdicts["Stalled"] {
 function judgeTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
   const { drPolicy, guests, nodes, agents } = observed;
   const sides = guests
+    .filter(({ pair }) => findReturnOrder(pair) === undefined)
     .flatMap(({ pair }) => pair?.status?.sides ?? [])
     .filter(({ node }) => readNodeState(node, nodes, agents).awaySinceMs === undefined);
   const couriers = sides.flatMap(({ node, courier }) => (courier === undefined ? [] : [{ node, courier }]));

@@ -9,6 +9,7 @@ import {
 } from "../api/conditions.ts";
 import { type FaultStatus } from "../api/fault.ts";
 import { type ProtectedVmSpec, type ProtectedVmStatus, type RecoveryStatus } from "../api/protected-vm.ts";
+import { hasLeft } from "../api/recovery-return.ts";
 import { isSameJson, readText } from "../lib/json-merge.ts";
 import { type PairReport } from "./cluster/cluster-objects.ts";
 import { judgeComponents, listFaultEvents } from "./fault-report.ts";
@@ -253,6 +254,9 @@ function decideReconciling(findings: Findings, ready: ReadyReason): Verdict<Prot
   }
   if (stalled !== undefined) {
     return { status: "False", reason: "Settled", message: "a person has to act first; see condition Stalled" };
+  }
+  if (hasLeft(findings.recovery?.return)) {
+    return { status: "False", reason: "Settled", message: "the guest is not to run here any more" };
   }
   if (moving !== undefined) {
     return { status: "True", reason: "ChangingSides", message: moving };

@@ -45,6 +45,7 @@ import { decideReplacement, sayPairUnknown } from "./pair/placement.ts";
 import { encodePlacementInput, ruleOf } from "./pair/placement-input.ts";
 import { isMeant } from "./cluster/placement-rule.ts";
 import { planRecovery } from "./recovery/plan-recovery.ts";
+import { planReturnHome, type ReturnPlan } from "./recovery/plan-return.ts";
 import { planDeletion } from "./sides/protected-vm-deletion.ts";
 import {
   type Action,
@@ -81,18 +82,45 @@ export function planProtectedVm(observed: Observed): Plan {
     const findings = { guest: identity.guest, view, faults, ...recovery.findings };
     return conclude(observed, [...finalizer, ...recovery.actions], findings, recovery.events);
   }
-  if (metadata.deletionTimestamp !== undefined) {
+  const back = planReturnHome(observed, view);
+  if (isToEnd(observed, back)) {
     const known = findAnySource(observed);
     return planEnd(observed, view, known.tag === "found" ? { observed, source: known.source, identity } : undefined);
   }
   const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
   if (choice.tag === "stalled") {
-    return conclude(observed, [], { ...base, stalled: { reason: choice.reason, message: choice.message } });
+    const stalled = { reason: choice.reason, message: choice.message };
+    return concludeWithReturn(observed, { actions: [], findings: { ...base, stalled }, events: [] }, back);
   }
   const subject = { observed, source: choice.source, identity };
   const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
-  return conclude(observed, [...finalizer, ...plan.actions], { ...base, ...plan.findings }, plan.events);
+  const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings }];
+  return concludeWithReturn(observed, { actions, findings, events: plan.events }, back);
+}
+
+/** A deletion goes by the status, so it also waits until that says how a return has ended. */
+function isToEnd({ protectedVm, previous }: Observed, back: ReturnPlan | undefined): boolean {
+  const isHeld =
+    back !== undefined &&
+    (back.holdsDeletion || back.findings.recovery.return?.phase !== previous?.recovery?.return?.phase);
+  return protectedVm.metadata.deletionTimestamp !== undefined && !isHeld;
+}
+
+/** The vault is asked last, because it may keep the operator waiting. */
+function concludeWithReturn(
+  observed: Observed,
+  { actions, findings, events }: Pick<Plan, "actions" | "events"> & { readonly findings: Findings },
+  back: ReturnPlan | undefined,
+): Plan {
+  if (back === undefined) {
+    return conclude(observed, actions, findings, events);
+  }
+  const isHeld = observed.protectedVm.metadata.deletionTimestamp !== undefined;
+  const deleting = isHeld ? { deleting: "waiting for the vault to call the guest's return off" } : {};
+  const all = { ...findings, ...back.findings, ...deleting };
+  const plan = conclude(observed, [...actions, ...back.actions], all, [...events, ...back.events]);
+  return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, back.recheckAfterMs) };
 }
 
 /** The operator itself gives up the pair of a reserved VirtualMachine, which has never run; see placed-anew.ts. */

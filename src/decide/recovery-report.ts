@@ -1,7 +1,7 @@
 /** What a ProtectedVM's status says of its recovery points: whether the newest is new enough, which there are, how it was before. */
 import { type Condition, isTrue, type ProtectedVmReason } from "../api/conditions.ts";
 import { type DisasterRecoveryStatus, RECOVERY_TROUBLES } from "../api/recovery-schemas.ts";
-import { type Courier, findCourier, isSuperseded } from "./guest/courier-view.ts";
+import { type Courier, findCourier, findReturnOrder, isSuperseded } from "./guest/courier-view.ts";
 import { type PairView } from "./guest/pair-view.ts";
 import { type Observed } from "./guest/plan-vocabulary.ts";
 import { type Verdict } from "./guest/verdicts.ts";
@@ -44,10 +44,14 @@ export function reportRecovery(observed: Observed, view: PairView | undefined): 
     return undefined;
   }
   const situation = viewSituation(observed, view, policy);
+  return findReturnOrder(observed.pair) === undefined ? reportPoints(observed, situation) : reportPause(situation);
+}
+
+function reportPoints(observed: Observed, situation: Situation): RecoveryReport {
   const verdict =
     judgeSuperseded(situation) ??
     judgePolicy(observed, situation) ??
-    judgeGuest(view) ??
+    judgeGuest(situation.view) ??
     judgeFreshness(situation) ??
     sayWhyLate(situation);
   const isKept = verdict.status === "True" && situation.courier?.fresh === undefined;
@@ -56,6 +60,13 @@ export function reportRecovery(observed: Observed, view: PairView | undefined): 
     status: encodeStatus(situation, verdict),
     settlesInMs: isKept ? findTimeLeft(situation) : undefined,
   };
+}
+
+/** The courier works for the guest's return to its former site, and its points are none of the DRPolicy's. */
+function reportPause(situation: Situation): RecoveryReport {
+  const message = `no points are sent by DRPolicy ${situation.policy} since the guest's return to its former site began`;
+  const verdict = { status: "Unknown", reason: "NotReported", message } as const;
+  return { verdict, status: encodeStatus({ ...situation, courier: undefined }, verdict), settlesInMs: undefined };
 }
 
 function viewSituation({ drPolicy, previous, nowMs }: Observed, view: PairView | undefined, policy: string): Situation {
@@ -93,9 +104,9 @@ function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefi
     return { status: "False", reason: "Superseded", message: `the guest returns from another site: ${returning}` };
   }
   const message =
-    `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; from a vault's ` +
-    "computer, twinrun vault return brings it back; to go on here without what it wrote there, end the guest there, " +
-    "then take spec.disasterRecovery away, unless a return has begun";
+    `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; there, ` +
+    "twinrun vault return or kubectl twinrun recovery return brings it back; to go on here without what it wrote there, " +
+    "end the guest there, then take spec.disasterRecovery away, unless a return has begun";
   return { status: "False", reason: "Superseded", message };
 }
 

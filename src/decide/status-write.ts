@@ -52,7 +52,11 @@ export function withoutFigures(status: ProtectedVmStatus): unknown {
     standby: standby && { node: standby.node, vmi: standby.vmi },
     links: links?.map(({ name }) => name),
     disasterRecovery: [policy, objectiveSeconds, countedSince, lapses],
-    recovery: recovery && { ...recovery, disks: recovery.disks.map(({ name, claim }) => ({ name, claim })) },
+    recovery: recovery && {
+      ...recovery,
+      disks: recovery.disks.map(({ name, claim }) => ({ name, claim })),
+      return: recovery.return && { ...recovery.return, crossedBytes: 0 },
+    },
     hasFigures: checkpoint !== undefined,
     disks: disks?.map(({ name }) => name),
     faults: faults?.map((record) => ({ ...record, count: 0, lastAt: "" })),

@@ -16,6 +16,7 @@ import {
   type FromVault,
   HASH_BYTES,
   type KeptGuest,
+  type ReturnProgress,
   type ToVault,
   VAULT_PROTOCOLS,
   type VaultFrame,
@@ -102,6 +103,14 @@ export class VaultReader {
   async supersede(wanted: Omit<Extract<ToVault, { readonly tag: "startWanted" }>, "tag">): Promise<number> {
     const { generation } = await this.#ask({ tag: "startWanted", ...wanted }, "started");
     return generation;
+  }
+
+  /** Has the vault go on with a guest's return from this cluster, or call it off. */
+  async followReturn(
+    wanted: Extract<ToVault, { readonly tag: "returnWanted" | "returnCalledOff" }>,
+  ): Promise<ReturnProgress> {
+    const { phase, readBytes, obstacle } = await this.#ask(wanted, "returnProgress");
+    return { phase, readBytes, obstacle };
   }
 
   /** Null: its source may run the guest. `takesBack`: it can bring its disks to a point of the vault's. */

@@ -29,6 +29,11 @@ export type DrPolicyReconcilerOptions = {
 
 type Written = { readonly status: DrPolicyStatus; readonly atMs: number };
 
+/**
+ * This name is queued when leading begins, and then again and again: the last DRPolicy may have been deleted while nobody led, and
+ * the certificate for returns belongs to none.
+ */
+export const NO_POLICY = "";
 /** Each report on a guest asks for a look, and there may be a thousand guests. */
 const LOOK_EVERY_MS = 1_000;
 
@@ -46,7 +51,7 @@ export class DrPolicyReconciler {
   async reconcile(name: string): Promise<number | undefined> {
     const { caches, credentials, nowMs } = this.#options;
     if (!caches.drPolicies.isSynced) {
-      return undefined; // Nobody knows which there are; the first list tells of each.
+      return name === NO_POLICY ? LOOK_EVERY_MS : undefined; // Nobody knows which there are; the first list tells of each.
     }
     const now = nowMs();
     const sinceMs = now - (this.#lookedAtMs.get(name) ?? -Infinity);
@@ -58,7 +63,7 @@ export class DrPolicyReconciler {
     if (own === undefined || caches.drPolicies.get(name) === undefined) {
       this.#written.delete(name);
       this.#lookedAtMs.delete(name);
-      return undefined;
+      return name === NO_POLICY ? credentials.checkAfterMs : undefined;
     }
     this.#lookedAtMs.set(name, now);
     return Math.min(credentials.checkAfterMs, (await this.#report(name, own, now)) ?? Infinity);

@@ -12,7 +12,7 @@ import { WorkQueue } from "../kube/work-queue.ts";
 import { encodeOperatorNews } from "../decide/watchdog/operator-news.ts";
 import { type Log } from "../telemetry/log.ts";
 import { startCertificates } from "./certificates/certificates.ts";
-import { DrPolicyReconciler } from "./dr-policy-reconciler.ts";
+import { DrPolicyReconciler, NO_POLICY } from "./dr-policy-reconciler.ts";
 import { keepRollingAgents } from "./agent-roller.ts";
 import { keepRollingEtcd } from "./etcd-roller.ts";
 import { keepAnsweringDrains } from "./given-back.ts";
@@ -49,8 +49,6 @@ const LEASE = "twinrun-operator";
 const LEASE_TIMING = { leaseMs: 7_000, renewMs: 5_000, retryMs: 1_000 };
 /** A ProtectedVM is looked at now and then though nothing seems to have changed. */
 const RESYNC_MS = 600_000;
-/** This name is queued once when leading begins, because the last DRPolicy may have been deleted while nobody led. */
-const NO_POLICY = "";
 
 export class Operator {
   readonly #options: OperatorOptions;
@@ -203,7 +201,7 @@ export class Operator {
     const { cluster, settings, log } = this.#options;
     const { namespace } = settings;
     const shared = { cluster, namespace, isLeader, nowMs: Date.now };
-    const credentials = new RecoveryCredentials(shared);
+    const credentials = new RecoveryCredentials({ ...shared, hasVault: this.#options.recoveries.hasVault });
     const reconciler = new DrPolicyReconciler({
       ...shared,
       cluster: fitStatuses(cluster, log),

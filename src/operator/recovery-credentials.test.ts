@@ -114,6 +114,13 @@ test("the agents' Secret has what is usable of every policy, and nothing of one 
   expect(applied.at(-1)).toEqual([]);
 });
 
+test("at a site with a vault the agents also get the certificate for returns, which is no policy's", async () => {
+  const { cluster, applied } = playServer(new Map([["twinrun-return-tls", buildSecret("twinrun-return-tls", site)]]));
+  const options = { cluster, namespace: "twinrun", nowMs: Date.now, isLeader: () => true, hasVault: true };
+  expect((await new RecoveryCredentials(options).keep([])).size).toBe(0);
+  expect(applied).toEqual([entriesOf("twinrun-return")]);
+});
+
 test("nothing is written where there never was a policy, or by an operator that may not lead any more", async () => {
   const { cluster, applied } = playServer(new Map([["east", buildSecret("east", site)]]));
   const options = { cluster, namespace: "twinrun", nowMs: Date.now };

@@ -3,6 +3,7 @@
  * them is kept in one Secret, which the agents' pods have as files (api/recovery-credentials.ts): agents may read no Secret.
  */
 import { CREDENTIAL_ENTRIES, nameCredential, RECOVERY_CREDENTIALS_SECRET } from "../api/recovery-credentials.ts";
+import { RETURN_POLICY, RETURN_SECRET } from "../api/recovery-return.ts";
 import { type DrPolicy } from "../api/dr-policy.ts";
 import { type PolicyCredentials } from "../decide/dr-policy-status.ts";
 import { type Cluster } from "../kube/cluster.ts";
@@ -16,6 +17,8 @@ export type RecoveryCredentialsOptions = {
   readonly cluster: Pick<Cluster, "read" | "apply">;
   /** The namespace of the installation, which also holds the Secrets of DRPolicies. */
   readonly namespace: string;
+  /** Whether this site has a vault, through which recovered guests can return. Their certificate is kept like a DRPolicy's. */
+  readonly hasVault?: boolean | undefined;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
   readonly nowMs: () => number;
@@ -48,10 +51,13 @@ export class RecoveryCredentials {
   /** What there is for each DRPolicy, by its name. `policies` are all there are: what belongs to no one is taken away. */
   async keep(policies: readonly PolicyNames[]): Promise<Found> {
     const { namespace, nowMs } = this.#options;
-    const refs = policies.map(({ metadata, spec }) => ({
+    const ofPolicies = policies.map(({ metadata, spec }) => ({
       policy: metadata.name,
       name: spec.target.credentialsSecretRef.name,
     }));
+    const isReturnKept = this.#options.hasVault === true && !ofPolicies.some(({ policy }) => policy === RETURN_POLICY);
+    const ofReturns = isReturnKept ? [{ policy: RETURN_POLICY, name: RETURN_SECRET }] : [];
+    const refs = [...ofPolicies, ...ofReturns];
     const wanted = JSON.stringify(refs);
     const atMs = nowMs();
     if (this.#last?.wanted === wanted && atMs - this.#last.atMs < this.checkAfterMs) {
@@ -69,7 +75,7 @@ export class RecoveryCredentials {
         : [],
     );
     await this.#write(Object.fromEntries(usable));
-    const found = new Map(read.map(({ policy, credentials }) => [policy, credentials]));
+    const found = new Map(read.slice(0, ofPolicies.length).map(({ policy, credentials }) => [policy, credentials]));
     this.#last = { wanted, atMs, found };
     return found;
   }

@@ -73,7 +73,10 @@ export class DiskReturn {
     const vault = await this.#connect();
     try {
       const kept = (await vault.listGuests(guest.name)).find((each) => each.guest.uid === guest.uid);
-      const all = present(kept, "a vault that gives a guest back knows it").disks;
+      if (kept === undefined) {
+        throw new CourierFailure({ code: "Refused" }, "the vault does not give the guest back any more");
+      }
+      const all = kept.disks;
       const { afresh = [] } = this.#options.returning;
       const disks = all.filter(({ id }) => !afresh.includes(id));
       const lack = await (this.#lack ??= this.#readLack(disks));

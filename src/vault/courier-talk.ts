@@ -4,7 +4,7 @@
  */
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
-import { type VaultOutlook } from "../protocol/recovery/order.ts";
+import { type Supersession, type VaultOutlook } from "../protocol/recovery/order.ts";
 import {
   encodeHashes,
   encodeVaultMessage,
@@ -15,6 +15,7 @@ import {
   type VaultFrame,
   type VaultFrameParts,
 } from "../protocol/recovery/vault-wire.ts";
+import { type ClusterReturn } from "./guest-record.ts";
 import { type StoreLoan } from "./open-store.ts";
 import { summaryOf } from "./store/kept-point.ts";
 import { splitZeros } from "./store/open-disk.ts";
@@ -27,6 +28,8 @@ import { VaultRefusal } from "./vault-refusal.ts";
 export interface CourierHost {
   /** Finds the guest, or creates it within its site's limit. Throws a {@link VaultRefusal}. */
   admit(site: string, hello: Hello): Promise<VaultGuest>;
+  /** The guest that this site's cluster returns under this uid, or has once wanted to. */
+  findReturning(site: string, uid: string): { readonly guest: VaultGuest; readonly back: ClusterReturn } | undefined;
   /** Whether this site may send the memory of its guests. */
   takesMemory(site: string): boolean;
   /** How many more bytes this site may keep here; practically unlimited if it has no quota. */
@@ -48,6 +51,8 @@ const decompress = promisify(zstdDecompress);
 
 export class CourierTalk {
   readonly guest: VaultGuest;
+  /** What the courier calls the guest. */
+  readonly #uid: string;
   /** The store that this courier fills: disks or memory. */
   readonly #shelf: PointShelf;
   readonly #host: CourierHost;
@@ -61,7 +66,8 @@ export class CourierTalk {
   /** Bytes written since the size of the store was last measured. */
   #unmeasuredBytes = 0;
 
-  private constructor(host: CourierHost, { guest, shelf, loan, send }: TalkParts) {
+  private constructor(host: CourierHost, { guest, uid, shelf, loan, send }: TalkParts) {
+    this.#uid = uid;
     this.#host = host;
     this.guest = guest;
     this.#shelf = shelf;
@@ -71,12 +77,13 @@ export class CourierTalk {
 
   /** Returns undefined if the source is superseded, after telling it so. */
   static async begin(host: CourierHost, greeting: Greeting): Promise<CourierTalk | undefined> {
-    const { site, hello, courier, isOfMemory, send } = greeting;
-    assertHello(hello);
-    const guest = await host.admit(site, hello);
-    if (guest.isSuperseded) {
+    const { courier, isOfMemory, send } = greeting;
+    const { guest, hello } = await admitSender(host, greeting);
+    const { uid } = hello.guest;
+    const supersession = guest.findSupersession(uid);
+    if (supersession !== null) {
       guest.noteHeard();
-      send(encodeVaultMessage(supersededBy(guest)));
+      send(encodeSuperseded(supersession));
       return undefined;
     }
     const shelf = isOfMemory ? memoryOf(host, guest) : guest;
@@ -88,13 +95,13 @@ export class CourierTalk {
       await loan.store.begin(isOther);
       await shelf.noteSender(hello);
       const { freeBytes } = await loan.store.room();
-      const room = Math.min(freeBytes, host.roomOf(site));
+      const room = Math.min(freeBytes, host.roomOf(guest.record.site));
       send(encodeVaultMessage(welcomeTo(guest, loan.store, room, host.outlookOf(guest, freeBytes))));
-      const elsewhere = isOfMemory ? null : guest.findOtherSite();
+      const elsewhere = isOfMemory ? null : guest.findOtherSite(uid);
       if (elsewhere !== null) {
         send(encodeVaultMessage({ tag: "site", elsewhere }));
       }
-      return new CourierTalk(host, { guest, shelf, loan, send });
+      return new CourierTalk(host, { guest, uid, shelf, loan, send });
     } catch (error) {
       shelf.unseat(courier);
       loan?.giveBack(error);
@@ -116,6 +123,12 @@ export class CourierTalk {
       case "message":
         return this.#answer(frame.message);
     }
+  }
+
+  /** The last message for a courier whose guest runs elsewhere by now; undefined if it does not. */
+  encodeFarewell(): VaultFrameParts | undefined {
+    const supersession = this.guest.findSupersession(this.#uid);
+    return supersession === null ? undefined : encodeSuperseded(supersession);
   }
 
   /** `failure` is the error that ended the connection, if any. */
@@ -252,14 +265,38 @@ export type Greeting = {
 
 type TalkParts = {
   readonly guest: VaultGuest;
+  readonly uid: string;
   readonly shelf: PointShelf;
   readonly loan: StoreLoan;
   readonly send: (parts: VaultFrameParts) => void;
 };
 
-export function supersededBy({ record: { generation, start } }: VaultGuest): FromVault {
-  const { by = "", reason = "", at = "", isPlanned } = start ?? {};
-  return { tag: "superseded", generation, by, reason, at, ...(isPlanned === undefined ? {} : { isPlanned }) };
+const encodeSuperseded = ({ generation, by, reason, at, isPlanned }: Supersession): VaultFrameParts =>
+  encodeVaultMessage({ tag: "superseded", generation, by, reason, at, isPlanned });
+
+/** The hello of a cluster that returns a guest gets the ids that the disks have in the points. */
+async function admitSender(
+  host: CourierHost,
+  { site, hello, isOfMemory }: Greeting,
+): Promise<{ readonly guest: VaultGuest; readonly hello: Hello }> {
+  assertHello(hello);
+  const returning = host.findReturning(site, hello.guest.uid);
+  if (returning === undefined) {
+    return { guest: await host.admit(site, hello), hello };
+  }
+  const { guest, back } = returning;
+  if (back.end === "CalledOff" || isOfMemory) {
+    const says = isOfMemory ? "a guest returns without its memory" : `the return of ${guest.name} was called off`;
+    throw new VaultRefusal("NotAllowed", says);
+  }
+  const disks = hello.disks.map(({ id, bytes }) => ({
+    id: back.disks.find(({ sentAs }) => sentAs === id)?.id ?? id,
+    bytes,
+  }));
+  // Nodes of both sites may have the same name and term.
+  const translated = { ...hello, disks, node: `${back.uid}/${hello.node}` };
+  assertHello(translated);
+  return { guest, hello: translated };
 }
 
 function welcomeTo(

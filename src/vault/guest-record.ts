@@ -6,7 +6,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type RecoveredGuest, type RecoveredMachine } from "../protocol/recovery/order.ts";
+import { type RecoveredGuest, type RecoveredMachine, type Whereabouts } from "../protocol/recovery/order.ts";
 import { writeDurably } from "./store/durable-files.ts";
 import { type DiskFile } from "./store/guest-store.ts";
 import { type StoredDisk } from "./store/kept-point.ts";
@@ -38,6 +38,32 @@ export type GuestReturn = {
   readonly since: string;
   /** The guest still runs here: another point follows with the rest. */
   readonly isAhead?: boolean | undefined;
+};
+
+/** A return of the guest from the cluster in which it was recovered; see cluster-returns.ts. */
+export type ClusterReturn = {
+  /** What the cluster's couriers and agents call the guest for this return, and the name in their certificate. */
+  readonly uid: string;
+  readonly site: string;
+  /** That of the start with which the cluster got the guest. */
+  readonly generation: number;
+  readonly by: string;
+  /** When it was asked for; ISO 8601. */
+  readonly at: string;
+  /** The id of each disk in the points, and in the cluster. */
+  readonly disks: readonly { readonly id: string; readonly sentAs: string }[];
+  /** Points with higher numbers are the cluster's. */
+  readonly afterPoint: number;
+  /** The ids of the points that the disks at the guest's site are likely to hold. */
+  readonly heldPoints: readonly string[];
+  /** How many points the site was offered while the guest ran, and the number of the last one that has arrived there. */
+  readonly roundsCount: number;
+  readonly arrivedPoint?: number | undefined;
+  /** What the site had read for this return when it last reported a point. */
+  readonly readBytes: number;
+  /** What the cluster is told once its last point is here. */
+  readonly left?: Whereabouts | undefined;
+  readonly end?: "Returned" | "CalledOff" | undefined;
 };
 
 export type GuestRunRecord = {
@@ -87,6 +113,8 @@ export type GuestRecord = {
   readonly changes?: ChangeRecord | undefined;
   /** Points from which a cluster fills volumes, by their ids, and until when they are kept for that (ISO 8601). */
   readonly pinned?: readonly { readonly id: string; readonly until: string }[] | undefined;
+  /** The oldest first. One that is complete stays, because it keeps the guest from running in that cluster again. */
+  readonly clusterReturns?: readonly ClusterReturn[] | undefined;
   readonly start: GuestStart | null;
 };
 

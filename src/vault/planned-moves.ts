@@ -41,9 +41,9 @@ export type ReturnedGuest = {
 };
 
 /** If the last point has not arrived by then, the move is called off. */
-const MOVE_MS_MAX = 15 * 60_000;
+export const MOVE_MS_MAX = 15 * 60_000;
 /** How long a host's request for the guest stays valid. Hosts ask every 20 s whether the guest is theirs. */
-const TAKES_BACK_MS = 60_000;
+export const TAKES_BACK_MS = 60_000;
 /** When the other side of a pair takes over the sending of points, no courier is connected for a moment. */
 const COURIER_CHANGE_MS = 15_000;
 const LOOK_MS = 500;
@@ -297,7 +297,7 @@ export class PlannedMoves {
     const last = guest.beginMove(by, reason);
     onProgress(`${guest.record.site} is to stop ${guest.name} and to send what is left`);
     guest.log.warn({ by, reason }, "the guest is to move here");
-    const point = await firstOf(last, signal);
+    const point = await awaitLastPoint(last, signal);
     if (point === undefined) {
       return refuse(
         signal.aborted
@@ -367,7 +367,8 @@ function assertReturnable(guest: VaultGuest): void {
     return refuse(`${guest.name} is at its site, ${site}`);
   }
   if (start.run === null) {
-    refuse(`${guest.name} was started on another computer by ${start.by}: what it writes there is not here`);
+    const says = `${guest.name} was started in a cluster by ${start.by}, and what it writes there is not here`;
+    refuse(`${says}: send it back from there, with kubectl twinrun recovery return`);
   }
 }
 
@@ -386,7 +387,7 @@ async function orLeft<Result>(done: Promise<Result>, signal: AbortSignal): Promi
 }
 
 /** Undefined after a timeout, or when the client disconnects. */
-async function firstOf(last: Promise<KeptPoint>, signal: AbortSignal): Promise<KeptPoint | undefined> {
+export async function awaitLastPoint(last: Promise<KeptPoint>, signal: AbortSignal): Promise<KeptPoint | undefined> {
   const over = AbortSignal.any([signal, AbortSignal.timeout(MOVE_MS_MAX)]);
   const { promise, resolve } = Promise.withResolvers<undefined>();
   const end = (): void => {

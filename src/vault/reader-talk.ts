@@ -4,6 +4,8 @@ import {
   encodeVaultMessage,
   type FromVault,
   type KeptGuest,
+  type ReturnProgress,
+  type ReturnWanted,
   type ToVault,
   VAULT_PAYLOAD_BYTES_MAX,
   type VaultFrameParts,
@@ -29,9 +31,14 @@ export interface ReaderHost {
   noteTest(guest: VaultGuest, test: ClusterTest): Promise<void>;
   /** Reports that the disks at the guest's site hold that point. Throws a {@link VaultRefusal} for other readers. */
   takeBack(guest: VaultGuest, point: number): Promise<void>;
+  /** Goes on with a return from a cluster, or calls it off. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  followReturn(guest: VaultGuest, wanted: ReturnWanted | ReturnCalledOff): Promise<ReturnProgress>;
+  /** The guest that the reader's cluster returns under this uid. The reader may ask where it is, and nothing else. */
+  findReturning(uid: string): VaultGuest | undefined;
 }
 
 export type StartWanted = Extract<ToVault, { readonly tag: "startWanted" }>;
+type ReturnCalledOff = Extract<ToVault, { readonly tag: "returnCalledOff" }>;
 type SiteWanted = Extract<ToVault, { readonly tag: "siteWanted" }>;
 type ReadWanted = Extract<ToVault, { readonly tag: "readWanted" }>;
 type OpenPoint = {
@@ -76,13 +83,17 @@ export class ReaderTalk {
       await this.#host.noteTest(this.#find(message.guest), message);
       return this.#send(encodeVaultMessage({ tag: "testNoted" }));
     }
+    if (message.tag === "returnWanted" || message.tag === "returnCalledOff") {
+      const progress = await this.#host.followReturn(this.#find(message.guest), message);
+      return this.#send(encodeVaultMessage({ tag: "returnProgress", ...progress }));
+    }
     return this.#answerSite(message);
   }
 
   /** Answers a site whose guest is elsewhere or is returning. A cluster asks for differences as well. */
   async #answerSite(message: ToVault | FromVault): Promise<void> {
     if (message.tag === "siteWanted") {
-      return this.#tellSite(this.#find(message.guest), message);
+      return this.#tellSite(message);
     }
     if (message.tag === "returned") {
       const guest = this.#find(message.guest);
@@ -98,7 +109,12 @@ export class ReaderTalk {
     throw new VaultRefusal("BadRequest", `a reader sends no ${message.tag}`);
   }
 
-  async #tellSite(guest: VaultGuest, { takesBack }: SiteWanted): Promise<void> {
+  async #tellSite({ guest: uid, takesBack }: SiteWanted): Promise<void> {
+    const returning = this.#host.findReturning(uid);
+    if (returning !== undefined) {
+      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: returning.findOtherSite(uid) }));
+    }
+    const guest = this.#find(uid);
     const elsewhere = guest.findOtherSite();
     if (elsewhere !== null) {
       guest.noteHeard();

@@ -6,6 +6,7 @@ import { randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { type Log } from "../telemetry/log.ts";
+import { findClusterReturn, findOpenReturn, findSiteBeyond, listReturnPoints } from "./cluster-return-record.ts";
 import { GuestHistory } from "./guest-history.ts";
 import {
   type GuestRecord,
@@ -61,6 +62,8 @@ export class VaultGuest implements PointShelf {
   #written: Promise<void> = Promise.resolve();
   #courier: SeatedCourier | undefined;
   #term = 0;
+  /** The uid in the hello of that term. A cluster that returns the guest has a uid and terms of its own. */
+  #termOf: string | undefined;
   #heardAtMs: number;
   #move: { readonly site: Whereabouts; readonly whenLastKept: (point: KeptPoint) => void } | undefined;
 
@@ -80,7 +83,10 @@ export class VaultGuest implements PointShelf {
       guest: uid,
       disks: this.#record.disks,
       log: this.log,
-      isNeeded: (id) => this.memory.needs(id) || this.#listPinned().some((pinned) => pinned.id === id),
+      isNeeded: (id) =>
+        this.memory.needs(id) ||
+        listReturnPoints(this.#record).includes(id) ||
+        this.#listPinned().some((pinned) => pinned.id === id),
     });
     this.store = new OpenStore(storeOf(directory), points, options, this.log);
     this.memory = new MemoryShelf({
@@ -199,11 +205,27 @@ export class VaultGuest implements PointShelf {
     return this.#record.start !== null;
   }
 
-  /** Returns the guest's whereabouts as its source is told them, or null if the source may run the guest. */
-  findOtherSite(): Whereabouts | null {
+  /** Whether those who know the guest by this uid have to stand still and send no more: its source, or a cluster that returns it. */
+  findSupersession(uid: string): Whereabouts | null {
+    const back = findClusterReturn(this.#record, uid);
+    if (back !== undefined) {
+      return findSiteBeyond(this.#record, back);
+    }
+    return this.isSuperseded ? this.findOtherSite() : null;
+  }
+
+  /**
+   * Returns the guest's whereabouts as its source is told them, or null if the source may run the guest. With the uid of a return
+   * it is the same for the cluster of that return.
+   */
+  findOtherSite(uid = this.#record.guest.uid): Whereabouts | null {
     const { start } = this.#record;
+    const back = findClusterReturn(this.#record, uid);
+    if (back !== undefined) {
+      return findSiteBeyond(this.#record, back) ?? (back.end === undefined ? this.#findMove() : null);
+    }
     if (start === null) {
-      return this.#move?.site ?? null;
+      return this.#findMove();
     }
     const { by, reason, at, isPlanned, returning } = start;
     return {
@@ -214,6 +236,10 @@ export class VaultGuest implements PointShelf {
       ...(isPlanned === undefined ? {} : { isPlanned }),
       ...(returning === undefined ? {} : { returnPoint: { number: returning.number, id: returning.id } }),
     };
+  }
+
+  #findMove(): Whereabouts | null {
+    return this.#move?.site ?? null;
   }
 
   /**
@@ -230,12 +256,22 @@ export class VaultGuest implements PointShelf {
     return promise;
   }
 
-  /** The guest was started here, or is to go on at its source. */
-  endMove(): void {
+  /** The guest has left those who know it by this uid, or is to go on there. */
+  endMove(uid = this.#record.guest.uid): void {
     this.#move = undefined;
-    if (this.#record.start === null) {
-      this.#courier?.tellSite(null);
+    if (this.#termOf !== uid) {
+      return;
     }
+    if (this.findSupersession(uid) === null) {
+      this.#courier?.tellSite(null);
+    } else {
+      this.#courier?.supersede();
+    }
+  }
+
+  /** Resolves when the last write of the courier that was listened to has ended. */
+  async dismissCourier(refusal: VaultRefusal): Promise<void> {
+    await this.#courier?.leave(refusal);
   }
 
   /**
@@ -246,7 +282,7 @@ export class VaultGuest implements PointShelf {
    */
   async seat(courier: SeatedCourier, hello: Hello): Promise<boolean> {
     const isRecent = this.#courier !== undefined || Date.now() - this.#heardAtMs < TERM_COUNTS_MS;
-    if (hello.term < this.#term && isRecent) {
+    if (hello.term < this.#term && isRecent && hello.guest.uid === this.#termOf) {
       throw new VaultRefusal(
         "StaleTerm",
         `a courier of term ${this.#term} sends the points of ${this.name}, not one of ${hello.term}`,
@@ -255,6 +291,7 @@ export class VaultGuest implements PointShelf {
     const before = this.#courier;
     this.#courier = courier;
     this.#term = hello.term;
+    this.#termOf = hello.guest.uid;
     this.noteHeard();
     await before?.leave(new VaultRefusal("StaleTerm", `another courier sends the points of ${this.name} from now on`));
     if (this.#courier !== courier) {
@@ -262,10 +299,13 @@ export class VaultGuest implements PointShelf {
     }
     const isOther = this.#record.sender !== nameSender(hello);
     await this.change((record) => {
-      if (this.isSuperseded) {
+      const { uid } = hello.guest;
+      const isOwn = uid === record.guest.uid;
+      if (this.findSupersession(uid) !== null || (!isOwn && findOpenReturn(record)?.uid !== uid)) {
         throw new VaultRefusal("StaleTerm", `${this.name} was started elsewhere a moment ago`);
       }
-      return { ...record, ...describe(hello), heardAt: new Date().toISOString() };
+      // The guest stays what its site has described, whatever a cluster has made of it.
+      return { ...record, ...(isOwn ? describe(hello) : { disks: hello.disks }), heardAt: new Date().toISOString() };
     });
     return isOther;
   }
@@ -316,9 +356,10 @@ export class VaultGuest implements PointShelf {
 
   /** Keeps what was sent, and what has to be known to start the guest from it. */
   async keep(store: GuestStore, point: NewPoint, { lastOf, incompressibleBytes }: PointArrival): Promise<KeptPoint> {
-    const isWholeCopy = store.basePoint === undefined; // A whole copy says nothing about what the guest writes.
+    // Neither a whole copy nor what a cluster has gathered since a recovery says how fast the guest writes.
+    const isCatchingUp = store.basePoint === undefined || this.isSuperseded;
     const wasUsual = this.unusualChange === undefined;
-    const kept = await this.#noteKept(store, await store.keep(point), isWholeCopy ? 0 : incompressibleBytes);
+    const kept = await this.#noteKept(store, await store.keep(point), isCatchingUp ? 0 : incompressibleBytes);
     const { unusualChange } = this;
     if (wasUsual && unusualChange !== undefined) {
       this.log.warn({}, unusualChange);

@@ -22,7 +22,7 @@ import {
   type VaultFrameParts,
 } from "../protocol/recovery/vault-wire.ts";
 import { type Log } from "../telemetry/log.ts";
-import { type CourierHost, CourierTalk, supersededBy } from "./courier-talk.ts";
+import { type CourierHost, CourierTalk } from "./courier-talk.ts";
 import { FrameTurns } from "./frame-turns.ts";
 import { type ReaderHost, ReaderTalk } from "./reader-talk.ts";
 import { type SeatedCourier } from "./point-shelf.ts";
@@ -142,8 +142,9 @@ class PeerTalk implements SeatedCourier {
   }
 
   supersede(): void {
-    if (this.#courier !== undefined) {
-      this.#sayLast(encodeVaultMessage(supersededBy(this.#courier.guest)));
+    const farewell = this.#courier?.encodeFarewell();
+    if (farewell !== undefined) {
+      this.#sayLast(farewell);
     }
   }
 

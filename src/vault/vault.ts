@@ -14,6 +14,8 @@ import { type PeerIdentity } from "../net/peer-identity.ts";
 import { type VaultOutlook } from "../protocol/recovery/order.ts";
 import { type Log } from "../telemetry/log.ts";
 import { AgeWatch } from "./age-watch.ts";
+import { findClusterReturn, findOpenReturn } from "./cluster-return-record.ts";
+import { ClusterReturns } from "./cluster-returns.ts";
 import { GuestChecks } from "./guest-checks.ts";
 import { GuestStarts } from "./guest-starts.ts";
 import { GuestTests } from "./guest-tests.ts";
@@ -41,6 +43,7 @@ export class Vault implements VaultHost {
   readonly metrics: VaultMetrics;
   readonly #log: Log;
   readonly #ages: AgeWatch;
+  readonly #returns = new ClusterReturns();
   readonly #guests = new Map<string, VaultGuest>();
   readonly #creating = new Map<string, Promise<VaultGuest>>();
   /** Why a folder's guest is not served. */
@@ -140,6 +143,23 @@ export class Vault implements VaultHost {
     }
   }
 
+  findReturning(site: string, uid: string): ReturnType<VaultHost["findReturning"]> {
+    for (const guest of this.#guests.values()) {
+      const back = findClusterReturn(guest.record, uid);
+      if (back?.site === site) {
+        return { guest, back };
+      }
+    }
+    return undefined;
+  }
+
+  /** A site that an operator has named for a return need not be in the configuration. */
+  #isKnownSite(name: string): boolean {
+    const returns = ({ record }: VaultGuest): boolean =>
+      record.clusterReturns?.some(({ site }) => site === name) === true;
+    return this.#config.sites[name] !== undefined || [...this.#guests.values()].some(returns);
+  }
+
   takesMemory(site: string): boolean {
     return this.#config.sites[site]?.memory === true;
   }
@@ -177,7 +197,7 @@ export class Vault implements VaultHost {
 
   readerOf({ service, name }: PeerIdentity): ReaderHost {
     const isOperator = service === "operator";
-    if (isOperator ? !this.#config.operators.includes(name) : this.#config.sites[name] === undefined) {
+    if (isOperator ? !this.#config.operators.includes(name) : !this.#isKnownSite(name)) {
       const field = isOperator ? "operators" : "sites";
       throw new VaultRefusal(
         "NotAllowed",
@@ -190,8 +210,16 @@ export class Vault implements VaultHost {
       }
     };
     return {
-      listGuests: () => this.guests.filter(({ record }) => isOperator || record.site === name),
+      listGuests: () =>
+        this.guests.filter(({ record }) => isOperator || (record.site === name && name in this.#config.sites)),
       mayRead: ({ record }) => isOperator || record.start?.returning !== undefined,
+      findReturning: (uid) => (isOperator ? undefined : this.findReturning(name, uid)?.guest),
+      followReturn: async (guest, wanted) => {
+        assertOperator("returns guests from a cluster");
+        return wanted.tag === "returnCalledOff"
+          ? this.#returns.callOff(guest, wanted.uid)
+          : this.#returns.advance(guest, { ...wanted, by: `${wanted.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
+      },
       startElsewhere: async (guest, { by: asker, reason, isPlanned = false }) => {
         assertOperator("starts guests elsewhere");
         const by = `${asker} (operator ${name})`.slice(0, BY_LENGTH_MAX);
@@ -209,7 +237,7 @@ export class Vault implements VaultHost {
         if (isOperator) {
           throw new VaultRefusal("NotAllowed", "only the site of a guest takes it back");
         }
-        return this.moves.takeBack(guest, point);
+        return (findOpenReturn(guest.record) === undefined ? this.moves : this.#returns).takeBack(guest, point);
       },
     };
   }
@@ -224,6 +252,7 @@ export class Vault implements VaultHost {
     this.#ages.close();
     await this.copies.close();
     this.moves.close();
+    await this.#returns.close();
     await this.tests.close();
     await this.checks.close();
     await this.starts.close();

@@ -31,6 +31,7 @@ import {
   hasDiffered,
 } from "../decide/operations/verify-request.ts";
 import { annotationOf, judgeRequest, type Request, type WaitStep } from "../decide/operations/requests.ts";
+import { offerCallOff, offerReturn } from "../decide/operations/return-request.ts";
 import { type KubeEvent } from "../decide/operations/shown-objects.ts";
 import { type ShownVm } from "../decide/operations/shown-vms.ts";
 import { type Right } from "./live.tsx";
@@ -159,6 +160,12 @@ export const startGuest = (cluster: string, vm: ShownVm): Operation => changeOf(
 /** Without a policy no more recovery points are sent. */
 export const choosePolicy = (cluster: string, vm: ShownVm, policy: string | undefined): Operation =>
   changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Send no more points" : "Send points");
+
+export const sendBack = (cluster: string, vm: ShownVm): Operation =>
+  changeOf(cluster, vm, offerReturn(vm), "Return it");
+
+export const callOffReturn = (cluster: string, vm: ShownVm): Operation =>
+  changeOf(cluster, vm, offerCallOff(vm), "Call the return off");
 
 function verify(cluster: string, vm: ShownVm): Operation {
   const request = { asked: new Date().toISOString(), node: vm.status?.primary?.node };

@@ -137,16 +137,38 @@ describePages("tasks in the console", (browser) => {
     });
   });
 
-  test("a guest returns by the other cluster's form, which wants its name and records who asked", async () => {
+  test("a recovered guest is sent back after its name was typed, and that is called off", async () => {
+    const { api } = browser();
+    const { page, said } = await openState(browser(), "points-return");
+    const findWish = (): string | undefined =>
+      readText(findSample(api, "ProtectedVM", "historian"), "metadata", "annotations", "twinrun.dev/return");
+    await press(page, "Return it");
+    await page.getByLabel("Type historian to go on").fill("historian");
+    await page.keyboard.press("Enter");
+    await page.getByRole("button", { name: "Call the return off" }).waitFor();
+    expect(findWish()).toBe("true");
+    const known = {
+      id: "return-1",
+      phase: "Copying",
+      message: "so",
+      obstacle: "no host asks",
+      since: ago(Date.now(), 0),
+    };
+    changeSample(api, "ProtectedVM", "historian", { status: { recovery: { return: known } } });
+    await page.getByText("no host asks", { exact: true }).waitFor();
+    await confirm(page, "Call the return off");
+    expect(findWish()).toBeUndefined();
+    expect(said).toEqual([]);
+  });
+
+  test("a guest gets a policy, and is moved by the other cluster's form, which wants its name and records who asked", async () => {
     const { api } = browser();
     const { page, said } = await openState(browser(), "points-return");
     await confirm(page, "Send points");
     expect(findSample(api, "ProtectedVM", "historian")).toMatchObject({
       spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
     });
-    const fresh = condition("RecoveryPointFresh", "True", ago(Date.now(), 0), "Fresh", "");
-    changeSample(api, "ProtectedVM", "historian", { status: { conditions: [fresh] } });
-    await page.getByRole("link", { name: "Move it to plant-hamburg" }).click();
+    await page.goto(new URL("/plant-hamburg/recover?guest=plant/historian&verb=move", page.url()).href);
     await fill(page, "Reason", "hamburg is back");
     await fill(page, "Name here", "historian-2");
     await press(page, "Check");

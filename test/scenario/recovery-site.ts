@@ -1,18 +1,27 @@
 /** The own vault of a simulated cluster, from which guests are recovered, and the pods that fill volumes from it. */
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { type RecoveryFacts, type RecoveryStep, type VaultAnswer } from "../../src/decide/guest/recovery-facts.ts";
+import {
+  type RecoveryFacts,
+  type RecoveryStep,
+  type ReturnAnswer,
+  type ReturnStep,
+  type VaultAnswer,
+} from "../../src/decide/guest/recovery-facts.ts";
 import { TEST_LABEL } from "../../src/decide/recovery/recovery-names.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isJson, type Json, readText } from "../../src/lib/json-merge.ts";
-import { type KeptGuest } from "../../src/protocol/recovery/vault-wire.ts";
+import { type KeptGuest, type ReturnProgress } from "../../src/protocol/recovery/vault-wire.ts";
 import { type SimulatedCluster } from "./cluster.ts";
 
 const FILL_SECONDS = 3;
 const BOOT_SECONDS = 4;
+const RETURN_PHASES = ["Sending", "Copying", "Stopping", "Finishing", "Returned"] as const;
+const PHASE_SECONDS = 4;
 const GIB = 2 ** 30;
 
 type Known = {
   answer?: VaultAnswer;
+  returnAnswer?: ReturnAnswer;
   started?: { uid: string; generation: number };
   pinned?: RecoveryFacts["pinned"];
   toldTest?: RecoveryFacts["toldTest"];
@@ -24,6 +33,8 @@ export class SimulatedRecoverySite {
   readonly #guests: KeptGuest[] = [];
   readonly #known = new Map<string, Known>();
   readonly #startedAt = new Map<string, number>();
+  /** When each return began, by its id. */
+  readonly #returns = new Map<string, number | "CalledOff">();
   isOn = true;
   /** What pods that fill volumes end with. */
   fillFailure: string | undefined;
@@ -86,9 +97,17 @@ export class SimulatedRecoverySite {
 
   observe({ metadata, spec }: ProtectedVm): RecoveryFacts | undefined {
     const template: unknown = spec.virtualMachineTemplate;
-    const { answer, pinned, toldTest, isolation } = this.#recall(metadata.uid);
+    const { answer, returnAnswer, pinned, toldTest, isolation } = this.#recall(metadata.uid);
     const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
-    const facts = { template: isJson(template) ? template : undefined, site, answer, pinned, toldTest, isolation };
+    const facts = {
+      template: isJson(template) ? template : undefined,
+      site,
+      answer,
+      returnAnswer,
+      pinned,
+      toldTest,
+      isolation,
+    };
     return spec.recoverFrom === undefined ? undefined : { ...facts, filledBytes: new Map() };
   }
 
@@ -100,6 +119,35 @@ export class SimulatedRecoverySite {
 
   perform(step: RecoveryStep, { metadata }: ProtectedVm): void {
     const known = this.#recall(metadata.uid);
+    if (step.tag === "followReturn" || step.tag === "callOffReturn") {
+      known.returnAnswer = this.#answerReturn(step);
+    } else {
+      this.#recover(step, known);
+    }
+  }
+
+  #answerReturn({ tag: asked, id }: ReturnStep): ReturnAnswer {
+    const { nowMs: atMs, seconds } = this.#cluster;
+    if (!this.isOn) {
+      return { tag: "failed", id, asked, atMs, message: "the vault does not answer" };
+    }
+    this.#returns.set(id, this.#returns.get(id) ?? seconds);
+    if (asked === "callOffReturn" && this.#findPhase(id) !== "Returned") {
+      this.#returns.set(id, "CalledOff");
+    }
+    const progress = { phase: this.#findPhase(id), readBytes: 0 };
+    return { tag: "told", id, asked, atMs, progress, vault: { host: "vault", port: 7443 } };
+  }
+
+  /** Each phase of a return takes the same time, which stands still while the vault is off. */
+  #findPhase(id: string): ReturnProgress["phase"] {
+    const since = this.#returns.get(id) ?? "CalledOff";
+    return since === "CalledOff"
+      ? since
+      : (RETURN_PHASES[Math.floor((this.#cluster.seconds - since) / PHASE_SECONDS)] ?? "Returned");
+  }
+
+  #recover(step: Exclude<RecoveryStep, ReturnStep>, known: Known): void {
     const { nowMs } = this.#cluster;
     switch (step.tag) {
       case "askVault":
@@ -157,6 +205,7 @@ export class SimulatedRecoverySite {
 
   /** Once a second. */
   run(): void {
+    this.#holdReturns();
     for (const pod of this.#cluster.listKind("Pod")) {
       if (pod.metadata.labels?.["app.kubernetes.io/component"] === "recovery" && pod.status === undefined) {
         this.#fill(pod);
@@ -170,6 +219,12 @@ export class SimulatedRecoverySite {
         const { namespace = "", name } = vmi.metadata;
         this.#cluster.setStatus("VirtualMachineInstance", { namespace, name }, { conditions });
       }
+    }
+  }
+
+  #holdReturns(): void {
+    for (const [id, since] of this.#returns) {
+      this.#returns.set(id, this.isOn || since === "CalledOff" ? since : since + 1);
     }
   }
 

@@ -5,7 +5,7 @@
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $names := dict
   "Secret" (list "twinrun-ca" "twinrun-quorum-tls" "twinrun-operator-tls" "twinrun-metrics-tls" "twinrun-vault-tls"
-    "twinrun-watchdog-tls"
+    "twinrun-watchdog-tls" "twinrun-return-tls"
     "twinrun-etcd-ca" "twinrun-etcd-tls" "twinrun-etcd-client-tls" "twinrun-recovery-credentials")
   "ConfigMap" (list "twinrun-ca")
   "PersistentVolumeClaim" (list "data-twinrun-etcd-0-0" "data-twinrun-etcd-1-0" "data-twinrun-etcd-2-0")

@@ -3574,6 +3574,69 @@ spec:
                         - result
                         - message
                         - at
+                    return:
+                      type: object
+                      properties:
+                        id:
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          description: What the vault calls this return.
+                        phase:
+                          type: string
+                          enum:
+                            - Asked
+                            - Sending
+                            - Copying
+                            - Stopping
+                            - Finishing
+                            - Returned
+                            - CalledOff
+                          description: "Asked: the vault has not agreed yet. Sending: the vault gets what the guest has
+                            written here. Copying: the former site gets it, while the guest runs on.
+                            Stopping: the guest stands still and sends the rest. Finishing: the
+                            former site gets the rest. Returned: the guest belongs to that site
+                            again. CalledOff: the guest stays here."
+                        message:
+                          type: string
+                          minLength: 1
+                          maxLength: 2048
+                          description: The phase in words.
+                        obstacle:
+                          description: What the return waits for, with the remedy.
+                          type: string
+                          minLength: 1
+                          maxLength: 2048
+                        since:
+                          type: string
+                          format: date-time
+                          description: When the return was asked for.
+                        vault:
+                          description: Where the guest's nodes reach the vault; absent until the vault has agreed.
+                          type: object
+                          properties:
+                            host:
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            port:
+                              type: integer
+                              minimum: 1
+                              maximum: 65535
+                          required:
+                            - host
+                            - port
+                        crossedBytes:
+                          description: How much has crossed the line to the former site.
+                          type: integer
+                          minimum: 0
+                      required:
+                        - id
+                        - phase
+                        - message
+                        - since
+                      description: The guest's return to its former site, which the annotation twinrun.dev/return asks
+                        for.
                   required:
                     - request
                     - use
@@ -4797,7 +4860,7 @@ spec:
         # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
         - name: pod-logs
           hostPath: { path: /var/log/pods }
-        # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy.
+        # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy, or for a vault.
         - name: recovery
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp

@@ -16,6 +16,7 @@ import {
 import { hasPolicy } from "../../decide/operations/recovery-text.ts";
 import { printSiteCredentials } from "./recovery-credentials.ts";
 import { moveRecovery, startRecovery, testRecovery } from "./recovery-requests.ts";
+import { returnRecovery } from "./recovery-return.ts";
 
 /** The names of the command line are those after the word. */
 const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>> = {
@@ -24,6 +25,7 @@ const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>>
   test: testRecovery,
   start: startRecovery,
   move: moveRecovery,
+  return: returnRecovery,
   credentials: printSiteCredentials,
 };
 
@@ -33,6 +35,9 @@ export async function runRecovery(session: Session): Promise<number> {
   if (verb === undefined) {
     const verbs = new Intl.ListFormat("en", { type: "disjunction" }).format(RECOVERY_VERBS);
     throw usageWrong(`recovery takes ${verbs}, not ${word ?? ""}`);
+  }
+  if (verb !== "return" && session.invocation.switches.has("call-off")) {
+    throw usageWrong(`recovery ${verb} takes no --call-off: only a return is called off`);
   }
   return RUN[verb]({ ...session, invocation: { ...session.invocation, names } });
 }

@@ -15,6 +15,7 @@ import { listFaultColumns, listShownFaults } from "../../decide/operations/fault
 import { type Paint } from "../../lib/paint.ts";
 import { type ShownPair, type ShownSide, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { listRecoveryFields } from "../../decide/operations/recovery-text.ts";
+import { listReturnFields } from "../../decide/operations/return-request.ts";
 import { round } from "../../lib/round.ts";
 import { type Column, oneLine, writeTable } from "../../lib/table.ts";
 import { listVerificationFields } from "../../decide/operations/verification-text.ts";
@@ -39,6 +40,7 @@ export function writeDescription(described: Described, paint: Paint): readonly s
       writeFields("  ", listVerificationFields(vm.status?.verification, described.nowMs)),
     ),
     ...writeSection("Recovery points", writeFields("  ", listRecoveryFields(vm, described.nowMs))),
+    ...writeSection("Return", writeFields("  ", listReturnFields(vm))),
     ...writeSection("Last failover", writeFields("  ", listFailoverFields(vm, described.nowMs))),
     ...writeSection("History", writeHistory(vm, described.nowMs)),
     ...writeSection("Faults", writeFaults(vm, described.nowMs, paint)),

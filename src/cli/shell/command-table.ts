@@ -52,6 +52,7 @@ const flagTable = {
   watch: { kind: aSwitch, short: "w", says: "keep running and show every change" },
   yes: { kind: aSwitch, short: "y", says: "do not ask for confirmation" },
   wait: { kind: aSwitch, says: "wait until the work is done" },
+  "call-off": { kind: aSwitch, says: "call the return off, so that the guest stays here" },
   timeout: { kind: { tag: "duration" }, says: "how long to wait" },
   nodes: { kind: text("A,B"), says: "the two nodes; the guest starts on the first", completes: "node" },
   selector: { kind: text("KEY=VALUE,..."), short: "l", says: "labels of the nodes that may be chosen" },
@@ -186,7 +187,7 @@ const MINUTE_MS = 60_000;
 export const MAINTENANCE_STEPS = ["begin", "end", "status"] as const;
 
 /** What can be done with recovery points; commands/run-recovery.ts has what each word does. */
-export const RECOVERY_VERBS = ["points", "report", "test", "start", "move", "credentials"] as const;
+export const RECOVERY_VERBS = ["points", "report", "test", "start", "move", "return", "credentials"] as const;
 export type RecoveryVerb = (typeof RECOVERY_VERBS)[number];
 
 const commandTable = {
@@ -336,14 +337,15 @@ const commandTable = {
   },
   recovery: {
     says: "show recovery points, test them, and start guests from them after the loss of a site",
-    takes: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | credentials",
+    takes: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | return NAME | credentials",
     arguments: { min: 1, max: 100, first: RECOVERY_VERBS, completes: "protectedVm" },
     flags: [
       ...(["all-namespaces", "since", "output", "no-headers"] as const),
-      ...(["at", "reason", "nodes", "selector", "name", "mode", "site", "dry-run", "yes", "wait", "timeout"] as const),
+      ...(["at", "reason", "nodes", "selector", "name", "mode", "site", "call-off", "dry-run", "yes"] as const),
+      ...(["wait", "timeout"] as const),
     ],
     outputs: ["table", "csv", "json", "yaml"],
-    waits: { isDefault: true, until: "the guest runs, or its test is over", timeoutMs: 120 * MINUTE_MS },
+    waits: { isDefault: true, until: "the guest runs, has returned, or its test is over", timeoutMs: 120 * MINUTE_MS },
     details: [
       "At the site that sends recovery points:",
       "points lists the newest recovery points of a protected VM, as the vault told them within the last minutes. The " +
@@ -361,6 +363,10 @@ const commandTable = {
         "Its former site is superseded, and the vault keeps your name and the reason.",
       "move does the same with a guest that still runs at its site, and nothing of it is lost: its disks are copied while it " +
         "runs there, then it is stopped, and what it has written meanwhile follows.",
+      "return sends a guest that was started or moved here back to its former site, with all that it has written. Only the " +
+        "difference crosses the line, most of it while the guest runs; here it stays stopped, and nothing is deleted. The " +
+        "return goes on without the command, which follows it when it is repeated. --call-off keeps the guest here, until its " +
+        "former site has everything.",
       "credentials prints the manifest of a Secret, with which the site that --site names sends its recovery points here.",
     ],
     examples: [
@@ -369,6 +375,7 @@ const commandTable = {
       { line: "recovery test web -n shop", says: "would the newest recovery point boot?" },
       { line: 'recovery start shop/web --reason "hamburg burnt down"', says: "asks you to type the name first" },
       { line: 'recovery move shop/web --reason "new switches"', says: "before planned work at the other site" },
+      { line: "recovery return web -n shop", says: "when that site is back" },
       { line: "recovery credentials --site hamburg > hamburg.yaml", says: "for kubectl apply at hamburg" },
     ],
   },

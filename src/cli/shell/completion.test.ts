@@ -24,7 +24,7 @@ describe("what could come next", () => {
     { line: "help doc", next: ["doctor"] },
     { line: "version ", next: [] },
     { line: "logs -f ", next: ["files"] },
-    { line: "recovery ", next: ["points", "report", "test", "start", "move", "credentials"] },
+    { line: "recovery ", next: ["points", "report", "test", "start", "move", "return", "credentials"] },
     { line: "switchover web --timeout ", next: [] },
   ])("$line", ({ line, next }) => {
     expect(suggest(line)).toEqual(next);

@@ -1,5 +1,6 @@
 /** The one of a guest's couriers that counts: for a moment both sides may have one, or a report may have one that is gone. */
 import { type GuestPair } from "../../api/guest-pair.ts";
+import { RETURN_POLICY } from "../../api/recovery-return.ts";
 import { type PairView } from "./pair-view.ts";
 
 type StatusSide = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];
@@ -14,6 +15,12 @@ export function findCourier(view: Pick<PairView, "sides"> | undefined): Courier 
 }
 
 export const isSuperseded = ({ trouble }: Courier): boolean => trouble?.reason === "Superseded";
+
+/** The order with which the agents send the guest back to its former site; undefined if they have none, or that of a DRPolicy. */
+export function findReturnOrder(pair: Partial<Pick<GuestPair, "spec">> | undefined): GuestPair["spec"]["recovery"] {
+  const order = pair?.spec?.recovery;
+  return order?.policy === RETURN_POLICY && order.guest.uid.startsWith("return-") ? order : undefined;
+}
 
 /** The courier that knows the latest point is the one that the vault heard last. */
 const rank = ({ points: [newest] }: Courier): number => newest?.number ?? -1;

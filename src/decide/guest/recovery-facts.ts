@@ -1,6 +1,11 @@
 /** What the operator knows of a guest that is recovered besides its objects, and what it can do about it. See decide/recovery. */
 import { type Json } from "../../lib/json-merge.ts";
-import { type ClusterTest, type KeptGuest } from "../../protocol/recovery/vault-wire.ts";
+import {
+  type ClusterTest,
+  type KeptGuest,
+  type ReturnProgress,
+  type ReturnWanted,
+} from "../../protocol/recovery/vault-wire.ts";
 import { type ObjectName } from "../cluster/cluster-objects.ts";
 
 /** The vault of this site, and what it takes to read from it in a pod. */
@@ -26,6 +31,20 @@ export type VaultAnswer =
     }
   | { readonly tag: "failed"; readonly atMs: number; readonly message: string };
 
+/** What came of the last question about the return with this id. */
+export type ReturnAnswer = { readonly id: string; readonly asked: ReturnStep["tag"]; readonly atMs: number } & (
+  | { readonly tag: "told"; readonly progress: ReturnProgress; readonly vault: Pick<VaultSite, "host" | "port"> }
+  | { readonly tag: "failed"; readonly message: string }
+);
+
+/** `uid` is that of the guest at the vault, `id` that of its return. */
+export type ReturnStep =
+  | ({ readonly tag: "followReturn"; readonly id: string; readonly uid: string } & Pick<
+      ReturnWanted,
+      "generation" | "disks"
+    >)
+  | { readonly tag: "callOffReturn"; readonly id: string; readonly uid: string };
+
 export type RecoveryFacts = {
   /** What the ProtectedVM says itself of the machine. */
   readonly template: Json | undefined;
@@ -33,6 +52,7 @@ export type RecoveryFacts = {
   readonly site: VaultSite | undefined;
   /** The vault's answer; undefined until the vault was asked. */
   readonly answer: VaultAnswer | undefined;
+  readonly returnAnswer?: ReturnAnswer | undefined;
   /** When the vault was last asked to pin a point, and which. */
   readonly pinned?: { readonly point: number; readonly atMs: number } | undefined;
   /** The time of the test whose result the vault was last told, when that was tried, and whether the vault has it. */
@@ -45,6 +65,7 @@ export type RecoveryFacts = {
 
 /** Every step may be repeated without harm. */
 export type RecoveryStep =
+  | ReturnStep
   | { readonly tag: "askVault"; readonly guest: string }
   /**
    * Tells the vault that the guest runs here from now on, then asks it for the guest's points once more. `isPlanned`: its source

@@ -116,12 +116,21 @@ export function summarizeArrival(vm: ShownVm): ConditionSummary {
   const { recovery } = vm.status ?? {};
   const use = vm.spec?.recoverFrom?.use ?? "Test";
   if (use === "Takeover" && recovery?.completedAt !== undefined && !isBeingCreated(vm)) {
-    const sentence = `${recovery.guest} came from ${recovery.site}, from point ${recovery.point} of ${recovery.at}.`;
-    return { tone: "good", word: "Recovered", sentence };
+    return summarizeRecovered(recovery);
   }
   const { tag, says } = use === "Test" ? judgeTestRun(vm) : judgeTakeover(vm);
   const [tone, word] = ARRIVALS[use][tag];
   return { tone, word, sentence: toSentence(says) };
+}
+
+function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryStatus): ConditionSummary {
+  if (known === undefined || known.phase === "CalledOff") {
+    return { tone: "good", word: "Recovered", sentence: `${guest} came from ${site}, from point ${point} of ${at}.` };
+  }
+  const sentence = toSentence(known.obstacle ?? known.message);
+  return known.phase === "Returned"
+    ? { tone: "off", word: "Returned", sentence }
+    : { tone: known.obstacle === undefined ? "mending" : "needsYou", word: "Returning", sentence };
 }
 
 const isBeingCreated = (vm: ShownVm): boolean =>

@@ -1,4 +1,5 @@
 /** What a person has to know about a protected VM, in one word and one sentence. */
+import { hasLeft } from "../../api/recovery-return.ts";
 import { writeAge } from "../../lib/age.ts";
 import { findSyncPercent, findVmCondition, type ShownVm } from "./shown-vms.ts";
 
@@ -28,7 +29,16 @@ export function summarizeProtection(vm: ShownVm): ProtectionSummary {
     // Ready says of a test that it has passed, and not that it would survive anything.
     return { ...common, tone: "off", word: "Recovery test", sentence: sayTest(vm) };
   }
-  return { ...common, ...describeGuest(vm, remedy) };
+  return { ...common, ...(describeLeft(vm) ?? describeGuest(vm, remedy)) };
+}
+
+/** A guest that has gone back to its former site still has a primary here, which stands still. */
+function describeLeft(vm: ShownVm): Said | undefined {
+  const back = vm.status?.recovery?.return;
+  const word = back?.phase === "Returned" ? "Returned" : "Returning";
+  return back !== undefined && hasLeft(back)
+    ? { tone: "off", word, sentence: toSentence(back.message), remedy: back.obstacle }
+    : undefined;
 }
 
 const sayTest = (vm: ShownVm): string =>

@@ -4,8 +4,10 @@
  */
 import { isTrue } from "../../api/conditions.ts";
 import { type GuestPair } from "../../api/guest-pair.ts";
+import { RETURN_POLICY } from "../../api/recovery-return.ts";
 import { present } from "../../lib/assert.ts";
 import { parseHostPort } from "../../lib/host-port.ts";
+import { findReturnOrder } from "../guest/courier-view.ts";
 import { type GuestSource } from "../guest/guest-source.ts";
 import { type Observed } from "../guest/plan-vocabulary.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
@@ -13,11 +15,41 @@ import { type GuestIdentity } from "../guest/twin-recipe.ts";
 
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
 
-export function planPairRecovery(
+/** The longer it is, the more is left to send when a guest that returns is stopped. */
+const RETURN_OBJECTIVE_SECONDS = 30;
+
+export const planPairRecovery = (
   observed: Observed,
   source: GuestSource,
   identity: GuestIdentity,
+): PairRecovery | undefined =>
+  planReturnOrder(observed, source, identity) ?? planPolicyOrder(observed, source, identity);
+
+/** A guest sends to one vault, so its return (recovery/plan-return.ts) takes the place of its DRPolicy until it is called off. */
+function planReturnOrder(
+  { previous, pair }: Observed,
+  source: GuestSource,
+  identity: GuestIdentity,
 ): PairRecovery | undefined {
+  const [status, order] = [previous?.recovery?.return, findReturnOrder(pair)];
+  if (order !== undefined && order.guest.uid !== status?.id) {
+    return order;
+  }
+  if (status?.vault === undefined || status.phase === "CalledOff") {
+    return undefined;
+  }
+  // The vault keeps the machine as the former site has described it.
+  const { name, machine } = encodeRecoveredGuest(source, identity);
+  return {
+    policy: RETURN_POLICY,
+    vault: status.vault,
+    objectiveSeconds: RETURN_OBJECTIVE_SECONDS,
+    whenSuperseded: "Stop",
+    guest: { uid: status.id, name, machine },
+  };
+}
+
+function planPolicyOrder(observed: Observed, source: GuestSource, identity: GuestIdentity): PairRecovery | undefined {
   const { protectedVm, drPolicy } = observed;
   const policy = protectedVm.spec.disasterRecovery?.policyRef.name;
   const known = findKnown(observed, policy);

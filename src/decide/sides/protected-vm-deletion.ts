@@ -52,7 +52,7 @@ export function planDeletion(
   if (view === undefined) {
     return planWithLostPair(observed, guest) ?? planRemovalAndReturn(observed, guest);
   }
-  if (runsAtOtherSite(view) || isToBeHalted(observed)) {
+  if (hasReturned(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
     return planSuperseded(observed, view);
   }
   return (subject && keepOnlyCopy(subject, view)) ?? planWayBack(observed, guest, view);
@@ -84,6 +84,8 @@ function planWayBack(observed: Observed, guest: string, view: PairView): Deletio
     ? planReturnToMachine(observed, guest, view)
     : (planReturnToClaims(observed, view) ?? letGo(view));
 }
+
+const hasReturned = ({ previous }: Observed): boolean => previous?.recovery?.return?.phase === "Returned";
 
 /** A report may still say so when a person has taken disasterRecovery away, to go on here. */
 function runsAtOtherSite(view: PairView): boolean {

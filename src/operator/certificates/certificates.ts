@@ -11,10 +11,12 @@
  *   Secret twinrun-watchdog-tls   for the watchdog, where there is one
  *   Secret twinrun-vault-tls      for the vault of recovery points, where there is one; and one for each site that sends some: a
  *                                 person makes that Secret, with nothing in it, and takes what is in it then to the other site
+ *   Secret twinrun-return-tls     for the couriers here, when they send a recovered guest back through that vault
  *
  *   Secret twinrun-etcd-ca, twinrun-etcd-tls, twinrun-etcd-client-tls      the same for etcd, whose authority signs nothing else,
  *                                 so that a node's certificate opens no etcd. It is not rotated: etcd reads it only at its start.
  */
+import { RETURN_POLICY, RETURN_SECRET } from "../../api/recovery-return.ts";
 import { type Cluster } from "../../kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../kube/kube-object.ts";
 import { type Log } from "../../telemetry/log.ts";
@@ -66,6 +68,7 @@ const defaultTiming = {
   checkEveryMs: 60_000,
 } as const;
 const vaultLeaf: LeafSecret = { secret: "twinrun-vault-tls", identity: { service: "vault", name: "twinrun" } };
+const returnLeaf: LeafSecret = { secret: RETURN_SECRET, identity: { service: "site", name: RETURN_POLICY } };
 const watchdogLeaf: LeafSecret = { secret: "twinrun-watchdog-tls", identity: { service: "watchdog", name: "twinrun" } };
 const etcdAuthorityMs = 20 * 365 * dayMs;
 const retryAfterMs = 5_000;
@@ -99,7 +102,7 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
     log,
   });
   const keep = async (): Promise<void> => {
-    const ofVault = hasVault === true ? [vaultLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
+    const ofVault = hasVault === true ? [vaultLeaf, returnLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
     const ofWatchdog = options.hasWatchdog === true ? [watchdogLeaf] : [];
     await own.keep([...listOwnLeaves(namespace), ...ofWatchdog, ...ofVault]);
     const authority = options.servesStreams === true ? await own.read() : undefined;

@@ -5,10 +5,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ProtectedVm } from "../../api/protected-vm.ts";
 import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
+import { RETURN_SECRET } from "../../api/recovery-return.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { type ClusterObject, type ObjectName } from "../../decide/cluster/cluster-objects.ts";
 import { guestNameOf } from "../../decide/cluster/guest-names.ts";
-import { type RecoveryFacts, type RecoveryStep, type VaultAnswer } from "../../decide/guest/recovery-facts.ts";
+import {
+  type RecoveryFacts,
+  type RecoveryStep,
+  type ReturnAnswer,
+  type ReturnStep,
+  type VaultAnswer,
+} from "../../decide/guest/recovery-facts.ts";
 import { findOpenPolicy } from "../../decide/recovery/open-policies.ts";
 import { TEST_LABEL } from "../../decide/recovery/recovery-names.ts";
 import { type Cluster } from "../../kube/cluster.ts";
@@ -17,9 +24,10 @@ import { kindOf, type KubeObject } from "../../kube/kube-object.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { isJson, type Json, readText } from "../../lib/json-merge.ts";
 import { type KeptGuest } from "../../protocol/recovery/vault-wire.ts";
+import { readCertificate } from "../../net/certificate.ts";
 import { type Target } from "../../net/net-failure.ts";
 import { type TlsCredentials } from "../../net/tls.ts";
-import { VaultReader } from "../../net/vault-reader.ts";
+import { VaultReader, VaultReadFailure } from "../../net/vault-reader.ts";
 import { type VaultFlags } from "./vault-flags.ts";
 
 export type RecoveriesOptions = {
@@ -46,11 +54,16 @@ const MOVE_MS_MAX = 120_000;
 /** The longest name that the vault's protocol carries. */
 const NAME_LENGTH_MAX = 253;
 
+/** The vault answers at once how far a return is, and the operator has more to do for the guest. */
+const RETURN_SILENCE_MS = 10_000;
+
+type Secret = KubeObject & { readonly data?: Readonly<Record<string, string>> };
 type Question = Extract<RecoveryStep, { readonly tag: "askVault" | "supersedeSource" }>;
 type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
 
 type Known = {
   answer?: VaultAnswer;
+  returnAnswer?: ReturnAnswer;
   started?: { readonly uid: string; readonly generation: number };
   pinned?: RecoveryFacts["pinned"];
   toldTest?: RecoveryFacts["toldTest"];
@@ -65,6 +78,10 @@ export class Recoveries {
 
   constructor(options: RecoveriesOptions) {
     this.#options = options;
+  }
+
+  get hasVault(): boolean {
+    return this.#options.vault !== undefined;
   }
 
   /** Whether the vault belongs to this installation, which issues its certificates. */
@@ -92,6 +109,7 @@ export class Recoveries {
         pullSecrets: vault.pullSecrets,
       },
       answer: known.answer,
+      returnAnswer: known.returnAnswer,
       pinned: known.pinned,
       toldTest: known.toldTest,
       filledBytes: known.filledBytes,
@@ -107,6 +125,14 @@ export class Recoveries {
 
   async perform(step: RecoveryStep, protectedVm: ProtectedVm): Promise<void> {
     const known = this.#recall(protectedVm.metadata.uid);
+    if (step.tag === "followReturn" || step.tag === "callOffReturn") {
+      known.returnAnswer = await this.#askOfReturn(step, protectedVm);
+    } else {
+      await this.#recover(step, protectedVm, known);
+    }
+  }
+
+  async #recover(step: Exclude<RecoveryStep, ReturnStep>, protectedVm: ProtectedVm, known: Known): Promise<void> {
     const { cluster, namespace } = this.#options;
     switch (step.tag) {
       case "askVault":
@@ -166,6 +192,52 @@ export class Recoveries {
     } finally {
       reader.close();
     }
+  }
+
+  /** What fails becomes part of the status. */
+  async #askOfReturn(step: ReturnStep, protectedVm: ProtectedVm): Promise<ReturnAnswer> {
+    const { openCredentials, nowMs = Date.now } = this.#options;
+    const { id, uid: guest, tag: asked } = step;
+    let reader: VaultReader | undefined;
+    try {
+      const { host, port } = await this.#findVault();
+      const wanted: Parameters<VaultReader["followReturn"]>[0] =
+        step.tag === "callOffReturn"
+          ? { tag: "returnCalledOff", guest, uid: id }
+          : {
+              tag: "returnWanted",
+              guest,
+              uid: id,
+              generation: step.generation,
+              disks: step.disks,
+              site: await this.#readOwnSite(),
+              by: nameAsker(protectedVm),
+            };
+      const credentials = await openCredentials();
+      reader = await VaultReader.open({ target: { host, port }, credentials, silenceMs: RETURN_SILENCE_MS });
+      const progress = await reader.followReturn(wanted);
+      return { tag: "told", id, asked, atMs: nowMs(), progress, vault: { host, port } };
+    } catch (error) {
+      return { tag: "failed", id, asked, atMs: nowMs(), message: sayReturnFailure(error, reader !== undefined) };
+    } finally {
+      reader?.close();
+    }
+  }
+
+  /** The name in the certificate that couriers show to the vault for a return. Throws a sentence with the remedy. */
+  async #readOwnSite(): Promise<string> {
+    const { cluster, namespace } = this.#options;
+    const secret = await cluster.read<Secret>({ kind: kindOf("v1", "Secret"), namespace, name: RETURN_SECRET });
+    const identity = readCertificate(Buffer.from(secret?.data?.["tls.crt"] ?? "", "base64").toString())?.identity;
+    if (identity?.service !== "site") {
+      const remedy = this.isVaultOurs
+        ? "the operator issues one within a minute"
+        : "make it, with tls.crt, tls.key and ca.crt of a site's certificate from the vault's authority";
+      throw new Error(
+        `there is no Secret ${namespace}/${RETURN_SECRET} with which the nodes could send to the vault: ${remedy}`,
+      );
+    }
+    return identity.name;
   }
 
   /** A failure is not told: the pod that reads the point meets the same one, and says it. */
@@ -288,6 +360,12 @@ export class Recoveries {
 function nameAsker({ metadata: { name, namespace = "", annotations } }: ProtectedVm): string {
   const by = annotations?.[RECOVERY_ASKED_BY_ANNOTATION] ?? `ProtectedVM ${namespace}/${name}`;
   return by.slice(0, NAME_LENGTH_MAX);
+}
+
+/** A vault that knows no returns from a cluster ends the connection without a word. */
+function sayReturnFailure(error: unknown, wasConnected: boolean): string {
+  const isCutOff = wasConnected && !(error instanceof VaultReadFailure);
+  return `${messageOf(error)}${isCutOff ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
 }
 
 function sayFailure({ tag, guest }: Question, error: unknown): string {

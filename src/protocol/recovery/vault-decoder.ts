@@ -287,6 +287,15 @@ const aMessageToVault = aVariant<ToVault>({
   },
   pointHashesWanted: { ...aPlace, firstGranule: aNumber, count: aNumber },
   returned: { guest: aName, point: aNumber },
+  returnWanted: {
+    guest: aName,
+    generation: aNumber,
+    site: aName,
+    uid: aName,
+    by: aName,
+    disks: aList(anObject({ id: aName, sentAs: aName })),
+  },
+  returnCalledOff: { guest: aName, uid: aName },
   pointEnd: {
     id: aName,
     atMs: aNumber,
@@ -324,6 +333,11 @@ const aMessageFromVault = aVariant<FromVault>({
   readEnd: {},
   pinned: {},
   testNoted: {},
+  returnProgress: {
+    phase: aWord({ Sending: true, Copying: true, Stopping: true, Finishing: true, Returned: true, CalledOff: true }),
+    readBytes: aNumber,
+    obstacle: optional(aSentence),
+  },
   started: { generation: aNumber },
   site: { elsewhere: orNull(anOtherSite) },
   difference: { isKnown: aBoolean },

@@ -44,6 +44,12 @@
  *   site    -> vault   returned {guest, point}      its disks hold that point: the guest is its own again
  *   vault   -> site    site {elsewhere}
  *
+ * A guest that was recovered in a cluster returns in the same way. The cluster's operator names the certificate and the uid with
+ * which its couriers add points to the guest's own until then, and repeats its request to hear how far the return is:
+ *
+ *   operator -> vault  returnWanted {guest, generation, site, uid, ...}  or  returnCalledOff {guest, uid}
+ *   vault -> operator  returnProgress {phase, ...}
+ *
  * A frame is a header and its payload. All numbers are unsigned and little-endian.
  *
  *   offset  size  header
@@ -112,7 +118,31 @@ export type ClusterTest = {
   readonly by: string;
 };
 
+export type ReturnWanted = {
+  readonly tag: "returnWanted";
+  readonly guest: string;
+  /** What `started` has said when the cluster got the guest. */
+  readonly generation: number;
+  /** The name in the certificate of the cluster's couriers, and the uid in their hello, which is another one for each return. */
+  readonly site: string;
+  readonly uid: string;
+  readonly by: string;
+  /** The id of each disk in the points, and in that hello. */
+  readonly disks: readonly { readonly id: string; readonly sentAs: string }[];
+};
+
+/** vault/cluster-returns.ts says what the phases are. */
+export type ReturnProgress = {
+  readonly phase: "Sending" | "Copying" | "Stopping" | "Finishing" | "Returned" | "CalledOff";
+  /** What has crossed the line to the guest's site. */
+  readonly readBytes: number;
+  /** What keeps the return from going on, with the remedy. */
+  readonly obstacle?: string | undefined;
+};
+
 export type ToVault =
+  | ReturnWanted
+  | { readonly tag: "returnCalledOff"; readonly guest: string; readonly uid: string }
   | {
       readonly tag: "hello";
       readonly guest: RecoveredGuest;
@@ -248,6 +278,7 @@ export type FromVault =
   | { readonly tag: "readEnd" }
   | { readonly tag: "pinned" }
   | { readonly tag: "testNoted" }
+  | ({ readonly tag: "returnProgress" } & ReturnProgress)
   | { readonly tag: "started"; readonly generation: number }
   /** Null: the site that asks may run the guest. */
   | { readonly tag: "site"; readonly elsewhere: Whereabouts | null }

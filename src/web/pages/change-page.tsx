@@ -70,6 +70,10 @@ function renderForm(
   all: Feed<unknown>,
 ): readonly [string, ReactNode?] {
   const sentence = "Both sides have to be the same machine, so new hardware takes one restart.";
+  // A change ends the protection and begins another, which would boot the guest here whatever its former site does.
+  if ((vm.status?.recovery?.return?.phase ?? "CalledOff") !== "CalledOff") {
+    return ["It is on its way back to its former site, or there already, so it cannot be changed here."];
+  }
   if (machine !== undefined) {
     return [sentence, <MachineChangeForm machine={machine} vm={vm} />];
   }

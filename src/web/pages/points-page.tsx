@@ -2,11 +2,12 @@
 import { type ReactNode, useState } from "react";
 import { toSentence } from "../../decide/operations/protection-summary.ts";
 import { listPointColumns } from "../../decide/operations/recovery-table.ts";
-import { hasFreshPoint, hasPolicy, listRecoveryFields } from "../../decide/operations/recovery-text.ts";
+import { hasPolicy, listRecoveryFields } from "../../decide/operations/recovery-text.ts";
+import { findReturnStatus, isReturnAsked, listReturnFields } from "../../decide/operations/return-request.ts";
 import { type ShownPolicy } from "../../decide/operations/shown-objects.ts";
 import { findVmCondition, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { PageLink, useConsole, useFeed, useMachine, useNow } from "../live.tsx";
-import { choosePolicy } from "../machine-operations.ts";
+import { callOffReturn, choosePolicy, sendBack } from "../machine-operations.ts";
 import { ColumnTable } from "../parts/column-table.tsx";
 import { FactList } from "../parts/fact-list.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
@@ -32,7 +33,9 @@ export function PointsPage(address: MachineAddress): ReactNode {
       {vm !== undefined && (
         <>
           <PolicyChoice vm={vm} onSent={setSent} />
-          {vm.status?.recovery?.use === "Takeover" && <WayBack vm={vm} site={vm.status.recovery.site} />}
+          {vm.status?.recovery?.use === "Takeover" && (
+            <WayBack vm={vm} site={vm.status.recovery.site} onSent={setSent} />
+          )}
           {hasPolicy(vm) && <Points vm={vm} />}
         </>
       )}
@@ -92,7 +95,7 @@ function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
         <>
           <ColumnTable says="Table of the points" columns={listPointColumns(nowMs)} rows={points} />
           <p>The vault may have older ones. A point is tested or started at the site of the vault.</p>
-          <OtherSites vm={vm} verb="test" says="Test it at" />
+          <OtherSites vm={vm} />
         </>
       )}
     </section>
@@ -100,15 +103,7 @@ function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
 }
 
 /** Links to the form of each other cluster of this console, filled in for this guest. */
-function OtherSites({
-  vm,
-  verb,
-  says,
-}: {
-  readonly vm: ShownVm;
-  readonly verb: "test" | "move";
-  readonly says: string;
-}): ReactNode {
+function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
   const { cluster, clusters } = useConsole();
   const guest = `${vm.metadata.namespace ?? ""}/${vm.metadata.name}`;
   const others = clusters.clusters.filter(({ name }) => name !== cluster);
@@ -117,30 +112,37 @@ function OtherSites({
   ) : (
     <div className="tw-inline">
       {others.map(({ name }) => (
-        <PageLink key={name} to={{ tag: "recover" }} cluster={name} query={{ guest, verb }}>
-          {says} {name}
+        <PageLink key={name} to={{ tag: "recover" }} cluster={name} query={{ guest, verb: "test" }}>
+          Test it at {name}
         </PageLink>
       ))}
     </div>
   );
 }
 
-function WayBack({ vm, site }: { readonly vm: ShownVm; readonly site: string }): ReactNode {
-  const due = hasPolicy(vm) ? (hasFreshPoint(vm) ? 2 : 1) : 0;
+/** The index of the step that is due in each phase of a return. */
+const DUE_STEPS = { CalledOff: 0, Asked: 0, Sending: 1, Copying: 2, Stopping: 3, Finishing: 3, Returned: 4 } as const;
+
+type WayBackProps = { readonly vm: ShownVm; readonly site: string; readonly onSent: (sent: SentOperation) => void };
+
+function WayBack({ vm, site, onSent }: WayBackProps): ReactNode {
+  const { cluster } = useConsole();
+  const known = findReturnStatus(vm);
+  const phase = known?.phase ?? "CalledOff";
   const steps = [
-    ["Send points there", `Choose a DRPolicy above whose vault is at ${site}.`],
-    ["Wait for the first point", "All disks are sent once. The guest runs on here."],
-    [
-      "Move it there",
-      `What is left of the guest at ${site} has the same name: delete its ProtectedVM, VirtualMachine and volumes there, or give the guest another name. The move loses nothing.`,
-    ],
+    ["Ask for it", `${site} has to be back, and to have the guest still. Only the difference crosses the line.`],
+    ["Send what it has written", "The vault of this site gets it. The guest runs on here."],
+    [`Bring the disks at ${site} up to date`, "The guest runs on here."],
+    ["Hand it over", `The guest stands still here, the rest follows, and it boots at ${site}. No write is lost.`],
   ] as const;
+  const operation = isReturnAsked(vm) || phase !== "CalledOff" ? callOffReturn(cluster, vm) : sendBack(cluster, vm);
   return (
     <section className="tw-section" aria-labelledby="return">
       <h2 id="return">Return to {site}</h2>
-      <StepList steps={steps} due={due}>
-        {due === 2 && <OtherSites vm={vm} verb="move" says="Move it to" />}
+      <StepList steps={steps} due={DUE_STEPS[phase]}>
+        <OperationButton operation={operation} vm={vm} onSent={onSent} />
       </StepList>
+      {known !== undefined && <FactList facts={listReturnFields(vm)} />}
     </section>
   );
 }

@@ -17,7 +17,7 @@ import { PlaceControls, ProtectionControls, useProtectionChoices } from "../part
 const DEEDS = [
   ["test", "Test it.", "It boots in a network that leads nowhere, while the real one runs on at its site."],
   ["start", "Start it.", "Its site is lost. It runs here from now on; what it wrote after the point is not in it."],
-  ["move", "Move it.", "It still runs at its site, or is to return here. Nothing of it is lost."],
+  ["move", "Move it.", "It still runs at its site. Nothing of it is lost."],
 ] as const;
 
 const VERBS: Readonly<Record<string, string>> = { test: "Test", start: "Start", move: "Move" };

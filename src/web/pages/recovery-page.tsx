@@ -84,7 +84,7 @@ function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
               {vm.spec?.recoverFrom?.use === "Test" ? (
                 <OperationButton operation={endProtection(cluster, vm)} vm={vm} onSent={() => undefined} />
               ) : (
-                summary.tone === "good" && (
+                (summary.tone === "good" || summary.word === "Returning") && (
                   <PageLink to={{ tag: "points", namespace, name }} className="pf-v6-c-button pf-m-secondary">
                     Return {name}
                   </PageLink>

@@ -1,7 +1,8 @@
 /**
  * A DRPolicy with everything real: agents and couriers in their pods, and a vault on a computer of its own, which has a network for
  * the guests that it starts. The site is lost, its guest runs at the vault, and it comes home by the difference. In the end the
- * same cluster plays the other site as well, and gets the guest under another name with `recoverFrom`.
+ * same cluster plays the other site as well, and gets the guest under another name with `recoverFrom`, from where it returns
+ * once more.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type ChildProcess } from "node:child_process";
@@ -12,6 +13,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killMarked } from "../../../src/agent/linux-process.ts";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import { RETURN_SECRET } from "../../../src/api/recovery-return.ts";
 import { type KubeObject } from "../../../src/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Json, mergeJson, readObject, readText } from "../../../src/lib/json-merge.ts";
@@ -117,6 +119,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     await made.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, say);
     await made.apply(encodeSecret("reader", await issueShared("admin", "operator")));
     await made.apply(encodeSecret("far-away", await issueShared("here", "site")));
+    await made.apply(encodeSecret(RETURN_SECRET, await issueShared("returns", "site")));
   }
 
   async function startVault(host: string): Promise<void> {
@@ -186,9 +189,13 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     return kubectl(platform, "get", "drpolicies,protectedvms,guestpairs", "--all-namespaces", columns);
   }
 
-  /** Brings the guest home. Both sides have to hold the vault's newest point then, for which little may have crossed the line. */
   async function expectReturn(connection: number, writtenCount: number): Promise<void> {
     await askVault("return", "shop/web", "--yes", "--force");
+    await expectHome(connection, writtenCount);
+  }
+
+  /** Both sides have to hold the vault's newest point, for which little may have crossed the line. */
+  async function expectHome(connection: number, writtenCount: number): Promise<void> {
     const exported = join(directory, `returned-${connection}.raw`);
     await askVault("export", "shop/web", "--to", exported);
     const point = readFileSync(exported);
@@ -291,6 +298,40 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       for (const disk of listDisks(moved)) {
         expect(findMissingInImage([disk], connection, count)).toBeUndefined();
       }
+    },
+    faultMsMax,
+  );
+
+  test(
+    "a guest returns from a cluster with what it wrote there, after a first return was called off",
+    async () => {
+      const sendBack = (...flags: readonly string[]): Promise<string> =>
+        twinrun(platform, "recovery", "return", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
+      const timeout = `--timeout=${Math.round(patienceMs / 1_000)}s`;
+      const earlyCount = await writeFrom(platform.lab, 6);
+      await sendBack("--no-wait");
+      const isCopying = ({ status }: ProtectedVm): boolean => status?.recovery?.return?.phase === "Copying";
+      await platform.waitForProtectedVm("moved", isCopying, patienceMs);
+      expect(await sendBack("--call-off", timeout)).toContain("is called off");
+
+      // It writes until the guest stands still for its last point.
+      const options = { host: wish.address, connectionsCount: 1, firstConnection: 7, thinkMs: 200 };
+      const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
+      const said = await sendBack(timeout);
+      const [count = 0] = (await client.stop()).acknowledged;
+      say(`${count} writes were acknowledged; ${said}`);
+      expect(said).toContain("has returned to here");
+      expect(count).toBeGreaterThan(0);
+      await expectHome(7, count);
+      const [disk = ""] = listDisks(await platform.waitUntilReady("web", patienceMs));
+      expect(findMissingInImage([disk], 6, earlyCount)).toBeUndefined();
+
+      // Both have the same address, and only the one at home takes new writes.
+      const homeCount = await writeFrom(platform.lab, 8);
+      expect(findMissingInImage([disk], 8, homeCount)).toBeUndefined();
+      const described = await twinrun(platform, "describe", "moved", "--namespace", tenantNamespace);
+      say(described);
+      expect(described).toMatch(/Step: +Returned/);
     },
     faultMsMax,
   );

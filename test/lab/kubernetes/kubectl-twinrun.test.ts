@@ -417,7 +417,9 @@ async function readMark(node: string): Promise<string> {
       });
       expect(await twinrun("recovery", "restart", "web")).toMatchObject({
         status: 2,
-        said: expect.stringContaining("recovery takes points, report, test, start, move, or credentials, not restart"),
+        said: expect.stringContaining(
+          "recovery takes points, report, test, start, move, return, or credentials, not restart",
+        ),
       });
       const policies = "/apis/twinrun.dev/v1alpha1/drpolicies";
       await send("POST", policies, buildDrPolicy());

@@ -103,7 +103,7 @@ spec:
         # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
         - name: pod-logs
           hostPath: { path: {{ $agent.podLogsDirectory }} }
-        # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy.
+        # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy, or for a vault.
         - name: recovery
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp
