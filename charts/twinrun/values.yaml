@@ -76,6 +76,12 @@ screens:
   # The port of the operator's pods to which API servers connect. Some providers let their control planes reach only 443 and 10250.
   port: 10250
 
+# Agents watch the memory, disks, arrays, network ports, sensors and power supplies of their servers: docs/hardware.md.
+hardware:
+  # What happens when a part predicts a failure. Report: people are told. Move: guests also go to their other node, if they are in
+  # sync and that node predicts none.
+  policy: Report
+
 agent:
   logLevel: info
   # Ports on the node, on every replication link: heartbeats between agents, and figures over mutual TLS.

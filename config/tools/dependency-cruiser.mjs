@@ -61,13 +61,15 @@ const roomsMayUse = {
   agent: {
     assignments: ["state-file.ts"],
     freeze: ["state-file.ts"],
+    hardware: ["state-file.ts"],
     launch: ["linux-process.ts", "state-file.ts"],
     recovery: ["engine-process.ts", "linux-process.ts", "state-file.ts"],
   },
   decide: {
     certificates: [],
     faults: [],
-    cluster: [],
+    cluster: ["faults"],
+    hardware: ["faults"],
     node: ["faults"],
     streams: ["cluster"],
     guest: ["cluster", "faults"],

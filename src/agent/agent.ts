@@ -11,6 +11,7 @@
 import { mkdirSync, realpathSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { join } from "node:path";
+import { type HardwareFault } from "../api/hardware-fault.ts";
 import { planAssignmentChange, type AssignmentAction } from "../decide/node/assignment-change.ts";
 import { type FaultRecord } from "../decide/faults/fault-log.ts";
 import { encodeNodeNews } from "../decide/watchdog/node-news.ts";
@@ -28,6 +29,7 @@ import { type EngineProgram, killStrayEngines, openEngineCache } from "./engine-
 import { FaultRecorder } from "./fault-recorder.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { type GuestListener, GuestRunner, type GuestStatus, type NodeSettings } from "./guest-runner.ts";
+import { HardwareWatch } from "./hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
@@ -79,6 +81,7 @@ export class Agent implements NodeControl {
   #engineChecks: NodeJS.Timeout | undefined;
   readonly #faults: FaultRecorder;
   readonly #watch: NodeWatch;
+  readonly #hardware: HardwareWatch;
   readonly #couriers: CourierSupervisor;
   #teller: WatchdogTeller | undefined;
   #isStopping = false;
@@ -130,6 +133,23 @@ export class Agent implements NodeControl {
       faults: this.#faults,
       meter: this.#linkMeter,
     });
+    this.#hardware = this.#openHardware();
+  }
+
+  #openHardware(): HardwareWatch {
+    const { settings, log } = this.#options;
+    return new HardwareWatch({
+      node: settings.node,
+      // No guest has a name that begins with a dot.
+      statePath: join(settings.runDirectory, ".hardware.json"),
+      ignored: [],
+      log,
+      onChanged: () => {
+        for (const guest of this.#runners.keys()) {
+          this.onGuestChanged(guest);
+        }
+      },
+    });
   }
 
   async start(): Promise<void> {
@@ -151,6 +171,7 @@ export class Agent implements NodeControl {
       });
     }, CHECK_ENGINES_MS);
     this.#watch.start();
+    this.#hardware.start();
     this.#teller = this.#openTeller();
     source.watch({
       onAssignments: (assignments) => {
@@ -171,6 +192,7 @@ export class Agent implements NodeControl {
     this.#isStopping = true;
     clearInterval(this.#engineChecks);
     this.#watch.close();
+    this.#hardware.close();
     this.#options.source.close();
     this.#couriers.close();
     await Promise.all([...this.#runners.values()].map((runner) => runner.stop(this.#options.stopTimeoutMs)));
@@ -188,18 +210,20 @@ export class Agent implements NodeControl {
         guests: this.#listGuests(),
         peers: (this.#heartbeats?.listLinks() ?? []).map(({ peer, alive }) => ({ peer, alive })),
         isLeaving: this.#isStopping,
+        hardwareFaults: this.#hardware.faults,
       });
     return watchdogs.length === 0 ? undefined : new WatchdogTeller({ endpoints: watchdogs, credentials, write, log });
   }
 
   writeMetrics(): string {
-    return this.#metrics.write({
+    const figures = this.#metrics.write({
       guests: this.#listGuests(),
       recoveries: this.#couriers.list(),
       links: this.#heartbeats?.listLinks() ?? [],
       uplinks: this.#watch.uplinks,
       watchdogs: this.#teller?.listReached() ?? [],
     });
+    return `${figures}${this.#hardware.writeMetrics()}`;
   }
 
   readStatus(): unknown {
@@ -211,6 +235,7 @@ export class Agent implements NodeControl {
       links: this.#heartbeats?.listLinks() ?? [],
       uplinks: this.#watch.uplinks,
       watchdogs: this.#teller?.listReached() ?? [],
+      hardware: this.#hardware.readStatus(),
     };
   }
 
@@ -227,14 +252,20 @@ export class Agent implements NodeControl {
     return this.#runners.get(guest);
   }
 
-  /** Undefined when the guest is not assigned here. */
-  readGuest(guest: string): GuestStatus | undefined {
+  /** What goes into the report of the guest's side (decide/node/side-status.ts); undefined when it is not assigned here. */
+  readGuest(guest: string): (GuestStatus & { readonly hardwareFaults: readonly HardwareFault[] }) | undefined {
     const status = this.#runners.get(guest)?.readStatus();
     const traffic = this.#linkMeter.read(guest);
     const recovery = this.#couriers.readReport(guest);
     return status === undefined
       ? undefined
-      : { ...status, roundTrips: this.#readRoundTrips(status), traffic, recovery };
+      : {
+          ...status,
+          roundTrips: this.#readRoundTrips(status),
+          traffic,
+          recovery,
+          hardwareFaults: this.#hardware.faults,
+        };
   }
 
   #readRoundTrips({ peerNode }: GuestStatus): GuestStatus["roundTrips"] {

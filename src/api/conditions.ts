@@ -231,6 +231,10 @@ export const PROTECTED_VM_REASONS = {
     "OutOfService",
     /** Something failed again and again, and is not used until a person clears it. */
     "Isolated",
+    /** Hardware of one of its nodes predicts the loss of that node or of its data; status.hardwareFaults has the part. */
+    "HardwareFailing",
+    /** Hardware of one of its nodes needs a person. */
+    "HardwareDegraded",
   ],
   /** Whether the guest's sides are where it wants them beside other guests. */
   PlacementMet: [

@@ -39,6 +39,7 @@ import {
   time,
   wholeNumber,
 } from "./fields.ts";
+import { hardwareFaultsOf } from "./hardware-fault.ts";
 import { courierStatus, pairRecovery } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
@@ -306,6 +307,9 @@ const statusSide = struct({
   faults: sequence(seenFault, { max: 16 })
     .optional()
     .describe("Faults of the guest's sides that this agent has seen, the latest first."),
+  hardwareFaults: hardwareFaultsOf(1)
+    .optional()
+    .describe("Parts of this node's hardware that are not well, the gravest first; absent while there are none."),
   courier: courierStatus.optional(),
   conditions: listByKey(condition, "type", { max: 16 }).describe(`What it found: ${GUEST_CONDITION_TYPES.join(", ")}.`),
 });

@@ -13,6 +13,7 @@ import { parseInput } from "./checked-input.ts";
 import { condition, PROTECTED_VM_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
 import { fault } from "./fault.ts";
+import { hardwareFaultsOf } from "./hardware-fault.ts";
 import { checkpointContract, detectionTimeoutMs } from "./fault-tolerance.ts";
 import {
   counter,
@@ -322,6 +323,9 @@ const status = struct({
   faults: sequence(fault, { max: 32 })
     .optional()
     .describe("Components of the guest's sides that failed: those out of service first, then the latest faults."),
+  hardwareFaults: hardwareFaultsOf(2)
+    .optional()
+    .describe("Parts of the hardware of the guest's nodes that are not well; absent while there are none."),
   disasterRecovery: disasterRecoveryStatus.optional(),
 }).describe("The state of the guest and what Twinrun did about it.");
 

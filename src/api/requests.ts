@@ -88,6 +88,9 @@ export const DISCARD_DISKS_ANNOTATION = "twinrun.dev/discard-disks";
  */
 export const UPLINKS_ANNOTATION = "twinrun.dev/uplinks";
 
+/** Node annotation: PART,... whose faults are not told and move no guest, such as `disk/sdc`, or `fan` for all fans. */
+export const IGNORE_HARDWARE_ANNOTATION = "twinrun.dev/ignore-hardware";
+
 /**
  * Node annotation: how many MiB a second its replication links carry together. New guests are refused where checkpoints take
  * most of it, and guests that change more than their share of it are slowed down. Without it the most that was measured counts

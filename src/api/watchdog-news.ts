@@ -36,6 +36,8 @@ const toldNode = z.object({
   site: z.string("a site").max(63, "a site").default(""),
   /** Somebody works on the node: its silence is no incident. */
   isPlanned: yesOrNo,
+  /** Parts of its hardware of which nobody wants to be told. */
+  ignoredParts: z.array(text, "a list of parts").max(64, "a list of up to 64 parts").optional(),
 });
 
 const watchdogNews = z.object(

@@ -8,14 +8,16 @@ import {
   type StalledReason,
 } from "../api/conditions.ts";
 import { type FaultStatus } from "../api/fault.ts";
+import { type HardwareFault } from "../api/hardware-fault.ts";
 import { type ProtectedVmSpec, type ProtectedVmStatus, type RecoveryStatus } from "../api/protected-vm.ts";
 import { hasLeft } from "../api/recovery-return.ts";
 import { isSameJson, readText } from "../lib/json-merge.ts";
 import { type PairReport } from "./cluster/cluster-objects.ts";
 import { judgeComponents, listFaultEvents } from "./fault-report.ts";
+import { addHardwareVerdict, listHardwareEvents } from "./hardware-report.ts";
 import { encodeGroup, viewGroup } from "./pair/guest-group.ts";
 import { judgePlacement } from "./pair/misplacement.ts";
-import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "./guest/pair-view.ts";
+import { isCold, isHandingOver, listSideHardware, type PairView, peerOf, type PairSide } from "./guest/pair-view.ts";
 import { type EventReason, type Observed, type PlannedEvent } from "./guest/plan-vocabulary.ts";
 import { keepRecovery } from "./recovery/plan-recovery.ts";
 import { recordTurn } from "./turn-history.ts";
@@ -53,6 +55,7 @@ type Verdicts = {
 /** `recovery` is undefined for a guest without a DRPolicy, which has no word about recovery points. */
 export function planStatus(observed: Observed, findings: Findings, recovery?: RecoveryReport): ProtectedVmStatus {
   const { view, guest, faults } = findings;
+  const hardwareFaults = listHardware(view);
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
   const given = addRefusal(findings, observed);
@@ -62,7 +65,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     Reconciling: decideReconciling(given, ready.reason),
     Stalled: decideStalled(given),
     ...listGuestVerdicts(view, observed),
-    ComponentsHealthy: judgeComponents(faults, observed.protectedVm),
+    ComponentsHealthy: addHardwareVerdict(judgeComponents(faults, observed.protectedVm), hardwareFaults),
     PlacementMet: judgePlacement(observed, view, group),
   };
   const { generation } = observed.protectedVm.metadata;
@@ -80,7 +83,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...(view === undefined ? {} : encodePairStatus(view, previous)),
     ...(groupStatus === undefined ? {} : { group: groupStatus }),
     ...encodeRecovery(observed, findings),
-    ...(faults.length === 0 ? {} : { faults: [...faults] }),
+    ...encodeFaultLists(faults, hardwareFaults),
     ...encodeRecoveryStatus(recovery),
   };
   return { ...status, ...encodeHistory(observed, view, status) };
@@ -443,6 +446,17 @@ const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } 
   TestFailed: "Warning",
 };
 
+const listHardware = (view: PairView | undefined): readonly HardwareFault[] =>
+  view?.sides.flatMap(listSideHardware) ?? [];
+
+const encodeFaultLists = (
+  faults: readonly FaultStatus[],
+  hardwareFaults: readonly HardwareFault[],
+): Pick<ProtectedVmStatus, "faults" | "hardwareFaults"> => ({
+  ...(faults.length === 0 ? {} : { faults: [...faults] }),
+  ...(hardwareFaults.length === 0 ? {} : { hardwareFaults: [...hardwareFaults] }),
+});
+
 /** Events for changes of the status that people want to know about. */
 export function planStatusEvents(
   { previous, protectedVm }: Pick<Observed, "previous" | "protectedVm">,
@@ -450,6 +464,7 @@ export function planStatusEvents(
 ): readonly PlannedEvent[] {
   return [
     ...listFaultEvents(previous?.faults ?? [], status.faults ?? []),
+    ...listHardwareEvents(previous?.hardwareFaults, status.hardwareFaults),
     ...listSideEvents(previous, status, protectedVm.spec.mode),
     ...listReadyEvents(findIn(previous, "Ready"), findIn(status, "Ready")),
     ...listStalledEvents(findIn(previous, "Stalled"), findIn(status, "Stalled")),

@@ -18,6 +18,7 @@ import { findStranger, isReserved, mayHaveGuest, mayRestart, planAdoption, sayRe
 import { type PartialPlan, planCreation } from "./creation.ts";
 import { findAnySource, findSource, type GuestSource, type SourceChoice } from "./guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, sayPairLost } from "./guest/lost-pair.ts";
+import { isStandbyShunned } from "./pair/ailing-nodes.ts";
 import { findWhyToFollow, type Group, listNodesBeside, viewGroup } from "./pair/guest-group.ts";
 import { planDrainCancelled } from "./sides/cancelled-drain.ts";
 import { planMarks } from "./sides/marks.ts";
@@ -267,12 +268,21 @@ function planMoves(subject: Subject, view: PairView): Moves {
   const group = viewGroup(observed);
   const misplaced = findMisplacement(observed, view, group);
   const work = planWork(observed, view, { substitute: findSubstitute(subject, view, misplaced), misplaced });
-  return { work, replacement: findReplacement(subject, view, work), leaves: findWhyToLeave(work, group, view) };
+  return {
+    work,
+    replacement: findReplacement(subject, view, work),
+    leaves: findWhyToLeave(observed, work, group, view),
+  };
 }
 
 /** A group changes sides at once; planned work waits for its turn. */
-function findWhyToLeave({ wish }: Work, group: Group | undefined, view: PairView): Leaving | undefined {
-  const follows = findWhyToFollow(group, view);
+function findWhyToLeave(
+  observed: Observed,
+  { wish }: Work,
+  group: Group | undefined,
+  view: PairView,
+): Leaving | undefined {
+  const follows = isStandbyShunned(observed, view) ? undefined : findWhyToFollow(group, view);
   if (follows !== undefined) {
     return { why: follows, reason: "Following" };
   }

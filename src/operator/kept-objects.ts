@@ -19,6 +19,7 @@ import {
   VMI_CONDITION_TYPES,
   type Volume,
 } from "../decide/cluster/cluster-objects.ts";
+import { isNodeProblem } from "../decide/cluster/node-problems.ts";
 import { SELECTED_NODE_ANNOTATION } from "../decide/pair/volume-places.ts";
 import { type KubeObject } from "../kube/kube-object.ts";
 
@@ -154,7 +155,7 @@ export function keepNode(object: Given): Kept<ClusterNode> {
     metadata: { ...metadata, annotations: pick(metadata.annotations, (name) => name.startsWith("twinrun.dev/")) },
     spec: { unschedulable },
     status: {
-      conditions: keepReady(conditions),
+      conditions: keepReady(conditions, isNodeProblem),
       addresses,
       allocatable: { memory: allocatable?.memory ?? "" },
     },
@@ -163,9 +164,14 @@ export function keepNode(object: Given): Kept<ClusterNode> {
 
 type ReadyConditions = NonNullable<ClusterNode["status"]>["conditions"];
 
-const keepReady = (conditions: ReadyConditions): readonly Every<NonNullable<ReadyConditions>[number]>[] =>
+type KeptCondition = NonNullable<ReadyConditions>[number];
+
+const keepReady = (
+  conditions: ReadyConditions,
+  isAlsoKept: (condition: KeptCondition) => boolean = () => false,
+): readonly Every<KeptCondition>[] =>
   (conditions ?? [])
-    .filter(({ type }) => type === "Ready")
+    .filter((condition) => condition.type === "Ready" || isAlsoKept(condition))
     .map(({ type, status, lastTransitionTime }) => ({ type, status, lastTransitionTime }));
 
 export function keepPod(object: Given): Kept<Pod> {

@@ -14,6 +14,7 @@ describe("the operator's flags", () => {
         hookMode: "Sidecar",
         ports: { low: 7_100, high: 8_099 },
         renewsLaunchers: true,
+        hardwarePolicy: "Report",
       },
       authority: "operator",
       quorumService: undefined,

@@ -1,5 +1,6 @@
 /** The operator's command line, turned into what it means or into a sentence that says what is wrong with it. */
 import { parseArgs } from "node:util";
+import { HARDWARE_POLICIES } from "../api/hardware-fault.ts";
 import { type HookMode, type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
@@ -36,7 +37,7 @@ const HOOK_MODES: readonly HookMode[] = ["Sidecar", "NetworkBinding"];
 export const OPERATOR_USAGE = `usage: node src/main/operator.ts --namespace NAMESPACE --identity NAME --hook-image IMAGE
     [--guests-namespace NAMESPACE] [--hook-mode ${HOOK_MODES.join("|")}] [--ports LOW-HIGH] [--kubeconfig FILE]
     [--authority ${AUTHORITIES.join("|")}] [--renew-launchers ${YES_OR_NO.join("|")}] [--quorum-service NAME] [--quorum HOST:PORT]...
-    [--watchdog HOST:PORT]...
+    [--watchdog HOST:PORT]... [--hardware-policy ${HARDWARE_POLICIES.join("|")}]
     ${VAULT_FLAGS_USAGE}
     [--health HOST:PORT] [--streams HOST:PORT]
     [--metrics HOST:PORT [--cert FILE --key FILE --ca FILE]] [--log-level ${LOG_LEVELS.join("|")}]`;
@@ -55,6 +56,7 @@ const OPTIONS = {
   quorum: TEXTS,
   watchdog: TEXTS,
   "renew-launchers": TEXT,
+  "hardware-policy": TEXT,
   kubeconfig: TEXT,
   health: TEXT,
   metrics: TEXT,
@@ -85,6 +87,7 @@ export function parseOperatorFlags(args: readonly string[]): OperatorFlags {
       hookMode: parseChoice(values, "hook-mode", HOOK_MODES),
       ports: parsePorts(values.ports ?? "7100-8099"),
       renewsLaunchers: parseChoice(values, "renew-launchers", YES_OR_NO) === "true",
+      hardwarePolicy: parseChoice(values, "hardware-policy", HARDWARE_POLICIES),
     },
     authority: parseChoice(values, "authority", AUTHORITIES),
     quorumService: values["quorum-service"],

@@ -65,6 +65,11 @@ export class OperatorMetrics {
     help: "1 for each part of a ProtectedVM's sides that failed again and again, until a person clears it.",
     labelNames: ["namespace", "name", "node", "component"],
   });
+  readonly #hardware = this.#registry.gauge({
+    name: "twinrun_node_hardware_fault",
+    help: "1 for each part that is not well and not ignored, on a node where a guest has a side.",
+    labelNames: ["node", "part", "code", "predicts_loss"],
+  });
   readonly #running = this.#registry.gauge({
     name: "twinrun_protected_vm_running",
     help:
@@ -107,6 +112,7 @@ export class OperatorMetrics {
       this.#reasons.add(reason);
     }
     this.#setIsolated(protectedVms);
+    this.#setHardware(protectedVms);
     this.#setRunning(view);
     this.#setNodeSides(view);
     this.#recovery.set(view);
@@ -123,6 +129,15 @@ export class OperatorMetrics {
       for (const { node, component } of status?.faults?.filter(({ state }) => state === "Isolated") ?? []) {
         this.#isolated.set(1, { namespace, name, node, component });
       }
+    }
+  }
+
+  #setHardware(protectedVms: OperatorView["protectedVms"]): void {
+    this.#hardware.remove({});
+    for (const { node, part, code, predictsLoss } of protectedVms.flatMap(
+      ({ status }) => status?.hardwareFaults ?? [],
+    )) {
+      this.#hardware.set(1, { node, part, code, predicts_loss: String(predictsLoss) });
     }
   }
 

@@ -3,6 +3,7 @@ import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { qemuDeviceOf, vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
 import { type Vmi } from "../../src/decide/cluster/cluster-objects.ts";
+import { type HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/decide/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/decide/node/peer-watch.ts";
 import { PLANNED } from "../../src/decide/faults/takeover-track.ts";
@@ -56,6 +57,8 @@ const SYNC_SECONDS = 3;
 const SILENT_SECONDS = 3;
 
 export class SimulatedAgents {
+  /** The parts that are not well, of all nodes. */
+  hardwareFaults: readonly HardwareFault[] = [];
   readonly #cluster: SimulatedCluster;
   readonly #records = new Map<string, Record>();
   readonly #sides = new Map<string, Side>();
@@ -163,6 +166,11 @@ export class SimulatedAgents {
       const side = this.#sideOf(pair, node);
       side.faults = stepFaults(side.faults, { ...fault, tag, node }, this.#cluster.nowMs).records;
     }
+  }
+
+  #listHardware(node: string): Json {
+    const hardwareFaults = this.hardwareFaults.filter((fault) => fault.node === node);
+    return hardwareFaults.length === 0 ? {} : { hardwareFaults };
   }
 
   #wake(pair: GuestPair, node: string): void {
@@ -431,6 +439,7 @@ export class SimulatedAgents {
       takeoversCount: 0,
       ...(side.takeover === undefined ? {} : { lastTakeover: side.takeover }),
       faults: side.faults,
+      ...this.#listHardware(node),
       ...this.#sendPoints(pair, node, { side, record }),
       conditions: this.#listConditions(pair, node, record),
     };

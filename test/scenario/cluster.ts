@@ -13,6 +13,7 @@ import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../src/api/vmi-contract.ts";
 import { type ClusterObject, type ObjectName, type Vmi } from "../../src/decide/cluster/cluster-objects.ts";
 import { listUsedPorts } from "../../src/decide/cluster/engine-ports.ts";
+import { type HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { listIsolatedNodes } from "../../src/decide/faults/component-faults.ts";
 import { guestNameOf } from "../../src/decide/cluster/guest-names.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/decide/dr-policy-status.ts";
@@ -61,6 +62,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
   /** Whether addresses of images answer CDI's pods in the namespace of second sides. */
+  hardwarePolicy: HardwarePolicy = "Report";
   canFetch = true;
   /** So long the QEMU of an instance that was deleted goes on; see terminationGracePeriodSeconds. */
   graceSeconds = 0;
@@ -270,6 +272,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         hookMode: "Sidecar",
         ports: this.ports,
         renewsLaunchers: true,
+        hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#keep("VirtualMachine", vmName, keepMachine),
       rivals: this.#listRivals(protectedVm),

@@ -33,6 +33,10 @@
  *   forget NAME NOTE...                          the pair's notes are those of a release that does not know these
  *   fault NODE COMPONENT CODE WORDS...           its agent sees a fault that is over at once
  *   break NODE COMPONENT CODE WORDS..., mend NODE COMPONENT CODE   one that lasts
+ *   ail NODE PART CODE WORDS..., heal NODE       a part of its hardware is not well, or all are again
+ *   hardware-policy Report|Move                  the operator's flag
+ *   problem NODE CONDITION                       node-problem-detector sets it
+ *   ignore NODE PART,...                         a person has these parts ignored
  *   move-seconds SECONDS                         so long a guest's memory is copied before it is handed over, from here on
  *   traffic NAME MIB PEAK [late]                 what a guest puts on the links, and the most its nodes were seen to send
  *   declare NODE MIB                             the capacity of its links
@@ -56,10 +60,16 @@
  *   port-range LOW HIGH                          the operator gives engines other ports from here on
  *   ports                                        prints which guest has which
  */
-import { encodeOverrideRequest, LINK_CAPACITY_ANNOTATION, requestAnnotations } from "../../src/api/requests.ts";
+import {
+  encodeOverrideRequest,
+  IGNORE_HARDWARE_ANNOTATION,
+  LINK_CAPACITY_ANNOTATION,
+  requestAnnotations,
+} from "../../src/api/requests.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type ClusterObject } from "../../src/decide/cluster/cluster-objects.ts";
 import { NOTES_ANNOTATION, parseNotes } from "../../src/decide/cluster/guest-notes.ts";
+import { HARDWARE_CODES, type HardwareCode } from "../../src/decide/faults/hardware-faults.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Node } from "../../src/decide/operations/shown-objects.ts";
 import {
@@ -368,6 +378,33 @@ export class Story {
       },
       mend: ([node = "", component = "", code = ""]) => {
         this.#fault({ node, component, code, words: ["it is over"] }, "repaired");
+      },
+      ail: ([node = "", part = "", code = "", ...words]) => {
+        const seen = { node, part, code, message: words.join(" "), since: this.#cluster.iso() };
+        this.#agents.hardwareFaults = [
+          ...this.#agents.hardwareFaults,
+          { ...seen, ...HARDWARE_CODES[code as HardwareCode] },
+        ];
+        this.#cluster.say(node, `sees ${code} of ${part}`);
+      },
+      heal: ([node = ""]) => {
+        this.#agents.hardwareFaults = this.#agents.hardwareFaults.filter((fault) => fault.node !== node);
+        this.#cluster.say(node, "sees that its hardware is well");
+      },
+      "hardware-policy": ([policy]) => {
+        this.#cluster.hardwarePolicy = policy === "Move" ? "Move" : "Report";
+        this.#reconciler = this.#begin();
+        this.#cluster.say("cluster", `the hardware policy is ${this.#cluster.hardwarePolicy}`);
+      },
+      problem: ([name = "", type = ""]) => {
+        const known = readObjects(this.#cluster.get("Node", { name })?.status, "conditions");
+        const conditions = [...known, { type, status: "True", lastTransitionTime: this.#cluster.iso() }];
+        this.#cluster.setStatus("Node", { name }, { conditions });
+        this.#cluster.say(name, `has the condition ${type}`);
+      },
+      ignore: ([name = "", parts = ""]) => {
+        this.#patchNode(name, { metadata: { annotations: { [IGNORE_HARDWARE_ANNOTATION]: parts } } });
+        this.#cluster.say(name, `is to ignore ${parts}`);
       },
       shutdown: ([node = ""]) => {
         this.#agents.end(node);

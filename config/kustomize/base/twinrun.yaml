@@ -2140,6 +2140,58 @@ spec:
                             - remedy
                             - state
                         x-kubernetes-list-type: atomic
+                      hardwareFaults:
+                        description: Parts of this node's hardware that are not well, the gravest first; absent while there
+                          are none.
+                        maxItems: 16
+                        type: array
+                        items:
+                          type: object
+                          properties:
+                            node:
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              description: The node that the part belongs to.
+                            part:
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                              description: The part as KIND/NAME, with @SLOT where Linux knows the slot.
+                            code:
+                              type: string
+                              minLength: 1
+                              maxLength: 64
+                              pattern: ^[A-Z][A-Za-z0-9]*$
+                              description: What is wrong, for programs.
+                            predictsLoss:
+                              type: boolean
+                              description: Whether the fault predicts the loss of the node or of its data. If not, it only needs a
+                                person.
+                            message:
+                              type: string
+                              minLength: 1
+                              maxLength: 1024
+                              description: What was seen, for people.
+                            since:
+                              type: string
+                              format: date-time
+                              description: When the fault began.
+                            remedy:
+                              type: string
+                              minLength: 1
+                              maxLength: 1024
+                              description: What a person should do.
+                          required:
+                            - node
+                            - part
+                            - code
+                            - predictsLoss
+                            - message
+                            - since
+                            - remedy
+                        x-kubernetes-list-type: atomic
                       courier:
                         type: object
                         properties:
@@ -3738,6 +3790,58 @@ spec:
                       - done
                       - remedy
                       - state
+                  x-kubernetes-list-type: atomic
+                hardwareFaults:
+                  description: Parts of the hardware of the guest's nodes that are not well; absent while there are
+                    none.
+                  maxItems: 32
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      node:
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        description: The node that the part belongs to.
+                      part:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        description: The part as KIND/NAME, with @SLOT where Linux knows the slot.
+                      code:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                        description: What is wrong, for programs.
+                      predictsLoss:
+                        type: boolean
+                        description: Whether the fault predicts the loss of the node or of its data. If not, it only needs a
+                          person.
+                      message:
+                        type: string
+                        minLength: 1
+                        maxLength: 1024
+                        description: What was seen, for people.
+                      since:
+                        type: string
+                        format: date-time
+                        description: When the fault began.
+                      remedy:
+                        type: string
+                        minLength: 1
+                        maxLength: 1024
+                        description: What a person should do.
+                    required:
+                      - node
+                      - part
+                      - code
+                      - predictsLoss
+                      - message
+                      - since
+                      - remedy
                   x-kubernetes-list-type: atomic
                 disasterRecovery:
                   type: object

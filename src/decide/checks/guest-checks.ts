@@ -8,6 +8,7 @@ import { findPresetObstacle, type GuestObstacle } from "../../api/guest-obstacle
 import { LINK_CAPACITY_ANNOTATION, ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
 import { listTemplateObstacles } from "../cluster/template-obstacles.ts";
+import { sayHardwareFault } from "../faults/hardware-faults.ts";
 import { writeAgeOf } from "../../lib/age.ts";
 import { type ClusterFacts, findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { listFlagValues } from "../operations/workloads.ts";
@@ -69,7 +70,10 @@ function checkConditions(vm: ShownVm): readonly Finding[] {
 /** Nothing to see where nothing has failed. */
 function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
   const { name, namespace = "default" } = metadata;
-  return (status?.faults ?? []).flatMap(({ node, component, state, message, remedy }) => {
+  const ofHardware = (status?.hardwareFaults ?? []).map((fault) =>
+    (fault.predictsLoss ? failure : warning)("Hardware", sayHardwareFault(fault), fault.remedy),
+  );
+  const ofComponents = (status?.faults ?? []).flatMap(({ node, component, state, message, remedy }) => {
     switch (state) {
       case "Isolated": {
         const clear = `${remedy}; then kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
@@ -83,6 +87,7 @@ function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
         return [];
     }
   });
+  return [...ofComponents, ...ofHardware];
 }
 
 export const writeCondition = ({ reason, message }: KubeCondition): string =>

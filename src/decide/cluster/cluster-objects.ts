@@ -18,7 +18,7 @@ export type ClusterObject = {
 /** An object without its spec. */
 type ObjectHead = Omit<ClusterObject, "spec">;
 
-/** The caches keep only the condition Ready of nodes and pods. */
+/** The caches keep only the condition Ready of nodes and pods, and the problems of nodes (node-problems.ts). */
 type ReadyCondition = {
   readonly type: string;
   readonly status: string;

@@ -2,6 +2,7 @@
 import { isTrue } from "../../api/conditions.ts";
 import { type FaultStatus, type SeenFault } from "../../api/fault.ts";
 import { type GuestPair } from "../../api/guest-pair.ts";
+import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { requestAnnotations } from "../../api/requests.ts";
 import { OUTDATED_LABEL } from "../../api/vmi-contract.ts";
 import { present } from "../../lib/assert.ts";
@@ -12,6 +13,7 @@ import { sideMark } from "../cluster/guest-names.ts";
 import { findLackToMove } from "../cluster/hand-over-needs.ts";
 import { findMaintenance } from "../cluster/maintenance.ts";
 import { LOSS_GRACE_MS, type NodeState, readNodeState } from "../cluster/node-fitness.ts";
+import { listNodeFaults } from "../cluster/node-problems.ts";
 import { type Observed } from "./plan-vocabulary.ts";
 
 export type SidePlace = "first" | "second";
@@ -126,6 +128,10 @@ export function listFaults(observed: Observed, sides: readonly PairSide[]): read
 
 const listSeen = ({ report, isSilent }: PairSide): readonly SeenFault[] | undefined =>
   report === undefined || isSilent ? undefined : (report.faults ?? []);
+
+/** The last report counts also while its agent is silent: hardware does not mend by that. */
+export const listSideHardware = ({ state, report }: PairSide): readonly HardwareFault[] =>
+  listNodeFaults(state.node, report?.hardwareFaults);
 
 /** Two sides may both say that they run the guest: for a moment after a takeover, and for ever if the former primary is away. */
 function runsIn({ report, isSilent, node }: PairSide, term: number): boolean {

@@ -1,6 +1,7 @@
 /** What the operator observes about a ProtectedVM and its surroundings, and what a plan for it can contain. See protected-vm.ts. */
 import { type DrPolicy } from "../../api/dr-policy.ts";
 import { type GuestPair } from "../../api/guest-pair.ts";
+import { type HardwarePolicy } from "../../api/hardware-fault.ts";
 import { type ProtectedVm, type ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { type SplitSitePair } from "../../api/split-site-pair.ts";
 import { type Json } from "../../lib/json-merge.ts";
@@ -35,6 +36,8 @@ export type OperatorSettings = {
   readonly ports: PortRange;
   /** Whether guests move to new launchers when KubeVirt was upgraded. */
   readonly renewsLaunchers: boolean;
+  /** Whether guests leave a node whose hardware predicts a failure. */
+  readonly hardwarePolicy: HardwarePolicy;
 };
 
 export type Observed = {

@@ -21,6 +21,7 @@ import {
 } from "../../protocol/assignment.ts";
 import { PROTOCOL_VERSION } from "../../protocol/messages.ts";
 import { type CourierReport } from "../../protocol/recovery/order.ts";
+import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { type FaultRecord } from "../faults/fault-log.ts";
 import { type NotedTakeover } from "../faults/takeover-track.ts";
 import { encodeCourierStatus } from "./courier-status.ts";
@@ -41,6 +42,7 @@ export type SideView = {
   readonly report: EngineReport | null;
   /** The fault that changed last comes first. */
   readonly faults: readonly FaultRecord[];
+  readonly hardwareFaults?: readonly HardwareFault[] | undefined;
   readonly roundTrips?:
     readonly { readonly link: string; readonly p50Ms: number; readonly p99Ms: number }[] | undefined;
   readonly traffic?: { readonly bytesPerSecond: number; readonly nodePeakBytesPerSecond: number } | undefined;
@@ -87,6 +89,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     takeoversCount: (before?.takeoversCount ?? 0) + takeovers.count,
     ...(lastTakeover === undefined ? {} : { lastTakeover: { ...lastTakeover } }),
     ...planFaults(view),
+    ...planHardware(view),
     ...planCourier(view, before),
     conditions: planConditions(view, before, now),
   };
@@ -101,6 +104,9 @@ function planCourier(
     ? {}
     : { courier: encodeCourierStatus(recovery, { objectiveSeconds, isLogFull, before: before?.courier }) };
 }
+
+const planHardware = ({ hardwareFaults = [] }: SideView): Pick<SideStatus, "hardwareFaults"> =>
+  hardwareFaults.length === 0 ? {} : { hardwareFaults: [...hardwareFaults] };
 
 function planFaults({ faults }: SideView): Pick<SideStatus, "faults"> {
   return faults.length === 0
@@ -366,6 +372,7 @@ function encodeNews(side: SideStatus): string {
     side.traffic?.heldToMiBPerSecond !== undefined,
     encodeVerificationNews(side),
     side.guestState,
+    side.hardwareFaults?.map(({ part, code }) => [part, code]),
     encodeCourierNews(side),
   ]);
 }

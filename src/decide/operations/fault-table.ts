@@ -2,13 +2,14 @@
 import { type FaultStatus } from "../../api/fault.ts";
 import { writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/paint.ts";
+import { listAllFaults } from "../faults/hardware-faults.ts";
 import { type ShownVm } from "./shown-vms.ts";
 import { type Column } from "../../lib/table.ts";
 
 export type ShownFault = { readonly vm: ShownVm; readonly fault: FaultStatus };
 
 export const listShownFaults = (vms: readonly ShownVm[]): readonly ShownFault[] =>
-  vms.flatMap((vm) => (vm.status?.faults ?? []).map((fault) => ({ vm, fault })));
+  vms.flatMap((vm) => listAllFaults(vm.status).map((fault) => ({ vm, fault })));
 
 export type FaultTable = {
   readonly withNamespace: boolean;

@@ -4,6 +4,7 @@ import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../ap
 import { writeSize } from "../../lib/size.ts";
 import { readUplinkAnnotation } from "../cluster/node-fitness.ts";
 import { parseQuantity } from "../cluster/quantity.ts";
+import { sayHardwareFault } from "../faults/hardware-faults.ts";
 import { type Node } from "./shown-objects.ts";
 import { findBetweenSides, type ShownVm } from "./shown-vms.ts";
 
@@ -86,6 +87,12 @@ export function listLinksToPeers(node: string, vms: readonly ShownVm[]): readonl
       };
     })
     .toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
+}
+
+/** The parts of the node's hardware that are not well, each once, with what to do. */
+export function listAilingParts(node: string, vms: readonly ShownVm[]): readonly string[] {
+  const faults = vms.flatMap(({ status }) => status?.hardwareFaults ?? []).filter((fault) => fault.node === node);
+  return [...new Map(faults.map((fault) => [fault.part, `${sayHardwareFault(fault)}; ${fault.remedy}`])).values()];
 }
 
 /** The components of the node that do not work or are isolated, each once, whichever guest has seen it. */

@@ -1,5 +1,5 @@
 /**
- * Work on a guest that can wait: it leaves a node that is in maintenance, and its instances move to KubeVirt's new launchers.
+ * Work on a guest that can wait: it leaves a node that is in maintenance or ails, and its instances move to new launchers.
  *
  * Each of it takes the guest's protection away until a copy is whole again, so guests take turns. A guest that wants something
  * writes down since when (turnAt, in its pair's notes), and goes when nobody has waited for longer; it has the turn until it is
@@ -12,6 +12,7 @@ import { type ClusterNode, type Vmi } from "../cluster/cluster-objects.ts";
 import { findLack } from "../cluster/hand-over-needs.ts";
 import { findMaintenance, nameMaintenance } from "../cluster/maintenance.ts";
 import { type PairBrief } from "../cluster/pair-brief.ts";
+import { findWhyToFlee, isStandbyShunned } from "./ailing-nodes.ts";
 import { type Misplacement } from "./misplacement.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../cluster/node-fitness.ts";
 import {
@@ -30,8 +31,8 @@ const SETTLE_MS = 2_000;
 const TURN_LIMIT_MS = 600_000;
 
 type Wish =
-  /** The guest is to be handed over to its standby. */
-  | { readonly tag: "leave"; readonly why: string }
+  /** The guest is to be handed over to its standby. If that is urgent, it waits for its turn, but not for work on other nodes. */
+  | { readonly tag: "leave"; readonly why: string; readonly isUrgent?: boolean }
   /** The standby is to be on another node, though it is in sync. */
   | { readonly tag: "giveUp"; readonly why: string }
   /** The standby is to have another instance. */
@@ -83,12 +84,21 @@ function findWish(observed: Observed, view: PairView, { substitute, misplaced }:
   const standby = peerOf(view, primary);
   if (!isMaintained(primary) && !isMaintained(standby)) {
     const renewal = observed.settings.renewsLaunchers ? findRenewal(primary, standby) : undefined;
-    return findBetterPlace({ substitute, misplaced }) ?? renewal;
+    return mindHardware(observed, view, findBetterPlace({ substitute, misplaced }) ?? renewal);
   }
   if (isMaintained(primary)) {
     return isMaintained(standby) ? undefined : { tag: "leave", why: `${primary.node} is in maintenance` };
   }
   return substitute === undefined ? undefined : { tag: "giveUp", why: `${standby.node} is in maintenance` };
+}
+
+/** To leave hardware that predicts a failure comes before a wish that can wait, and no such wish leads back there. */
+function mindHardware(observed: Observed, view: PairView, wish: Wish | undefined): Wish | undefined {
+  const why = findWhyToFlee(observed, view);
+  if (why !== undefined) {
+    return { tag: "leave", why, isUrgent: true };
+  }
+  return wish?.tag === "leave" && isStandbyShunned(observed, view) ? undefined : wish;
 }
 
 function findBetterPlace({ substitute, misplaced }: Need): Wish | undefined {
@@ -112,7 +122,10 @@ function findRenewal(primary: PairSide, standby: PairSide): Wish | undefined {
 /** What has to end before the guest may even ask for its turn. */
 function findHold(observed: Observed, view: PairView, wish: Wish): string | undefined {
   const lack = wish.tag === "leave" ? findMoveLack(view) : findLack(view.primary?.report);
-  return lack === undefined ? findHoldOfOthers(observed, view, wish) : `for ${lack}`;
+  if (lack !== undefined) {
+    return `for ${lack}`;
+  }
+  return wish.tag === "leave" && wish.isUrgent === true ? undefined : findHoldOfOthers(observed, view, wish);
 }
 
 function findHoldOfOthers(observed: Observed, { primary, sides }: PairView, wish: Wish): string | undefined {

@@ -1,7 +1,9 @@
 /** What an agent tells the watchdog of its node, made of what it knows of its guests and peers. */
+import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { NEWS_BYTES_MAX, type ToldFault, type WatchdogNews } from "../../api/watchdog-news.ts";
 import { type EngineReport } from "../../protocol/assignment.ts";
 import { type FaultRecord } from "../faults/fault-log.ts";
+import { toFaultRecord } from "../faults/hardware-faults.ts";
 
 export type TellingGuest = {
   readonly guest: string;
@@ -15,10 +17,13 @@ export type NodeFacts = {
   readonly guests: readonly TellingGuest[];
   readonly peers: readonly { readonly peer: string; readonly alive: boolean }[];
   readonly isLeaving: boolean;
+  /** The gravest first. They are told also by a node without guests. */
+  readonly hardwareFaults?: readonly HardwareFault[];
 };
 
 const NODE_NAME = /^[a-z0-9]/;
 const FAULTS_TOLD_MAX = 16;
+const HARDWARE_TOLD_MAX = 8;
 
 /** Returns JSON of at most {@link NEWS_BYTES_MAX} bytes. */
 export function encodeNodeNews(facts: NodeFacts): string {
@@ -38,7 +43,7 @@ export function encodeNodeNews(facts: NodeFacts): string {
 /** Counts at least as many bytes as the text has in UTF-8. */
 const countBytes = (text: string): number => text.replaceAll(/[^ -~]/g, "???").length;
 
-function buildNodeNews({ guests, peers, isLeaving }: NodeFacts): WatchdogNews {
+function buildNodeNews({ guests, peers, isLeaving, hardwareFaults = [] }: NodeFacts): WatchdogNews {
   const named = guests.filter(({ guest }) => NODE_NAME.test(guest));
   const listBy = (isMeant: (guest: TellingGuest) => boolean): string[] =>
     named.filter(isMeant).map(({ guest }) => guest);
@@ -54,7 +59,7 @@ function buildNodeNews({ guests, peers, isLeaving }: NodeFacts): WatchdogNews {
     peersSilent: [...all].filter((peer) => !alive.has(peer)),
     isQuorumSilent: guests.some(({ report }) => findStatus(report, "QuorumReachable") === "False"),
     isLeaving,
-    faults: listOpenFaults(guests),
+    faults: [...listOpenFaults(guests), ...hardwareFaults.slice(0, HARDWARE_TOLD_MAX).map(tellHardwareFault)],
   };
 }
 
@@ -89,6 +94,11 @@ function listOpenFaults(guests: readonly TellingGuest[]): ToldFault[] {
       done,
       remedy,
     }));
+}
+
+export function tellHardwareFault(fault: HardwareFault): ToldFault {
+  const { node, component, code, firstAt, message, done, remedy } = toFaultRecord(fault);
+  return { node, component, code, firstAt, message: message.slice(0, 256), done, remedy };
 }
 
 function cutOff(names: readonly string[], bytesMax: number): readonly string[] {

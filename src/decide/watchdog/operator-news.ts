@@ -1,9 +1,14 @@
-/** What the operator tells the watchdog: which nodes there are, in which site, and on which of them somebody works. */
+/** What the operator tells the watchdog: which nodes there are, in which site, on which somebody works, and their problems. */
 import { type ToldNode } from "../../api/watchdog-news.ts";
 import { type ClusterNode, type Pod } from "../cluster/cluster-objects.ts";
 import { findMaintenance } from "../cluster/maintenance.ts";
+import { listNodeFaults, readIgnoredParts } from "../cluster/node-problems.ts";
 import { type PairLike } from "../cluster/pair-brief.ts";
 import { findSite, type Sites } from "../cluster/placement-rule.ts";
+import { rankHardwareFaults } from "../faults/hardware-faults.ts";
+import { tellHardwareFault } from "./node-news.ts";
+
+const PROBLEMS_TOLD_MAX = 8;
 
 export type OperatorNewsFacts = {
   readonly nodes: readonly ClusterNode[];
@@ -20,7 +25,12 @@ export function encodeOperatorNews({ nodes, agents, pairs, sitePairs }: Operator
   const told = [...new Set([...withAgent, ...withSide])].sort().map((name): ToldNode => {
     const node = nodes.find(({ metadata }) => metadata.name === name);
     const [site] = node === undefined ? [] : sitePairs.flatMap(({ spec }) => findSite(node, spec.sites) ?? []);
-    return { name, site: site?.name ?? "", isPlanned: findMaintenance(node) !== undefined };
+    const ignoredParts = [...readIgnoredParts(node)];
+    const ignored = ignoredParts.length === 0 ? {} : { ignoredParts };
+    return { name, site: site?.name ?? "", isPlanned: findMaintenance(node) !== undefined, ...ignored };
   });
-  return JSON.stringify({ nodes: told });
+  const names = new Set(told.map(({ name }) => name));
+  const problems = nodes.filter(({ metadata }) => names.has(metadata.name)).flatMap((node) => listNodeFaults(node));
+  const faults = rankHardwareFaults(problems).slice(0, PROBLEMS_TOLD_MAX).map(tellHardwareFault);
+  return JSON.stringify({ nodes: told, ...(faults.length === 0 ? {} : { faults }) });
 }

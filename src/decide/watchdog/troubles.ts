@@ -12,11 +12,13 @@
  * | the operator is silent, or the always-firing alert        | OperatorSilent, MonitoringSilent | warning after 5 min           |
  * | a guest that ran is run by nobody                         | GuestDown        | critical                                      |
  * | guests find no quorum that answers                        | FailoverFrozen   | critical after 1 min                          |
+ * | a part of a server predicts a failure, or needs a person  | HardwareFailing, HardwareDegraded | critical, warning            |
  * | another fault is open                                     | ComponentFailed  | warning                                       |
  */
-import { type ToldFault } from "../../api/watchdog-news.ts";
+import { type ToldFault, type WatchdogNews } from "../../api/watchdog-news.ts";
 import { present } from "../../lib/assert.ts";
 import { FAULTS } from "../faults/fault-catalogue.ts";
+import { findPartOf, isIgnoredPart, isPredictingCode, sayOutlook, sayPart } from "../faults/hardware-faults.ts";
 import { countGuests, sayDone, sayUsers, traceGuests, unite, writeNames } from "./guest-lines.ts";
 import {
   isAloneSilent,
@@ -39,6 +41,8 @@ export const INCIDENT_CODES = [
   "GuestDown",
   "FailoverFrozen",
   "ComponentFailed",
+  "HardwareFailing",
+  "HardwareDegraded",
 ] as const;
 export type IncidentCode = (typeof INCIDENT_CODES)[number];
 export type Severity = "warning" | "critical";
@@ -112,6 +116,7 @@ export function judge(watched: Watched): Judgement {
     ...listStopped(watched, nodes).map((guest) => sayGuestDown(guest, nowMs)),
     ...judgeQuorum(here, nowMs),
     ...judgeFaults(here, nodes, nowMs),
+    ...judgeHardware(nodes, operator?.news, nowMs),
   ];
   const inSilentSites = nodes.filter(({ site }) => silentSites.includes(site)).map(({ name }) => name);
   const unclear = new Set([...undecided, ...inSilentSites].map((name) => `node/${name}`));
@@ -291,11 +296,50 @@ function judgeFaults(
     nodes.some((node) => node.name === name && (node.isSilent || node.isPlanned));
   const faults = here
     .flatMap(({ news }) => news?.faults ?? [])
+    .filter(({ component }) => findPartOf(component) === undefined)
     .filter(({ node, code }) => !JUDGED_BY_SILENCE.includes(code) && !isQuiet(node));
   return unite(faults.map(subjectOf)).map((subject) => {
     const own = faults.filter((fault) => subjectOf(fault) === subject);
     return sayFault(subject, own, nowMs);
   });
+}
+
+/** What a node said last counts also while it is silent: a part that predicted a loss has not mended when the loss comes. */
+function judgeHardware(
+  nodes: readonly WatchedNode[],
+  operator: WatchdogNews | undefined,
+  nowMs: number,
+): readonly WatchTrouble[] {
+  const isMeant = (node: string, part: string): boolean => {
+    const { isPlanned = false, ignoredParts = [] } = operator?.nodes?.find(({ name }) => name === node) ?? {};
+    return !isPlanned && !isIgnoredPart(part, ignoredParts);
+  };
+  const told = [...nodes.map(({ news }) => news), operator].flatMap((news) => news?.faults ?? []);
+  const bySubject = new Map(told.toReversed().map((fault) => [subjectOf(fault), fault]));
+  return [...bySubject.values()].flatMap((fault) => {
+    const part = findPartOf(fault.component);
+    return part !== undefined && isMeant(fault.node, part) ? [sayHardware(fault, part, nowMs)] : [];
+  });
+}
+
+function sayHardware(fault: ToldFault, part: string, nowMs: number): WatchTrouble {
+  const { node, code, message, done, remedy } = fault;
+  const predictsLoss = isPredictingCode(code);
+  return {
+    subject: subjectOf(fault),
+    code: predictsLoss ? "HardwareFailing" : "HardwareDegraded",
+    severity: predictsLoss ? "critical" : "warning",
+    labels: { node, part, fault: code },
+    sinceMs: nowMs,
+    waitMs: SPEAK_AFTER_MS,
+    notice: {
+      users: "No guest is down on account of it.",
+      failed: `${sayPart(part)} of ${node} ${sayOutlook(predictsLoss)} (${code})`,
+      done,
+      remedy,
+      details: [message],
+    },
+  };
 }
 
 type Sentences = Pick<ToldFault, "done" | "remedy">;

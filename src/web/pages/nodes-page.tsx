@@ -9,6 +9,7 @@ import {
   sayMaintenance,
 } from "../../decide/operations/node-maintenance.ts";
 import {
+  listAilingParts,
   listFailedComponents,
   listLinksToPeers,
   listNodeComplaints,
@@ -222,6 +223,7 @@ function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonl
   const { name } = node.metadata;
   const wrong = [
     ...listNodeComplaints(node),
+    ...listAilingParts(name, vms),
     ...listFailedComponents(name, vms).map(
       ({ component, state, message }) =>
         `${component} is ${state === "Isolated" ? "isolated" : "out of service"}: ${message}`,

@@ -57,6 +57,10 @@ spec:
             {{- end }}
             {{- end }}
             - --renew-launchers={{ .Values.kubevirt.renewLaunchers }}
+            {{- /* Left out by default: the image of an earlier release does not take the flag, and its values lack the key. */}}
+            {{- if eq (dig "policy" "Report" (.Values.hardware | default dict)) "Move" }}
+            - --hardware-policy=Move
+            {{- end }}
             {{- if .Values.certManager.enabled }}
             - --authority=cert-manager
             {{- end }}

@@ -1,0 +1,71 @@
+/** What the agent has read of the parts of its server, before anything is judged. A value that could not be read is undefined. */
+
+export const HARDWARE_SOURCES = ["memory", "raid", "disks", "ports", "sensors", "power"] as const;
+export type HardwareSource = (typeof HARDWARE_SOURCES)[number];
+
+type Named = {
+  /** KIND/NAME, with @SLOT where that is known. */
+  readonly part: string;
+  /** What stays the same for this piece over restarts of the node. A disk has its serial number: another one has another past. */
+  readonly id: string;
+};
+
+export type DiskHealth = {
+  /** Model and serial number, for the person who pulls the disk. */
+  readonly label: string;
+  /** Why the disk itself says that it fails. */
+  readonly verdict: string | undefined;
+  readonly usedPercent: number | undefined;
+  /** Over the life of the disk. */
+  readonly counts: { readonly uncorrected: number; readonly remapped: number };
+};
+
+export type RaidReading = {
+  readonly level: string;
+  readonly state: string;
+  readonly disksCount: number;
+  readonly missingCount: number;
+  readonly isRebuilding: boolean;
+  readonly members: readonly { readonly name: string; readonly isFaulty: boolean; readonly disk: string }[];
+};
+
+export type PartReading = Named &
+  (
+    | { readonly kind: "memory"; readonly counts: { readonly corrected: number; readonly uncorrected: number } }
+    /** `isCovered`: the disk is a member of arrays that can all do without it. */
+    | { readonly kind: "disk"; readonly health: DiskHealth | undefined; readonly isCovered: boolean }
+    | ({ readonly kind: "raid" } & RaidReading)
+    | {
+        readonly kind: "port";
+        readonly counts: { readonly damaged: number; readonly carrierChanges: number };
+        /** Undefined while the port is switched off. */
+        readonly hasCarrier: boolean | undefined;
+        readonly isInWorkingBond: boolean;
+      }
+    | { readonly kind: "temperature"; readonly celsius: number | undefined; readonly criticalCelsius: number }
+    | { readonly kind: "fan"; readonly rpm: number | undefined; readonly hasAlarm: boolean; readonly isOff: boolean }
+    | { readonly kind: "power"; readonly hasInput: boolean }
+    | { readonly kind: "ups"; readonly isDischarging: boolean }
+  );
+
+/** A source that did not answer is left out. */
+export type HardwareReadings = Readonly<Partial<Record<HardwareSource, readonly PartReading[]>>>;
+
+const clean = (text: string): string => text.replaceAll(/[^\w.:#/-]+/g, "_").slice(0, 100);
+
+/** The slot is in the name, because names are all that a notice may carry out of the cluster. */
+export const namePart = (kind: string, name: string, slot?: string): string =>
+  `${kind}/${clean(name)}${slot === undefined || slot === "" ? "" : `@${clean(slot)}`}`;
+
+/** How many more members an array of md survives losing, whichever they are. Below 0 it has lost data, or may have. */
+export function countSpareMembers({ level, disksCount, missingCount }: RaidReading): number {
+  // Linux does not say which members of a RAID 10 are each other's copy, so the worst case counts.
+  const tolerated: Readonly<Record<string, number>> = {
+    raid1: disksCount - 1,
+    raid4: 1,
+    raid5: 1,
+    raid6: 2,
+    raid10: 1,
+  };
+  return (tolerated[level] ?? 0) - missingCount;
+}
