@@ -40,6 +40,18 @@ test("which protocol the node's engines speak is said, and is news", () => {
   expect(decideWrite(side, { ...side, protocol: undefined }, { sinceMs: 0 })).toBe("atOnce");
 });
 
+test("a fault of hardware is news, and stays out of the list that earlier releases read", () => {
+  const fault = { node: "node-a", part: "disk/sda@Slot_04", code: "DiskFailing", predictsLoss: true, since: EARLY };
+  const hardwareFaults = [{ ...fault, message: "it fails its own check of health", remedy: "replace the disk" }];
+  const side = plan({ hardwareFaults });
+  expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "status").status?.sides?.[0]).toMatchObject({
+    hardwareFaults,
+  });
+  expect(side).not.toHaveProperty("faults");
+  expect(plan({ hardwareFaults: [] })).not.toHaveProperty("hardwareFaults");
+  expect(decideWrite(side, plan(), { sinceMs: 0 })).toBe("atOnce");
+});
+
 describe("faults", () => {
   const failed: FaultEvent = {
     tag: "faulted",
