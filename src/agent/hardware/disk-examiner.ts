@@ -3,7 +3,7 @@
  * holds up a disk's queue for a moment, and what it tells of develops over days.
  */
 import { execFile } from "node:child_process";
-import { type DiskHealth } from "../../decide/hardware/part-readings.ts";
+import { type SmartHealth } from "../../decide/hardware/part-readings.ts";
 import { parseSmartReport } from "../../decide/hardware/smart-report.ts";
 import { type LocalDisk } from "./storage-parts.ts";
 
@@ -20,7 +20,7 @@ export const runSmartctl: RunSmartctl = (args) =>
     });
   });
 
-type Asked = { readonly atMs: number; readonly health: DiskHealth | undefined };
+type Asked = { readonly atMs: number; readonly health: SmartHealth | undefined };
 
 export class DiskExaminer {
   readonly #run: RunSmartctl;
@@ -33,7 +33,7 @@ export class DiskExaminer {
   }
 
   /** Undefined for a disk that has not answered the last question. */
-  read({ id }: LocalDisk): DiskHealth | undefined {
+  read({ id }: LocalDisk): SmartHealth | undefined {
     return this.#asked.get(id)?.health;
   }
 

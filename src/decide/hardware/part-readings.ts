@@ -10,7 +10,7 @@ type Named = {
   readonly id: string;
 };
 
-export type DiskHealth = {
+export type SmartHealth = {
   /** Model and serial number, for the person who pulls the disk. */
   readonly label: string;
   /** Why the disk itself says that it fails. */
@@ -33,7 +33,7 @@ export type PartReading = Named &
   (
     | { readonly kind: "memory"; readonly counts: { readonly corrected: number; readonly uncorrected: number } }
     /** `isCovered`: the disk is a member of arrays that can all do without it. */
-    | { readonly kind: "disk"; readonly health: DiskHealth | undefined; readonly isCovered: boolean }
+    | { readonly kind: "disk"; readonly health: SmartHealth | undefined; readonly isCovered: boolean }
     | ({ readonly kind: "raid" } & RaidReading)
     | {
         readonly kind: "port";

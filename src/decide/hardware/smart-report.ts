@@ -1,6 +1,6 @@
 /** What `smartctl --json --info --health --attributes` says of an ATA, SCSI or NVMe disk. */
 import { readObjects, readPath, readText } from "../../lib/json-merge.ts";
-import { type DiskHealth } from "./part-readings.ts";
+import { type SmartHealth } from "./part-readings.ts";
 
 /** The bits of the Critical Warning of NVMe. Bit 1 is temperature, which passes, and is judged by the disk's sensor. */
 const NVME_WARNINGS = [
@@ -15,7 +15,7 @@ const NVME_LOG = "nvme_smart_health_information_log";
  * Undefined if the disk said nothing of its health: it sleeps, has no SMART, or could not be opened. The exit status of smartctl is
  * not needed for that, and is not 0 just when there is something to tell.
  */
-export function parseSmartReport(text: string): DiskHealth | undefined {
+export function parseSmartReport(text: string): SmartHealth | undefined {
   const report = parseReport(text);
   const isPassed = readPath(report, "smart_status", "passed");
   if (typeof isPassed !== "boolean") {
