@@ -81,7 +81,7 @@ const roomsMayUse = {
     operations: ["cluster", "faults", "guest", "objective-record.ts"],
     checks: ["operations", "watchdog", "cluster", "faults"],
   },
-  operator: { certificates: [], recovery: [], streams: ["object-caches.ts", "operator-endpoint.ts"] },
+  operator: { certificates: [], recovery: ["certificates"], streams: ["object-caches.ts", "operator-endpoint.ts"] },
   protocol: { recovery: ["endpoint.ts", "message-parsers.ts"] },
   console: { transfer: [] },
   // The files beside these rooms talk to the server and keep what it says.

@@ -10,6 +10,16 @@ export const RETURN_ANNOTATION = "twinrun.dev/return";
 
 /** What a GuestPair names in place of a DRPolicy while its guest returns, and after that. */
 export const RETURN_POLICY = "twinrun-return";
+
+/** A DRPolicy may have that name, too. */
+export const isOrderOfReturn = (order: {
+  readonly policy: string;
+  readonly guest: { readonly uid: string };
+}): boolean => order.policy === RETURN_POLICY && order.guest.uid.startsWith("return-");
+
+/** A return is called after the uid of its ProtectedVM and the time. A guest on plain hosts may well be called "return-desk". */
+export const isReturnId = (uid: string): boolean => /^return-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-\w+$/.test(uid);
+
 /**
  * The Secret with the site's certificate that couriers show to the vault of this site, in the namespace of the installation. The
  * operator fills it where the chart installs the vault. The vault takes nothing with it but the returns that the operator has named.
@@ -20,10 +30,11 @@ export const RETURN_SENTENCE_MAX = 2_048;
 
 export const returnStatus = struct({
   id: text(63).describe("What the vault calls this return."),
-  phase: oneOf(["Asked", "Sending", "Copying", "Stopping", "Finishing", "Returned", "CalledOff"]).describe(
+  phase: oneOf(["Asked", "Sending", "Copying", "Stopping", "Finishing", "Returned", "CalledOff", "Overtaken"]).describe(
     "Asked: the vault has not agreed yet. Sending: the vault gets what the guest has written here. Copying: the former site " +
       "gets it, while the guest runs on. Stopping: the guest stands still and sends the rest. Finishing: the former site gets " +
-      "the rest. Returned: the guest belongs to that site again. CalledOff: the guest stays here.",
+      "the rest. Returned: the guest belongs to that site again. CalledOff: the guest stays here. Overtaken: the " +
+      "ProtectedVM is being deleted, and the guest was started elsewhere during the return.",
   ),
   message: text(RETURN_SENTENCE_MAX).describe("The phase in words."),
   obstacle: text(RETURN_SENTENCE_MAX).optional().describe("What the return waits for, with the remedy."),

@@ -7,7 +7,8 @@ import { type DrPolicy, parseDrPolicy } from "../api/dr-policy.ts";
 import { type PeerIdentity } from "../net/peer-identity.ts";
 import { createAuthority, issueCertificate } from "../net/pki.ts";
 import { encodeData, type SecretObject } from "./certificates/authority-secret.ts";
-import { judgeCredentials, RecoveryCredentials, type RecoveryCredentialsOptions } from "./recovery-credentials.ts";
+import { judgeCredentials } from "./recovery/site-secret.ts";
+import { RecoveryCredentials, type RecoveryCredentialsOptions } from "./recovery-credentials.ts";
 
 type Texts = Readonly<Record<string, string>>;
 

@@ -18,6 +18,7 @@ import { readRunState } from "../net/monitor-question.ts";
 import { type TlsCredentials } from "../net/tls.ts";
 import { type DiskFrame, type PointPlace, VaultReader } from "../net/vault-reader.ts";
 import { type CourierConfig, type ReturnOrder, type Whereabouts } from "../protocol/recovery/order.ts";
+import { viewAtPoint } from "../protocol/recovery/point-view.ts";
 import { type MarkedReturnOrder, RETURN_MARK } from "../protocol/recovery/return-mark.ts";
 import { LACK_HEAD_FILE, LACK_MARKS_FILE, LACK_VERSION, type LackHead } from "../protocol/recovery/source-port.ts";
 import { type DiskRun, HASH_BYTES, type KeptGuest, WANTED_RUNS_MAX } from "../protocol/recovery/vault-wire.ts";
@@ -76,7 +77,8 @@ export class DiskReturn {
       if (kept === undefined) {
         throw new CourierFailure({ code: "Refused" }, "the vault does not give the guest back any more");
       }
-      const all = kept.disks;
+      // A guest that runs on in a cluster may have other disks in its newest point.
+      const all = viewAtPoint(kept, point.number).disks;
       const { afresh = [] } = this.#options.returning;
       const disks = all.filter(({ id }) => !afresh.includes(id));
       const lack = await (this.#lack ??= this.#readLack(disks));

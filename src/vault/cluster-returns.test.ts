@@ -214,3 +214,47 @@ test("a disk that has grown is named, and another start ends the return and stop
   expect((await ask(operator, before, "refused")).message).toMatch(/this return has ended/);
   expect((await askWhere(home, "web"))?.returnPoint).toBeUndefined();
 });
+
+test("a deletion leaves the guest of an overtaken return standing still, and a call-off lets it run", async () => {
+  const deleted = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
+  expect((await ask(operator, deleted, "returnProgress")).phase).toBe("Overtaken");
+  expect(await askWhere(cluster, "r3")).toMatchObject({ reason: "fire" });
+  expect(await callOff("r3")).toBe("CalledOff");
+  expect(await askWhere(cluster, "r3")).toBeNull();
+  await follow("r4");
+  for (const uid of ["r4", "never"]) {
+    expect((await ask(operator, { ...deleted, uid }, "returnProgress")).phase).toBe("CalledOff");
+  }
+});
+
+test("a site reads only the offered point, and with the disks that the guest had then", async () => {
+  await follow("r5");
+  const first = await connectCluster("r5");
+  // The disk was larger in the last point, so the vault has begun it anew.
+  await first.send(encodeBlocks(0, [{ offset: 0, bytes: diskBytes }], disk));
+  await write(first, 8192);
+  await askWhere(home, "web");
+  await follow("r5");
+  const offered = await findOffer();
+  const courier = await bench.connect(cluster.service, cluster.name);
+  const disks = ["added", "system"].map((id) => ({ id, bytes: diskBytes + MIB }));
+  await courier.ask({ ...clusterHello("r5"), disks }, "welcome");
+  courier.endPoint(randomUUID());
+  await courier.expect("pointKept");
+  const newer = {
+    tag: "readWanted",
+    guest: "web",
+    point: offered.number + 1,
+    disk: 0,
+    offset: 0,
+    bytes: 4096,
+  } as const;
+  expect((await ask(home, newer, "refused")).message).toMatch(/reads only the point/);
+  expect(await bringHome(offered)).not.toBeNull();
+  expect(readFileSync(sitePath()).equals(disk)).toBe(true);
+});
+
+test("a return that the vault does not know is not taken for a new guest", async () => {
+  const hello = helloOf(`return-${randomUUID()}-k3x`, diskBytes);
+  expect((await ask(home, hello, "refused")).message).toMatch(/knows no return/);
+});

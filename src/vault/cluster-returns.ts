@@ -8,6 +8,7 @@
  *   Stopping    the guest stands still in the cluster, and its last point is on its way
  *   Finishing   the site brings its disks to that point
  *   Returned    the site has said that it has it: the guest is its own again, and stands still in the cluster for good
+ *   Overtaken   the guest was started anew or given back meanwhile, and stands still in the cluster until the return is called off
  *
  * The operator repeats its request every few seconds, and each request takes the next step that is due. Every step is one change of
  * the guest's record, except Stopping: if this process ends then, the guest goes on in the cluster and is stopped once more.
@@ -55,17 +56,20 @@ export class ClusterReturns {
   }
 
   /** The guest goes on in the cluster, unless its site has it already. A return that never began cannot begin afterwards. */
-  async callOff(guest: VaultGuest, uid: string): Promise<ReturnProgress> {
+  async callOff(guest: VaultGuest, uid: string, unlessOvertaken = false): Promise<ReturnProgress> {
     const wasOpen = findOpenReturn(guest.record)?.uid === uid;
     await guest.change((record) => {
       const own = findClusterReturn(record, uid) ?? { ...NEVER_BEGUN, uid, at: new Date().toISOString() };
-      return own.end === undefined ? withReturnCalledOff(record, own) : record;
+      const isKept = own.end !== undefined || (unlessOvertaken && isOvertaken(record, uid));
+      return isKept ? record : withReturnCalledOff(record, own);
     });
     if (wasOpen && findClusterReturn(guest.record, uid)?.end === "CalledOff") {
       await this.#letGoOn(guest);
       guest.log.warn({ uid }, "the guest's return is called off; it goes on in its cluster");
     }
-    return this.#describe(guest, uid);
+    return isOvertaken(guest.record, uid)
+      ? { phase: "Overtaken", readBytes: findClusterReturn(guest.record, uid)?.readBytes ?? 0 }
+      : this.#describe(guest, uid);
   }
 
   /** Called when the guest's site reports that its disks hold that point. */
@@ -189,7 +193,7 @@ export class ClusterReturns {
     if (own === undefined || own.end !== undefined) {
       return { phase: own?.end ?? "CalledOff", readBytes: own?.readBytes ?? 0 };
     }
-    if (findOpenReturn(guest.record) !== own) {
+    if (isOvertaken(guest.record, uid)) {
       return refuse(
         `${sayOvertaken(guest.record)}, so this return has ended: call it off to run the guest here as well`,
       );
@@ -239,6 +243,11 @@ const NEVER_BEGUN = {
   roundsCount: 0,
   readBytes: 0,
 };
+
+function isOvertaken(record: GuestRecord, uid: string): boolean {
+  const own = findClusterReturn(record, uid);
+  return own !== undefined && own.end === undefined && findOpenReturn(record) !== own;
+}
 
 const isSiteAsking = ({ takesBackAtMs }: VaultGuest): boolean => Date.now() - takesBackAtMs <= TAKES_BACK_MS;
 

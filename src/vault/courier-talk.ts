@@ -4,6 +4,7 @@
  */
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
+import { isReturnId } from "../api/recovery-return.ts";
 import { type Supersession, type VaultOutlook } from "../protocol/recovery/order.ts";
 import {
   encodeHashes,
@@ -282,6 +283,10 @@ async function admitSender(
   assertHello(hello);
   const returning = host.findReturning(site, hello.guest.uid);
   if (returning === undefined) {
+    // Welcomed as a new guest, it would go on in its cluster although its site may have it by now.
+    if (isReturnId(hello.guest.uid)) {
+      throw new VaultRefusal("NotAllowed", `this vault knows no return of ${hello.guest.name} by site ${site}`);
+    }
     return { guest: await host.admit(site, hello), hello };
   }
   const { guest, back } = returning;

@@ -22,7 +22,7 @@ const record: GuestRecord = {
   start: null,
 };
 
-test("a list that cannot have all points has the newest ones, and all that are locked", () => {
+test("a list that cannot have all points has the newest ones, all that are locked, and the one of a return", () => {
   const points = [9, 8, 7, 6, 5, 4, 3, 2, 1].map((number): KeptPoint => ({
     number,
     id: `${number}`,
@@ -35,4 +35,8 @@ test("a list that cannot have all points has the newest ones, and all that are l
     ...(number <= 2 ? { lockedUntil: at } : {}),
   }));
   expect(describeKeptGuest({ record, points }, 4, true).points.map(({ number }) => number)).toEqual([9, 8, 2, 1]);
+  const returning = { number: 4, id: "4", by: "ann", since: at };
+  const start = { generation: 1, by: "ann", reason: "fire", at, run: null, returning };
+  const { points: listed } = describeKeptGuest({ record: { ...record, start }, points }, 4, true);
+  expect(listed.map(({ number }) => number)).toEqual([9, 4, 2, 1]);
 });

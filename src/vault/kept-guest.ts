@@ -14,7 +14,7 @@ type Guest = { readonly record: GuestRecord; readonly points: readonly KeptPoint
  */
 export function describeKeptGuest({ record, points }: Guest, pointsMax: number, isWhole: boolean): KeptGuest {
   const { uid, name, manifest } = record.guest;
-  const listed = choosePoints(points, pointsMax);
+  const listed = choosePoints({ record, points }, pointsMax);
   const [newest] = points;
   const { disks, machine } = newest === undefined ? { ...record, ...record.guest } : hardwareAt(record, newest);
   const earlier = isWhole ? listEarlierHardware(listed.map((point) => hardwareAt(record, point))) : [];
@@ -28,10 +28,11 @@ export function describeKeptGuest({ record, points }: Guest, pointsMax: number, 
   };
 }
 
-/** The newest point and the locked ones come first, so that no flood of later points hides them. */
-function choosePoints(points: readonly KeptPoint[], pointsMax: number): readonly KeptPoint[] {
-  const isFirst = (point: KeptPoint): boolean => point === points[0] || point.lockedUntil !== undefined;
-  const chosen = [...points.filter(isFirst), ...points.filter((point) => !isFirst(point))].slice(0, pointsMax);
+/** The newest point, the one of a return and the locked ones come first, so that no flood of later points hides them. */
+function choosePoints({ record, points }: Guest, pointsMax: number): readonly KeptPoint[] {
+  const offered = points.filter(({ number }) => number === record.start?.returning?.number);
+  const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
+  const chosen = [...new Set([...points.slice(0, 1), ...offered, ...locked, ...points])].slice(0, pointsMax);
   return chosen.toSorted((one, other) => other.number - one.number);
 }
 

@@ -21,8 +21,11 @@ import { VaultRefusal } from "./vault-refusal.ts";
 export interface ReaderHost {
   /** Lists the guests of the reader's own site, or all guests for an operator. */
   listGuests(): readonly VaultGuest[];
-  /** Whether the reader may see the guest's points and machine: an operator always, a site only while the guest returns to it. */
-  mayRead(guest: VaultGuest): boolean;
+  /**
+   * Whether the reader may see the guest's machine and its list of points, or with `point` read that one. An operator always may; a
+   * site only while the guest returns to it, and only the point that it is offered.
+   */
+  mayRead(guest: VaultGuest, point?: number): boolean;
   /** Only for an operator; throws a {@link VaultRefusal} otherwise. Resolves with the guest's new generation. */
   startElsewhere(guest: VaultGuest, wanted: StartWanted): Promise<number>;
   /** Keeps a point from retention for a while. Only for an operator; throws a {@link VaultRefusal} otherwise. */
@@ -169,10 +172,10 @@ export class ReaderTalk {
 
   async #openPoint(uid: string, point: number): Promise<OpenPoint> {
     const guest = this.#find(uid);
-    if (!this.#host.mayRead(guest)) {
+    if (!this.#host.mayRead(guest, point)) {
       throw new VaultRefusal(
         "NotAllowed",
-        `a site reads points only while a guest returns to it: ${guest.name} does not`,
+        `a site reads only the point with which a guest returns to it: ${guest.name} does not return to point ${point}`,
       );
     }
     if (this.#open?.guest === uid && this.#open.point === point) {

@@ -212,12 +212,13 @@ export class Vault implements VaultHost {
     return {
       listGuests: () =>
         this.guests.filter(({ record }) => isOperator || (record.site === name && name in this.#config.sites)),
-      mayRead: ({ record }) => isOperator || record.start?.returning !== undefined,
+      mayRead: ({ record: { start } }, point) =>
+        isOperator || (start?.returning !== undefined && (point === undefined || point === start.returning.number)),
       findReturning: (uid) => (isOperator ? undefined : this.findReturning(name, uid)?.guest),
       followReturn: async (guest, wanted) => {
         assertOperator("returns guests from a cluster");
         return wanted.tag === "returnCalledOff"
-          ? this.#returns.callOff(guest, wanted.uid)
+          ? this.#returns.callOff(guest, wanted.uid, wanted.unlessOvertaken)
           : this.#returns.advance(guest, { ...wanted, by: `${wanted.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
       },
       startElsewhere: async (guest, { by: asker, reason, isPlanned = false }) => {

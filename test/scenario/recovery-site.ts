@@ -35,6 +35,7 @@ export class SimulatedRecoverySite {
   readonly #startedAt = new Map<string, number>();
   /** When each return began, by its id. */
   readonly #returns = new Map<string, number | "CalledOff">();
+  readonly #overtaken = new Set<string>();
   isOn = true;
   /** What pods that fill volumes end with. */
   fillFailure: string | undefined;
@@ -126,17 +127,27 @@ export class SimulatedRecoverySite {
     }
   }
 
-  #answerReturn({ tag: asked, id }: ReturnStep): ReturnAnswer {
+  #answerReturn(step: ReturnStep): ReturnAnswer {
+    const { tag: asked, id } = step;
     const { nowMs: atMs, seconds } = this.#cluster;
     if (!this.isOn) {
       return { tag: "failed", id, asked, atMs, message: "the vault does not answer" };
+    }
+    const told = { tag: "told", id, asked, atMs, vault: { host: "vault", port: 7443 } } as const;
+    if (this.#overtaken.has(id) && step.tag === "callOffReturn" && step.unlessOvertaken === true) {
+      return { ...told, progress: { phase: "Overtaken", readBytes: 0 } };
     }
     this.#returns.set(id, this.#returns.get(id) ?? seconds);
     if (asked === "callOffReturn" && this.#findPhase(id) !== "Returned") {
       this.#returns.set(id, "CalledOff");
     }
-    const progress = { phase: this.#findPhase(id), readBytes: 0 };
-    return { tag: "told", id, asked, atMs, progress, vault: { host: "vault", port: 7443 } };
+    return { ...told, progress: { phase: this.#findPhase(id), readBytes: 0 } };
+  }
+
+  /** The guests whose returns are under way are started anew. */
+  overtake(): void {
+    this.#returns.forEach((_, id) => this.#overtaken.add(id));
+    this.#cluster.say("vault", "starts the guests that return anew");
   }
 
   /** Each phase of a return takes the same time, which stands still while the vault is off. */

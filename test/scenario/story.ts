@@ -21,6 +21,7 @@
  *   keep GUEST NUMBER [SITE]                     this site's own vault has so many points of the guest, the last one of now
  *   keep-larger GUEST                            it gets one more, in which the guest's disk has grown
  *   own-vault off|on                             this vault does not answer, or does again
+ *   overtake                                     this vault starts the guests anew that return through it
  *   fail-fills MESSAGE..., allow-fills           pods that fill volumes from this vault end with this message, or work again
  *   spec NAME JSON                               merges a patch into the spec
  *   annotate NAME ANNOTATION [VALUE]             without a value the annotation goes
@@ -337,6 +338,9 @@ export class Story {
       "own-vault": ([state = ""]) => {
         this.#cluster.recoverySite.isOn = state === "on";
         this.#cluster.say("vault", `is ${state}`);
+      },
+      overtake: () => {
+        this.#cluster.recoverySite.overtake();
       },
       "fail-fills": (words) => {
         this.#cluster.recoverySite.fillFailure = words.join(" ");

@@ -1,4 +1,5 @@
 /** Asks a guest's vault whether another site runs the guest by now. That changes nothing there, and takes no courier's place. */
+import { isOrderOfReturn } from "../../api/recovery-return.ts";
 import { TlsCredentials } from "../../net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../../net/vault-reader.ts";
 import { type Whereabouts, type RecoveryOrder } from "../../protocol/recovery/order.ts";
@@ -28,7 +29,8 @@ export async function askForOtherSite({ order, takesBack, timeoutMs }: SiteQuest
       vault.close();
     }
   } catch (error) {
-    if (error instanceof VaultReadFailure && error.detail.code === "NotFound") {
+    // A vault has agreed to a return before its order is given. If it has forgotten that, the former site may have the guest.
+    if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isOrderOfReturn(order)) {
       return null; // The vault has never heard of it.
     }
     throw error;

@@ -8,8 +8,11 @@ import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/guest-assignment.ts";
 import { PlainVault } from "../../../test/fixtures/plain-vault.ts";
 import { PlayedSource } from "../../../test/fixtures/played-source.ts";
+import { RETURN_POLICY } from "../../api/recovery-return.ts";
 import { type GuestAssignment } from "../../protocol/assignment.ts";
+import { silentLog } from "../../telemetry/log.ts";
 import { listEnvironments } from "../linux-process.ts";
+import { CourierSupervisor } from "./courier-supervisor.ts";
 
 jest.setTimeout(120_000);
 
@@ -118,6 +121,35 @@ test("one that is to run here all the same boots, until that is no longer wanted
   await isToldOf("ada");
   host.assign({ ...web, recovery: undefined });
   await isToldOf(null);
+});
+
+test("a guest whose return is called off goes on, although the vault of its DRPolicy is away", async () => {
+  vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "return", at: "2026-01-31T08:30:00Z" };
+  const order = buildRecoveryOrder(web.recovery);
+  const told: (string | undefined)[] = [];
+  // Only a cluster gives the order of a return, so no assignment file can.
+  const couriers = new CourierSupervisor({
+    node: "node-a",
+    runDirectory: host.runDirectory,
+    program: () => {
+      throw new Error("no side has the duty");
+    },
+    log: silentLog,
+    onChanged: () => undefined,
+    onGroupCut: () => undefined,
+    onOtherSite: (_, site) => told.push(site?.by),
+  });
+  try {
+    couriers.follow([
+      { ...web, recovery: { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } } },
+    ]);
+    await couriers.findOtherSite("web");
+    couriers.follow([{ ...web, recovery: { ...order, vault: { host: "127.0.0.1", port: await findFreePort() } } }]);
+    expect(told).toEqual(["ada", undefined]);
+    expect(couriers.readReport("web")).toBeUndefined();
+  } finally {
+    couriers.close();
+  }
 });
 
 test("a guest that was given back boots, and its vault is asked as the source that it knows", async () => {

@@ -11,6 +11,7 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { isOrderOfReturn } from "../../api/recovery-return.ts";
 import { planCourierShares } from "../../decide/node/courier-shares.ts";
 import {
   type DiskAssignment,
@@ -94,6 +95,10 @@ const BOOT_PATIENCE_MS = 3_000;
 const ASK_TIMEOUT_MS = 10_000;
 const STOP_AFTER_MS = 10_000;
 
+/** What was heard for a return that is called off says nothing of the DRPolicy whose order follows it. */
+const hasEnded = (order: RecoveryOrder, next: RecoveryOrder | undefined): boolean =>
+  next === undefined || (isOrderOfReturn(order) && next.guest.uid !== order.guest.uid);
+
 export class CourierSupervisor {
   readonly #options: CourierSupervisorOptions;
   readonly #guests = new Map<string, Guest>();
@@ -145,8 +150,8 @@ export class CourierSupervisor {
         recovery === undefined ? [] : [[guest, { order: recovery, disks }] as const],
       ),
     );
-    for (const guest of [...this.#guests.keys()].filter((each) => !orders.has(each))) {
-      this.#hear(guest, null); // Nobody asks the vault any more, and the guest is to run here.
+    for (const [guest] of [...this.#guests].filter(([each, { order }]) => hasEnded(order, orders.get(each)?.order))) {
+      this.#hear(guest, null); // Nobody asks that vault any more, and the guest is to run here.
       this.#stop(guest);
       this.#guests.delete(guest);
     }
@@ -365,7 +370,10 @@ export class CourierSupervisor {
     if (known.courier === undefined || known.courier.report?.state === "standsStill") {
       this.#ask(guest, known, ASK_TIMEOUT_MS)
         .then((site) => {
-          this.#hear(guest, site);
+          // The order that was asked about may have ended meanwhile.
+          if (this.#guests.get(guest) === known) {
+            this.#hear(guest, site);
+          }
         })
         .catch((error: unknown) => {
           this.#options.log.debug({ guest, error }, "the vault does not say whether another site runs the guest");

@@ -1,6 +1,6 @@
 /** The one of a guest's couriers that counts: for a moment both sides may have one, or a report may have one that is gone. */
 import { type GuestPair } from "../../api/guest-pair.ts";
-import { RETURN_POLICY } from "../../api/recovery-return.ts";
+import { isOrderOfReturn } from "../../api/recovery-return.ts";
 import { type PairView } from "./pair-view.ts";
 
 type StatusSide = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];
@@ -19,7 +19,7 @@ export const isSuperseded = ({ trouble }: Courier): boolean => trouble?.reason =
 /** The order with which the agents send the guest back to its former site; undefined if they have none, or that of a DRPolicy. */
 export function findReturnOrder(pair: Partial<Pick<GuestPair, "spec">> | undefined): GuestPair["spec"]["recovery"] {
   const order = pair?.spec?.recovery;
-  return order?.policy === RETURN_POLICY && order.guest.uid.startsWith("return-") ? order : undefined;
+  return order !== undefined && isOrderOfReturn(order) ? order : undefined;
 }
 
 /** The courier that knows the latest point is the one that the vault heard last. */

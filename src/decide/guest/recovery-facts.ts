@@ -43,7 +43,7 @@ export type ReturnStep =
       ReturnWanted,
       "generation" | "disks"
     >)
-  | { readonly tag: "callOffReturn"; readonly id: string; readonly uid: string };
+  | { readonly tag: "callOffReturn"; readonly id: string; readonly uid: string; readonly unlessOvertaken?: boolean };
 
 export type RecoveryFacts = {
   /** What the ProtectedVM says itself of the machine. */

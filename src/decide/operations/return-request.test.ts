@@ -41,3 +41,12 @@ test("a call-off that comes too late is refused", () => {
     "refused",
   ]);
 });
+
+test("a guest with a DRPolicy is not asked to return, but its return is followed", () => {
+  const withPolicy = (vm: ShownVm): ShownVm => ({
+    ...vm,
+    spec: { ...vm.spec, disasterRecovery: { policyRef: { name: "far" } } },
+  });
+  expect(offerReturn(withPolicy(build())).refused).toMatch(/take spec.disasterRecovery away/);
+  expect(offerReturn(withPolicy(build({ phase: "Copying" }, true))).refused).toBeUndefined();
+});

@@ -22,15 +22,13 @@ export function offerReturn(vm: ShownVm, asker?: string): GuestChange {
   const { name } = vm.metadata;
   const site = siteOf(vm);
   const before = findReturnStatus(vm);
-  const pausesPolicy = vm.spec?.disasterRecovery !== undefined;
   return {
-    refused: explainNoReturn(vm),
+    refused: explainNoReturn(vm) ?? explainPolicy(vm),
     question: {
       explains: [
         `${name} runs on here while ${site} gets what it has written since it came. Only the difference crosses the line.`,
         `Then it stands still, the rest follows, and it boots at ${site}. Its clients lose their connections, and no write.`,
         `The disks at ${site} are written over: what the guest wrote there and never sent to the vault is lost.`,
-        ...(pausesPolicy ? ["Meanwhile no recovery points are sent by its DRPolicy."] : []),
       ],
       asks: `Return ${name} to ${site}?`,
       word: name,
@@ -54,6 +52,13 @@ function explainNoReturn({ metadata: { name, deletionTimestamp }, spec, status }
     ? `${name} is still on its way here: wait until it runs`
     : undefined;
 }
+
+/** A return that was asked for already can still be followed. */
+const explainPolicy = (vm: ShownVm): string | undefined =>
+  vm.spec?.disasterRecovery === undefined || isReturnAsked(vm)
+    ? undefined
+    : `${vm.metadata.name} has a DRPolicy, whose vault would go unheard during a return: see that the guest was not ` +
+      "started there, and take spec.disasterRecovery away";
 
 /** `earlier` is the id of a return that was called off before this one was asked for. */
 function judgeReturn(now: ShownVm, earlier: string | undefined): WaitStep {

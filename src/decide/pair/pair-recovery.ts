@@ -7,6 +7,7 @@ import { type GuestPair } from "../../api/guest-pair.ts";
 import { RETURN_POLICY } from "../../api/recovery-return.ts";
 import { present } from "../../lib/assert.ts";
 import { parseHostPort } from "../../lib/host-port.ts";
+import { isGoing } from "../cluster/cluster-objects.ts";
 import { findReturnOrder } from "../guest/courier-view.ts";
 import { type GuestSource } from "../guest/guest-source.ts";
 import { type Observed } from "../guest/plan-vocabulary.ts";
@@ -25,7 +26,7 @@ export const planPairRecovery = (
 ): PairRecovery | undefined =>
   planReturnOrder(observed, source, identity) ?? planPolicyOrder(observed, source, identity);
 
-/** A guest sends to one vault, so its return (recovery/plan-return.ts) takes the place of its DRPolicy until it is called off. */
+/** A guest sends to one vault, so its return (recovery/plan-return.ts) goes before a DRPolicy that it is given meanwhile. */
 function planReturnOrder(
   { previous, pair }: Observed,
   source: GuestSource,
@@ -56,7 +57,7 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
   if (policy === undefined || drPolicy === undefined) {
     return known;
   }
-  if (known === undefined && !isTrue(drPolicy.status?.conditions, "Ready")) {
+  if (known === undefined && !mayBegin(observed)) {
     return undefined;
   }
   const { target, recoveryPointObjectiveSeconds, consistency, bandwidth, whenSuperseded } = drPolicy.spec;
@@ -72,6 +73,10 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
     guest: encodeRecoveredGuest(source, identity),
   };
 }
+
+/** A deletion that has called a return off would take the last report on that return for the word of the DRPolicy's vault. */
+const mayBegin = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
+  isTrue(drPolicy?.status?.conditions, "Ready") && !(isGoing(protectedVm) && previous?.recovery?.return !== undefined);
 
 type Extras = Pick<PairRecovery, "memory" | "tests">;
 

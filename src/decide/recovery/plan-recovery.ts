@@ -15,6 +15,7 @@ import { type StalledReason, type ReadyReason } from "../../api/conditions.ts";
 import { type ProtectedVmSpec, type RecoveryStatus } from "../../api/protected-vm.ts";
 import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
 import { type KeptGuest } from "../../protocol/recovery/vault-wire.ts";
+import { viewAtPoint } from "../../protocol/recovery/point-view.ts";
 import { type PointSummary } from "../../protocol/recovery/order.ts";
 import { type ClusterObject, isGoing, type ObjectName } from "../cluster/cluster-objects.ts";
 import { readNodeState } from "../cluster/node-fitness.ts";
@@ -25,7 +26,7 @@ import { type GuestIdentity } from "../guest/twin-recipe.ts";
 import { type Verdict } from "../guest/verdicts.ts";
 import { ruleOf } from "../pair/placement-input.ts";
 import { type Filling, planFilling, planFillerRemoval } from "./fill-volume.ts";
-import { chooseGuest, choosePoint, viewAtPoint } from "./point-choice.ts";
+import { chooseGuest, choosePoint } from "./point-choice.ts";
 import { buildMachine, type MadeMachine } from "./recovered-machine.ts";
 import {
   encodeOrigin,

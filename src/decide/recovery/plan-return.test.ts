@@ -19,9 +19,10 @@ type Situation = {
   readonly answer?: ReturnAnswer;
   readonly isDeleted?: boolean;
   readonly view?: object;
+  readonly hasPolicy?: boolean;
 };
 
-function plan({ wish, phase, ordered, answer, isDeleted, view }: Situation) {
+function plan({ wish, phase, ordered, answer, isDeleted, view, hasPolicy }: Situation) {
   const disks = [{ name: "Root_1", claim: "web-root-1", bytes: 1, filledBytes: 1 }];
   const known = phase && { id, phase, message: "", since };
   const recovery = {
@@ -38,7 +39,7 @@ function plan({ wish, phase, ordered, answer, isDeleted, view }: Situation) {
   const observed = {
     protectedVm: {
       metadata: { uid: "new", annotations, deletionTimestamp: isDeleted === true ? since : undefined },
-      spec: { recoverFrom: {} },
+      spec: { recoverFrom: {}, disasterRecovery: hasPolicy === true ? {} : undefined },
     },
     previous: { recovery },
     pair: { spec: { recovery: ordered === undefined ? undefined : order } },
@@ -114,14 +115,19 @@ test("the return that the agents work for goes before the status, and before the
   expect(plan({ wish: "true", phase: "CalledOff" }).status?.id).not.toBe(id);
 });
 
-test("a deletion calls the return off, and waits until the agents were told", () => {
+test("a deletion calls the return off, unless it was overtaken", () => {
   const deleted = { wish: "true", isDeleted: true };
   expect(plan({ ...deleted, phase: "Copying", ordered: id })).toMatchObject({
-    steps: [{ tag: "callOffReturn" }],
+    steps: [{ tag: "callOffReturn", unlessOvertaken: true }],
     holdsDeletion: true,
   });
-  expect(plan({ ...deleted, phase: "CalledOff", ordered: id }).holdsDeletion).toBe(true);
   expect(plan({ ...deleted, phase: "CalledOff" }).holdsDeletion).toBe(false);
+  expect(plan({ ...deleted, phase: "Copying", ordered: id, answer: told("callOffReturn", "Overtaken") })).toMatchObject(
+    {
+      status: { phase: "Overtaken" },
+      holdsDeletion: false,
+    },
+  );
 });
 
 test("obstacles in this cluster are said, and a guest that runs at a third site does not begin to return", () => {
@@ -132,8 +138,16 @@ test("obstacles in this cluster are said, and a guest that runs at a third site 
   expect(plan({ ...sending, view: { sides: [], hasEnded: true } }).status?.obstacle).toMatch(/shut down/);
   expect(plan({ ...sending, view: withTrouble("VaultFull") }).events).toMatchObject([{ reason: "ReturnWaits" }]);
   expect(plan({ ...sending, view: withTrouble("Superseded") }).status?.obstacle).toBeUndefined();
-  expect(plan({ wish: "true", view: withTrouble("Superseded") })).toMatchObject({
+  expect(plan({ wish: "true", hasPolicy: true, view: withTrouble("Superseded") })).toMatchObject({
     status: { phase: "Asked", obstacle: expect.stringContaining("yet another site") },
     steps: [],
   });
+});
+
+test("a guest with a DRPolicy does not begin to return, and one that is given a DRPolicy on its way goes on", () => {
+  expect(plan({ wish: "true", hasPolicy: true })).toMatchObject({
+    status: { phase: "Asked", obstacle: expect.stringContaining("take spec.disasterRecovery away") },
+    steps: [],
+  });
+  expect(plan({ wish: "true", hasPolicy: true, phase: "Sending", ordered: id }).steps).toHaveLength(1);
 });

@@ -3,7 +3,8 @@
  * has all of its state (vault/cluster-returns.ts). The operator asks for it again and again, and writes down what it hears:
  *
  *   Asked --the vault agrees--> Sending --> Copying --> Stopping --> Finishing --> Returned
- *     +--the annotation goes, and the vault agrees--> CalledOff
+ *     +--the annotation goes or the ProtectedVM is deleted, and the vault agrees--> CalledOff
+ *     +--the ProtectedVM is deleted, and the guest was started elsewhere meanwhile--> Overtaken
  *
  * From Sending on the guest's agents are told to send its points to that vault (pair/pair-recovery.ts), and that is also how they
  * hear that it has to stand still. So this order is taken away only when the vault has said that the return is called off: without
@@ -14,6 +15,7 @@ import { type RecoveryStatus } from "../../api/protected-vm.ts";
 import { hasLeft, RETURN_ANNOTATION, RETURN_SENTENCE_MAX, type ReturnStatus } from "../../api/recovery-return.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { findCourier, findReturnOrder, isSuperseded } from "../guest/courier-view.ts";
+import { findSource } from "../guest/guest-source.ts";
 import { type PairView } from "../guest/pair-view.ts";
 import { type Action, type Observed, type PlannedEvent } from "../guest/plan-vocabulary.ts";
 import { type RecoveryStep, type ReturnAnswer } from "../guest/recovery-facts.ts";
@@ -56,7 +58,7 @@ export function planReturnHome(observed: Observed, view: PairView | undefined): 
   return current && encodePlan(subject, isOver(current) ? { known: current } : follow(subject, current));
 }
 
-const isOver = ({ phase }: Known): boolean => phase === "Returned" || phase === "CalledOff";
+const isOver = ({ phase }: Pick<Known, "phase">): boolean => ["Returned", "CalledOff", "Overtaken"].includes(phase);
 
 function readWish({ protectedVm: { metadata } }: Observed): Wish {
   const value = metadata.annotations?.[RETURN_ANNOTATION];
@@ -104,19 +106,27 @@ function findAnswer({ recovery: facts }: Observed, { id }: Known, { tag }: Recov
   return answer?.id === id && answer.asked === tag ? answer : undefined;
 }
 
-function encodeStep({ recovery, wish }: Subject, { id }: Known): RecoveryStep {
+function encodeStep({ observed, recovery, wish }: Subject, { id }: Known): RecoveryStep {
   const { uid, generation = 0 } = recovery;
   const ids = recovery.disks.map(({ name }) => name);
   const disks = nameDisks(ids).map((sentAs, index) => ({ id: ids[index] ?? "", sentAs }));
-  return wish === "return" ? { tag: "followReturn", id, uid, generation, disks } : { tag: "callOffReturn", id, uid };
+  if (wish === "return") {
+    return { tag: "followReturn", id, uid, generation, disks };
+  }
+  // Who deletes has not decided to run a second copy of the guest, as who calls an overtaken return off has.
+  const isDeleted = observed.protectedVm.metadata.deletionTimestamp !== undefined;
+  return { tag: "callOffReturn", id, uid, ...(isDeleted ? { unlessOvertaken: true } : {}) };
 }
 
-/** The order of a return takes the place of the DRPolicy's, which may be all that keeps the guest from running here. */
-function findRefusal({ view }: Subject): string | undefined {
+/** The agents listen to one vault. During a return nobody would hear that the vault of a DRPolicy has started the guest. */
+function findRefusal({ observed, view }: Subject): string | undefined {
+  if (observed.protectedVm.spec.disasterRecovery === undefined) {
+    return undefined;
+  }
   const courier = findCourier(view);
   return courier !== undefined && isSuperseded(courier)
     ? "the guest was started at yet another site by its DRPolicy: bring it back here first"
-    : undefined;
+    : "a guest that returns sends no points by a DRPolicy: take spec.disasterRecovery away";
 }
 
 function hear(subject: Subject, current: Known, { progress, vault }: Extract<ReturnAnswer, { tag: "told" }>): Known {
@@ -157,6 +167,7 @@ const PHASE_WORDS: Readonly<Record<ReturnStatus["phase"], (site: string) => stri
   Returned: (site) =>
     `the guest has returned to ${site} with all that it has written; it stays stopped here, and nothing is deleted`,
   CalledOff: (site) => `the return to ${site} is called off, and the guest stays here`,
+  Overtaken: (site) => `the return to ${site} has ended, because the guest was started elsewhere meanwhile`,
 };
 
 function encodePlan({ observed, recovery }: Subject, { known, step, askInMs }: Followed): ReturnPlan {
@@ -171,15 +182,18 @@ function encodePlan({ observed, recovery }: Subject, { known, step, askInMs }: F
     ...(vault === undefined ? {} : { vault }),
     ...(crossedBytes === undefined ? {} : { crossedBytes }),
   };
-  const isOrdered = findReturnOrder(observed.pair) !== undefined;
   return {
     actions: [...planForgetAsker(observed, status), ...(step === undefined ? [] : [{ tag: "recover", step } as const])],
     events: listEvents(recovery.return, status),
     findings: { recovery: { ...recovery, return: status }, ...encodeReady(observed, status) },
-    holdsDeletion: phase === "CalledOff" ? isOrdered : phase !== "Returned",
+    holdsDeletion: phase === "CalledOff" ? isOrderToGo(observed) : !isOver(known),
     recheckAfterMs: step === undefined ? askInMs : SOON_MS,
   };
 }
+
+/** The pair of a guest that has no source is not kept up, so its order would never go. */
+const isOrderToGo = (observed: Observed): boolean =>
+  findReturnOrder(observed.pair) !== undefined && findSource(observed).tag === "found";
 
 const encodeReady = ({ protectedVm }: Observed, status: ReturnStatus): Pick<ReturnPlan["findings"], "ready"> =>
   hasLeft(status) && protectedVm.metadata.deletionTimestamp === undefined
@@ -197,7 +211,7 @@ function listEvents(
   before: ReturnStatus | undefined,
   { phase, message, obstacle }: ReturnStatus,
 ): readonly PlannedEvent[] {
-  const reason = phase === "Returned" ? "Returned" : phase === "CalledOff" ? "ReturnCalledOff" : "Returning";
+  const reason = phase === "Returned" ? "Returned" : isOver({ phase }) ? "ReturnCalledOff" : "Returning";
   return [
     ...(before?.phase === phase ? [] : [{ type: "Normal", reason, message } as const]),
     ...(obstacle === undefined || before?.obstacle === obstacle

@@ -53,12 +53,6 @@ export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoi
   );
 }
 
-/** The guest with the disks and the machine that it had at that point. */
-export function viewAtPoint(kept: KeptGuest, point: number): KeptGuest {
-  const then = kept.earlier?.findLast(({ untilPoint }) => untilPoint >= point);
-  return then === undefined ? kept : { ...kept, guest: { ...kept.guest, machine: then.machine }, disks: then.disks };
-}
-
 /** `points`: the youngest first. */
 function findPoint(points: readonly PointSummary[], at: string): PointSummary | undefined {
   if (at === "Latest") {

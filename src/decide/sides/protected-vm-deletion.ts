@@ -17,7 +17,7 @@ import { DISCARD_DISKS_ANNOTATION, requestAnnotations } from "../../api/requests
 import { isStranger, isToBeHalted, planHalt, planNoRestart, planReturn } from "./adoption.ts";
 import { isGoing, type VirtualMachine, type Vmi } from "../cluster/cluster-objects.ts";
 import { findAnySource, listWrittenVolumes } from "../guest/guest-source.ts";
-import { findCourier, isSuperseded } from "../guest/courier-view.ts";
+import { findCourier, findReturnOrder, isSuperseded } from "../guest/courier-view.ts";
 import { isPairLost, type PairLoss, sayPairLost } from "../guest/lost-pair.ts";
 import { isOtherMachine } from "../guest/other-machine.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
@@ -52,7 +52,7 @@ export function planDeletion(
   if (view === undefined) {
     return planWithLostPair(observed, guest) ?? planRemovalAndReturn(observed, guest);
   }
-  if (hasReturned(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
+  if (hasLeftInReturn(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
     return planSuperseded(observed, view);
   }
   return (subject && keepOnlyCopy(subject, view)) ?? planWayBack(observed, guest, view);
@@ -85,12 +85,14 @@ function planWayBack(observed: Observed, guest: string, view: PairView): Deletio
     : (planReturnToClaims(observed, view) ?? letGo(view));
 }
 
-const hasReturned = ({ previous }: Observed): boolean => previous?.recovery?.return?.phase === "Returned";
+const hasLeftInReturn = ({ previous }: Observed): boolean =>
+  ["Returned", "Overtaken"].includes(previous?.recovery?.return?.phase ?? "");
 
-/** A report may still say so when a person has taken disasterRecovery away, to go on here. */
+/** A report may still say so when a person has taken disasterRecovery away, to go on here, or a return was called off. */
 function runsAtOtherSite(view: PairView): boolean {
   const courier = findCourier(view);
-  return view.pair.spec.recovery !== undefined && courier !== undefined && isSuperseded(courier);
+  const hasPolicy = view.pair.spec.recovery !== undefined && findReturnOrder(view.pair) === undefined;
+  return hasPolicy && courier !== undefined && isSuperseded(courier);
 }
 
 function planSuperseded(observed: Observed, view: PairView): DeletionStep {

@@ -1,11 +1,12 @@
 /** The operator's half of a recovery, with a vault over real TLS and an API server that only keeps objects. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { ScriptedVault } from "../../../test/fixtures/scripted-vault.ts";
 import { buildProtectedVm } from "../../../test/fixtures/resources.ts";
 import { parseProtectedVm, type ProtectedVm } from "../../api/protected-vm.ts";
+import { RETURN_SECRET } from "../../api/recovery-return.ts";
 import { type RecoveryStep } from "../../decide/guest/recovery-facts.ts";
 import { type Cluster } from "../../kube/cluster.ts";
 import { type KubeObject, type ObjectRef } from "../../kube/kube-object.ts";
@@ -65,7 +66,7 @@ const build = (annotations: Readonly<Record<string, string>> = {}): ProtectedVm 
   return parseProtectedVm({ ...object, metadata }, "the test's ProtectedVM");
 };
 
-const open = (port = vault.port): Recoveries =>
+const open = (port = vault.port, nowMs = 5): Recoveries =>
   new Recoveries({
     cluster,
     namespace: "twinrun",
@@ -78,7 +79,7 @@ const open = (port = vault.port): Recoveries =>
       pullSecrets: [],
     },
     openCredentials: () => Promise.resolve(credentials),
-    nowMs: () => 5,
+    nowMs: () => nowMs,
   });
 
 async function answerTo(step: RecoveryStep, protectedVm = build(), recoveries = open()): Promise<unknown> {
@@ -183,4 +184,20 @@ test("the last whole line of the pod's log says how much of a disk is there", as
   const recoveries = open();
   await recoveries.perform({ tag: "readFilledBytes", pod: "recovery-web" }, build());
   expect(recoveries.observe(build())?.filledBytes).toEqual(new Map([["recovery-web", 5]]));
+});
+
+test("no return is opened with a certificate that has ended", async () => {
+  put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
+  const pki = join(directory, "pki");
+  const files = await issueCertificate(pki, { identity: { service: "site", name: "returns" }, days: 1 });
+  const encode = (path: string): string => readFileSync(path).toString("base64");
+  const data = { "tls.crt": encode(files.certPath), "tls.key": encode(files.keyPath), "ca.crt": encode(files.caPath) };
+  put("Secret", "twinrun", RETURN_SECRET, { data });
+  const [recoveries, { length }] = [open(vault.port, Date.now() + 2 * 86_400_000), vault.questions];
+  await recoveries.perform({ tag: "followReturn", id: "return-1", uid: "1", generation: 1, disks: [] }, build());
+  expect(recoveries.observe(build())?.returnAnswer).toMatchObject({
+    tag: "failed",
+    message: expect.stringMatching(/twinrun-return-tls ended at .* put a new one there/),
+  });
+  expect(vault.questions).toHaveLength(length);
 });

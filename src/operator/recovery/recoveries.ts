@@ -21,6 +21,7 @@ import { TEST_LABEL } from "../../decide/recovery/recovery-names.ts";
 import { type Cluster } from "../../kube/cluster.ts";
 import { hasKubeCode } from "../../kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../kube/kube-object.ts";
+import { present } from "../../lib/assert.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { isJson, type Json, readText } from "../../lib/json-merge.ts";
 import { type KeptGuest } from "../../protocol/recovery/vault-wire.ts";
@@ -28,6 +29,8 @@ import { readCertificate } from "../../net/certificate.ts";
 import { type Target } from "../../net/net-failure.ts";
 import { type TlsCredentials } from "../../net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../../net/vault-reader.ts";
+import { readSecretText, type SecretObject } from "../certificates/authority-secret.ts";
+import { judgeCredentials } from "./site-secret.ts";
 import { type VaultFlags } from "./vault-flags.ts";
 
 export type RecoveriesOptions = {
@@ -57,7 +60,6 @@ const NAME_LENGTH_MAX = 253;
 /** The vault answers at once how far a return is, and the operator has more to do for the guest. */
 const RETURN_SILENCE_MS = 10_000;
 
-type Secret = KubeObject & { readonly data?: Readonly<Record<string, string>> };
 type Question = Extract<RecoveryStep, { readonly tag: "askVault" | "supersedeSource" }>;
 type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
 
@@ -203,7 +205,7 @@ export class Recoveries {
       const { host, port } = await this.#findVault();
       const wanted: Parameters<VaultReader["followReturn"]>[0] =
         step.tag === "callOffReturn"
-          ? { tag: "returnCalledOff", guest, uid: id }
+          ? { tag: "returnCalledOff", guest, uid: id, unlessOvertaken: step.unlessOvertaken }
           : {
               tag: "returnWanted",
               guest,
@@ -226,18 +228,17 @@ export class Recoveries {
 
   /** The name in the certificate that couriers show to the vault for a return. Throws a sentence with the remedy. */
   async #readOwnSite(): Promise<string> {
-    const { cluster, namespace } = this.#options;
-    const secret = await cluster.read<Secret>({ kind: kindOf("v1", "Secret"), namespace, name: RETURN_SECRET });
-    const identity = readCertificate(Buffer.from(secret?.data?.["tls.crt"] ?? "", "base64").toString())?.identity;
-    if (identity?.service !== "site") {
+    const { cluster, namespace, nowMs = Date.now } = this.#options;
+    const secret = await cluster.read<SecretObject>({ kind: kindOf("v1", "Secret"), namespace, name: RETURN_SECRET });
+    const judged = judgeCredentials(secret, `${namespace}/${RETURN_SECRET}`, nowMs());
+    if (judged.tag === "unusable") {
       const remedy = this.isVaultOurs
-        ? "the operator issues one within a minute"
-        : "make it, with tls.crt, tls.key and ca.crt of a site's certificate from the vault's authority";
-      throw new Error(
-        `there is no Secret ${namespace}/${RETURN_SECRET} with which the nodes could send to the vault: ${remedy}`,
-      );
+        ? "the operator sees to that within a minute"
+        : "it takes a site's certificate from the vault's authority";
+      throw new Error(`the nodes cannot send to the vault: ${judged.message}; ${remedy}`);
     }
-    return identity.name;
+    const certificate = secret && readCertificate(readSecretText(secret, "tls.crt"));
+    return present(certificate?.identity, "usable credentials name their site").name;
   }
 
   /** A failure is not told: the pod that reads the point meets the same one, and says it. */

@@ -295,7 +295,7 @@ const aMessageToVault = aVariant<ToVault>({
     by: aName,
     disks: aList(anObject({ id: aName, sentAs: aName })),
   },
-  returnCalledOff: { guest: aName, uid: aName },
+  returnCalledOff: { guest: aName, uid: aName, unlessOvertaken: optional(aBoolean) },
   pointEnd: {
     id: aName,
     atMs: aNumber,
@@ -334,7 +334,15 @@ const aMessageFromVault = aVariant<FromVault>({
   pinned: {},
   testNoted: {},
   returnProgress: {
-    phase: aWord({ Sending: true, Copying: true, Stopping: true, Finishing: true, Returned: true, CalledOff: true }),
+    phase: aWord({
+      Sending: true,
+      Copying: true,
+      Stopping: true,
+      Finishing: true,
+      Returned: true,
+      CalledOff: true,
+      Overtaken: true,
+    }),
     readBytes: aNumber,
     obstacle: optional(aSentence),
   },

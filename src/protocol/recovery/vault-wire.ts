@@ -133,7 +133,7 @@ export type ReturnWanted = {
 
 /** vault/cluster-returns.ts says what the phases are. */
 export type ReturnProgress = {
-  readonly phase: "Sending" | "Copying" | "Stopping" | "Finishing" | "Returned" | "CalledOff";
+  readonly phase: "Sending" | "Copying" | "Stopping" | "Finishing" | "Returned" | "CalledOff" | "Overtaken";
   /** What has crossed the line to the guest's site. */
   readonly readBytes: number;
   /** What keeps the return from going on, with the remedy. */
@@ -142,7 +142,13 @@ export type ReturnProgress = {
 
 export type ToVault =
   | ReturnWanted
-  | { readonly tag: "returnCalledOff"; readonly guest: string; readonly uid: string }
+  | {
+      readonly tag: "returnCalledOff";
+      readonly guest: string;
+      readonly uid: string;
+      /** If the guest was started elsewhere during the return, the answer is Overtaken, and it stands still in the cluster. */
+      readonly unlessOvertaken?: boolean | undefined;
+    }
   | {
       readonly tag: "hello";
       readonly guest: RecoveredGuest;

@@ -121,7 +121,16 @@ function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
 }
 
 /** The index of the step that is due in each phase of a return. */
-const DUE_STEPS = { CalledOff: 0, Asked: 0, Sending: 1, Copying: 2, Stopping: 3, Finishing: 3, Returned: 4 } as const;
+const DUE_STEPS = {
+  CalledOff: 0,
+  Overtaken: 0,
+  Asked: 0,
+  Sending: 1,
+  Copying: 2,
+  Stopping: 3,
+  Finishing: 3,
+  Returned: 4,
+} as const;
 
 type WayBackProps = { readonly vm: ShownVm; readonly site: string; readonly onSent: (sent: SentOperation) => void };
 

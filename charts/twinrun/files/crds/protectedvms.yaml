@@ -1201,11 +1201,13 @@ spec:
                             - Finishing
                             - Returned
                             - CalledOff
+                            - Overtaken
                           description: "Asked: the vault has not agreed yet. Sending: the vault gets what the guest has
                             written here. Copying: the former site gets it, while the guest runs on.
                             Stopping: the guest stands still and sends the rest. Finishing: the
                             former site gets the rest. Returned: the guest belongs to that site
-                            again. CalledOff: the guest stays here."
+                            again. CalledOff: the guest stays here. Overtaken: the ProtectedVM is
+                            being deleted, and the guest was started elsewhere during the return."
                         message:
                           type: string
                           minLength: 1
