@@ -16,76 +16,35 @@ import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { RETURN_SECRET } from "../../../src/api/recovery-return.ts";
 import { type KubeObject } from "../../../src/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type Json, mergeJson, readObject, readText } from "../../../src/lib/json-merge.ts";
+import { type Json, mergeJson, readText } from "../../../src/lib/json-merge.ts";
 import { type TlsFiles } from "../../../src/protocol/endpoint.ts";
 import { VAULT_PORT } from "../../../src/protocol/recovery/vault-wire.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
 import { type ControlResults } from "../../../src/vault/control-messages.ts";
 import { issueShared } from "../../fixtures/agent-host.ts";
 import { accelerator } from "../../lab/accelerator.ts";
-import { type ClientLab, startClient } from "../../lab/clients/client-process.ts";
+import { startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { guestPorts } from "../../lab/guests.ts";
 import { provideImage } from "../../lab/images.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";
-import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { diskOf, qemuOf } from "../side-files.ts";
+import { encodeRecovery, findFreshness, guest, kernelBoot, listDisks, nodes, patienceMs, wish, writeFrom } from "../recovered-guest.ts";
+import { qemuOf } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
-const nodes = ["node-a", "node-b"];
-/** Nothing but what is done here is to move the guest, however busy the machine is. */
-const wish = {
-  name: "web",
-  kind: "busybox",
-  address: "10.77.0.80",
-  placement: { nodes },
-  detectionTimeoutMs: 5_000,
-} as const;
-const guest = buildProtectedGuest(wish) as KubeObject & Json;
-const domain = readObject(guest, "spec", "virtualMachineTemplate", "spec", "template", "spec", "domain");
-const kernelBoot = readObject(domain, "firmware", "kernelBoot");
 /** Data that does not compress, behind what the clients write: a return that copied everything would have to send it. */
 const ballast = { offset: 64 * MIB, bytes: 32 * MIB };
-const patienceMs = faultMsMax / 3;
 const vaultProgram = join(import.meta.dirname, "../../../src/main/vault.ts");
 const VAULT_MARKER = "TWINRUN_PLAYED_VAULT";
 const farTap = "tap-far";
-
-const findFreshness = ({ status }: ProtectedVm): { reason: string; message: string } | undefined =>
-  status?.conditions?.find(({ type }) => type === "RecoveryPointFresh");
 
 function encodeSecret(name: string, { certPath, keyPath, caPath }: TlsFiles): KubeObject {
   const entries = Object.entries({ "tls.crt": certPath, "tls.key": keyPath, "ca.crt": caPath });
   const data = Object.fromEntries(entries.map(([entry, path]) => [entry, readFileSync(path, "base64")]));
   return { apiVersion: "v1", kind: "Secret", metadata: { namespace: systemNamespace, name }, data } as KubeObject;
-}
-
-/** The lab's guests boot from a kernel in an image, which a recovery does not take over from another site. */
-function encodeRecovery(name: string, recoverFrom: Json): KubeObject {
-  const template = { spec: { terminationGracePeriodSeconds: 0, domain: { firmware: { kernelBoot } } } };
-  const spec = {
-    ...readObject(guest, "spec"),
-    virtualMachineTemplate: { spec: { template } },
-    recoverFrom: { guest: "shop/web", ...recoverFrom },
-  };
-  return { ...guest, metadata: { name, namespace: tenantNamespace }, spec } as KubeObject;
-}
-
-/** The guest's disk at each side, the primary's first. */
-const listDisks = ({ status }: ProtectedVm): readonly string[] =>
-  [status?.primary, status?.standby].map((side) => diskOf(status?.guest ?? "", side?.node ?? ""));
-
-/** Has the guest write to its disk for a client at that place. Resolves with the number of writes that it has confirmed. */
-async function writeFrom(place: ClientLab, connection: number): Promise<number> {
-  const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, requestsMax: 30 };
-  const patience = { connectTimeoutMs: patienceMs, stallMs: patienceMs };
-  const { faults, acknowledged } = await startClient(place, "counted", { ...options, ...patience }).result;
-  expect(faults).toEqual([]);
-  expect(acknowledged[0]).toBeGreaterThan(0);
-  return acknowledged[0] ?? 0;
 }
 
 describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => {
@@ -285,6 +244,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "a guest that moves into a cluster has every write that its client was told of, and stands still where it was",
     async () => {
+      await writeFrom(platform.lab, 9); // After its return the guest is protected before it has booted.
       const connection = 5;
       // It writes until the guest stands still for the move.
       const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, thinkMs: 200 };

@@ -5,6 +5,7 @@
  *
  *   docker.io/twinrun/twinrun:VERSION         node in /opt/twinrun: arguments begin with src/main/operator.ts or the like
  *   docker.io/twinrun/twinrun-hook:VERSION    the same files, starts the hook with the arguments it is given, if any
+ *   docker.io/twinrun/twinrun-vault:VERSION   on request: the first with QEMU's tools for disks, but without QEMU itself
  *   docker.io/lab/etcd:1                      the etcd of this machine
  *
  * Kept in $TWINRUN_CACHE/kubernetes/twinrun-images, named by the hash of all they are made of; layers that did not change are
@@ -41,6 +42,7 @@ const { version } = JSON.parse(readFileSync(join(checkout, "package.json"), "utf
 
 export const twinrunImage = `docker.io/twinrun/twinrun:${version}`;
 export const hookImage = `docker.io/twinrun/twinrun-hook:${version}`;
+const vaultImage = `docker.io/twinrun/twinrun-vault:${version}`;
 export const etcdImage = "docker.io/lab/etcd:1";
 
 type Say = (line: string) => void;
@@ -60,11 +62,10 @@ const searchPath = "PATH=/usr/local/bin:/usr/bin:/bin";
 const hookUser = 107;
 const applets = ["sh", "cat", "cp", "find", "ls", "mkdir", "mkfifo", "mv", "ps", "rm", "sleep", "test", "touch"];
 
+const nodeConfig = { Entrypoint: ["node"], Env: [searchPath], User: "65532:65532", WorkingDir: `/${home}` };
+
 const images: readonly Image[] = [
-  {
-    name: twinrunImage,
-    config: { Entrypoint: ["node"], Env: [searchPath], User: "65532:65532", WorkingDir: `/${home}` },
-  },
+  { name: twinrunImage, config: nodeConfig },
   {
     name: hookImage,
     // How src/main/hook.ts fits into what a sidecar gets.
@@ -78,7 +79,7 @@ const images: readonly Image[] = [
 ];
 
 /** Archives with all images; made now if what they are made of has changed. */
-export async function provideTwinrunImages(say: Say): Promise<readonly string[]> {
+export async function provideTwinrunImages(say: Say, { hasVault = false } = {}): Promise<readonly string[]> {
   const folder = join(cachePath(), "kubernetes/twinrun-images");
   mkdirSync(folder, { recursive: true });
   const unlock = await lockFile(join(folder, "lock"), say);
@@ -91,10 +92,22 @@ export async function provideTwinrunImages(say: Say): Promise<readonly string[]>
     return [
       provideArchive(folder, { name: "twinrun", images, layers: [base, modules, source], say }),
       provideArchive(folder, { name: "etcd", images: [{ name: etcdImage, config: etcdConfig }], layers: [etcd], say }),
+      ...(hasVault ? [provideVault(folder, [base, modules, source], say)] : []),
     ];
   } finally {
     await unlock();
   }
+}
+
+function provideVault(folder: string, below: readonly Layer[], say: Say): string {
+  const files = [...new Set(["/usr/bin/qemu-img", "/usr/bin/qemu-storage-daemon"].flatMap(listLoaded))];
+  const tools = provideLayer(folder, "qemu-tools", hashOf(files), (root) => {
+    for (const path of files) {
+      copyInto(root, path);
+    }
+  });
+  const vault = [{ name: vaultImage, config: nodeConfig }];
+  return provideArchive(folder, { name: "vault", images: vault, layers: [...below, tools], say });
 }
 
 /** `fill` gets an empty directory, which becomes the layer. */

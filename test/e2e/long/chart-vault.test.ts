@@ -1,0 +1,99 @@
+/**
+ * The vault that the chart installs, with real agents and the certificates that the operator issues, as docs/recover-elsewhere.md
+ * describes it. One cluster plays both sites: the guest moves into it under another name, and returns.
+ */
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { parse } from "yaml";
+import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import { type KubeObject } from "../../../src/kube/kube-object.ts";
+import { mergeJson } from "../../../src/lib/json-merge.ts";
+import { VAULT_PORT } from "../../../src/protocol/recovery/vault-wire.ts";
+import { type ControlResults } from "../../../src/vault/control-messages.ts";
+import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
+import { provideTwinrunImages } from "../../lab/kubernetes/images.ts";
+import { kubectl, twinrun } from "../kubectl.ts";
+import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { encodeRecovery, findFreshness, guest, listDisks, patienceMs, writeFrom } from "../recovered-guest.ts";
+import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+
+const vault = {
+  enabled: true,
+  sites: { hamburg: {} },
+  storageClassName: "lab-local",
+  storageSize: "4Gi",
+  service: { type: "ClusterIP" },
+};
+const isFresh = (vm: ProtectedVm): boolean => isReady(vm) && findFreshness(vm)?.reason === "Fresh";
+
+describeOnCluster(import.meta.filename)("the chart's vault", () => {
+  let platform: Platform;
+
+  beforeAll(async () => {
+    platform = await startPlatform({
+      store: "lease",
+      kinds: ["busybox"],
+      images: await provideTwinrunImages(say, { hasVault: true }),
+      installChart: (made) => made.installChart({ ...chartValues("lease"), vault }, say),
+      say,
+    });
+  }, setUpMsMax);
+
+  afterAll(() => (platform as Platform | undefined)?.stop(), faultMsMax);
+
+  const inSystem = (...words: readonly string[]): Promise<string> =>
+    kubectl(platform, "--namespace", systemNamespace, ...words);
+  const askVault = (...words: readonly string[]): Promise<string> =>
+    inSystem("exec", "twinrun-vault-0", "--", "node", "src/main/vault.ts", ...words, "--config=/etc/twinrun/vault/vault.yaml");
+
+  test(
+    "keeps the points of a site that has the credentials which the command prints, also when its pod is replaced",
+    async () => {
+      const secret = parse(await twinrun(platform, "recovery", "credentials", "--site", "hamburg")) as KubeObject;
+      await platform.apply({ ...secret, metadata: { ...secret.metadata, namespace: systemNamespace } });
+      const host = await inSystem("get", "service/twinrun-vault", "--output=jsonpath={.spec.clusterIP}");
+      const target = { endpoint: `${host}:${VAULT_PORT}`, credentialsSecretRef: { name: secret.metadata.name } };
+      await platform.apply({
+        apiVersion: "twinrun.dev/v1alpha1",
+        kind: "DRPolicy",
+        metadata: { name: "far-away" },
+        spec: { target, recoveryPointObjectiveSeconds: 30 },
+      } as KubeObject);
+      const policy = { spec: { disasterRecovery: { policyRef: { name: "far-away" } } } };
+      await platform.apply(mergeJson(guest, policy) as unknown as KubeObject);
+      await platform.waitForProtectedVm("web", isFresh, patienceMs);
+
+      const listNumbers = async (): Promise<readonly number[]> => {
+        const [listed] = JSON.parse(await askVault("points", "-o", "json")) as ControlResults["points"];
+        return (listed?.points ?? []).map(({ number }) => number);
+      };
+      const before = await listNumbers();
+      expect(before.length).toBeGreaterThan(0);
+      await inSystem("delete", "pod/twinrun-vault-0");
+      await inSystem("rollout", "status", "statefulset/twinrun-vault", `--timeout=${patienceMs}ms`);
+      expect(await listNumbers()).toEqual(expect.arrayContaining([...before]));
+    },
+    faultMsMax,
+  );
+
+  test(
+    "lets a guest move into its cluster and return, with all that it has written at either site",
+    async () => {
+      const homeCount = await writeFrom(platform.lab, 0);
+      await platform.apply(encodeRecovery("moved", { use: "Takeover", source: "Running", reason: "new switches" }));
+      for (const disk of listDisks(await platform.waitUntilReady("moved", patienceMs))) {
+        expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();
+      }
+      const awayCount = await writeFrom(platform.lab, 1);
+      const flags = ["--namespace", tenantNamespace, "--yes", `--timeout=${Math.round(patienceMs / 1_000)}s`];
+      expect(await twinrun(platform, "recovery", "return", "moved", ...flags)).toContain("has returned to hamburg");
+      for (const disk of listDisks(await platform.waitForProtectedVm("web", isFresh, patienceMs))) {
+        expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();
+        expect(findMissingInImage([disk], 1, awayCount)).toBeUndefined();
+      }
+      const [row] = JSON.parse(await askVault("report", "-o", "json")) as ControlResults["report"];
+      say(JSON.stringify(row?.moves));
+      expect(row?.moves.map(({ tag }) => tag)).toEqual(["moved", "returned"]);
+    },
+    faultMsMax,
+  );
+});

@@ -1,0 +1,53 @@
+/** The guest of the stories about disaster recovery, and what they do with it. */
+import { expect } from "@jest/globals";
+import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import { type KubeObject } from "../../src/kube/kube-object.ts";
+import { type Json, readObject } from "../../src/lib/json-merge.ts";
+import { type ClientLab, startClient } from "../lab/clients/client-process.ts";
+import { buildProtectedGuest } from "./guest-manifests.ts";
+import { tenantNamespace } from "./platform.ts";
+import { diskOf } from "./side-files.ts";
+import { faultMsMax } from "./witness.ts";
+
+export const nodes = ["node-a", "node-b"];
+/** Nothing but what is done here is to move the guest, however busy the machine is. */
+export const wish = {
+  name: "web",
+  kind: "busybox",
+  address: "10.77.0.80",
+  placement: { nodes },
+  detectionTimeoutMs: 5_000,
+} as const;
+export const guest = buildProtectedGuest(wish) as KubeObject & Json;
+const domain = readObject(guest, "spec", "virtualMachineTemplate", "spec", "template", "spec", "domain");
+export const kernelBoot = readObject(domain, "firmware", "kernelBoot");
+export const patienceMs = faultMsMax / 3;
+
+export const findFreshness = ({ status }: ProtectedVm): { reason: string; message: string } | undefined =>
+  status?.conditions?.find(({ type }) => type === "RecoveryPointFresh");
+
+/** The lab's guests boot from a kernel in an image, which a recovery does not take over from another site. */
+export function encodeRecovery(name: string, recoverFrom: Json): KubeObject {
+  const template = { spec: { terminationGracePeriodSeconds: 0, domain: { firmware: { kernelBoot } } } };
+  const spec = {
+    ...readObject(guest, "spec"),
+    virtualMachineTemplate: { spec: { template } },
+    recoverFrom: { guest: "shop/web", ...recoverFrom },
+  };
+  return { ...guest, metadata: { name, namespace: tenantNamespace }, spec } as KubeObject;
+}
+
+/** The guest's disk at each side, the primary's first. */
+export const listDisks = ({ status }: ProtectedVm): readonly string[] =>
+  [status?.primary, status?.standby].map((side) => diskOf(status?.guest ?? "", side?.node ?? ""));
+
+/** Has the guest write to its disk for a client at that place. Resolves with the number of writes that it has confirmed. */
+export async function writeFrom(place: ClientLab, connection: number): Promise<number> {
+  const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, requestsMax: 30 };
+  const patience = { connectTimeoutMs: patienceMs, stallMs: patienceMs };
+  const { faults, acknowledged } = await startClient(place, "counted", { ...options, ...patience }).result;
+  expect(faults).toEqual([]);
+  expect(acknowledged[0]).toBeGreaterThan(0);
+  return acknowledged[0] ?? 0;
+}
+
