@@ -12,3 +12,6 @@ shim: /opt/twinrun/node_modules/twinrun/build/twinrun-shim.so
 heartbeatPort: 7401
 # Interfaces over which clients reach the guests; while one is down, guests go to the peer:
 # uplinks: [eth1]
+# Guests go to the peer when hardware predicts a failure; what is known of the hardware outlives a boot in the state directory:
+# hardware: { policy: Move, ignore: [] }
+# stateDirectory: /var/lib/twinrun

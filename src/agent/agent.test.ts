@@ -628,4 +628,24 @@ describe("heartbeats", () => {
     writeFileSync(uplink(b), "1");
     await untilHeard(a, "switchover");
   });
+
+  test("hand a guest over when this node's hardware predicts a failure and the peer's does not", async () => {
+    const a = await openHost("host-a");
+    const b = await openHost("host-b");
+    a.assign({ ...web, links: [{ name: "one", localHost: "127.0.0.1", peerHost: "127.0.1.1" }] });
+    a.script("web", { wants: "primary" });
+    b.assign({ ...web, links: [{ name: "one", localHost: "127.0.1.1", peerHost: "127.0.0.1" }], peerNode: "host-a" });
+    // What an earlier agent has seen stays a fault for five minutes, also where the part is not there.
+    const fault = { code: "DiskFailing", message: "it fails", since: "2026-01-31T08:00:00Z" };
+    const disk = { id: "Z1", part: "disk/sdz", source: "disks", bootId: "", tallies: {}, wasSound: true, fault };
+    writeFileSync(join(a.directory, ".hardware.json"), JSON.stringify([disk]));
+    const config = join(a.directory, "agent.json");
+    writeFileSync(config, JSON.stringify({ hardware: { policy: "Move" }, stateDirectory: a.directory }));
+    const flags = ["--heartbeat-port", String(heartbeatPort)];
+    await Promise.all([a.start(...flags, "--config", config), b.start(...flags)]);
+    await untilRunning(a);
+    await a.say("web", { tag: "report", report: buildReport() });
+    await untilHeard(a, "switchover");
+    expect((await a.ask("GET", "/metrics"))?.body).toContain('twinrun_hardware_fault{part="disk/sdz"');
+  });
 });

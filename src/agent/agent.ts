@@ -29,6 +29,7 @@ import { type EngineProgram, killStrayEngines, openEngineCache } from "./engine-
 import { FaultRecorder } from "./fault-recorder.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { type GuestListener, GuestRunner, type GuestStatus, type NodeSettings } from "./guest-runner.ts";
+import { HardwareMover } from "./hardware-mover.ts";
 import { HardwareWatch } from "./hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
@@ -45,6 +46,12 @@ export type AgentOptions = {
   readonly credentials: TlsCredentials;
   readonly heartbeatPort?: number | undefined;
   readonly uplinks: readonly string[];
+  readonly hardware: {
+    readonly stateDirectory: string;
+    readonly ignored: readonly string[];
+    /** Whether the agent itself hands guests over when its hardware predicts a failure. */
+    readonly movesGuests: boolean;
+  };
   readonly metrics?: Endpoint | undefined;
   /** The watchdogs to which the agent reports the state of this node. */
   readonly watchdogs?: readonly Endpoint[] | undefined;
@@ -82,6 +89,7 @@ export class Agent implements NodeControl {
   readonly #faults: FaultRecorder;
   readonly #watch: NodeWatch;
   readonly #hardware: HardwareWatch;
+  readonly #mover: HardwareMover | undefined;
   readonly #couriers: CourierSupervisor;
   #teller: WatchdogTeller | undefined;
   #isStopping = false;
@@ -134,15 +142,28 @@ export class Agent implements NodeControl {
       meter: this.#linkMeter,
     });
     this.#hardware = this.#openHardware();
+    this.#mover = this.#openMover();
+  }
+
+  #openMover(): HardwareMover | undefined {
+    const {
+      hardware: { movesGuests },
+      log,
+    } = this.#options;
+    const heartbeats = this.#heartbeats;
+    return (
+      heartbeats &&
+      new HardwareMover({ movesGuests, hardware: this.#hardware, runners: this.#runners, heartbeats, log })
+    );
   }
 
   #openHardware(): HardwareWatch {
-    const { settings, log } = this.#options;
+    const { settings, hardware, log } = this.#options;
     return new HardwareWatch({
       node: settings.node,
-      // No guest has a name that begins with a dot.
-      statePath: join(settings.runDirectory, ".hardware.json"),
-      ignored: [],
+      // It may be the run directory, where no guest has a name that begins with a dot.
+      statePath: join(hardware.stateDirectory, ".hardware.json"),
+      ignored: hardware.ignored,
       log,
       onChanged: () => {
         for (const guest of this.#runners.keys()) {
@@ -172,6 +193,7 @@ export class Agent implements NodeControl {
     }, CHECK_ENGINES_MS);
     this.#watch.start();
     this.#hardware.start();
+    this.#mover?.start();
     this.#teller = this.#openTeller();
     source.watch({
       onAssignments: (assignments) => {
@@ -193,6 +215,7 @@ export class Agent implements NodeControl {
     clearInterval(this.#engineChecks);
     this.#watch.close();
     this.#hardware.close();
+    this.#mover?.close();
     this.#options.source.close();
     this.#couriers.close();
     await Promise.all([...this.#runners.values()].map((runner) => runner.stop(this.#options.stopTimeoutMs)));

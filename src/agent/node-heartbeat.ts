@@ -9,6 +9,8 @@
 import { messageOf } from "../lib/failure.ts";
 import {
   encodeNodeHeartbeat,
+  isHardwareSound,
+  markSequence,
   type NodeHeartbeat as Heartbeat,
   NodeHeartbeatDecoder,
 } from "../protocol/node-heartbeat.ts";
@@ -57,6 +59,7 @@ class PeerLink {
   /** The peer ended the last connection itself. */
   wasClosed = false;
   peerUplinksUp = false;
+  isPeerHardwareSound = false;
   readonly rttMs = new SampleWindow(WINDOW_SAMPLES);
 
   constructor(peer: string, link: Link) {
@@ -72,6 +75,8 @@ class PeerLink {
 export class NodeHeartbeats {
   /** Told to every peer with every heartbeat. */
   ownUplinksUp = true;
+  /** Told to every peer with every ping. */
+  isOwnHardwareSound = false;
 
   readonly #options: NodeHeartbeatsOptions;
   readonly #links = new Map<string, PeerLink>();
@@ -150,6 +155,13 @@ export class NodeHeartbeats {
     const alive = [...this.#links.values()].filter((each) => each.peer === peer && each.isAlive(nowMs));
     const [newest] = alive.sort((left, right) => right.heardAtMs - left.heardAtMs);
     return newest?.peerUplinksUp;
+  }
+
+  /** Whether the peer's agent is heard, and says on every link that its uplinks work and its hardware predicts no failure. */
+  isPeerSound(peer: string): boolean {
+    const nowMs = monotonicMs();
+    const alive = [...this.#links.values()].filter((each) => each.peer === peer && each.isAlive(nowMs));
+    return alive.length > 0 && alive.every((each) => each.peerUplinksUp && each.isPeerHardwareSound);
   }
 
   async close(): Promise<void> {
@@ -274,6 +286,7 @@ export class NodeHeartbeats {
     peerLink.heardAtMs = monotonicMs();
     peerLink.peerUplinksUp = heartbeat.uplinksUp;
     if (heartbeat.tag === "ping") {
+      peerLink.isPeerHardwareSound = isHardwareSound(heartbeat.sequence);
       connection.sendUrgent([encodeNodeHeartbeat({ ...heartbeat, tag: "pong", uplinksUp: this.ownUplinksUp })]);
     } else {
       peerLink.rttMs.add(Math.max(0, peerLink.heardAtMs - heartbeat.sentAtMs));
@@ -292,7 +305,7 @@ export class NodeHeartbeats {
       encodeNodeHeartbeat({
         tag: "ping",
         uplinksUp: this.ownUplinksUp,
-        sequence: this.#sequence,
+        sequence: markSequence(this.#sequence, this.isOwnHardwareSound),
         sentAtMs: monotonicMs(),
       }),
     ]);

@@ -12,6 +12,8 @@
  *                                       # guests; while one is down, guests go to the peer if its uplinks are up
  *   metrics: { host: 0.0.0.0, port: 9443 }   # over mutual TLS; left out: only the unix socket RUN/agent.sock
  *   watchdogs: [{ host: 10.0.0.9, port: 7700 }]      # are told how the node is; left out: nobody is
+ *   hardware: { policy: Move, ignore: [disk/sdc] }   # default: Report, and no part is ignored; see docs/hardware.md
+ *   stateDirectory: /var/lib/twinrun    # what is known of the hardware outlives a boot there; default: the run directory
  *   traceDirectory: /var/log/twinrun    # left out: engines write no traces
  *   cacheDirectory: /var/cache/twinrun  # compiled code of the engine, saves 24 MiB per engine; default: RUN/.cache
  *   logLevel: info
@@ -30,6 +32,7 @@
  */
 import { z } from "zod";
 import { parseInput } from "./checked-input.ts";
+import { HARDWARE_POLICIES } from "./hardware-fault.ts";
 
 /** The value of `assignments` on a node of Kubernetes. */
 export const KUBERNETES = "kubernetes";
@@ -51,6 +54,14 @@ const tlsFiles = z.strictObject(
   {
     error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with certPath, keyPath and caPath"),
   },
+);
+
+const hardware = z.strictObject(
+  {
+    policy: z.enum(HARDWARE_POLICIES, "Report or Move").default("Report"),
+    ignore: z.array(text("a part such as disk/sdc"), "a list of parts").default([]),
+  },
+  { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with policy and ignore") },
 );
 
 const agentConfig = z
@@ -97,6 +108,7 @@ const agentConfig = z
           ),
         )
         .default([]),
+      hardware: hardware.prefault({}),
       metrics: endpoint.optional(),
       watchdogs: z.array(endpoint, "the list of watchdogs").max(4, "a list of up to 4 watchdogs").default([]),
       traceDirectory: text("a directory for traces").optional(),

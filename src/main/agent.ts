@@ -236,6 +236,12 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
     credentials,
     heartbeatPort: config.heartbeatPort,
     uplinks: config.uplinks,
+    hardware: {
+      stateDirectory: config.stateDirectory ?? runDirectory,
+      ignored: config.hardware.ignore,
+      // In a cluster the operator moves guests, by its own policy.
+      movesGuests: config.hardware.policy === "Move" && config.assignments !== KUBERNETES,
+    },
     metrics: config.metrics,
     watchdogs: config.watchdogs,
     stopTimeoutMs: config.stopTimeoutMs,

@@ -12,6 +12,9 @@
  * magic 0x5448. type 1 ping, 2 pong; 16 is added while an uplink of the sender is down. The answer to a ping is a pong with
  * the same sequence and the same sentAtMs, a time of the asker's own clock, so that nobody keeps a table and clocks of two
  * hosts never meet. Another version is refused with both named.
+ *
+ * The top bit of a ping's sequence is set while the sender's hardware predicts no failure. It is there because earlier releases
+ * refuse a type that they do not know, and only send a sequence back.
  */
 import { Failure } from "../lib/failure.ts";
 
@@ -20,6 +23,12 @@ export const NODE_HEARTBEAT_BYTES = 16;
 const MAGIC = 0x5448;
 const TYPES = ["ping", "pong"] as const;
 const UPLINK_DOWN = 16;
+const HARDWARE_SOUND = 2 ** 31;
+
+export const markSequence = (sequence: number, isSound: boolean): number =>
+  (sequence % HARDWARE_SOUND) + (isSound ? HARDWARE_SOUND : 0);
+
+export const isHardwareSound = (sequence: number): boolean => sequence >= HARDWARE_SOUND;
 
 export type NodeHeartbeat = {
   readonly tag: (typeof TYPES)[number];

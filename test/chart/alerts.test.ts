@@ -321,6 +321,32 @@ const ofOne: readonly OneAlert[] = [
     says: "Uplink eth0 of node-b is down: guests of this node move to their other nodes.",
   },
   {
+    alert: "TwinrunHardwareFailing",
+    series: {
+      [ofOperator("twinrun_node_hardware_fault", {
+        node: "node-a",
+        part: "disk/sda@Slot_04",
+        code: "DiskFailing",
+        predicts_loss: "true",
+      })]: begins,
+    },
+    labels: { node: "node-a", part: "disk/sda@Slot_04", code: "DiskFailing" },
+    says: "disk/sda@Slot_04 of node-a predicts a failure (DiskFailing).",
+  },
+  {
+    alert: "TwinrunHardwareDegraded",
+    series: {
+      [ofOperator("twinrun_node_hardware_fault", {
+        node: "node-a",
+        part: "power/AC0",
+        code: "PowerSupplyLost",
+        predicts_loss: "false",
+      })]: begins,
+    },
+    labels: { node: "node-a", part: "power/AC0", code: "PowerSupplyLost" },
+    says: "power/AC0 of node-a needs attention (PowerSupplyLost).",
+  },
+  {
     alert: "TwinrunTakeover",
     series: { [ofAgent("node-b", "twinrun_takeovers_total", { guest })]: begins },
     labels: { guest, node: "node-b" },

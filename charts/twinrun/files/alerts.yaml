@@ -81,6 +81,16 @@
   for: 1m
   severity: warning
   summary: "Uplink {{ $labels.uplink }} of {{ $labels.node }} is down: guests of this node move to their other nodes."
+- alert: TwinrunHardwareFailing
+  expr: max by (node, part, code) (twinrun_node_hardware_fault{predicts_loss="true"}) == 1
+  for: 0m
+  severity: critical
+  summary: "{{ $labels.part }} of {{ $labels.node }} predicts a failure ({{ $labels.code }})."
+- alert: TwinrunHardwareDegraded
+  expr: max by (node, part, code) (twinrun_node_hardware_fault{predicts_loss="false"}) == 1
+  for: 1m
+  severity: warning
+  summary: "{{ $labels.part }} of {{ $labels.node }} needs attention ({{ $labels.code }})."
 - alert: TwinrunTakeover
   expr: >-
     sum by (guest, node) (increase(twinrun_takeovers_total[10m])) > 0

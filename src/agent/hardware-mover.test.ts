@@ -1,0 +1,42 @@
+import { expect, test } from "@jest/globals";
+import { type HardwareFault } from "../api/hardware-fault.ts";
+import { isHardwareSound, markSequence } from "../protocol/node-heartbeat.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { type GuestStatus } from "./guest-runner.ts";
+import { HardwareMover } from "./hardware-mover.ts";
+
+const given = { movesGuests: true, predictsLoss: true, isPeerSound: true, inSync: "True" };
+
+test.each([
+  ["go one after the other, and are not asked again at once", {}, ["db", "web"]],
+  ["stay with the policy Report", { movesGuests: false }, []],
+  ["stay for a part that only needs a person", { predictsLoss: false }, []],
+  ["stay if the peer ails too", { isPeerSound: false }, []],
+  ["stay while they are not in sync", { inSync: "False" }, []],
+])("guests %s", (_what, difference, expected) => {
+  const { movesGuests, predictsLoss, isPeerSound, inSync } = { ...given, ...difference };
+  const asked: string[] = [];
+  const report = { role: "primary", conditions: [{ type: "InSync", status: inSync }] };
+  const runnerOf = (guest: string) => ({
+    readStatus: () => ({ peerNode: "b", report }) as unknown as GuestStatus,
+    requestSwitchover: async () => ({ accepted: asked.push(guest) < 0, message: "not now" }),
+  });
+  const heartbeats = { isOwnHardwareSound: true, isPeerSound: () => isPeerSound };
+  const mover = new HardwareMover({
+    movesGuests,
+    hardware: { faults: [{ part: "disk/sda", predictsLoss } as HardwareFault] },
+    runners: new Map(["db", "web"].map((guest) => [guest, runnerOf(guest)])),
+    heartbeats,
+    log: silentLog,
+  });
+  mover.check(0);
+  expect([heartbeats.isOwnHardwareSound, asked]).toEqual([!predictsLoss, []]);
+  [5_000, 10_000, 15_000].forEach((nowMs) => mover.check(nowMs));
+  expect(asked).toEqual(expected);
+});
+
+test("a ping says whether the hardware is sound, and one of an earlier release never does", () => {
+  const sequences = [markSequence(7, true), markSequence(0xffff_ffff, true), markSequence(0xffff_ffff, false), 7];
+  expect(sequences.map(isHardwareSound)).toEqual([true, true, false, false]);
+  expect(Math.max(...sequences)).toBe(0xffff_ffff);
+});

@@ -1,0 +1,73 @@
+/** Tells the peers whether this node's hardware is sound and, where the agent is to, hands guests over while it is not. */
+import { isTrue } from "../api/conditions.ts";
+import { chooseGuestToMove } from "../decide/hardware/hardware-hand-over.ts";
+import { monotonicMs } from "../telemetry/clock.ts";
+import { type Log } from "../telemetry/log.ts";
+import { type GuestRunner } from "./guest-runner.ts";
+import { type HardwareWatch } from "./hardware/hardware-watch.ts";
+import { type NodeHeartbeats } from "./node-heartbeat.ts";
+
+export type HardwareMoverOptions = {
+  readonly movesGuests: boolean;
+  readonly hardware: Pick<HardwareWatch, "faults">;
+  readonly runners: ReadonlyMap<string, Pick<GuestRunner, "readStatus" | "requestSwitchover">>;
+  readonly heartbeats: Pick<NodeHeartbeats, "isOwnHardwareSound" | "isPeerSound">;
+  readonly log: Log;
+};
+
+const CHECK_MS = 5_000;
+
+export class HardwareMover {
+  readonly #options: HardwareMoverOptions;
+  readonly #askedAtMs = new Map<string, number>();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(options: HardwareMoverOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    this.#timer = setInterval(() => {
+      this.check(monotonicMs());
+    }, CHECK_MS);
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  check(nowMs: number): void {
+    const { movesGuests, hardware, runners, heartbeats, log } = this.#options;
+    const fault = hardware.faults.find(({ predictsLoss }) => predictsLoss);
+    const wasSound = heartbeats.isOwnHardwareSound;
+    heartbeats.isOwnHardwareSound = fault === undefined;
+    // The peers learn of it first: both nodes may have overheated in the same moment.
+    if (fault === undefined || wasSound || !movesGuests) {
+      this.#askedAtMs.clear();
+      return;
+    }
+    const guest = chooseGuestToMove(
+      [...runners].map(([name, runner]) => {
+        const { peerNode, report } = runner.readStatus();
+        return {
+          guest: name,
+          isProtectedPrimary: report?.role === "primary" && isTrue(report.conditions, "InSync"),
+          isPeerSound: heartbeats.isPeerSound(peerNode),
+          askedBeforeMs: nowMs - (this.#askedAtMs.get(name) ?? -Infinity),
+        };
+      }),
+    );
+    if (guest !== undefined) {
+      this.#askedAtMs.set(guest, nowMs);
+      log.warn({ guest, part: fault.part }, "handing the guest over, for hardware of this node predicts a failure");
+      void this.#handOver(guest);
+    }
+  }
+
+  async #handOver(guest: string): Promise<void> {
+    const answer = await this.#options.runners.get(guest)?.requestSwitchover();
+    if (answer?.accepted === false) {
+      this.#options.log.warn({ guest }, `the hand-over was refused: ${answer.message}`);
+    }
+  }
+}
