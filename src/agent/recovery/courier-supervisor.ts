@@ -260,7 +260,8 @@ export class CourierSupervisor {
     }
     throw new Error(
       `the guest's disks on ${this.#options.node} hold a part of a return from its vault, so it is not booted from them: ` +
-        "keep its disaster recovery or put that back, and finish the return with `twinrun vault return` at the vault; " +
+        "keep its disaster recovery or put that back, and finish the return with `twinrun vault return` at the vault, or with " +
+        "`kubectl twinrun recovery return` in the cluster that runs the guest; " +
         `if the vault is lost, restore the disks and then delete ${mark.path} on that node`,
     );
   }
