@@ -35,6 +35,27 @@ test.each([
   expect(asked).toEqual(expected);
 });
 
+test("a host that a guest has fled from calls itself unsound for six hours after its prediction", async () => {
+  const hardware = { faults: [{ part: "temperature/cpu", predictsLoss: true } as HardwareFault] };
+  const report = { role: "primary", conditions: [{ type: "InSync", status: "True" }] };
+  const runner = {
+    readStatus: () => ({ peerNode: "b", report }) as unknown as GuestStatus,
+    requestSwitchover: async () => ({ accepted: true, message: "" }),
+  };
+  const heartbeats = { isOwnHardwareSound: false, isPeerSound: () => true };
+  const runners = new Map([["db", runner]]);
+  const mover = new HardwareMover({ movesGuests: true, hardware, runners, heartbeats, log: silentLog });
+  mover.check(0);
+  await new Promise((resolve) => setImmediate(resolve));
+  runners.clear();
+  mover.check(3_600_000);
+  hardware.faults = [];
+  mover.check(6.9 * 3_600_000);
+  expect(heartbeats.isOwnHardwareSound).toBe(false);
+  mover.check(7 * 3_600_000);
+  expect(heartbeats.isOwnHardwareSound).toBe(true);
+});
+
 test("a ping says whether the hardware is sound, and one of an earlier release never does", () => {
   const sequences = [markSequence(7, true), markSequence(0xffff_ffff, true), markSequence(0xffff_ffff, false), 7];
   expect(sequences.map(isHardwareSound)).toEqual([true, true, false, false]);

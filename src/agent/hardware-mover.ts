@@ -1,5 +1,6 @@
 /** Tells the peers whether this node's hardware is sound and, where the agent is to, hands guests over while it is not. */
 import { isTrue } from "../api/conditions.ts";
+import { NO_RETURN_MS } from "../decide/faults/hardware-faults.ts";
 import { chooseGuestToMove } from "../decide/hardware/hardware-hand-over.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
@@ -20,6 +21,8 @@ const CHECK_MS = 5_000;
 export class HardwareMover {
   readonly #options: HardwareMoverOptions;
   readonly #askedAtMs = new Map<string, number>();
+  /** Set when a guest flees, and put off while the prediction lasts. */
+  #unsoundUntilMs = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: HardwareMoverOptions) {
@@ -40,7 +43,11 @@ export class HardwareMover {
     const { movesGuests, hardware, runners, heartbeats, log } = this.#options;
     const fault = hardware.faults.find(({ predictsLoss }) => predictsLoss);
     const wasSound = heartbeats.isOwnHardwareSound;
-    heartbeats.isOwnHardwareSound = fault === undefined;
+    const isShunned = nowMs < this.#unsoundUntilMs;
+    if (isShunned && fault !== undefined) {
+      this.#unsoundUntilMs = nowMs + NO_RETURN_MS;
+    }
+    heartbeats.isOwnHardwareSound = fault === undefined && !isShunned;
     // The peers learn of it first: both nodes may have overheated in the same moment.
     if (fault === undefined || wasSound || !movesGuests) {
       this.#askedAtMs.clear();
@@ -60,14 +67,16 @@ export class HardwareMover {
     if (guest !== undefined) {
       this.#askedAtMs.set(guest, nowMs);
       log.warn({ guest, part: fault.part }, "handing the guest over, for hardware of this node predicts a failure");
-      void this.#handOver(guest);
+      void this.#handOver(guest, nowMs);
     }
   }
 
-  async #handOver(guest: string): Promise<void> {
+  async #handOver(guest: string, nowMs: number): Promise<void> {
     const answer = await this.#options.runners.get(guest)?.requestSwitchover();
     if (answer?.accepted === false) {
       this.#options.log.warn({ guest }, `the hand-over was refused: ${answer.message}`);
+    } else {
+      this.#unsoundUntilMs = nowMs + NO_RETURN_MS;
     }
   }
 }

@@ -18,7 +18,7 @@ import { findStranger, isReserved, mayHaveGuest, mayRestart, planAdoption, sayRe
 import { type PartialPlan, planCreation } from "./creation.ts";
 import { findAnySource, findSource, type GuestSource, type SourceChoice } from "./guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, sayPairLost } from "./guest/lost-pair.ts";
-import { isStandbyShunned } from "./pair/ailing-nodes.ts";
+import { isAilingSide, isStandbyShunned, listAilingNodes } from "./pair/ailing-nodes.ts";
 import { findWhyToFollow, type Group, listNodesBeside, viewGroup } from "./pair/guest-group.ts";
 import { planDrainCancelled } from "./sides/cancelled-drain.ts";
 import { planMarks } from "./sides/marks.ts";
@@ -314,7 +314,15 @@ function findSubstitute(
 }
 
 const findReplacement = (subject: Subject, view: PairView, { wish }: Work): Replacement | undefined =>
-  findOtherPlace(subject, view, (side) => wish?.tag === "giveUp" || isGivenUp(subject.observed, view, side));
+  findOtherPlace(subject, view, (side) => wish?.tag === "giveUp" || isGivenUp(subject.observed, view, side)) ??
+  findSounderPlace(subject, view);
+
+/** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
+function findSounderPlace(subject: Subject, view: PairView): Replacement | undefined {
+  const { observed } = subject;
+  const lost = findReplaceable(view, (side) => !view.isInSync && isAilingSide(observed, side));
+  return lost && findPlaceWithout(subject, view, lost, listAilingNodes(observed, view));
+}
 
 function findOtherPlace(
   subject: Subject,
@@ -325,7 +333,19 @@ function findOtherPlace(
   return lost === undefined ? undefined : findPlaceFor(subject, view, lost);
 }
 
+/** A standby on a node that ails is better than none. */
 function findPlaceFor(subject: Subject, view: PairView, lost: PairSide): Replacement | undefined {
+  const ailing = listAilingNodes(subject.observed, view);
+  const sound = ailing.length === 0 ? undefined : findPlaceWithout(subject, view, lost, ailing);
+  return sound ?? findPlaceWithout(subject, view, lost, []);
+}
+
+function findPlaceWithout(
+  subject: Subject,
+  view: PairView,
+  lost: PairSide,
+  shunned: readonly string[],
+): Replacement | undefined {
   const { observed } = subject;
   if (observed.protectedVm.spec.failover.reprotect === "Manual") {
     return undefined;
@@ -340,7 +360,7 @@ function findPlaceFor(subject: Subject, view: PairView, lost: PairSide): Replace
     group: group && beside && { name: group.name, nodes: beside, first: "" },
     fullLinks: new Map(),
   });
-  const node = decideReplacement(input, places, view.notes.machine);
+  const node = decideReplacement(input, places, view.notes.machine, shunned);
   const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.stays, node.metadata.name]);
   return node === undefined || port === undefined ? undefined : { lost, node, port };
 }

@@ -23,9 +23,10 @@ export async function readMemoryModules(root: string): Readings {
 async function readErrors(id: string, slot: string | undefined, pathOf: (kind: string) => string): Readings {
   const corrected = await readSysNumber(pathOf("ce"));
   const uncorrected = await readSysNumber(pathOf("ue"));
+  const part = namePart("memory", id, slot);
   return corrected === undefined || uncorrected === undefined
-    ? []
-    : [{ kind: "memory", id, part: namePart("memory", id, slot), counts: { corrected, uncorrected } }];
+    ? [{ kind: "unread", id, part }]
+    : [{ kind: "memory", id, part, counts: { corrected, uncorrected } }];
 }
 
 /** Bridges, bonds and the interfaces of pods have no cable, and a node may have hundreds of them. */
@@ -107,12 +108,13 @@ const isPlausible = (celsius: number): boolean => celsius > 0 && celsius < 127;
 async function readTemperature(channel: Channel): Readings {
   const { id, label } = channel;
   const criticalCelsius = ((await readValue(channel, "crit")) ?? 0) / 1_000;
+  const part = namePart("temperature", id, label);
   if (!isPlausible(criticalCelsius)) {
-    return [];
+    return [{ kind: "unread", id, part }];
   }
   const input = ((await readValue(channel, "input")) ?? 0) / 1_000;
   const celsius = isPlausible(input) && (await readValue(channel, "fault")) !== 1 ? input : undefined;
-  return [{ kind: "temperature", id, part: namePart("temperature", id, label), celsius, criticalCelsius }];
+  return [{ kind: "temperature", id, part, celsius, criticalCelsius }];
 }
 
 async function readFan(channel: Channel): Readings {
@@ -123,10 +125,12 @@ async function readFan(channel: Channel): Readings {
   return [{ kind: "fan", id, part: namePart("fan", id, label), rpm, hasAlarm: alarms.includes(1), isOff }];
 }
 
-/** A supply that was pulled does not answer, which counts as no input. */
+/** A supply that does not answer may have been pulled, but its bus may as well be busy with the BMC. */
 async function readSupplyInput(channel: Channel): Readings {
-  const hasInput = ((await readValue(channel, "input")) ?? 0) > 0 && (await readValue(channel, "lcrit_alarm")) !== 1;
-  return channel.isAsleep ? [] : [{ kind: "power", id: channel.id, part: namePart("power", channel.id), hasInput }];
+  const { id } = channel;
+  const part = namePart("power", id);
+  const input = (await readValue(channel, "lcrit_alarm")) === 1 ? 0 : await readValue(channel, "input");
+  return [input === undefined ? { kind: "unread", id, part } : { kind: "power", id, part, hasInput: input > 0 }];
 }
 
 export async function readPowerSupplies(root: string): Readings {
@@ -135,9 +139,17 @@ export async function readPowerSupplies(root: string): Readings {
     const part = namePart("power", id);
     const type = await readSysText(supplies, id, "type");
     if (type === "UPS") {
-      return [{ kind: "ups", id, part, isDischarging: (await readSysText(supplies, id, "status")) === "Discharging" }];
+      const status = await readSysText(supplies, id, "status");
+      return [
+        status === undefined
+          ? { kind: "unread", id, part }
+          : { kind: "ups", id, part, isDischarging: status === "Discharging" },
+      ];
     }
-    const online = type === "Mains" ? await readSysNumber(supplies, id, "online") : undefined;
-    return online === undefined ? [] : [{ kind: "power", id, part, hasInput: online > 0 }];
+    if (type !== "Mains") {
+      return [];
+    }
+    const online = await readSysNumber(supplies, id, "online");
+    return online === undefined ? [{ kind: "unread", id, part }] : [{ kind: "power", id, part, hasInput: online > 0 }];
   });
 }

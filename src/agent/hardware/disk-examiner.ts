@@ -2,23 +2,12 @@
  * Asks disks for their own health with smartctl, for that takes an ioctl. One disk at a time and each once an hour: the question
  * holds up a disk's queue for a moment, and what it tells of develops over days.
  */
-import { execFile } from "node:child_process";
 import { type SmartHealth } from "../../decide/hardware/part-readings.ts";
 import { parseSmartReport } from "../../decide/hardware/smart-report.ts";
+import { type RunSmartctl } from "./smartctl.ts";
 import { type LocalDisk } from "./storage-parts.ts";
 
-/** Resolves with what smartctl has printed; with nothing if it is not installed, or was ended for taking too long. */
-export type RunSmartctl = (args: readonly string[]) => Promise<string>;
-
 const ASK_EVERY_MS = 3_600_000;
-const LIMIT_MS = 20_000;
-
-export const runSmartctl: RunSmartctl = (args) =>
-  new Promise((resolve) => {
-    execFile("smartctl", args, { timeout: LIMIT_MS, killSignal: "SIGKILL" }, (_error, stdout) => {
-      resolve(stdout);
-    });
-  });
 
 type Asked = { readonly atMs: number; readonly health: SmartHealth | undefined };
 

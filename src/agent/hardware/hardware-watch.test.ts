@@ -145,6 +145,60 @@ describe("disks", () => {
     expect(await lookAfterCalm(watch)).toEqual([]);
   });
 
+  test("an answer without counts neither makes old errors new nor forgets new ones", async () => {
+    const bare = JSON.stringify({ smart_status: { passed: true } });
+    let answer = bare;
+    const watch = open({ smartctl: async () => answer });
+    for (answer of [bare, ata(true), bare, ata(true)]) {
+      expect(await look(watch, HOUR_MS)).toEqual([]);
+    }
+    for (answer of [ata(true, { 187: 4 }), bare]) {
+      expect(await lookAfterCalm(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
+    }
+  });
+
+  test.each([
+    [0x0b, []],
+    [0x5d, [`${part} DiskFailing`]],
+  ])("a SCSI disk with the sense code %d", async (asc, expected) => {
+    const answer = JSON.stringify({ smart_status: { passed: false, scsi: { asc } } });
+    expect(await look(open({ smartctl: async () => answer }))).toEqual(expected);
+  });
+
+  test("what else is packed into a raw value does not count", async () => {
+    const raw = { value: 0, string: "0 (0 0)" };
+    const table = [{ id: 187, name: "Reported_Uncorrect", raw }];
+    const smartctl = async () => JSON.stringify({ smart_status: { passed: true }, ata_smart_attributes: { table } });
+    const watch = open({ smartctl });
+    await look(watch);
+    Object.assign(raw, { value: 65_536, string: "0 (0 1)" });
+    expect(await look(watch, HOUR_MS)).toEqual([]);
+  });
+
+  test("a failing disk that drops off the bus fails until another has its bay, whose name has no serial number", async () => {
+    const watch = open({ smartctl: async (args) => ata(!args.includes("/dev/sda")) });
+    await look(watch);
+    rmSync(join(directory, "sys/block/sda"), { recursive: true });
+    expect(await lookAfterCalm(watch)).toEqual([`${part} DiskFailing`]);
+    put("block/sdb/device", { vendor: "ATA", wwid: "naa.2", "enclosure_device:Slot 04,Z2/slot": 4 });
+    expect(await lookAfterCalm(watch)).toEqual([]);
+  });
+
+  test("two failing disks of a mirror do not cover each other", async () => {
+    put("block/sdb/device", { vendor: "ATA", wwid: "naa.2" });
+    put("block/md0/md", { ...array, "dev-sda1/state": "in_sync", "dev-sdb1/state": "in_sync" });
+    const watch = open({ smartctl: async () => ata(false) });
+    expect(await look(watch, 0, 4)).toEqual([`${part} DiskFailing`, "disk/sdb DiskFailing"]);
+  });
+
+  test("an array whose state cannot be read stays as it was", async () => {
+    put("block/md0/md", { ...array, degraded: 1 });
+    const watch = open();
+    await look(watch);
+    rmSync(join(directory, "sys/block/md0/md/array_state"));
+    expect(await lookAfterCalm(watch)).toEqual(["raid/md0 RaidDegraded"]);
+  });
+
   test.each([
     [{ critical_warning: 0, percentage_used: 99 }, []],
     [{ critical_warning: 2 }, []],
@@ -213,6 +267,17 @@ describe("sensors, power and ports", () => {
     expect(await lookAfterCalm(watch)).toEqual([`${cpu} Overheating`]);
     put(chip, { temp1_input: 89_000 });
     expect(await lookAfterCalm(watch)).toEqual([]);
+  });
+
+  test("a limit or an input that cannot be read changes nothing", async () => {
+    putCpu();
+    put(chip, { in1_label: "vin", in1_input: 230_000 });
+    const watch = open();
+    await look(watch);
+    put(chip, { temp1_input: 100_000 });
+    await look(watch);
+    put(chip, { temp1_crit: "", in1_input: "" });
+    expect(await lookAfterCalm(watch)).toEqual([`${cpu} Overheating`]);
   });
 
   test("what never worked raises nothing; what stops does, and predicts no loss", async () => {

@@ -10,6 +10,7 @@ import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { sayHardwareFault } from "../../decide/faults/hardware-faults.ts";
 import {
   type HardwareState,
+  isFailingDisk,
   isUnreadPart,
   listPartFaults,
   parseHardwareState,
@@ -20,8 +21,9 @@ import { type Log } from "../../telemetry/log.ts";
 import { firstWithin } from "../../telemetry/sleep.ts";
 import { readStateFile } from "../state-file.ts";
 import { readMemoryModules, readPorts, readPowerSupplies, readSensors } from "./board-parts.ts";
-import { DiskExaminer, runSmartctl, type RunSmartctl } from "./disk-examiner.ts";
+import { DiskExaminer } from "./disk-examiner.ts";
 import { type HardwareFigures, writeHardwareMetrics } from "./hardware-metrics.ts";
+import { runSmartctl, type RunSmartctl } from "./smartctl.ts";
 import { isCoveredByRaid, listLocalDisks, readArrays } from "./storage-parts.ts";
 import { readSysText } from "./sys-files.ts";
 
@@ -137,8 +139,7 @@ export class HardwareWatch {
       case "memory":
         return readMemoryModules(sysRoot);
       case "raid":
-        this.#arrays = await readArrays(sysRoot);
-        return this.#arrays;
+        return this.#readArrays(sysRoot);
       case "disks":
         return this.#readDisks(sysRoot, nowMs);
       case "ports":
@@ -150,16 +151,25 @@ export class HardwareWatch {
     }
   }
 
+  async #readArrays(sysRoot: string): Promise<readonly PartReading[]> {
+    const read = await readArrays(sysRoot);
+    this.#arrays = read.map((array) =>
+      array.kind === "unread" ? (this.#arrays.find(({ id }) => id === array.id) ?? array) : array,
+    );
+    return read;
+  }
+
   /** What the disks answer now is judged with the next reading. */
   async #readDisks(sysRoot: string, nowMs: number): Promise<readonly PartReading[]> {
     const disks = await listLocalDisks(sysRoot);
     void this.#examiner.examine(disks, nowMs);
+    const failing = disks.filter(({ id }) => isFailingDisk(this.#state, id)).map(({ name }) => name);
     return disks.map((disk) => ({
       kind: "disk",
       id: disk.id,
       part: disk.part,
       health: this.#examiner.read(disk),
-      isCovered: isCoveredByRaid(disk.name, this.#arrays),
+      isCovered: isCoveredByRaid(disk.name, this.#arrays, failing),
     }));
   }
 

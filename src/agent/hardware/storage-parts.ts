@@ -13,8 +13,6 @@ export type LocalDisk = {
   readonly isAsleep: boolean;
 };
 
-type Raid = Extract<PartReading, { readonly kind: "raid" }>;
-
 /** Disks that a hypervisor or a cloud makes up have no health of their own. */
 const MADE_UP = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
 /** Nor is it for this node to ask those behind iSCSI, Fibre Channel, USB or virtio. */
@@ -53,10 +51,13 @@ async function readNvmeDisk(root: string, name: string): Promise<readonly LocalD
 /** `sda` of `sda2`, `nvme0` of `nvme0n1p2`. */
 const diskOf = (member: string): string => /^(sd[a-z]+|nvme\d+)/.exec(member)?.[0] ?? member;
 
-export async function readArrays(root: string): Promise<readonly Raid[]> {
-  return readEach(await listSys(join(root, "block"), /^md/), async (id): Promise<readonly Raid[]> => {
+export async function readArrays(root: string): Promise<readonly PartReading[]> {
+  return readEach(await listSys(join(root, "block"), /^md/), async (id): Promise<readonly PartReading[]> => {
     const md = join(root, "block", id, "md");
-    const state = (await readSysText(md, "array_state")) ?? "clear";
+    const state = await readSysText(md, "array_state");
+    if (state === undefined) {
+      return [{ kind: "unread", id, part: namePart("raid", id) }];
+    }
     if (state === "clear" || state === "inactive") {
       return [];
     }
@@ -83,14 +84,17 @@ export async function readArrays(root: string): Promise<readonly Raid[]> {
   });
 }
 
-/** Whether every array that has the disk can do without it, or does so already. */
-export function isCoveredByRaid(disk: string, readings: readonly PartReading[]): boolean {
-  const verdicts = readings.flatMap((array) =>
-    array.kind === "raid"
-      ? array.members
-          .filter(({ name }) => diskOf(name) === disk)
-          .map(({ isFaulty }) => isFaulty || countSpareMembers(array) > 0)
-      : [],
-  );
+/** Whether every array that has the disk can do without it and without the other `failing` disks, or does without it already. */
+export function isCoveredByRaid(disk: string, readings: readonly PartReading[], failing: readonly string[]): boolean {
+  const others = failing.filter((name) => name !== disk);
+  const verdicts = readings.flatMap((array) => {
+    if (array.kind !== "raid") {
+      return [];
+    }
+    const doomed = array.members.filter(({ name, isFaulty }) => !isFaulty && others.includes(diskOf(name)));
+    return array.members
+      .filter(({ name }) => diskOf(name) === disk)
+      .map(({ isFaulty }) => isFaulty || countSpareMembers(array) > doomed.length);
+  });
   return verdicts.length > 0 && verdicts.every(Boolean);
 }

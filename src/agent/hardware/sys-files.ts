@@ -45,7 +45,8 @@ export const isSuspended = async (device: string): Promise<boolean> =>
 export async function findSlot(root: string, device: string, withPci: boolean): Promise<string | undefined> {
   const [bay] = await listSys(device, /^enclosure_device:/);
   if (bay !== undefined || !withPci) {
-    return bay?.slice("enclosure_device:".length);
+    // Some enclosures put the serial number of the disk behind a comma, and that must not leave in a notice.
+    return bay?.slice("enclosure_device:".length).split(",")[0];
   }
   const address = (await resolveSys(device))?.match(/[\da-f]{4,}:[\da-f]{2}:[\da-f]{2}[.]\d/g)?.at(-1);
   if (address === undefined) {

@@ -39,6 +39,8 @@ export type GuestNotes = {
   readonly claims?: Readonly<Record<string, Readonly<Record<string, string>>>> | undefined;
   /** The last takeover, and when an operator first saw it; see thaw.ts. */
   readonly takeover?: { readonly term: number; readonly seenAt: string } | undefined;
+  /** Nodes that the guest or its standby has left while they predicted a failure, and when; see ailing-nodes.ts. */
+  readonly fled?: Readonly<Record<string, string>> | undefined;
   /** Claims of CDs and read-only disks that could not be fetched and are to be made empty; see fetch-notes.ts. */
   readonly unfetched?: readonly string[] | undefined;
   /** Disks that have an address to be fetched from, and are empty on a side all the same. Doctor warns of them. */
@@ -73,6 +75,7 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     virtualMachineUid: readText(parsed, "virtualMachineUid"),
     claims: parseClaims(readObject(parsed, "claims")),
     takeover: parseTakeover(parsed),
+    fled: parseFled(readObject(parsed, "fled")),
     unfetched: readTexts(readPath(parsed, "unfetched")),
     blank: readTexts(readPath(parsed, "blank")),
   };
@@ -81,6 +84,11 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
 function parseTakeover(parsed: unknown): GuestNotes["takeover"] {
   const [term, seenAt] = [readPath(parsed, "takeover", "term"), readText(parsed, "takeover", "seenAt")];
   return typeof term === "number" && seenAt !== undefined ? { term, seenAt } : undefined;
+}
+
+function parseFled(fled: Json): GuestNotes["fled"] {
+  const entries = Object.entries(fled).filter((entry): entry is [string, string] => typeof entry[1] === "string");
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
 function parseClaims(claims: Json): GuestNotes["claims"] {

@@ -8,15 +8,17 @@ import { encodeTime } from "../../lib/encode-time.ts";
 import { HARDWARE_CODES, isIgnoredPart, rankHardwareFaults } from "../faults/hardware-faults.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
 
-/** The kernel hangs, has given a file system up, or the firmware reports a fatal error: none of them passes by itself. */
-const PREDICTING = ["KernelDeadlock", "ReadonlyFilesystem", "XfsShutdown", "CperHardwareErrorFatal"];
+/** The kernel hangs, or the firmware reports a fatal error: neither passes by itself. */
+const PREDICTING = ["KernelDeadlock", "CperHardwareErrorFatal"];
+/** These are set for any mount, also for the volume of another pod, and stay set. */
+const OF_ANY_MOUNT = ["ReadonlyFilesystem", "XfsShutdown"];
 /** Its other conditions, and those of plugins that are named in the same way. */
 const OTHERS = /^(Frequent|Corrupt)\w{1,80}$|^\w{1,80}(Problem|Unhealthy)$/;
 
 const IGNORED_MAX = 32;
 
 export const isNodeProblem = ({ type, status }: { readonly type: string; readonly status: string }): boolean =>
-  status === "True" && (PREDICTING.includes(type) || OTHERS.test(type));
+  status === "True" && (PREDICTING.includes(type) || OF_ANY_MOUNT.includes(type) || OTHERS.test(type));
 
 export function readIgnoredParts(node: Pick<ClusterNode, "metadata"> | undefined): readonly string[] {
   const names = (node?.metadata.annotations?.[IGNORE_HARDWARE_ANNOTATION] ?? "").split(",").map((name) => name.trim());

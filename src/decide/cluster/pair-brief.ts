@@ -1,5 +1,6 @@
 /** A pair in a few words, for whoever has to do with another one. */
 import { type GuestPairSpec, type GuestPairStatus } from "../../api/guest-pair.ts";
+import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { isGoing, type ObjectName, type PairReport, type Vmi } from "./cluster-objects.ts";
 import { parseNotes } from "./guest-notes.ts";
 import { findLack, findLackToMove } from "./hand-over-needs.ts";
@@ -19,6 +20,8 @@ export type PairBrief = {
   readonly lacks: string | undefined;
   readonly lacksToMove: string | undefined;
   readonly turnAt: string | undefined;
+  /** What the agents of its nodes say of their hardware. */
+  readonly hardwareFaults?: readonly HardwareFault[];
 };
 
 /** The protocol version that is assumed for an agent that reports none. */
@@ -54,8 +57,12 @@ export function summarizePair(pair: PairLike, findVmi: FindVmi = () => undefined
       latest.find((report) => report !== primary),
     ),
     turnAt: parseNotes(pair)?.turnAt,
+    hardwareFaults: listReportedHardware(pair),
   };
 }
+
+const listReportedHardware = ({ status }: PairLike): readonly HardwareFault[] =>
+  (status?.sides ?? []).flatMap(({ hardwareFaults }) => hardwareFaults ?? []);
 
 /** The newest reports. Reports of earlier terms do not count. */
 export function listLatest({ status }: PairLike): readonly PairReport[] {

@@ -26,6 +26,12 @@ export const HARDWARE_CODES = {
 
 export type HardwareCode = keyof typeof HARDWARE_CODES;
 
+/**
+ * For so long a guest does not flee back to a node that it has fled from. Its own load may be what overheats a node, which then
+ * is well again five minutes after it has left.
+ */
+export const NO_RETURN_MS = 6 * 3_600_000;
+
 const COMPONENT_PREFIX = "hardware/";
 
 /** Undefined for a component that is no hardware. */
@@ -51,13 +57,23 @@ export const sayOutlook = (predictsLoss: boolean): string => (predictsLoss ? "pr
 export const isIgnoredPart = (part: string, ignored: readonly string[]): boolean =>
   ignored.some((name) => part === name || part.startsWith(`${name}/`) || part.startsWith(`${name}@`));
 
-/** The gravest come first, so that a limit never cuts them off. */
-export const rankHardwareFaults = (faults: readonly HardwareFault[]): readonly HardwareFault[] =>
-  faults
-    .toSorted(
-      (one, other) => Number(other.predictsLoss) - Number(one.predictsLoss) || one.part.localeCompare(other.part),
-    )
-    .slice(0, HARDWARE_FAULTS_MAX);
+const kindOf = ({ part }: HardwareFault): string | undefined => part.split("/")[0];
+
+/**
+ * The gravest come first. Of too many, the gravest of each kind of part stays before any other: the agent does not know what the
+ * operator ignores, and a row of ignored fans must not hide a power supply.
+ */
+export function rankHardwareFaults(
+  faults: readonly HardwareFault[],
+  max = HARDWARE_FAULTS_MAX,
+): readonly HardwareFault[] {
+  const ranked = faults.toSorted(
+    (one, other) => Number(other.predictsLoss) - Number(one.predictsLoss) || one.part.localeCompare(other.part),
+  );
+  const firsts = ranked.filter((fault) => ranked.find((other) => kindOf(other) === kindOf(fault)) === fault);
+  const kept = [...new Set([...firsts, ...ranked])].slice(0, max);
+  return kept.toSorted((one, other) => ranked.indexOf(one) - ranked.indexOf(other));
+}
 
 /** As a fault record like any other. It has no incidents: a part that ails has not cost a copy, so nothing is isolated for it. */
 export function toFaultRecord({ part, predictsLoss, since, ...rest }: HardwareFault): FaultStatus {

@@ -1,6 +1,6 @@
 /**
  * Which guests an agent hands over by itself because its hardware predicts a failure: on plain hosts, where no operator does. A
- * guest goes only to a peer that says that it predicts none, so it never goes back and forth.
+ * guest goes only to a peer that says that it predicts none, and from which no guest has fled lately.
  */
 export type GuestOnHardware = {
   readonly guest: string;

@@ -3,7 +3,8 @@
  *
  *   sound --a sign--> suspected --the same sign in the next reading--> faulty --five minutes without it--> sound
  *
- * A part that could not be read stays as it was: no news is not good news. A part that is gone was taken out, and its fault ends.
+ * A part that could not be read stays as it was: no news is not good news. A part that is gone was taken out, and its fault ends;
+ * but a failing disk may have dropped off the bus, so its fault stays until another disk has its name or slot.
  */
 import { z } from "zod";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
@@ -56,21 +57,37 @@ function stepSource(before: HardwareState, read: readonly PartReading[], moment:
   const byId = new Map(before.map((known) => [known.id, known]));
   // A disk with two paths to it is there twice.
   const present = new Map(read.map((reading) => [reading.id, reading]));
-  const gone = before.filter(({ id }) => !present.has(id)).map((known) => settlePart(known, undefined, moment.nowMs));
+  const gone = before
+    .filter(({ id }) => !present.has(id))
+    .map((known) => (hasDroppedOff(known, read) ? known : settlePart(known, undefined, moment.nowMs)));
   return [
     ...[...present.values()].flatMap((reading) => stepPart(byId.get(reading.id), reading, moment) ?? []),
     ...gone.filter(({ fault }) => fault !== undefined),
   ];
 }
 
+function hasDroppedOff({ part, fault }: KnownPart, read: readonly PartReading[]): boolean {
+  const [name, slot] = part.split("@");
+  const isInItsPlace = (other: PartReading): boolean => {
+    const [otherName, otherSlot] = other.part.split("@");
+    return otherName === name || (slot !== undefined && otherSlot === slot);
+  };
+  return fault?.code === "DiskFailing" && !read.some(isInItsPlace);
+}
+
+/** Whether the disk fails, whatever its arrays make of that. */
+export const isFailingDisk = (state: HardwareState, id: string): boolean =>
+  state.some((known) => known.id === id && ["DiskFailing", "RaidMemberFailing"].includes(known.suspected ?? ""));
+
 export const isUnreadPart = (reading: PartReading): boolean =>
+  reading.kind === "unread" ||
   (reading.kind === "disk" && reading.health === undefined) ||
   (reading.kind === "temperature" && reading.celsius === undefined) ||
   (reading.kind === "fan" && reading.rpm === undefined && !reading.hasAlarm);
 
 function stepPart(known: KnownPart | undefined, reading: PartReading, moment: SourceMoment): KnownPart | undefined {
   const { id, part } = reading;
-  if (isUnreadPart(reading)) {
+  if (reading.kind === "unread" || isUnreadPart(reading)) {
     return known && { ...known, part };
   }
   const { source, bootId, nowMs } = moment;
@@ -85,7 +102,7 @@ function stepTallies(known: KnownPart | undefined, reading: PartReading, moment:
   if (reading.kind !== "memory" && reading.kind !== "disk" && reading.kind !== "port") {
     return {};
   }
-  const counts: Readonly<Record<string, number>> =
+  const counts: Readonly<Record<string, number | undefined>> =
     reading.kind === "disk" ? (reading.health?.counts ?? {}) : reading.counts;
   const shared = {
     windowMs: TALLY_WINDOWS_MS[reading.kind],
@@ -94,7 +111,11 @@ function stepTallies(known: KnownPart | undefined, reading: PartReading, moment:
     nowMs: moment.nowMs,
   };
   return Object.fromEntries(
-    Object.entries(counts).map(([name, value]) => [name, stepTally(known?.tallies[name], { ...shared, value })]),
+    Object.entries(counts).flatMap(([name, count]) => {
+      const before = known?.tallies[name];
+      const value = count ?? before?.last;
+      return value === undefined ? [] : [[name, stepTally(before, { ...shared, value })] as const];
+    }),
   );
 }
 

@@ -17,7 +17,7 @@ export type SmartHealth = {
   readonly verdict: string | undefined;
   readonly usedPercent: number | undefined;
   /** Over the life of the disk. */
-  readonly counts: { readonly uncorrected: number; readonly remapped: number };
+  readonly counts: { readonly uncorrected: number | undefined; readonly remapped: number | undefined };
 };
 
 export type RaidReading = {
@@ -29,7 +29,7 @@ export type RaidReading = {
   readonly members: readonly { readonly name: string; readonly isFaulty: boolean; readonly disk: string }[];
 };
 
-export type PartReading = Named &
+export type MeasuredPart = Named &
   (
     | { readonly kind: "memory"; readonly counts: { readonly corrected: number; readonly uncorrected: number } }
     /** `isCovered`: the disk is a member of arrays that can all do without it. */
@@ -47,6 +47,9 @@ export type PartReading = Named &
     | { readonly kind: "power"; readonly hasInput: boolean }
     | { readonly kind: "ups"; readonly isDischarging: boolean }
   );
+
+/** `unread`: the part is there, but does not answer. */
+export type PartReading = MeasuredPart | (Named & { readonly kind: "unread" });
 
 /** A source that did not answer is left out. */
 export type HardwareReadings = Readonly<Partial<Record<HardwareSource, readonly PartReading[]>>>;

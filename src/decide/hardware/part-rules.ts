@@ -1,6 +1,6 @@
 /** What one reading of a part means. Each threshold has its reason beside it; docs/hardware.md has them for users. */
 import { type HardwareCode } from "../faults/hardware-faults.ts";
-import { countSpareMembers, type PartReading } from "./part-readings.ts";
+import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
 
 export type PartSign = { readonly code: HardwareCode; readonly message: string };
 
@@ -13,7 +13,7 @@ export type PartPast = {
   readonly code: string | undefined;
 };
 
-type Of<Kind extends PartReading["kind"]> = Extract<PartReading, { readonly kind: Kind }>;
+type Of<Kind extends MeasuredPart["kind"]> = Extract<MeasuredPart, { readonly kind: Kind }>;
 
 const HOUR_MS = 3_600_000;
 /** Memory: the window of mcelog. Disks: field studies give the risk for the 60 days after a first error. */
@@ -30,7 +30,7 @@ const CARRIER_CHANGES = 20;
 /** Sensors of chips are exact to a few degrees, and a change of load moves them by as much. */
 const MARGIN_CELSIUS = 5;
 
-export function judgePart(reading: PartReading, past: PartPast): PartSign | undefined {
+export function judgePart(reading: MeasuredPart, past: PartPast): PartSign | undefined {
   switch (reading.kind) {
     case "memory":
       return judgeMemory(past);
@@ -52,7 +52,7 @@ export function judgePart(reading: PartReading, past: PartPast): PartSign | unde
 }
 
 /** Whether this reading proves that the part is there and works. */
-export function isSoundPart(reading: PartReading): boolean {
+export function isSoundPart(reading: MeasuredPart): boolean {
   switch (reading.kind) {
     case "raid":
       return reading.missingCount === 0;

@@ -10,6 +10,8 @@ const NVME_WARNINGS = [
   [0x10, "the backup of its volatile memory has failed"],
 ] as const;
 const NVME_LOG = "nvme_smart_health_information_log";
+/** The sense code of warnings, as of temperature. smartctl calls the check failed for them too. */
+const SCSI_WARNING = 0x0b;
 
 /**
  * Undefined if the disk said nothing of its health: it sleeps, has no SMART, or could not be opened. The exit status of smartctl is
@@ -49,20 +51,28 @@ function readCount(value: unknown, ...path: readonly string[]): number | undefin
   return typeof found === "number" ? found : undefined;
 }
 
-const sum = (counts: readonly (number | undefined)[]): number =>
-  counts.reduce<number>((total, count) => total + (count ?? 0), 0);
+/** A count that the answer lacks is not 0: with the next whole answer, all errors of the disk's life would look new. */
+const sum = (counts: readonly (number | undefined)[]): number | undefined =>
+  counts.reduce((total, count) => (count === undefined ? total : (total ?? 0) + count), undefined);
 
 /** Some vendors count other things under these numbers, and smartctl then gives the attribute another name. */
 const listRaw = (report: unknown, ids: readonly number[]): readonly (number | undefined)[] =>
   readObjects(report, "ata_smart_attributes", "table")
     .filter((row) => ids.includes(readCount(row, "id") ?? 0))
     .filter((row) => /Realloc|Uncorr|Pending/i.test(readText(row, "name") ?? ""))
-    .map((row) => readCount(row, "raw", "value"));
+    .map(readRaw);
+
+/** Vendors pack several numbers into `value`. The text begins with the one that the attribute is named for. */
+function readRaw(row: unknown): number | undefined {
+  const leading = /^(0x[\da-f]+|\d+)/.exec(readText(row, "raw", "string") ?? "")?.[0];
+  return leading === undefined ? readCount(row, "raw", "value") : Number(leading);
+}
 
 function findVerdict(report: unknown, isPassed: boolean): string | undefined {
   const warning = readCount(report, NVME_LOG, "critical_warning");
   if (warning !== undefined) {
     return NVME_WARNINGS.find(([bit]) => (warning & bit) !== 0)?.[1];
   }
-  return isPassed ? undefined : "it fails its own check of health";
+  const isOnlyWarned = readCount(report, "smart_status", "scsi", "asc") === SCSI_WARNING;
+  return isPassed || isOnlyWarned ? undefined : "it fails its own check of health";
 }

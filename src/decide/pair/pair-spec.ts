@@ -13,6 +13,7 @@ import { hasJson, isSameJson } from "../../lib/json-merge.ts";
 import { type ClusterNode } from "../cluster/cluster-objects.ts";
 import { listIsolatedLinks } from "../faults/component-faults.ts";
 import { findFreePort } from "../cluster/engine-ports.ts";
+import { planFledNote } from "./ailing-nodes.ts";
 import { planGroupNote, viewGroup } from "./guest-group.ts";
 import { type GuestNotes, encodeNotes, NOTES_ANNOTATION } from "../cluster/guest-notes.ts";
 import { sideMark, sideName } from "../cluster/guest-names.ts";
@@ -189,6 +190,7 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
       virtualMachineUid: readMachineUid(subject),
       claims,
       takeover: planTakeoverNote(view, subject.observed.nowMs),
+      fled: planFledNote(subject.observed, view, rolePlan, replacement?.lost),
       ...planFetchNotes(subject.observed, subject.source, view),
     },
     failoverFrom: rolePlan.failoverFrom,

@@ -132,11 +132,12 @@ export function decideReplacement(
   input: PlacementInput,
   { lost, stays }: { readonly lost: string; readonly stays: string },
   machine: MachineModel,
+  shunned: readonly string[] = [],
 ): ClusterNode | undefined {
   const { rule, nodes } = input;
   const peer = nodes.find(({ metadata }) => metadata.name === stays);
   return listCandidates(input)
-    .filter(({ obstacle, name }) => obstacle === undefined && name !== lost && name !== stays)
+    .filter(({ obstacle, name }) => obstacle === undefined && ![lost, stays, ...shunned].includes(name))
     .flatMap(({ node }) => (node === undefined ? [] : [node]))
     .find((node) => canBe(node, machine) && (peer === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)));
 }

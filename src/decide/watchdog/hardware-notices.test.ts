@@ -64,3 +64,12 @@ test("conditions of a node are told, and what a person has it ignore is not", ()
     "TwinrunHardwareFailing condition/KernelDeadlock",
   ]);
 });
+
+test("a row of ignored fans hides no other part, and a mount that was given up predicts nothing", () => {
+  const fans = Array.from({ length: 20 }, (_, index) => faultOf(`fan/nct/fan${index}`, "FanFailed"));
+  const alerts = listAlerts([...fans, faultOf("raid/md0", "RaidDegraded")], ["ReadonlyFilesystem"], "fan");
+  expect(alerts.map(({ labels }) => `${labels["alertname"] ?? ""} ${labels["part"] ?? ""}`).sort()).toEqual([
+    "TwinrunHardwareDegraded condition/ReadonlyFilesystem",
+    "TwinrunHardwareDegraded raid/md0",
+  ]);
+});

@@ -3,7 +3,7 @@ import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { NEWS_BYTES_MAX, type ToldFault, type WatchdogNews } from "../../api/watchdog-news.ts";
 import { type EngineReport } from "../../protocol/assignment.ts";
 import { type FaultRecord } from "../faults/fault-log.ts";
-import { toFaultRecord } from "../faults/hardware-faults.ts";
+import { rankHardwareFaults, toFaultRecord } from "../faults/hardware-faults.ts";
 
 export type TellingGuest = {
   readonly guest: string;
@@ -59,7 +59,10 @@ function buildNodeNews({ guests, peers, isLeaving, hardwareFaults = [] }: NodeFa
     peersSilent: [...all].filter((peer) => !alive.has(peer)),
     isQuorumSilent: guests.some(({ report }) => findStatus(report, "QuorumReachable") === "False"),
     isLeaving,
-    faults: [...listOpenFaults(guests), ...hardwareFaults.slice(0, HARDWARE_TOLD_MAX).map(tellHardwareFault)],
+    faults: [
+      ...listOpenFaults(guests),
+      ...rankHardwareFaults(hardwareFaults, HARDWARE_TOLD_MAX).map(tellHardwareFault),
+    ],
   };
 }
 

@@ -1,0 +1,52 @@
+/** Starts smartctl, also in a container and on a root disk that stalls. */
+import { execFile } from "node:child_process";
+import { access, readFile } from "node:fs/promises";
+import { delimiter, join } from "node:path";
+
+/** Resolves with what smartctl has printed; with nothing if it is not installed, or was ended for taking too long. */
+export type RunSmartctl = (args: readonly string[]) => Promise<string>;
+
+const LIMIT_MS = 20_000;
+
+export async function runSmartctl(
+  args: readonly string[],
+  { searchPath = process.env["PATH"] ?? "", hostRoot = "/proc/1/root" } = {},
+): Promise<string> {
+  const found: string[] = [];
+  for (const arg of args) {
+    found.push(arg.startsWith("/dev/") ? await findDevice(arg, hostRoot) : arg);
+  }
+  const program = await loadProgram(searchPath);
+  if (program === undefined) {
+    return "";
+  }
+  return new Promise((resolve) => {
+    execFile(program, found, { timeout: LIMIT_MS, killSignal: "SIGKILL" }, (_error, stdout) => {
+      resolve(stdout);
+    });
+  });
+}
+
+const succeeds = (work: Promise<unknown>): Promise<boolean> =>
+  work.then(
+    () => true,
+    () => false,
+  );
+
+/** The /dev of a privileged container is a copy from its start, and lacks a disk that was plugged in later. */
+const findDevice = async (path: string, hostRoot: string): Promise<string> =>
+  (await succeeds(access(path))) ? path : join(hostRoot, path);
+
+/**
+ * Reads the program into the page cache, outside the event loop. `execFile` holds the loop until the kernel has opened the program,
+ * which on a disk that stalls would stop the agent's heartbeats.
+ */
+async function loadProgram(searchPath: string): Promise<string | undefined> {
+  for (const directory of searchPath.split(delimiter).filter((each) => each !== "")) {
+    const program = join(directory, "smartctl");
+    if (await succeeds(readFile(program))) {
+      return program;
+    }
+  }
+  return undefined;
+}
