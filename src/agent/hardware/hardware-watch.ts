@@ -13,7 +13,6 @@ import {
   isFailingDisk,
   isUnreadPart,
   listPartFaults,
-  parseHardwareState,
   stepHardware,
 } from "../../decide/hardware/hardware-state.ts";
 import { HARDWARE_SOURCES, type HardwareSource, type PartReading } from "../../decide/hardware/part-readings.ts";
@@ -23,6 +22,7 @@ import { readStateFile } from "../state-file.ts";
 import { readMemoryModules, readPorts, readPowerSupplies, readSensors } from "./board-parts.ts";
 import { DiskExaminer } from "./disk-examiner.ts";
 import { type HardwareFigures, writeHardwareMetrics } from "./hardware-metrics.ts";
+import { parseHardwareState } from "./kept-hardware.ts";
 import { runSmartctl, type RunSmartctl } from "./smartctl.ts";
 import { isCoveredByRaid, listLocalDisks, readArrays } from "./storage-parts.ts";
 import { readSysText } from "./sys-files.ts";

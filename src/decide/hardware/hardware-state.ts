@@ -6,7 +6,6 @@
  * A part that could not be read stays as it was: no news is not good news. A part that is gone was taken out, and its fault ends;
  * but a failing disk may have dropped off the bus, so its fault stays until another disk has its name or slot.
  */
-import { z } from "zod";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { HARDWARE_CODES, type HardwareCode, isIgnoredPart, rankHardwareFaults } from "../faults/hardware-faults.ts";
@@ -14,34 +13,21 @@ import { stepTally, sumTally, type Tally } from "./error-tally.ts";
 import { HARDWARE_SOURCES, type HardwareReadings, type HardwareSource, type PartReading } from "./part-readings.ts";
 import { isSoundPart, judgePart, type PartSign, TALLY_WINDOWS_MS } from "./part-rules.ts";
 
-const anyCode = z.enum(Object.keys(HARDWARE_CODES) as HardwareCode[]);
-const tally = z.object({
-  last: z.number(),
-  recent: z.array(z.object({ atMs: z.number(), count: z.number() })).readonly(),
-});
-const knownPart = z.object({
-  id: z.string(),
-  part: z.string(),
-  source: z.enum(HARDWARE_SOURCES),
-  bootId: z.string(),
-  tallies: z.record(z.string(), tally),
-  wasSound: z.boolean(),
-  suspected: anyCode.optional(),
-  fault: z
-    .object({ code: anyCode, message: z.string(), since: z.string(), calmSinceMs: z.number().optional() })
-    .optional(),
-});
-
-type KnownPart = Readonly<z.output<typeof knownPart>>;
+type KnownPart = {
+  readonly id: string;
+  readonly part: string;
+  readonly source: HardwareSource;
+  readonly bootId: string;
+  readonly tallies: Readonly<Record<string, Tally>>;
+  readonly wasSound: boolean;
+  readonly suspected?: HardwareCode | undefined;
+  readonly fault?: (PartSign & { readonly since: string; readonly calmSinceMs?: number | undefined }) | undefined;
+};
 export type HardwareState = readonly KnownPart[];
 
 type Moment = { readonly bootId: string; readonly nowMs: number };
 
 const CALM_MS = 5 * 60_000;
-
-/** What an earlier agent has kept. A part that cannot be understood is seen for the first time again. */
-export const parseHardwareState = (kept: unknown): HardwareState =>
-  Array.isArray(kept) ? kept.flatMap((each) => knownPart.safeParse(each).data ?? []) : [];
 
 export function stepHardware(state: HardwareState, readings: HardwareReadings, moment: Moment): HardwareState {
   return HARDWARE_SOURCES.flatMap((source) => {
