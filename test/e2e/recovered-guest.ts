@@ -50,4 +50,3 @@ export async function writeFrom(place: ClientLab, connection: number): Promise<n
   expect(acknowledged[0]).toBeGreaterThan(0);
   return acknowledged[0] ?? 0;
 }
-

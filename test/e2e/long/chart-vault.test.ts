@@ -43,7 +43,15 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
   const inSystem = (...words: readonly string[]): Promise<string> =>
     kubectl(platform, "--namespace", systemNamespace, ...words);
   const askVault = (...words: readonly string[]): Promise<string> =>
-    inSystem("exec", "twinrun-vault-0", "--", "node", "src/main/vault.ts", ...words, "--config=/etc/twinrun/vault/vault.yaml");
+    inSystem(
+      "exec",
+      "twinrun-vault-0",
+      "--",
+      "node",
+      "src/main/vault.ts",
+      ...words,
+      "--config=/etc/twinrun/vault/vault.yaml",
+    );
 
   test(
     "keeps the points of a site that has the credentials which the command prints, also when its pod is replaced",

@@ -30,7 +30,17 @@ import { provideImage } from "../../lab/images.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { encodeRecovery, findFreshness, guest, kernelBoot, listDisks, nodes, patienceMs, wish, writeFrom } from "../recovered-guest.ts";
+import {
+  encodeRecovery,
+  findFreshness,
+  guest,
+  kernelBoot,
+  listDisks,
+  nodes,
+  patienceMs,
+  wish,
+  writeFrom,
+} from "../recovered-guest.ts";
 import { qemuOf } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
