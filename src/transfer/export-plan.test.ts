@@ -180,6 +180,11 @@ describe("the volumes of its disks", () => {
     expect(list(first, vm, pair)).toEqual([`system shop/system-${markA ?? ""}`, `data shop/data-${markA ?? ""}`]);
   });
 
+  test("who may not read the notes knows the replacement of an adopted VirtualMachine by its name", () => {
+    const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${markB ?? ""}` } };
+    expect(list(replacement, adopted)).toEqual([`system shop/system-${markB ?? ""}`, `data shop/data-${markB ?? ""}`]);
+  });
+
   test("a read-only one is exported only from the side it was started from, because the other may have zeros", () => {
     const disks = [{ name: "system" }, { name: "data", disk: { readonly: true } }, { name: "iso", cdrom: {} }];
     const readOnly = { template: { spec: { ...machine.template.spec, domain: { devices: { disks } } } } };
@@ -190,7 +195,7 @@ describe("the volumes of its disks", () => {
     expect(choose(first)).toEqual(["system", "data"]);
     expect(choose(second, "system")).toEqual(["system"]);
     expect(() => choose(second)).toThrow("disk data is read-only, so it was not copied to node-b");
-    expect(() => choose(second, "data")).toThrow("may be empty there");
+    expect(() => choose(second, "data")).toThrow(/may be empty there.*if that side was replaced/);
   });
 
   test("one of them is chosen by name, all of them for an OVA", () => {

@@ -1,7 +1,7 @@
 /** Finds the volume that has the present content of a guest's disk, and decides whether it may be read. */
 import { completeInstance } from "../api/kubevirt-defaults.ts";
 import { isWrittenDisk } from "../api/written-disk.ts";
-import { sideMark, sideName } from "../decide/cluster/guest-names.ts";
+import { isOfSide, sideMark, sideName } from "../decide/cluster/guest-names.ts";
 import { parseNotes } from "../decide/cluster/guest-notes.ts";
 import { readMemorySize } from "../decide/cluster/guest-size.ts";
 import { parseQuantity } from "../decide/cluster/quantity.ts";
@@ -99,7 +99,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): reado
   const instance = completeInstance(readObject(machine, "template", "spec"));
   const disks = readObjects(instance, "domain", "devices", "disks").filter((disk) => disk["cdrom"] === undefined);
   const templates = readObjects(machine, "dataVolumeTemplates").map((each) => readText(each, "metadata", "name"));
-  const isOrigin = isOriginSide(side, pair, namespace);
+  const isOrigin = isOriginSide(side, pair, vm);
   /** Whether the operator made the volume, under a name of its own. */
   const isMade = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
   return readObjects(instance, "volumes").flatMap((volume) => {
@@ -118,10 +118,15 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): reado
 const readClaim = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
 
-/** Whether the guest was started from this side's volumes. Who may not read the notes goes by the namespace, as the operator does. */
-function isOriginSide({ node, vmi }: CurrentSide, pair: ShownPair | undefined, namespace: string): boolean {
+/**
+ * Whether the guest was started from this side's volumes. Who may not read the notes goes by the namespace, as the operator does.
+ * A side that replaced the origin is in that namespace, too. Only an adopted VirtualMachine's name tells them apart.
+ */
+function isOriginSide({ node, vmi }: CurrentSide, pair: ShownPair | undefined, vm: ShownVm): boolean {
+  const { uid = "", namespace = "" } = vm.metadata;
+  const isReplacement = isAdopted(vm) && isOfSide(vmi.name, sideMark(uid, node));
   const notes = pair === undefined ? undefined : parseNotes(pair);
-  return notes === undefined ? vmi.namespace === namespace : notes.origin === node;
+  return notes === undefined ? vmi.namespace === namespace && !isReplacement : notes.origin === node;
 }
 
 /** The ones that are wanted: all for an OVA, else one. Throws Refused if zeros might be exported in the place of one of them. */
@@ -134,7 +139,9 @@ export function chooseDisks(
   const { disk, mayBeEmptyOn } = chosen.find((each) => each.mayBeEmptyOn !== undefined) ?? {};
   if (disk !== undefined) {
     const says = `disk ${disk} is read-only, so it was not copied to ${mayBeEmptyOn ?? ""} and may be empty there`;
-    const remedy = "export the guest on the node that it was first started on, or name another disk with --disk";
+    const remedy =
+      "export the guest on the node that it was first started on; if that side was replaced, " +
+      "export the other disks with --disk, and take this one from where it came from";
     throw new CliFailure("Refused", `${says}: ${remedy}`);
   }
   return chosen;

@@ -61,9 +61,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
   hasDataVolumes = true;
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
-  /** Whether addresses of images answer CDI's pods in the namespace of second sides. */
   hardwarePolicy: HardwarePolicy = "Report";
+  /** Whether addresses of images answer CDI's pods in the namespace of second sides. */
   canFetch = true;
+  /** A fetch that gets no answer waits for ever, and counts no failure. */
+  doFetchesHang = false;
+  /** The garbage collector is behind: the claim of a deleted DataVolume stays as it is. */
+  doClaimsLinger = false;
   /** So long the QEMU of an instance that was deleted goes on; see terminationGracePeriodSeconds. */
   graceSeconds = 0;
   /** Of engines. */
@@ -236,7 +240,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   erase(kind: string, name: { namespace?: string | undefined; name: string }): void {
     this.#objects.delete(this.#keyOf(kind, name));
     const owned = kind === "DataVolume" ? this.get("PersistentVolumeClaim", name) : undefined;
-    if (owned !== undefined) {
+    if (owned !== undefined && !this.doClaimsLinger) {
       this.erase("PersistentVolumeClaim", owned.metadata);
     }
   }
@@ -583,9 +587,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (readText(volume.status, "phase") !== "Succeeded") {
       const isFetched = readText(volume.spec, "source", "http", "url") !== undefined;
       const fails = isFetched && !this.canFetch && volume.metadata.namespace === GUESTS;
-      const restartCount = Number(volume.status?.["restartCount"] ?? -1) + 1;
+      const restartCount = this.#countRestarts(volume);
       volume.status = fails ? { phase: "ImportInProgress", restartCount } : { phase: "Succeeded" };
     }
+  }
+
+  #countRestarts({ status }: Stored): number {
+    return this.doFetchesHang ? 0 : Number(status?.["restartCount"] ?? -1) + 1;
   }
 
   #isFilling({ metadata: { namespace }, spec }: Stored): boolean {

@@ -44,6 +44,10 @@
  *   freeze NAMESPACE/NAME-PREFIX                 the agent in the guest says that its file systems are frozen
  *   fail-starts MESSAGE..., allow-starts         the pods of new instances end with this message, or work again
  *   fail-fetches, allow-fetches                  addresses of images do not answer second sides, or do again
+ *   hang-fetches                                 they do not answer, and CDI counts no failure
+ *   linger-claims                                the claim of a deleted DataVolume stays until collect-claim
+ *   collect-claim NAMESPACE/NAME-PREFIX          the garbage collector gets to it
+ *   skip SECONDS                                 time passes in which nothing happens
  *   operator off|on                              no operator leads, or a new one does
  *   volumes                                      prints what each DataVolume is filled from, and the disks that are noted as empty
  *   power NODE off|on, cordon NODE, uncordon NODE, drain NODE, kill NODE [NAME], shutdown NODE
@@ -356,6 +360,21 @@ export class Story {
       },
       "fail-fetches": () => {
         this.#cluster.canFetch = false;
+      },
+      "hang-fetches": () => {
+        this.#cluster.canFetch = false;
+        this.#cluster.doFetchesHang = true;
+      },
+      "linger-claims": () => {
+        this.#cluster.doClaimsLinger = true;
+      },
+      "collect-claim": ([prefix = ""]) => {
+        const { kind, metadata } = this.#findByPrefix("PersistentVolumeClaim", prefix);
+        this.#cluster.erase(kind, metadata);
+        this.#cluster.say("cluster", `collects claim ${metadata.name}`);
+      },
+      skip: ([seconds = "0"]) => {
+        this.#cluster.seconds += Number(seconds);
       },
       "allow-fetches": () => {
         this.#cluster.canFetch = true;

@@ -15,10 +15,15 @@ function listWarnings(check: string, guest: Json, cluster: Json = {}): readonly 
 const pairWith = (blank?: readonly string[]): Json =>
   known({ metadata: { annotations: { [NOTES_ANNOTATION]: JSON.stringify({ first: "node-a", blank }) } } });
 const http = { http: { url: "https://images.example/tools.iso" } };
+const summed = { http: { ...http.http, checksum: "sha256:0a1b" } };
+const image = (end: string): Json => ({ registry: { url: `docker://images.example/tools${end}` } });
 
 test.each([
-  { when: "it was fetched", source: http, pair: pairWith(), says: [] },
-  { when: "it is yet to be fetched", source: http, pair: { tag: "absent" }, says: [] },
+  { when: "it was fetched", source: http, pair: pairWith(), says: ["they differ if"] },
+  { when: "it was fetched by a tag", source: image(":1"), pair: pairWith(), says: ["they differ if"] },
+  { when: "it was fetched by a digest", source: image("@sha256:0a1b"), pair: pairWith(), says: [] },
+  { when: "it was fetched with a checksum", source: summed, pair: pairWith(), says: [] },
+  { when: "it is yet to be fetched", source: summed, pair: { tag: "absent" }, says: [] },
   { when: "it was made empty", source: http, pair: pairWith(["iso"]), says: ["iso was not fetched"] },
   { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, says: ["unless it could be"] },
   { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), says: ["reads zeros"] },

@@ -12,13 +12,14 @@ test.each([
   { when: "one that needs a ConfigMap", disk: cd, source: { http: { url, certConfigMap: "ca" } }, isFetched: false },
   { when: "a clone", disk: cd, source: { pvc: { namespace: "shop", name: "iso" } }, isFetched: false },
   { when: "a clone beside an address", disk: cd, source: { http: { url }, pvc: { name: "iso" } }, isFetched: false },
+  { when: "an archive", disk: cd, source: { http: { url } }, contentType: "archive", isFetched: false },
   { when: "an upload", disk: cd, source: { upload: {} }, isFetched: false },
   { when: "one without a source", disk: cd, source: undefined, isFetched: false },
-])("fetched: $isFetched, for $when", ({ disk, source, isFetched }) => {
+])("fetched: $isFetched, for $when", ({ disk, source, contentType, isFetched }) => {
   const spec = {
     domain: { devices: { disks: [{ name: "iso", ...disk }] } },
     volumes: [{ name: "iso", dataVolume: { name: "web-iso" } }],
   };
-  const dataVolumeTemplates = [{ metadata: { name: "web-iso" }, spec: { source } }];
+  const dataVolumeTemplates = [{ metadata: { name: "web-iso" }, spec: { source, contentType } }];
   expect([...listFetchedDisks({ spec, dataVolumeTemplates })]).toEqual(isFetched ? [["iso", source]] : []);
 });

@@ -32,10 +32,17 @@ export function listFetchedDisks({ spec, dataVolumeTemplates }: Machine): Readon
       const claim = readText(volume, "dataVolume", "name") ?? readText(volume, "persistentVolumeClaim", "claimName");
       const template = dataVolumeTemplates.find((each) => readText(each, "metadata", "name") === claim);
       const source = readObject(template, "spec", "source");
-      return unwritten.includes(name) && isPlain(source) ? [[name, source] as const] : [];
+      // CDI unpacks an archive into files. Fetched as an image, the same address would give another disk.
+      const isImage = readText(template, "spec", "contentType") !== "archive";
+      return unwritten.includes(name) && isImage && isPlain(source) ? [[name, source] as const] : [];
     }),
   );
 }
+
+/** Whether the source says what its content is, so that whoever fetches it gets the same or nothing. */
+export const isContentPinned = (source: Json): boolean =>
+  (readText(source, "http", "checksum") ?? "") !== "" ||
+  (readText(source, "registry", "url") ?? "").includes("@sha256:");
 
 function isPlain(source: Json): boolean {
   const [kind = "", ...others] = Object.keys(source);

@@ -3,7 +3,7 @@
  * guest was made, and CDI tries for ever while KubeVirt waits for the volume. A guest with an empty CD on one side is better off than
  * a guest without a standby, so such a volume is given up.
  *
- *   fetching fails --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
+ *   fails or hangs --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
  *
  * Once the empty volume is there the failure is forgotten: if somebody deletes that volume, the next one is fetched again.
  */
@@ -20,12 +20,19 @@ export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
 
 /** With the kubelet's pauses between restarts, a server gets about half a minute. */
 const RESTARTS_MAX = 3;
+/**
+ * An importer that never starts, or whose download stands still, counts no failure. A DataVolume does not say when it last made
+ * progress, so its age decides. No timer is needed: the operator looks again every few seconds while it waits for an instance.
+ */
+const FETCH_MAX_MS = 30 * 60_000;
 
 const isFetched = ({ metadata }: DataVolume): boolean => metadata.annotations?.[FETCHED_ANNOTATION] !== undefined;
 
-export function hasFetchFailed(dataVolume: DataVolume): boolean {
+export function hasFetchFailed(dataVolume: DataVolume, nowMs: number): boolean {
   const { phase, restartCount = 0 } = dataVolume.status ?? {};
-  return isFetched(dataVolume) && phase !== "Succeeded" && (phase === "Failed" || restartCount >= RESTARTS_MAX);
+  const isOverdue = nowMs - Date.parse(dataVolume.metadata.creationTimestamp ?? "") >= FETCH_MAX_MS;
+  const isHopeless = phase === "Failed" || restartCount >= RESTARTS_MAX || isOverdue;
+  return isFetched(dataVolume) && phase !== "Succeeded" && isHopeless;
 }
 
 export function planFetchNotes(
@@ -43,7 +50,7 @@ export function planFetchNotes(
   );
   const unfetched = fetches
     .filter(({ name, dataVolume }) =>
-      dataVolume === undefined ? notes.unfetched?.includes(name) === true : hasFetchFailed(dataVolume),
+      dataVolume === undefined ? notes.unfetched?.includes(name) === true : hasFetchFailed(dataVolume, observed.nowMs),
     )
     .map(({ name }) => name);
   // Earlier releases made all of them empty.

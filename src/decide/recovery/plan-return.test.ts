@@ -20,9 +20,11 @@ type Situation = {
   readonly isDeleted?: boolean;
   readonly view?: object;
   readonly hasPolicy?: boolean;
+  /** The API server has not kept the status that the operator remembers. */
+  readonly isDropped?: boolean;
 };
 
-function plan({ wish, phase, ordered, answer, isDeleted, view, hasPolicy }: Situation) {
+function plan({ wish, phase, ordered, answer, isDeleted, view, hasPolicy, isDropped }: Situation) {
   const disks = [{ name: "Root_1", claim: "web-root-1", bytes: 1, filledBytes: 1 }];
   const known = phase && { id, phase, message: "", since };
   const recovery = {
@@ -40,6 +42,7 @@ function plan({ wish, phase, ordered, answer, isDeleted, view, hasPolicy }: Situ
     protectedVm: {
       metadata: { uid: "new", annotations, deletionTimestamp: isDeleted === true ? since : undefined },
       spec: { recoverFrom: {}, disasterRecovery: hasPolicy === true ? {} : undefined },
+      status: isDropped === true ? {} : { recovery },
     },
     previous: { recovery },
     pair: { spec: { recovery: ordered === undefined ? undefined : order } },
@@ -70,10 +73,17 @@ const failed = (asked: ReturnAnswer["asked"]): ReturnAnswer => ({
 test("a return begins with the annotation, and names the start and the disks", () => {
   expect(plan({}).status).toBeUndefined();
   expect(plan({ wish: "false" }).status).toBeUndefined();
-  const { status, steps } = plan({ wish: "true" });
-  expect(status?.phase).toBe("Asked");
+  expect(plan({ wish: "true" }).status?.phase).toBe("Asked");
+  const { status, steps } = plan({ wish: "true", phase: "Asked" });
   const disks = [{ id: "Root_1", sentAs: "root-1" }];
   expect(steps).toEqual([{ tag: "followReturn", id: status?.id, uid: "old", generation: 2, disks }]);
+});
+
+test("the vault is not asked before the stored status shows the return", () => {
+  const waiting = { status: { phase: "Asked" }, steps: [], recheckAfterMs: 2_000 };
+  expect(plan({ wish: "true" })).toMatchObject(waiting);
+  expect(plan({ wish: "true", phase: "Asked", isDropped: true })).toMatchObject(waiting);
+  expect(plan({ wish: "true", phase: "Sending", ordered: id, isDropped: true }).steps).toHaveLength(1);
 });
 
 test("the vault is asked again after a while, and not at all once the guest has returned", () => {

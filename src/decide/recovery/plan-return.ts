@@ -84,9 +84,9 @@ function findCurrent({ observed, recovery, wish }: Subject): Known | undefined {
 
 function follow(subject: Subject, current: Known): Followed {
   const { observed, wish } = subject;
-  const refusal = wish === "return" && current.phase === "Asked" ? findRefusal(subject) : undefined;
-  if (refusal !== undefined) {
-    return { known: { ...current, obstacle: refusal } };
+  const held = wish === "return" && current.phase === "Asked" ? findHold(subject, current) : undefined;
+  if (held !== undefined) {
+    return held;
   }
   const step = encodeStep(subject, current);
   const answer = findAnswer(observed, current, step);
@@ -99,6 +99,19 @@ function follow(subject: Subject, current: Known): Followed {
     return { known, askInMs: SOON_MS };
   }
   return askInMs > 0 ? { known, askInMs } : { known, step };
+}
+
+/**
+ * What keeps a return from beginning. A CustomResourceDefinition of an earlier release drops the return from the status
+ * (kube/schema-fit.ts): nobody could follow it, and the next operator would not know of it. So it has to be stored first.
+ */
+function findHold(subject: Subject, current: Known): Followed | undefined {
+  const refusal = findRefusal(subject);
+  if (refusal !== undefined) {
+    return { known: { ...current, obstacle: refusal } };
+  }
+  const stored = subject.observed.protectedVm.status?.recovery?.return;
+  return stored?.id === current.id ? undefined : { known: current, askInMs: ASK_MS };
 }
 
 function findAnswer({ recovery: facts }: Observed, { id }: Known, { tag }: RecoveryStep): ReturnAnswer | undefined {

@@ -13,7 +13,7 @@ export function planFailedFetch(observed: Observed, { notes }: PairView, side: P
   const failed = (notes.unfetched ?? [])
     .filter((name) => isOfSide(name, mark))
     .flatMap((name) => observed.findDataVolume({ namespace: vmiName.namespace, name }) ?? [])
-    .find(hasFetchFailed);
+    .find((dataVolume) => hasFetchFailed(dataVolume, observed.nowMs));
   if (failed === undefined || vmi?.status?.phase === "Running") {
     return undefined;
   }

@@ -101,7 +101,7 @@ function planVolume(observed: Observed, input: VolumeInput, { volume, original }
     source: usesDataVolume ? { dataVolume: { name: name.name } } : { persistentVolumeClaim: { claimName: name.name } },
   };
   if (present !== undefined) {
-    return { ...part, ...checkPresent(present), ...(isOurs ? checkOwn(present, input) : {}) };
+    return { ...part, ...checkPresent(present), ...(isOurs ? checkOwn(observed, present, input) : {}) };
   }
   return isOurs
     ? { ...part, ...planMissing(observed, input, { volume, original }) }
@@ -116,10 +116,17 @@ function checkPresent({ metadata, status }: DataVolume | Claim): Pick<VolumePart
 }
 
 /** An instance that is made while its volume is being deleted would wait for that volume for ever. */
-const checkOwn = (present: DataVolume | Claim, input: VolumeInput): Partial<VolumePart> => ({
-  ...(isGoing(present) ? { waitsFor: `the end of volume ${present.metadata.name}` } : {}),
-  ...checkOwner(present, input),
-});
+function checkOwn(observed: Observed, present: DataVolume | Claim, input: VolumeInput): Partial<VolumePart> {
+  const isEnding = isGoing(present) || (observed.hasDataVolumes && isLeftOfFetch(present, input));
+  return {
+    ...(isEnding ? { waitsFor: `the end of volume ${present.metadata.name}` } : {}),
+    ...checkOwner(present, input),
+  };
+}
+
+/** The claim of a DataVolume that was given up looks sound until the garbage collector gets to it. */
+const isLeftOfFetch = ({ kind, metadata }: DataVolume | Claim, { unfetched = [] }: VolumeInput): boolean =>
+  kind !== "DataVolume" && unfetched.includes(metadata.name);
 
 /** Names of second sides are made from what tenants choose, and all tenants' are in one namespace. */
 function checkOwner({ metadata }: DataVolume | Claim, { identity }: VolumeInput): Pick<VolumePart, "trouble"> {
