@@ -18,7 +18,7 @@ import { writeSize } from "../lib/size.ts";
 import { type ReturnProgress, type ReturnWanted } from "../protocol/recovery/vault-wire.ts";
 import { findClusterReturn, findOpenReturn, withClusterReturn, withReturnCalledOff } from "./cluster-return-record.ts";
 import { type ClusterReturn, type GuestRecord, type GuestReturn } from "./guest-record.ts";
-import { awaitLastPoint, MOVE_MS_MAX, TAKES_BACK_MS } from "./planned-moves.ts";
+import { awaitLastPoint, MOVE_MS_MAX, noteReturned, TAKES_BACK_MS } from "./planned-moves.ts";
 import { type KeptPoint } from "./store/kept-point.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
@@ -88,7 +88,8 @@ export class ClusterReturns {
       return withClusterReturn(record, { ...own, heldPoints: [returning.id], arrivedPoint: point });
     });
     if (offered !== undefined && offered.isAhead !== true) {
-      await noteReturned(guest, offered);
+      const returned = guest.record.clusterReturns?.findLast(({ end }) => end === "Returned");
+      await noteReturned(guest, offered, returned?.readBytes ?? 0);
     }
   }
 
@@ -266,21 +267,6 @@ async function offerAhead(guest: VaultGuest, open: ClusterReturn, point: KeptPoi
       ? withOffer(record, { ...open, roundsCount: open.roundsCount + 1 }, returning)
       : record,
   );
-}
-
-async function noteReturned(guest: VaultGuest, { number: point, by, since }: GuestReturn): Promise<void> {
-  const bytes = guest.record.clusterReturns?.findLast(({ end }) => end === "Returned")?.readBytes ?? 0;
-  const durationSeconds = Math.round((Date.now() - Date.parse(since)) / 100) / 10;
-  await guest.history.add({
-    tag: "returned",
-    at: new Date().toISOString(),
-    by,
-    reason: "",
-    point,
-    bytes,
-    durationSeconds,
-  });
-  guest.log.warn({ by, point, readBytes: bytes }, "the guest has returned to its site");
 }
 
 /** Only the cluster that has started the guest last has what it has written. */

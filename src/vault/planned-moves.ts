@@ -235,16 +235,7 @@ export class PlannedMoves {
     }
     await guest.change((record) => ({ ...record, start: null }));
     const readBytes = guest.readBytes - (this.#readBefore.get(returning) ?? guest.readBytes);
-    await guest.history.add({
-      tag: "returned",
-      at: new Date().toISOString(),
-      by: returning.by,
-      reason: "",
-      point,
-      bytes: readBytes,
-      durationSeconds: secondsSince(Date.parse(returning.since)),
-    });
-    guest.log.warn({ by: returning.by, point, readBytes }, "the guest has returned to its site");
+    await noteReturned(guest, returning, readBytes);
     if (run !== null) {
       await rm(run.directory, { recursive: true, force: true }); // The point has all of it.
     }
@@ -350,6 +341,21 @@ export class PlannedMoves {
       await sleep(LOOK_MS);
     }
   }
+}
+
+/** Puts a finished return into the guest's history and log. `readBytes` is what has crossed the line for it. */
+export async function noteReturned(guest: VaultGuest, returning: GuestReturn, readBytes: number): Promise<void> {
+  const { number: point, by, since } = returning;
+  await guest.history.add({
+    tag: "returned",
+    at: new Date().toISOString(),
+    by,
+    reason: "",
+    point,
+    bytes: readBytes,
+    durationSeconds: secondsSince(Date.parse(since)),
+  });
+  guest.log.warn({ by, point, readBytes }, "the guest has returned to its site");
 }
 
 type ReturnUnderWay = {
