@@ -22,6 +22,8 @@ const mayUse = {
   vault: ["api", "protocol", "net", "qemu", "memory", "lib", "telemetry"],
   // decide: what is an incident.
   watchdog: ["api", "decide", "net", "lib", "telemetry"],
+  // Runs in the namespaces of tenants, and knows nothing of Kubernetes.
+  prober: ["api", "net", "lib", "telemetry"],
   hook: ["api", "lib", "telemetry"],
   image: ["lib"],
   // Images and OVAs in files. It runs in a browser, too.
@@ -70,6 +72,7 @@ const roomsMayUse = {
     faults: [],
     cluster: ["faults"],
     hardware: ["faults"],
+    monitoring: [],
     node: ["faults"],
     streams: ["cluster"],
     guest: ["cluster", "faults"],
@@ -78,7 +81,7 @@ const roomsMayUse = {
     sides: ["pair", "guest", "cluster", "faults"],
     recovery: ["pair", "guest", "cluster", "faults"],
     // What people are shown and can ask for: the command line and the web console say the same.
-    operations: ["cluster", "faults", "guest", "objective-record.ts"],
+    operations: ["cluster", "faults", "guest", "monitoring", "objective-record.ts"],
     checks: ["operations", "watchdog", "cluster", "faults"],
   },
   operator: { certificates: [], recovery: ["certificates"], streams: ["object-caches.ts", "operator-endpoint.ts"] },

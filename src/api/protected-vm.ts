@@ -32,6 +32,8 @@ import {
 } from "./fields.ts";
 import { guestState, ownQuorum } from "./guest-pair.ts";
 import { guestTemplate } from "./guest-template.ts";
+import { monitoring } from "./monitoring.ts";
+import { monitoringStatus } from "./monitoring-status.ts";
 import { recoverFrom, recoveryStatus } from "./recover-from.ts";
 import { disasterRecovery, disasterRecoveryStatus } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
@@ -166,6 +168,7 @@ const anySource = struct({
   failover: failover.prefault({}),
   start: start.prefault({}),
   disasterRecovery: disasterRecovery.optional(),
+  monitoring: monitoring.optional(),
 });
 const oneSource = withRule(
   anySource,
@@ -327,6 +330,7 @@ const status = struct({
     .optional()
     .describe("Parts of the hardware of the guest's nodes that are not well; absent while there are none."),
   disasterRecovery: disasterRecoveryStatus.optional(),
+  monitoring: monitoringStatus.optional(),
 }).describe("The state of the guest and what Twinrun did about it.");
 
 const protectedVmObject = objectOf("ProtectedVM", spec, status);
@@ -403,6 +407,13 @@ export const protectedVmResource: CustomResource = {
       type: "date",
       description: "Time since the newest recovery point that the vault has told of.",
       jsonPath: ".status.disasterRecovery.newestPoint",
+      priority: 1,
+    },
+    {
+      name: "Objective-Met",
+      type: "string",
+      description: "Whether the guest's services answer their probes in time.",
+      jsonPath: conditionStatus("ObjectiveMet"),
       priority: 1,
     },
   ],

@@ -1,0 +1,140 @@
+/**
+ * `spec.monitoring` of a ProtectedVM: what is asked of the guest's services, how soon they have to answer, and what they depend on.
+ *
+ * A probe names a port and never an address. The address is the guest's own, from its instance, so that nobody can make Twinrun ask
+ * another computer.
+ */
+import { z } from "zod";
+import { listByKey, objectName, sequence, shortName, struct, text, textMap, wholeNumber } from "./fields.ts";
+import { withRule } from "./structural.ts";
+
+export const PROBES_MAX = 8;
+export const DEPENDENCIES_MAX = 8;
+export const PROBE_KINDS = ["tcp", "tls", "http", "https", "postgres", "redis"] as const;
+export type ProbeKind = (typeof PROBE_KINDS)[number];
+
+const port = wholeNumber(1, 65_535);
+
+const hostName = (): z.ZodString =>
+  text(253, "a host name").regex(/^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$/, "a host name such as shop.example");
+
+const credentialsSecretRef = struct({ name: objectName().describe("The name of the Secret.") }).describe(
+  "A Secret of this namespace with the entries username and password. Only the prober reads it.",
+);
+
+const lineExchange = {
+  send: text(256)
+    .optional()
+    .describe(
+      "A line that is sent with a line feed; the probe ends with the next line that comes back. Default: none.",
+    ),
+  expect: text(256).optional().describe("A text that the line of the server must contain. Default: any line is right."),
+};
+
+const serverName = hostName()
+  .optional()
+  .describe("The name by which the server chooses its certificate and its site. The certificate is not verified.");
+
+const httpRequest = {
+  path: text(1_024, "a path")
+    .regex(/^\/[!-~]*$/, "a path that begins with / and has other than ASCII letters, digits and signs percent-encoded")
+    .default("/")
+    .describe("The path of a GET request, with its query. Redirects are not followed."),
+  expectStatus: wholeNumber(100, 599)
+    .optional()
+    .describe("The status of a right answer. Default: any from 200 to 399."),
+};
+
+const anyProbe = struct({
+  name: shortName().describe("The name of the probe in status, metrics and notices."),
+  port: port.describe("The TCP port of the guest."),
+  tcp: struct(lineExchange)
+    .optional()
+    .describe("Opens a connection, or exchanges a line. A probe that names no protocol opens a TCP connection."),
+  tls: struct({ serverName, ...lineExchange })
+    .optional()
+    .describe("Makes a TLS handshake, or exchanges a line over TLS."),
+  http: struct({ ...httpRequest, serverName: hostName().optional().describe("The Host header. Default: the address.") })
+    .optional()
+    .describe("Asks for a page."),
+  https: struct({ ...httpRequest, serverName })
+    .optional()
+    .describe("Asks for a page over TLS."),
+  postgres: struct({
+    credentialsSecretRef,
+    database: text(63).default("postgres").describe("The database."),
+    query: text(1_024)
+      .default("SELECT 1")
+      .describe("The statement. Only a statement that writes makes the probe feel the guest's disk."),
+  })
+    .optional()
+    .describe("Runs a statement in PostgreSQL."),
+  redis: struct({ credentialsSecretRef: credentialsSecretRef.optional() }).optional().describe("Sends PING to Redis."),
+  reconnect: z
+    .boolean("true or false")
+    .default(false)
+    .describe("Whether each request opens a connection, as some clients do. Otherwise the connection is kept open."),
+  objective: struct({
+    latencyMs: wholeNumber(1, 10_000).describe("How soon a request has to be answered, in milliseconds."),
+    percent: wholeNumber(50, 100).default(99).describe("How many of a hundred requests have to be answered so soon."),
+  })
+    .optional()
+    .describe("What users are promised. Without it, the probe is slow when it takes much longer than it usually does."),
+});
+
+export const probe = withRule(
+  anyProbe,
+  {
+    rule: `[${PROBE_KINDS.map((kind) => `has(self.${kind})`).join(", ")}].filter(given, given).size() <= 1`,
+    message: `must hold at most one of ${PROBE_KINDS.join(", ")}`,
+  },
+  (given) => PROBE_KINDS.filter((kind) => given[kind] !== undefined).length <= 1,
+);
+
+const dependency = withRule(
+  struct({
+    protectedVm: objectName().optional().describe("A ProtectedVM of this namespace that has probes of its own."),
+    service: objectName()
+      .optional()
+      .describe("A Service of this namespace. The prober opens connections to its first port."),
+  }),
+  { rule: "has(self.protectedVm) != has(self.service)", message: "must hold either protectedVm or service" },
+  ({ protectedVm, service }) => (protectedVm === undefined) !== (service === undefined),
+);
+
+export const monitoring = struct({
+  probes: listByKey(probe, "name", { max: PROBES_MAX })
+    .optional()
+    .describe("Requests that are sent to the guest from another node, each once a second."),
+  dependsOn: sequence(dependency, { max: DEPENDENCIES_MAX })
+    .optional()
+    .describe(
+      "What the guest asks in order to answer. A slowdown that comes from there is put down to its cause there.",
+    ),
+  network: struct({
+    name: shortName()
+      .optional()
+      .describe("The guest's network on which it is probed, by its name in the VirtualMachine. Default: the first."),
+    attachment: objectName()
+      .optional()
+      .describe(
+        "A NetworkAttachmentDefinition of this namespace that gives the prober an address in that network. Default: the " +
+          "one that the guest uses.",
+      ),
+  })
+    .optional()
+    .describe("How the prober reaches the guest."),
+  notify: textMap(8, 63)
+    .optional()
+    .describe(
+      "Labels for the watchdog's notices about this guest, by which Alertmanager chooses receivers: team: payments.",
+    ),
+}).describe("Probes of the guest's services. When one gets slow, Twinrun says which layer the time is lost in.");
+
+/** Defaults are filled in. */
+export type MonitoringSpec = z.output<typeof monitoring>;
+export type ProbeSpec = z.output<typeof probe>;
+
+/** The protocol that a probe speaks. */
+export const probeKindOf = (given: ProbeSpec): ProbeKind =>
+  PROBE_KINDS.find((kind) => given[kind] !== undefined) ?? "tcp";
