@@ -110,6 +110,9 @@ const usageDay = struct({
   day: text(10).describe("The day in UTC, such as 2026-01-31."),
   minutesCount: counter().describe("For how many minutes of the day the guest was measured."),
   vcpusCount: counter().describe("The guest's virtual processors."),
+  limitCores: measure()
+    .optional()
+    .describe("How many processors the guest's own limit allows; absent without a limit."),
   busiestHourVcpus: measure().describe(
     "How many virtual processors the guest wanted in its busiest hour, 99th percentile.",
   ),

@@ -2085,6 +2085,10 @@ spec:
                             type: integer
                             minimum: 0
                             description: The guest's virtual processors.
+                          limitCores:
+                            description: How many processors the guest's own limit allows; absent without a limit.
+                            type: number
+                            minimum: 0
                           busiestHourVcpus:
                             type: number
                             minimum: 0
