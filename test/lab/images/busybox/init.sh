@@ -2,7 +2,7 @@
 # PID 1 of the small guest. Reads its addresses from the kernel command line (twinrun.ip=ADDRESS/BITS for eth0,
 # twinrun.ip1= for eth1 and so on), starts the services and says "twinrun: guest ready" on the serial line. With
 # twinrun.reread=DISK it reads that disk all the time. With twinrun.knock the boot stops half-way, before there are disks, until
-# somebody connects to port 7500.
+# somebody connects to port 7500. With twinrun.database=ADDRESS it is a web shop on port 80 (serve-web-shop).
 #
 # One port per connection, because busybox has no server that takes several: nc -l takes one, then the loop listens again.
 #   7000+i  synced lines (serve-synced), 16 of them     7200+i  echo from memory, 16 of them
@@ -34,6 +34,7 @@ rereads=
 for argument in $(cat /proc/cmdline); do
   case $argument in
     twinrun.reread=*) rereads=${argument#*=} ;;
+    twinrun.database=*) nc -ll -p 80 -e /bin/serve-web-shop.sh "${argument#*=}" & ;;
     twinrun.ip=*) ip link set eth0 up; ip address add "${argument#*=}" dev eth0 ;;
     twinrun.ip[1-9]=*)
       card=eth${argument%%=*} card=eth${card#ethtwinrun.ip}
