@@ -125,6 +125,12 @@ export class FaultyDisk {
     await this.#qmp.execute("qom-set", { path: "/objects/pace", property: "limits", value: limits });
   }
 
+  /** So many MiB a second, in any number of requests. */
+  async narrow(mibPerSecond: number): Promise<void> {
+    const limits = { "bps-total": Math.round(mibPerSecond * 2 ** 20) };
+    await this.#qmp.execute("qom-set", { path: "/objects/pace", property: "limits", value: limits });
+  }
+
   /** It answers nothing, until `resume`. */
   freeze(): void {
     this.#served.daemon.kill("SIGSTOP");

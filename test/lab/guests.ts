@@ -83,6 +83,7 @@ export const guestPorts = {
   sectors: 7300,
   acts: 7400,
   boot: 7500,
+  orders: 7600,
   redis: 6379,
   postgres: 5432,
 } as const;

@@ -99,6 +99,8 @@ export type LabOptions = {
   /** Disks of the hosts go here, several GiB (sparse). */
   readonly diskBase?: string;
   readonly say?: (line: string) => void;
+  /** Control groups that the run is going to make, by their paths in a hierarchy. They are removed with the lab. */
+  readonly controlGroups?: readonly string[];
 };
 
 export type SpawnOptions = {
@@ -213,6 +215,13 @@ export class Lab {
     }
   }
 
+  /** Undoes {@link narrowLink}. */
+  widenLink(network: NetworkName): void {
+    for (const host of members[network]) {
+      this.run(host, ["tc", "qdisc", "delete", "dev", deviceName[network], "root"]);
+    }
+  }
+
   /** Connections that the host makes from now on send until a buffer on the way is full, whatever the machine's own do (Reno). */
   fillBuffers(host: HostName): void {
     this.run(host, ["sysctl", "-q", "-w", "net.ipv4.tcp_congestion_control=reno"]);
@@ -294,13 +303,14 @@ const switchName = (id: string): string => `${id}-switch`;
 const portName = (host: HostName, network: NetworkName): string => `${host}-${deviceName[network]}`;
 
 /** Makes a lab; first removes what dead runs left behind. */
-export async function createLab({ diskBase = "/tmp", say }: LabOptions = {}): Promise<Lab> {
+export async function createLab({ diskBase = "/tmp", say, controlGroups = [] }: LabOptions = {}): Promise<Lab> {
   assertLabPossible();
   await removeDeadLabs(say);
   const id = `tr${process.pid.toString(36)}`;
   const record = writeLabRecord(id, {
     namespaces: [...hostNames.map((host) => namespaceName(id, host)), switchName(id)],
     directories: [join(diskBase, `twinrun-lab-${id}`), join(volatileBase, `twinrun-run-${id}`)],
+    controlGroups,
   });
   const lab = new Lab(record);
   try {

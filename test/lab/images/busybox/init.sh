@@ -7,7 +7,7 @@
 # One port per connection, because busybox has no server that takes several: nc -l takes one, then the loop listens again.
 #   7000+i  synced lines (serve-synced), 16 of them     7200+i  echo from memory, 16 of them
 #   7100    counting work (serve-burn), 4 of them        7300    sectors of a disk (serve-sectors), 2 of them
-#   7400    what a guest does to itself (serve-acts)
+#   7400    what a guest does to itself (serve-acts)  7600+i  orders of a shop (serve-orders), 8 of them, once it is opened
 /bin/busybox mkdir -p /bin /dev /proc /sys /tmp
 /bin/busybox --install -s /bin
 export PATH=/bin

@@ -2,7 +2,9 @@
 # What a guest does to itself when it is told to, a line a connection: it reboots, panics, leaves its watchdog alone, switches itself
 # off; makes a file system on a disk, writes a file there and syncs it, or does not; draws on its display; fills memory and tells what
 # is in it; changes so many MiB of memory over and over, until it is told to stop (storm: half of its memory at most); tells its
-# devices.
+# devices. As a shop: opens it (serve-orders, on ports 7600 to 7607), names its ledger, lets it dawdle; and until it is told to rest,
+# keeps so many loops busy, rewrites so many MiB of memory (24 at most) when it has nothing else to do, or writes a journal of
+# about 5 MiB a second to the second half of its disk.
 
 # An i6300esb, for which this kernel has no driver: two stages of a second each, after which it fires.
 start_watchdog() {
@@ -15,6 +17,35 @@ start_watchdog() {
     done
     printf '\002' | dd of="$device/config" bs=1 seek=104 conv=notrunc 2>/dev/null
   done
+}
+
+open_shop() {
+  : >/tmp/ledger
+  : >/tmp/dawdle
+  for connection in 0 1 2 3 4 5 6 7; do
+    while :; do
+      nc -l -p $((7600 + connection)) -e /bin/serve-orders.sh $connection || usleep 100000
+    done >/dev/null 2>&1 </dev/null &
+  done
+}
+
+until_rest() { # until_rest COMMAND...: again and again, in the background
+  touch /tmp/churning
+  while [ -e /tmp/churning ]; do "$@"; done >/dev/null 2>&1 </dev/null &
+}
+
+make_noise() { [ -e /tmp/noise ] || dd if=/dev/urandom of=/tmp/noise bs=1M count=25 2>/dev/null; }
+
+# Each turn shifts the noise, so that every page differs from what it was.
+rewrite_memory() {
+  turn=$((1 - ${turn:-0}))
+  dd if=/tmp/noise of=/tmp/churned bs=64k skip=$turn count=$((16 * argument)) conv=notrunc
+}
+
+write_journal() {
+  turn=$(((${turn:-0} + 1) % 32))
+  dd if=/tmp/noise of=/dev/vda bs=128k seek=$((512 + 16 * turn)) count=16 oflag=direct conv=notrunc
+  usleep 300000
 }
 
 read -r act argument || exit 0
@@ -51,6 +82,12 @@ case $act in
     done >/dev/null 2>&1 </dev/null &
     echo done
     ;;
+  shop) open_shop && echo done ;;
+  ledger | dawdle) if [ -n "$argument" ]; then echo "$argument"; fi >"/tmp/$act" && echo done ;; # Without an argument: no more.
+  loops) for loop in $(seq "$argument"); do until_rest true; done && echo done ;;
+  noise) make_noise && echo done ;; # Takes seconds, which the next two acts then do not.
+  rewrite) make_noise && renice -n 19 -p $$ && until_rest rewrite_memory && echo done ;;
+  journal) make_noise && until_rest write_journal && echo done ;;
   rest) rm -f /tmp/churning && echo done ;;
   devices) echo $(ls /sys/block | grep ^vd) $(ls /sys/class/net | grep ^eth) $(nproc) ;;
 esac
