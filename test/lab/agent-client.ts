@@ -3,6 +3,7 @@ import { request } from "node:http";
 import { join } from "node:path";
 import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
 import { type PeerLinkStatus } from "../../src/agent/node-heartbeat.ts";
+import { type NodeFigures, parseNodeFigures } from "../../src/api/node-figures.ts";
 
 export type AgentStatus = {
   readonly node: string;
@@ -22,6 +23,15 @@ export async function readAgentStatus(runDirectory: string): Promise<AgentStatus
 
 export async function readAgentMetrics(runDirectory: string): Promise<string | undefined> {
   return (await ask(runDirectory, "GET", "/metrics"))?.body;
+}
+
+/** Undefined while there is no agent, or one that does not answer. */
+export async function readAgentFigures(
+  runDirectory: string,
+  guests: readonly string[],
+): Promise<NodeFigures | undefined> {
+  const answer = await ask(runDirectory, "GET", `/figures?guests=${guests.join(",")}`);
+  return answer?.status === 200 ? parseNodeFigures(JSON.parse(answer.body), "the agent's figures") : undefined;
 }
 
 export async function requestSwitchover(runDirectory: string, guest: string): Promise<SwitchoverAnswer> {
