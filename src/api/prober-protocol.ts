@@ -14,6 +14,8 @@ import { counter, measure, oneOf, struct, text } from "./fields.ts";
 import { probe } from "./monitoring.ts";
 
 export const PROBER_PORT = 7800;
+/** Nothing listens on this port: the round trip to an address of `paths` is the time until it refuses a connection there. */
+export const PATH_PORT = 7801;
 /** The most probes that one prober is given. */
 export const TARGETS_MAX = 1_024;
 
@@ -50,6 +52,8 @@ const probeSample = struct({
   roundTripsCount: counter(),
   /** Absent if the answer was right. The message has the remedy, and nothing that the guest said but a status or an error code. */
   failure: struct({ code: oneOf(PROBE_FAILURES), message: text(256) }).optional(),
+  /** The request has hung for seconds and is still waited for, so `ms` is a lower bound. Its end gives another sample. */
+  isPending: z.boolean().optional(),
 });
 
 /** A prober keeps so many samples of a target, the newest. */

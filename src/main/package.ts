@@ -15,6 +15,7 @@ const PROGRAMS = [
   "main/agent.ts",
   "main/kubectl-twinrun.ts",
   "main/pki.ts",
+  "main/prober.ts",
   "main/quorum.ts",
   "main/vault.ts",
   "main/watchdog.ts",

@@ -1,6 +1,6 @@
 /**
  * `node src/main/pki.ts --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]...
- *   [--vault NAME]... [--site NAME]... [--watchdog NAME]... [--host HOST]... [--days N]`
+ *   [--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N]`
  *
  * Makes a CA in DIR unless there is one, and a certificate for each name; `--host` adds addresses to all of them, for use
  * with an etcd of the lab. Prints one line of JSON for each certificate with the paths of its files.
@@ -12,7 +12,7 @@ import { PEER_SERVICES } from "../net/peer-identity.ts";
 
 const USAGE =
   "usage: twinrun pki --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]... " +
-  "[--vault NAME]... [--site NAME]... [--watchdog NAME]... [--host HOST]... [--days N]";
+  "[--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N]";
 
 async function main(): Promise<void> {
   const { values } = parseArgs({
@@ -25,6 +25,7 @@ async function main(): Promise<void> {
       vault: { type: "string", multiple: true, default: [] },
       site: { type: "string", multiple: true, default: [] },
       watchdog: { type: "string", multiple: true, default: [] },
+      prober: { type: "string", multiple: true, default: [] },
       host: { type: "string", multiple: true, default: [] },
       days: { type: "string", default: "365" },
     },

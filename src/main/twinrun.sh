@@ -11,13 +11,14 @@ usage: twinrun pki --dir DIRECTORY --node NAME... --quorum NAME...    make certi
        twinrun vault help                                             test points, start guests from them, ...
        twinrun watchdog --config FILE                                 watch the hosts from a third computer, and notify people
        twinrun watchdog help                                          show incidents, acknowledge them, send a test message
+       twinrun prober --listen HOST:PORT ...                          probe the services of guests; the operator starts it
 
 Guests on Kubernetes: kubectl twinrun help
 END
 }
 
 case ${1:-} in
-  agent | pki | quorum | vault | watchdog) exec sh "$(dirname "$(readlink -f "$0")")/start.sh" "$@" ;;
+  agent | pki | prober | quorum | vault | watchdog) exec sh "$(dirname "$(readlink -f "$0")")/start.sh" "$@" ;;
   help | --help | -h) print_usage ;;
   *)
     print_usage >&2

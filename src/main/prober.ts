@@ -1,0 +1,58 @@
+/**
+ * `twinrun prober` sends the requests of `spec.monitoring` to guests, as the operator orders; prober/prober-flags.ts has the flags.
+ *
+ * It writes no file and needs no privilege. Ends cleanly on SIGTERM and SIGINT. Exit status 2: the flags are wrong; 1: anything else.
+ */
+import { Failure, messageOf } from "../lib/failure.ts";
+import { parseNetFailure } from "../net/net-failure.ts";
+import { TlsCredentials } from "../net/tls.ts";
+import { parseProberFlags, PROBER_USAGE, type ProberFlags } from "../prober/prober-flags.ts";
+import { openProberServer } from "../prober/prober-server.ts";
+import { Prober } from "../prober/prober.ts";
+import { createLog, type ProcessLog } from "../telemetry/log.ts";
+
+const CERTIFICATE_CHECK_MS = 15_000;
+
+async function serve({ listen, tls, credentialsDirectory }: ProberFlags, log: ProcessLog): Promise<void> {
+  const credentials = await TlsCredentials.open(tls, CERTIFICATE_CHECK_MS);
+  credentials.onReloaded((failure) => {
+    log[failure === undefined ? "info" : "warn"]({}, failure?.message ?? "the new certificate is in use");
+  });
+  const prober = new Prober({ credentialsDirectory, log });
+  const server = await openProberServer({ listen, credentials, prober, log }).catch((error: unknown) => {
+    throw parseNetFailure(error, listen);
+  });
+  const stop = (signal: string): void => {
+    log.info({ signal }, "prober stops");
+    prober.close();
+    log.flush();
+    process.exit(0);
+  };
+  process.on("SIGTERM", stop).on("SIGINT", stop);
+  log.info({ port: server.port }, "prober started");
+}
+
+function end(error: unknown, log: ProcessLog): never {
+  log.error({ error }, error instanceof Failure ? error.message : "the prober ends because of a bug");
+  log.flush();
+  process.exit(1);
+}
+
+function readFlags(): ProberFlags {
+  const args = process.argv.slice(2);
+  if (["help", "--help", "-h"].includes(args[0] ?? "")) {
+    process.stdout.write(`${PROBER_USAGE}\n`);
+    return process.exit(0);
+  }
+  try {
+    return parseProberFlags(args);
+  } catch (error) {
+    process.stderr.write(`${messageOf(error)}\n${PROBER_USAGE}\n`);
+    return process.exit(2);
+  }
+}
+
+const flags = readFlags();
+const log = createLog({ level: flags.logLevel, role: "prober" });
+process.on("uncaughtException", (error) => end(error, log));
+await serve(flags, log).catch((error: unknown) => end(error, log));

@@ -1,0 +1,224 @@
+/**
+ * One connection to a guest, which is not trusted: what it may send for one request is limited, and only what is unread is kept.
+ *
+ * Bytes are kept as Latin-1 text, one character each, which needs no buffer for each read. Reads reject with a ProbeFailure.
+ */
+import { connect, isIP, type Socket } from "node:net";
+import { connect as connectTls, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
+import { closedEarly, parseSocketFailure, ProbeFailure } from "./probe-failure.ts";
+import { type Stopwatch } from "./stopwatch.ts";
+
+const REQUEST_BYTES_MAX = 1024 * 1024;
+/** All connections read into this buffer; each read is copied out at once. */
+const LANDING = Buffer.allocUnsafe(64 * 1024);
+/** Node's first TLS 1.3 message has keys for these groups. A server that wants another group asks again, at a round trip's cost. */
+const GROUPS_OFFERED = /X25519/i;
+
+let guestContext: SecureContext | undefined;
+
+export class GuestConnection {
+  /** Sent before an orderly close, where the protocol has a message for that. */
+  farewell: Buffer | undefined;
+  readonly #port: number;
+  #socket: Socket;
+  #watch: Stopwatch | undefined;
+  #unread = "";
+  #receivedBytes = 0;
+  #isOwedAnswer = false;
+  #failure: ProbeFailure | undefined;
+  #hasEnded = false;
+  #wake: (() => void) | undefined;
+
+  /** Begins to connect; `watch` times the first request. */
+  constructor(address: string, port: number, watch: Stopwatch) {
+    this.#port = port;
+    this.#watch = watch;
+    const callback = (length: number): boolean => {
+      this.#take(LANDING.toString("latin1", 0, length));
+      return true;
+    };
+    this.#socket = connect({ host: address, port, noDelay: true, onread: { buffer: LANDING, callback } });
+    this.#listen(this.#socket);
+    watch.enter("connect");
+    watch.roundTripsCount += 1;
+  }
+
+  get isOpen(): boolean {
+    return !this.#hasEnded;
+  }
+
+  /** Whether the guest has sent something that nobody has read. */
+  get hasUnread(): boolean {
+    return this.#unread !== "";
+  }
+
+  /** Whether nothing has come back since the last {@link ask}. */
+  get isOwedAnswer(): boolean {
+    return this.#isOwedAnswer;
+  }
+
+  async awaitConnected(): Promise<void> {
+    await this.#awaitEvent("connect");
+  }
+
+  /** The certificate is not verified: guests have certificates of any authority, and the address is known to be the guest's. */
+  async startTls(serverName: string | undefined): Promise<void> {
+    guestContext ??= createSecureContext({ ca: [] });
+    const watch = this.#watch;
+    watch?.enter("tls");
+    const name = serverName === undefined || isIP(serverName) !== 0 ? {} : { servername: serverName };
+    const socket = connectTls({
+      ...name,
+      socket: this.#socket,
+      secureContext: guestContext,
+      rejectUnauthorized: false,
+    });
+    this.#socket = socket;
+    this.#unread = "";
+    this.#listen(socket);
+    socket.on("data", (part: Buffer) => {
+      this.#take(part.toString("latin1"));
+    });
+    this.#count(1);
+    await this.#awaitEvent("secureConnect");
+    this.#count(hasShakenTwice(socket) ? 1 : 0);
+  }
+
+  /** Begins a further request, and forgets what the guest has sent unasked. */
+  reuse(watch: Stopwatch): void {
+    this.#watch = watch;
+    this.#unread = "";
+    this.#receivedBytes = 0;
+  }
+
+  /** Begins a round trip. In the phase `processing`, the first byte that comes back begins `transfer`. */
+  ask(phase: "tls" | "login" | "processing", bytes?: Buffer): void {
+    this.#watch?.enter(phase);
+    this.#count(1);
+    this.#isOwedAnswer = true;
+    if (bytes !== undefined && !this.#hasEnded) {
+      this.#socket.write(bytes);
+    }
+  }
+
+  /** Waits for work of the prober, whose time is not put down to the guest. */
+  async leaveOut<T>(work: () => Promise<T>): Promise<T> {
+    this.#watch?.enter(undefined);
+    return await work();
+  }
+
+  /** What comes before `end`, which is consumed too; undefined if that is more than `lengthMax` bytes. */
+  async readUntil(end: string, lengthMax: number): Promise<string | undefined> {
+    let at = this.#unread.indexOf(end);
+    while (at < 0 && this.#unread.length < lengthMax + end.length) {
+      const searched = Math.max(0, this.#unread.length - end.length);
+      await this.#awaitMore();
+      at = this.#unread.indexOf(end, searched);
+    }
+    return at < 0 || at > lengthMax ? undefined : this.#consume(at + end.length).slice(0, at);
+  }
+
+  async read(length: number): Promise<string> {
+    while (this.#unread.length < length) {
+      await this.#awaitMore();
+    }
+    return this.#consume(length);
+  }
+
+  async skip(length: number): Promise<void> {
+    let left = length - this.#consume(length).length;
+    while (left > 0) {
+      await this.#awaitMore();
+      left -= this.#consume(left).length;
+    }
+  }
+
+  /** Waits until the guest closes the connection. */
+  async skipToEnd(): Promise<void> {
+    while (!this.#hasEnded || this.#failure !== undefined) {
+      this.#unread = "";
+      await (this.#failure === undefined ? this.#sleep() : Promise.reject(this.#failure));
+    }
+  }
+
+  /** A read that waits rejects with `failure`. */
+  close(failure?: ProbeFailure): void {
+    if (this.#hasEnded) {
+      return;
+    }
+    this.#hasEnded = true;
+    this.#failure = failure;
+    if (this.farewell !== undefined && this.#socket.writable) {
+      this.#socket.write(this.farewell);
+    }
+    this.#socket.destroy();
+    this.#wake?.();
+  }
+
+  #listen(socket: Socket): void {
+    socket.on("error", (error) => {
+      this.close(parseSocketFailure(error, this.#port));
+    });
+    // A socket that is wrapped in TLS tells of its end only by "close".
+    for (const event of ["end", "close"]) {
+      socket.on(event, () => {
+        this.close();
+      });
+    }
+  }
+
+  #count(roundTrips: number): void {
+    if (this.#watch !== undefined) {
+      this.#watch.roundTripsCount += roundTrips;
+    }
+  }
+
+  #take(text: string): void {
+    if (this.#isOwedAnswer && this.#watch?.phase === "processing") {
+      this.#watch.enter("transfer");
+    }
+    this.#isOwedAnswer = false;
+    this.#receivedBytes += text.length;
+    if (this.#receivedBytes > REQUEST_BYTES_MAX) {
+      this.close(new ProbeFailure("WrongAnswer", "the answer is longer than 1 MiB: ask for something smaller"));
+      return;
+    }
+    this.#unread += text;
+    this.#wake?.();
+  }
+
+  #consume(length: number): string {
+    const taken = this.#unread.slice(0, length);
+    this.#unread = this.#unread.slice(length);
+    return taken;
+  }
+
+  async #awaitEvent(event: string): Promise<void> {
+    const seen = { hasHappened: false };
+    this.#socket.once(event, () => {
+      seen.hasHappened = true;
+      this.#wake?.();
+    });
+    while (!seen.hasHappened) {
+      await this.#awaitMore();
+    }
+  }
+
+  #awaitMore(): Promise<void> {
+    return this.#hasEnded ? Promise.reject(this.#failure ?? closedEarly()) : this.#sleep();
+  }
+
+  #sleep(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = () => {
+        this.#wake = undefined;
+        resolve();
+      };
+    });
+  }
+}
+
+function hasShakenTwice(socket: TLSSocket): boolean {
+  const { name = "X25519" } = (socket.getEphemeralKeyInfo() ?? {}) as { readonly name?: string };
+  return socket.getProtocol() !== "TLSv1.3" || !GROUPS_OFFERED.test(name);
+}
