@@ -1,0 +1,79 @@
+/** The time that a request loses in the guest's disk requests. */
+import { type LayerCosts } from "./layer-costs.ts";
+import { chargeEngineWait, chargeQemuWait, slowingOf } from "./processor-time.ts";
+import { sumOf } from "./request-window.ts";
+import { chargeLink } from "./standby-time.ts";
+import { type Comparison, growthOf, scaleParts, shareOut, type TimePart } from "./time-parts.ts";
+
+/** What is left of a request without the ways to the client and the hold. */
+export const insideMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>
+  Math.max(0, latencyMs - roundTripsCount * (pathMs + holdMs));
+
+const diskLoadOf = ({ primary }: LayerCosts): number =>
+  sumOf([...(primary.disks?.values() ?? [])].map(({ ms, perMs }) => ms * perMs));
+
+/**
+ * The time whose disk requests belong to one request of the probe. `likely` shares them among the requests of all clients, `most`
+ * gives them all to the probe. Neither is more than fits into the time that a request usually spends inside the guest.
+ */
+function spansOf(usual: LayerCosts): { readonly likely: number; readonly most: number } {
+  // The hold is a mean over all packets, and a bare acknowledgement is held while its request is still at work.
+  const fitsMs = Math.max(insideMsOf(usual), usual.latencyMs / 4) / Math.max(1e-9, diskLoadOf(usual));
+  return { likely: Math.min(1 / usual.requestsPerMs, fitsMs), most: Math.min(1 / usual.probesPerMs, fitsMs) };
+}
+
+/** How long a request usually waits for disks. */
+export const usualDiskMsOf = (usual: LayerCosts): number => spansOf(usual).likely * diskLoadOf(usual);
+
+/** QEMU's main thread carries every disk request, and the engine every write: their waits count as the disk's time. */
+function claimForThreads(comparison: Comparison, usualMs: number): readonly TimePart[] {
+  const { now, before, usual } = comparison;
+  if ([now, before].some(({ mainLoop, primary }) => mainLoop === undefined || primary.engine === undefined)) {
+    // Without the threads' figures a disk stands out only by having slowed more than the request as a whole.
+    return [{ layer: undefined, ms: usualMs * growthOf(now.latencyMs / usual.latencyMs, 1) }];
+  }
+  return [
+    ...chargeQemuWait(comparison, usualMs * (slowingOf(now.mainLoop, before.mainLoop) - 1)),
+    chargeEngineWait(comparison, "primary", usualMs * (slowingOf(now.primary.engine, before.primary.engine) - 1)),
+  ];
+}
+
+/** In HighAvailability a write is done when the standby has it, so the link and the standby's disk are part of its time. */
+function claimForMirror(comparison: Comparison, disk: string): readonly TimePart[] {
+  const { now, before, isHeld, hasStandby } = comparison;
+  if (isHeld || !hasStandby) {
+    return [];
+  }
+  const [slower, usual] = [now, before].map(({ standby }) => standby.disks?.get(disk)?.ms);
+  const isMeasured = ![slower, usual, now.rttMs, before.rttMs].includes(undefined);
+  return [
+    chargeLink(comparison, growthOf(now.rttMs, before.rttMs)),
+    { layer: "StandbyDisk", disk, ms: growthOf(slower, usual) },
+    { layer: undefined, ms: isMeasured ? 0 : Infinity },
+  ];
+}
+
+/** How much longer one request to each disk takes, and whose time that is. */
+export function splitDiskRequests(comparison: Comparison): ReadonlyMap<string, readonly TimePart[]> {
+  const { now, before } = comparison;
+  return new Map(
+    [...(before.primary.disks ?? [])].map(([disk, { ms }]) => [
+      disk,
+      shareOut(growthOf(now.primary.disks?.get(disk)?.ms, ms), [
+        ...claimForThreads(comparison, ms),
+        ...claimForMirror(comparison, disk),
+        { layer: "Disk", disk, ms: Infinity },
+      ]),
+    ]),
+  );
+}
+
+/** How often a request goes to a disk does not change with how long that takes, so it is taken from the usual window. */
+export function chargeDisks(comparison: Comparison): Readonly<Record<"likely" | "further", readonly TimePart[]>> {
+  const { usual } = comparison;
+  const { likely, most } = spansOf(usual);
+  const forEachMs = [...splitDiskRequests(comparison)].flatMap(([disk, parts]) =>
+    scaleParts(parts, usual.primary.disks?.get(disk)?.perMs ?? 0),
+  );
+  return { likely: scaleParts(forEachMs, likely), further: scaleParts(forEachMs, most - likely) };
+}

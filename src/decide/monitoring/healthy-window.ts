@@ -1,0 +1,66 @@
+/**
+ * How a probe is usually answered: the mean of all rounds outside slowdowns, in which the last hour weighs most.
+ *
+ * The hour lets the window follow the load of a day, and keeps it from following a service that gets slower within minutes.
+ */
+import { blendRates } from "./layer-rates.ts";
+import { ROUND_MS } from "./monitoring-round.ts";
+import { gradeSlowness, type ProbeRound, type RequestWindow } from "./request-window.ts";
+
+export type HealthyWindow = RequestWindow & {
+  readonly roundsCount: number;
+  /** The variance of the rounds' means, in square milliseconds. */
+  readonly variance: number;
+  /** For how many rounds in a row requests have taken less than half as long. */
+  readonly fasterCount: number;
+  readonly isProtected: boolean;
+};
+
+const ROUNDS_REMEMBERED = 3_600_000 / ROUND_MS;
+/** One round is no measure of what is usual. */
+export const HEALTHY_ROUNDS_MIN = 2;
+/** The scatter of fewer rounds is chance, and counts only in part. */
+const SCATTER_ROUNDS_MIN = 12;
+const FASTER_ROUNDS_MAX = 300_000 / ROUND_MS;
+
+/** A window that knows only `from`, and weighs as much as `roundsCount` rounds. */
+export function startHealthy(from: RequestWindow, isProtected: boolean, roundsCount: number): HealthyWindow {
+  const { latencyMs, roundTripsCount, probesPerMs, rates } = from;
+  return { latencyMs, roundTripsCount, probesPerMs, rates, roundsCount, variance: 0, fasterCount: 0, isProtected };
+}
+
+/** Takes in a round that belongs to no slowdown. */
+export function learnRound(healthy: HealthyWindow | undefined, round: ProbeRound): HealthyWindow {
+  if (healthy === undefined) {
+    return startHealthy(round, round.isProtected, 1);
+  }
+  // A guest without a standby answers sooner than it will when it has one again.
+  if (healthy.isProtected && !round.isProtected) {
+    return healthy;
+  }
+  const isFaster = round.latencyMs < healthy.latencyMs / 2 && gradeSlowness(healthy.latencyMs, round.latencyMs) >= 1;
+  const fasterCount = isFaster ? healthy.fasterCount + 1 : 0;
+  // A service that is twice as fast for as long as it was known before was still starting then, or has been mended.
+  if (fasterCount >= Math.min(healthy.roundsCount - healthy.fasterCount, FASTER_ROUNDS_MAX) && isFaster) {
+    return startHealthy(round, round.isProtected, Math.min(healthy.roundsCount, HEALTHY_ROUNDS_MIN));
+  }
+  return { ...blendRound(healthy, round), fasterCount };
+}
+
+function blendRound(healthy: HealthyWindow, round: ProbeRound): HealthyWindow {
+  const roundsCount = Math.min(healthy.roundsCount + 1, ROUNDS_REMEMBERED);
+  // A hiccup of seconds would outweigh many rounds, so it counts only as a round that is clearly slow, and its figures not at all.
+  const deviationMsMax = Math.max(healthy.latencyMs, 15, 4 * Math.sqrt(healthy.variance));
+  const isHiccup = round.latencyMs - healthy.latencyMs > deviationMsMax;
+  const deviationMs = isHiccup ? deviationMsMax : round.latencyMs - healthy.latencyMs;
+  const blend = (old: number, fresh: number): number => old + (fresh - old) / roundsCount;
+  return {
+    ...healthy,
+    roundsCount,
+    latencyMs: healthy.latencyMs + deviationMs / roundsCount,
+    variance: healthy.variance + (deviationMs ** 2 - healthy.variance) / Math.max(roundsCount, SCATTER_ROUNDS_MIN),
+    roundTripsCount: blend(healthy.roundTripsCount, round.roundTripsCount),
+    probesPerMs: healthy.probesPerMs === 0 ? round.probesPerMs : blend(healthy.probesPerMs, round.probesPerMs),
+    rates: isHiccup ? healthy.rates : blendRates(healthy.rates, round.rates, 1 / roundsCount),
+  };
+}

@@ -1,0 +1,158 @@
+/** What is remembered of one probe: its last rounds, its healthy window, and whether it is slow, late or failing. */
+import { type ProbeSpec } from "../../api/monitoring.ts";
+import { type ProbeSample } from "../../api/prober-protocol.ts";
+import { HEALTHY_ROUNDS_MIN, type HealthyWindow, learnRound, startHealthy } from "./healthy-window.ts";
+import { type LayerRates } from "./layer-rates.ts";
+import { ROUND_MS } from "./monitoring-round.ts";
+import { emptyTally, type RequestTally, tallyRound } from "./request-tally.ts";
+import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
+import { hasSlowedDown, hasSpedUp, listSuspects } from "./slowness.ts";
+
+export type ProbeTrack = {
+  /** The rounds of the last minute in which a request was answered, oldest first. */
+  readonly recent: readonly ProbeRound[];
+  readonly healthy: HealthyWindow | undefined;
+  /** Rounds that began until then are in the healthy window, or are never to be. */
+  readonly learntUntilMs: number;
+  /** Since when the probe is slower than in its healthy window; undefined while it is not. */
+  readonly slowSinceMs: number | undefined;
+  readonly late: RequestTally;
+  readonly failed: RequestTally;
+  readonly failedInARowCount: number;
+  readonly lastFailure: string | undefined;
+  readonly measuredAtMs: number | undefined;
+};
+
+/** One round of one probe. */
+export type TrackInput = {
+  readonly atMs: number;
+  readonly spanMs: number;
+  readonly samples: readonly ProbeSample[];
+  readonly rates: LayerRates;
+  readonly isProtected: boolean;
+  readonly objective: ProbeSpec["objective"];
+};
+
+export const freshTrack: ProbeTrack = {
+  recent: [],
+  healthy: undefined,
+  learntUntilMs: -Infinity,
+  slowSinceMs: undefined,
+  late: emptyTally,
+  failed: emptyTally,
+  failedInARowCount: 0,
+  lastFailure: undefined,
+  measuredAtMs: undefined,
+};
+
+const RECENT_ROUNDS = 60_000 / ROUND_MS;
+const FAILED_IN_A_ROW_MAX = 3;
+/** How many of a hundred requests have to be answered where no objective says so. */
+const ANSWERED_PERCENT = 90;
+/** What has lasted through every hour of a day is how the service is now, unless its objective says otherwise. */
+export const USUAL_AFTER_MS = 86_400_000;
+
+export const isTrackSlow = (track: ProbeTrack): boolean => track.slowSinceMs !== undefined || track.late.isBroken;
+
+/** Forgets the requests, and keeps the verdicts until new requests have overturned them. */
+export function restartTrack(track: ProbeTrack): ProbeTrack {
+  return {
+    ...track,
+    recent: [],
+    learntUntilMs: -Infinity,
+    late: { rounds: [], isBroken: track.late.isBroken },
+    failed: { rounds: [], isBroken: track.failed.isBroken },
+    failedInARowCount: 0,
+  };
+}
+
+function noteFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInput): ProbeTrack {
+  const failures = samples.filter(({ failure }) => failure !== undefined);
+  const answeredAt = samples.findLastIndex(({ failure }) => failure === undefined);
+  const failedInARowCount = samples.length - 1 - answeredAt + (answeredAt < 0 ? track.failedInARowCount : 0);
+  const counted = { atMs, count: samples.length, badCount: failures.length };
+  const failed = tallyRound(track.failed, counted, objective?.percent ?? ANSWERED_PERCENT);
+  return {
+    ...track,
+    failed: failedInARowCount >= FAILED_IN_A_ROW_MAX ? { ...failed, isBroken: true } : failed,
+    failedInARowCount,
+    lastFailure: failures.at(-1)?.failure?.message ?? track.lastFailure,
+    measuredAtMs: atMs,
+  };
+}
+
+function makeRound(answered: readonly ProbeSample[], input: TrackInput): ProbeRound {
+  const requestsMs = answered.map(({ ms }) => ms);
+  return {
+    fromMs: input.atMs - Math.max(...answered.map(({ ageMs, ms }) => ageMs + ms)),
+    requestsMs,
+    latencyMs: trimmedMeanOf(requestsMs),
+    roundTripsCount: medianOf(answered.map(({ roundTripsCount }) => roundTripsCount)) ?? 1,
+    probesPerMs: answered.length / input.spanMs,
+    rates: input.rates,
+    isProtected: input.isProtected,
+  };
+}
+
+/** Takes the rounds that began before `beforeMs` into the healthy window, but none that missed the objective on average. */
+function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackInput): ProbeTrack {
+  const due = track.recent.filter(({ fromMs }) => fromMs > track.learntUntilMs && fromMs < beforeMs);
+  const good = due.filter(({ latencyMs }) => latencyMs <= (objective?.latencyMs ?? Infinity));
+  return {
+    ...track,
+    healthy: good.reduce(learnRound, track.healthy),
+    learntUntilMs: due.at(-1)?.fromMs ?? track.learntUntilMs,
+  };
+}
+
+function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
+  const { healthy, recent } = track;
+  if (healthy === undefined || healthy.roundsCount < HEALTHY_ROUNDS_MIN) {
+    return learnBefore(track, Infinity, input);
+  }
+  const suspects = listSuspects(recent, healthy);
+  if (hasSlowedDown(suspects, healthy)) {
+    return { ...track, slowSinceMs: suspects[0]?.fromMs };
+  }
+  // A round that is a little slower may hold the beginning of a slowdown: the next rounds tell.
+  const isUsual = gradeSlowness(newest.latencyMs, healthy.latencyMs) < 0.5;
+  const oldest = recent.length === RECENT_ROUNDS ? recent[1] : undefined;
+  return learnBefore(track, isUsual ? newest.fromMs : (oldest?.fromMs ?? -Infinity), input);
+}
+
+function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
+  const { healthy, recent, slowSinceMs = input.atMs } = track;
+  const ended = { ...track, slowSinceMs: undefined, learntUntilMs: newest.fromMs };
+  if (healthy === undefined || hasSpedUp(recent, healthy)) {
+    return ended;
+  }
+  return input.atMs - slowSinceMs >= USUAL_AFTER_MS && !track.late.isBroken
+    ? { ...ended, healthy: startHealthy(joinRounds(recent), input.isProtected, recent.length) }
+    : track;
+}
+
+/** Takes in the requests of a round, of which there is at least one. */
+export function stepTrack(before: ProbeTrack, input: TrackInput): ProbeTrack {
+  const samples = input.samples.toSorted((one, other) => other.ageMs - one.ageMs);
+  const counted = noteFailures(before, { ...input, samples });
+  const answered = samples.filter(({ failure }) => failure === undefined);
+  if (answered.length === 0) {
+    return counted;
+  }
+  const { objective } = input;
+  const round = makeRound(answered, input);
+  const lateCount = answered.filter(({ ms }) => ms > (objective?.latencyMs ?? Infinity)).length;
+  const lateness = { atMs: round.fromMs, count: answered.length, badCount: lateCount };
+  const track = {
+    ...counted,
+    recent: [...counted.recent.slice(1 - RECENT_ROUNDS), round],
+    late: objective === undefined ? emptyTally : tallyRound(counted.late, lateness, objective.percent),
+  };
+  if (track.slowSinceMs !== undefined) {
+    return watchForEnd(track, round, input);
+  }
+  // Protection costs time. A guest that was known only without a standby has not slowed down by getting one.
+  return input.isProtected && track.healthy?.isProtected === false
+    ? watchForSlowdown({ ...track, healthy: undefined, recent: [round] }, round, input)
+    : watchForSlowdown(track, round, input);
+}

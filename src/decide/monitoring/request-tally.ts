@@ -1,0 +1,58 @@
+/** Whether too many of the recent requests were bad: late for the objective, or failed. */
+import { ROUND_MS } from "./monitoring-round.ts";
+import { sumOf } from "./request-window.ts";
+
+type Counted = { readonly atMs: number; readonly count: number; readonly badCount: number };
+export type RequestTally = { readonly rounds: readonly Counted[]; readonly isBroken: boolean };
+
+export const emptyTally: RequestTally = { rounds: [], isBroken: false };
+
+/** Five minutes are 300 requests: with fewer, 99 % could not be told from 100 %. */
+const ROUNDS_MAX = 300_000 / ROUND_MS;
+const REQUESTS_MIN = 300;
+/** Fewer bad requests, or all in one round, are a hiccup. */
+const BAD_MIN = 3;
+/** So many rounds without one good request break any promise. */
+const OUTAGE_ROUNDS = 3;
+const GOOD_IN_A_ROW_MIN = 15;
+/** If so many bad requests were due and none came, chance is under 1 %. */
+const MISSING_BAD_MIN = 5;
+
+export const countRequests = (rounds: readonly Counted[]): number => sumOf(rounds.map(({ count }) => count));
+export const countBad = (rounds: readonly Counted[]): number => sumOf(rounds.map(({ badCount }) => badCount));
+const allowedOf = (rounds: readonly Counted[], percent: number): number =>
+  (Math.max(countRequests(rounds), REQUESTS_MIN) * (100 - percent)) / 100;
+
+function breaks(rounds: readonly Counted[], percent: number): boolean {
+  const bad = rounds.filter(({ badCount }) => badCount > 0);
+  const last = rounds.slice(-OUTAGE_ROUNDS);
+  const isOutage = last.length === OUTAGE_ROUNDS && countBad(last) === countRequests(last);
+  return isOutage || (bad.length > 1 && countBad(bad) >= BAD_MIN && countBad(bad) > allowedOf(rounds, percent));
+}
+
+function isMended(rounds: readonly Counted[], percent: number): boolean {
+  const lastBadAt = rounds.findLastIndex(({ badCount }) => badCount > 0);
+  const goodCount = countRequests(rounds.slice(lastBadAt + 1));
+  if (lastBadAt < 0) {
+    return goodCount >= GOOD_IN_A_ROW_MIN;
+  }
+  const firstBadAt = rounds.findIndex(({ badCount }) => badCount > 0);
+  const badShare = countBad(rounds) / countRequests(rounds.slice(firstBadAt, lastBadAt + 1));
+  const hasStopped = goodCount >= GOOD_IN_A_ROW_MIN && goodCount * badShare >= MISSING_BAD_MIN;
+  return hasStopped || (rounds.length === ROUNDS_MAX && countBad(rounds) <= allowedOf(rounds, percent) / 2);
+}
+
+/** Counts a round. `percent` of the requests have to be good. */
+export function tallyRound(tally: RequestTally, round: Counted, percent: number): RequestTally {
+  if (round.count === 0) {
+    return tally;
+  }
+  const rounds = [...tally.rounds.slice(1 - ROUNDS_MAX), round];
+  if (!tally.isBroken) {
+    return { rounds, isBroken: round.badCount > 0 && breaks(rounds, percent) };
+  }
+  // What is mended is forgotten, or the next bad request would break the promise again.
+  return isMended(rounds, percent)
+    ? { rounds: rounds.slice(rounds.findLastIndex(({ badCount }) => badCount > 0) + 1), isBroken: false }
+    : { rounds, isBroken: true };
+}

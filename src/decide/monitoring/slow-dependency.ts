@@ -1,0 +1,118 @@
+/** What a guest's dependencies say, and which of them may have slowed the guest down. */
+import { type DependencyStatus, type MonitoringStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
+import { type ProbeTrack } from "./probe-track.ts";
+import { isSlower, latestMsOf } from "./track-status.ts";
+
+export type SlowDependency = {
+  /** The dependency, then what that one waits for, and so on. */
+  readonly chain: readonly string[];
+  readonly extraMs: number;
+  /** Where the last of the chain loses its time; undefined if that is not known. */
+  readonly cause: string | undefined;
+  readonly remedy: Slowdown["remedy"];
+};
+
+/** Onsets are known to a round, and the rounds of two guests do not end together. */
+const SAME_TIME_MS = 2 * ROUND_MS;
+/** Findings that are older are those of a guest that nobody measures any more. */
+const STALE_MS = 60_000;
+const ARROW = " -> ";
+
+/** The subject of a share, such as `ledger -> db: volume db-data on node-a`. The guests that depend on this one read it. */
+export const writeChain = ({ chain, cause }: SlowDependency): string =>
+  `${chain.join(ARROW)}${cause === undefined ? "" : `: ${cause}`}`;
+
+/** An own entry only: a ProtectedVM may be called `constructor`. */
+export const entryOf = <Value>(record: Readonly<Record<string, Value>> | undefined, name: string): Value | undefined =>
+  record !== undefined && Object.hasOwn(record, name) ? record[name] : undefined;
+
+function findingsOf(round: MonitoringRound, name: string): MonitoringStatus | undefined {
+  const status = entryOf(round.dependencies, name);
+  return status !== undefined && round.atMs - Date.parse(status.at) <= STALE_MS ? status : undefined;
+}
+
+function followSlowdown(name: string, slowdown: Slowdown, own: string): SlowDependency | undefined {
+  const { causes, shares, latencyMs, healthyMs = 0, remedy } = slowdown;
+  const subject = shares.find(({ layer }) => layer === causes[0])?.subject;
+  const found = { chain: [name], extraMs: latencyMs - healthyMs, cause: subject, remedy };
+  if (causes[0] !== "Dependency" || subject === undefined) {
+    return found;
+  }
+  const [names = "", ...cause] = subject.split(": ");
+  const chain = [name, ...names.split(ARROW)];
+  if (!chain.includes(own)) {
+    return { ...found, chain, cause: cause.length === 0 ? undefined : cause.join(": ") };
+  }
+  // Guests that wait for one another must agree on where the cycle ends, or all of them would change their minds in each round.
+  const cycle = chain.slice(0, chain.indexOf(own));
+  return cycle.every((other) => own < other)
+    ? undefined
+    : { ...found, chain: cycle, cause: undefined, remedy: undefined };
+}
+
+function askProtectedVm(round: MonitoringRound, name: string, sinceMs: number): SlowDependency | undefined {
+  const { slowdown, probes = [] } = findingsOf(round, name) ?? {};
+  if (slowdown !== undefined && slowdown.until === undefined) {
+    return Date.parse(slowdown.since) <= sinceMs + SAME_TIME_MS
+      ? followSlowdown(name, slowdown, round.name)
+      : undefined;
+  }
+  // The findings of a dependency are a round older than the guest's own, so its slowdown may not be declared yet.
+  const extrasMs = probes.filter(isSlower).map(({ latencyMs = 0, healthyMs = 0 }) => latencyMs - healthyMs);
+  return extrasMs.length === 0 || round.atMs - sinceMs > 2 * SAME_TIME_MS
+    ? undefined
+    : { chain: [name], extraMs: Math.max(...extrasMs), cause: undefined, remedy: undefined };
+}
+
+function askService(name: string, track: ProbeTrack | undefined, sinceMs: number): SlowDependency | undefined {
+  if (track?.healthy === undefined || (track.slowSinceMs ?? Infinity) > sinceMs + SAME_TIME_MS) {
+    return undefined;
+  }
+  const extraMs = (latestMsOf(track) ?? 0) - track.healthy.latencyMs;
+  return { chain: [`Service ${name}`], extraMs, cause: undefined, remedy: undefined };
+}
+
+/** Of the dependencies that slowed no later than `sinceMs`, the one that slowed most. */
+export function findSlowDependency(
+  round: MonitoringRound,
+  services: ReadonlyMap<string, ProbeTrack>,
+  sinceMs: number,
+): SlowDependency | undefined {
+  return (round.spec.dependsOn ?? [])
+    .map(({ protectedVm, service = "" }) =>
+      protectedVm === undefined
+        ? askService(service, services.get(service), sinceMs)
+        : askProtectedVm(round, protectedVm, sinceMs),
+    )
+    .filter((found) => found !== undefined)
+    .filter(({ extraMs, chain }) => extraMs > 0 && chain[0] !== round.name)
+    .toSorted((one, other) => other.extraMs - one.extraMs)[0];
+}
+
+const WORST_FIRST = ["Failing", "Slow", "Unknown", "Met"];
+
+/** A ProtectedVM is as well as its worst probe. */
+export function describeProtectedVm(round: MonitoringRound, name: string): DependencyStatus {
+  const [worst] = (findingsOf(round, name)?.probes ?? []).toSorted(
+    (one, other) =>
+      WORST_FIRST.indexOf(one.state) - WORST_FIRST.indexOf(other.state) ||
+      (other.latencyMs ?? 0) - (one.latencyMs ?? 0),
+  );
+  const trouble = `ProtectedVM ${name} is missing or is not measured: create it, and give it spec.monitoring.probes`;
+  return describeDependency("ProtectedVM", name, worst ?? { state: "Unknown", trouble });
+}
+
+export function describeDependency(
+  kind: DependencyStatus["kind"],
+  name: string,
+  { state, latencyMs, trouble }: Omit<DependencyStatus, "kind" | "name">,
+): DependencyStatus {
+  return {
+    kind,
+    name,
+    state,
+    ...(latencyMs === undefined ? {} : { latencyMs }),
+    ...(trouble === undefined ? {} : { trouble }),
+  };
+}

@@ -1,0 +1,155 @@
+/** What is found of a slowdown in one round: the probe that suffers most, its shares, the sentence and the remedy. */
+import { type ProbeSpec } from "../../api/monitoring.ts";
+import { type Slowdown } from "../../api/monitoring-status.ts";
+import { encodeTime } from "../../lib/encode-time.ts";
+import { type Attribution, attributeSlowdown, listUnmeasured } from "./attribution.ts";
+import { type HealthyWindow } from "./healthy-window.ts";
+import { idealCostsOf, measureCosts } from "./layer-costs.ts";
+import { type MonitoringRound } from "./monitoring-round.ts";
+import { type ProbeTrack } from "./probe-track.ts";
+import { nameChanges, type NotedChange } from "./recent-changes.ts";
+import { gradeSlowness, joinRounds, type ProbeRound, type RequestWindow } from "./request-window.ts";
+import { findSlowDependency, type SlowDependency, writeChain } from "./slow-dependency.ts";
+import { chooseRemedy } from "./slowdown-remedy.ts";
+import { nameSubject, writeSlowdown } from "./slowdown-words.ts";
+import { isSlowRound } from "./slowness.ts";
+import { type Comparison } from "./time-parts.ts";
+import { toTenths } from "./track-status.ts";
+
+export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
+
+type Surroundings = {
+  readonly round: MonitoringRound;
+  readonly services: ReadonlyMap<string, ProbeTrack>;
+  readonly changes: readonly NotedChange[];
+  /** The finding of the round before, while the same slowdown lasts. */
+  readonly lasting: Slowdown | undefined;
+};
+
+type Evidence = SlowProbe & {
+  readonly window: RequestWindow;
+  /** Undefined if the probe is not slower than usual, but misses its objective. */
+  readonly healthy: HealthyWindow | undefined;
+  /** The mean meets the objective, but too many requests do not. */
+  readonly isOccasional: boolean;
+  readonly sinceMs: number;
+};
+
+/** The figures of the first round are partly those of the time before, so it is left out as soon as two others are there. */
+function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): RequestWindow {
+  return joinRounds(rounds.length > 2 && (rounds[0]?.fromMs ?? 0) <= sinceMs ? rounds.slice(1) : rounds);
+}
+
+/** Undefined while the newest round is not slow: a slowdown that fades keeps the finding that it had. */
+function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
+  const { recent, healthy, slowSinceMs, late } = slow.track;
+  const usual = slowSinceMs === undefined ? undefined : healthy;
+  const sinceMs = slowSinceMs ?? late.rounds.find(({ badCount }) => badCount > 0)?.atMs ?? Infinity;
+  const limitMs = slow.probe.objective?.latencyMs ?? Infinity;
+  const isSlow = (round: ProbeRound): boolean =>
+    usual === undefined ? round.requestsMs.some((ms) => ms > limitMs) : isSlowRound(round, usual);
+  const rounds = recent.filter((round) => round.fromMs >= sinceMs && isSlow(round));
+  // One round after a gap or a move is too little to replace a finding.
+  if (rounds.length === 0 || (!isNew && (rounds.length < 2 || rounds.at(-1) !== recent.at(-1)))) {
+    return undefined;
+  }
+  const window = joinSlowRounds(rounds, sinceMs);
+  return { ...slow, window, ...chooseMeasure(window, healthy, limitMs), sinceMs };
+}
+
+/** The objective may be missed before the slowdown stands out from the usual scatter: the healthy window is its measure even so. */
+function chooseMeasure(
+  { latencyMs }: RequestWindow,
+  usual: HealthyWindow | undefined,
+  limitMs: number,
+): Pick<Evidence, "healthy" | "isOccasional"> {
+  const isSlower = usual !== undefined && gradeSlowness(latencyMs, usual.latencyMs) >= 0.75;
+  return {
+    healthy: isSlower ? usual : undefined,
+    isOccasional: !isSlower && latencyMs <= limitMs && limitMs < Infinity,
+  };
+}
+
+const extraMsOf = ({ window, healthy }: Evidence): number => window.latencyMs - (healthy?.latencyMs ?? 0);
+
+function compare({ window, healthy }: Evidence, round: MonitoringRound): Comparison {
+  const now = measureCosts(window);
+  const usual = healthy === undefined ? now : measureCosts(healthy);
+  return {
+    now,
+    usual,
+    before: healthy === undefined ? idealCostsOf(now) : usual,
+    isHeld: round.mode === "FaultTolerant",
+    hasStandby: round.isInSync || round.standby !== undefined,
+  };
+}
+
+function listShares(
+  { shares }: Attribution,
+  round: MonitoringRound,
+  dependency: SlowDependency | undefined,
+): Slowdown["shares"] {
+  return shares
+    .map((share) => {
+      const isDependency = share.layer === "Dependency" && dependency !== undefined;
+      const subject = isDependency ? writeChain(dependency) : nameSubject(share, round);
+      return { layer: share.layer, ms: toTenths(share.ms), subject: subject.slice(0, 512) };
+    })
+    .filter(({ ms }) => ms > 0);
+}
+
+function explain(evidence: Evidence, { round, services, changes: noted, lasting }: Surroundings): Slowdown {
+  const { probe, window, healthy, isOccasional } = evidence;
+  const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
+  const comparison = compare(evidence, round);
+  const dependency = findSlowDependency(round, services, sinceMs);
+  const attribution = attributeSlowdown(comparison, dependency?.extraMs ?? 0);
+  const causes = isOccasional ? [] : [...attribution.causes];
+  const cause = attribution.shares.find(({ layer }) => layer === causes[0]);
+  const remedy = chooseRemedy(cause, { round, now: comparison.now, dependency });
+  const finding = {
+    probe: probe.name,
+    since: encodeTime(sinceMs),
+    latencyMs: toTenths(window.latencyMs),
+    ...(healthy === undefined ? {} : { healthyMs: toTenths(healthy.latencyMs) }),
+    causes,
+    shares: listShares(attribution, round, dependency),
+    unexplainedMs: toTenths(attribution.unexplainedMs),
+    ...listFacts(listUnmeasured(comparison), nameChanges(lasting?.changes ?? [], noted, sinceMs)),
+    ...(remedy === undefined ? {} : { remedy }),
+  };
+  const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
+  return { ...finding, says: writeSlowdown(round.name, finding, objective) };
+}
+
+function listFacts(
+  unmeasured: ReturnType<typeof listUnmeasured>,
+  changes: string[],
+): Pick<Slowdown, "unmeasured" | "changes"> {
+  return {
+    ...(unmeasured.length === 0 ? {} : { unmeasured: [...unmeasured] }),
+    ...(changes.length === 0 ? {} : { changes }),
+  };
+}
+
+/** The finding for the probes that are slow; the lasting one if this round adds nothing to it. */
+export function findSlowdown(slow: readonly SlowProbe[], surroundings: Surroundings): Slowdown | undefined {
+  const { lasting } = surroundings;
+  const [worst] = slow
+    .map((one) => gatherEvidence(one, lasting === undefined))
+    .filter((evidence) => evidence !== undefined)
+    .toSorted(
+      (one, other) => Number(one.isOccasional) - Number(other.isOccasional) || extraMsOf(other) - extraMsOf(one),
+    );
+  if (worst === undefined) {
+    return lasting;
+  }
+  if (worst.healthy?.probesPerMs !== 0) {
+    return explain(worst, surroundings);
+  }
+  // A new leader knows the healthy latency but not the healthy figures. What its predecessor found holds while the latency stays.
+  const [low = 0, high = 0] = [worst.window.latencyMs, lasting?.latencyMs ?? 0].toSorted((one, other) => one - other);
+  return lasting !== undefined && gradeSlowness(high, low) < 1
+    ? lasting
+    : explain({ ...worst, healthy: undefined }, surroundings);
+}
