@@ -23,7 +23,7 @@ import {
   provideLauncherImage,
 } from "../lab/kubernetes/kubevirt/launcher-image.ts";
 import { type KubernetesLab, startLab } from "../lab/kubernetes/lab.ts";
-import { lanBridge } from "../lab/kubernetes/network.ts";
+import { lanBridge, lanIpam } from "../lab/kubernetes/network.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
 import { type GuestKind } from "../lab/guests.ts";
 import { provideImage } from "../lab/images.ts";
@@ -48,6 +48,8 @@ export type PlatformOptions = {
 
 export const systemNamespace = "twinrun";
 export const tenantNamespace = "shop";
+/** The NetworkAttachmentDefinition that gives a pod an address in the guests' network. Guests use `lan`, which gives none. */
+export const podAttachment = "lan-pods";
 export const chart = join(import.meta.dirname, "../../charts/twinrun");
 const pollMs = 100;
 
@@ -218,16 +220,21 @@ export class Platform extends Installation {
   /** Used while the platform is being made; again for an upgrade. */
   async install({ store, installChart, say, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });
-    await this.apply({
-      apiVersion: "k8s.cni.cncf.io/v1",
-      kind: "NetworkAttachmentDefinition",
-      metadata: { name: "lan", namespace: tenantNamespace },
-      spec: { config: JSON.stringify({ cniVersion: "0.3.1", type: "bridge", bridge: lanBridge }) },
-    } as KubeObject);
+    await this.apply(buildAttachment("lan"));
+    await this.apply(buildAttachment(podAttachment, lanIpam));
     say(`helm install twinrun, quorum store ${store}`);
     const values = { ...chartValues(store), ...first?.values };
     await (installChart?.(this) ?? this.installChart(values, say, first?.chart));
   }
+}
+
+function buildAttachment(name: string, ipam?: object): KubeObject {
+  return {
+    apiVersion: "k8s.cni.cncf.io/v1",
+    kind: "NetworkAttachmentDefinition",
+    metadata: { name, namespace: tenantNamespace },
+    spec: { config: JSON.stringify({ cniVersion: "0.3.1", type: "bridge", bridge: lanBridge, ipam }) },
+  } as KubeObject;
 }
 
 type Condition = { readonly type: string; readonly status: string };

@@ -4,7 +4,7 @@
  *
  *   management    10.78.N.0/24   this machine .1, the control plane .2, nodes from .11 on; the first link of replication as well
  *   replication   10.76.1.0/24   nodes from .11 on: the second link of replication
- *   lan           10.77.0.0/24   the client .1, guests; nodes have no address in it but a bridge `lan` for whom it is to be given
+ *   lan           10.77.0.0/24   the client .1, guests, pods from .200 on; nodes have no address in it, only a bridge `lan`
  *
  * A node may be far away: then its ports of management and replication are behind wires that take their time (long-line.ts).
  *
@@ -25,6 +25,13 @@ export const podRange = "10.79.0.0/16";
 export const clientAddress = "10.77.0.1";
 /** The bridge of every node that is a part of the network `lan`. */
 export const lanBridge = "lan";
+/** The IPAM for pods in the network `lan`. Guests bring their own addresses, which are below this range. */
+export const lanIpam = {
+  type: "whereabouts",
+  range: "10.77.0.0/24",
+  range_start: "10.77.0.200",
+  range_end: "10.77.0.250",
+};
 
 const deviceName: Readonly<Record<NetworkName, string>> = { management: "mgmt", replication: "repl", lan: "lan" };
 const firstNodeNumber = 11;

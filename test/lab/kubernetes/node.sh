@@ -1,7 +1,7 @@
 #!/bin/bash
 # Becomes a Kubernetes node: containerd, kubelet and kube-proxy, in namespaces that the caller made (test/lab/kubernetes/node.ts).
 #
-# usage: node.sh DIRECTORY NODE CGROUP      DIRECTORY is the node's disk; DEBIAN_ROOT, PROGRAMS, NODE_ADDRESS are set
+# usage: node.sh DIRECTORY NODE CGROUP      DIRECTORY is the node's disk; DEBIAN_ROOT, PROGRAMS, NODEJS, NODE_ADDRESS are set
 #
 # Root of new mount, PID and UTS namespaces, inside the network namespace of the node. With a PID namespace of its own a node
 # ends as one, and what asks for the host's processes sees the node's; the cgroup keeps kubelets of one machine from
@@ -17,8 +17,17 @@ mount -t tmpfs tmpfs /run
 mkdir -p /run/lab/debian /run/lab/programs /run/lab/stopped
 mount --bind "$DEBIAN_ROOT" /run/lab/debian
 mount --bind "$PROGRAMS" /run/lab/programs
+touch /run/lab/nodejs
+mount --bind "$NODEJS" /run/lab/nodejs
+# All nodes of a lab share the record of the addresses that multus.ts has given to pods.
+mkdir -p "$directory/../addresses" /run/lab/addresses
+mount --bind "$directory/../addresses" /run/lab/addresses
 mount --bind "$directory/var-log" /var/log
 mount --bind "$directory/var-lib" /var/lib
+
+# containerd looks for all CNI plugins in one directory.
+mkdir /run/lab/cni
+ln -s /run/lab/debian/usr/lib/cni/* /var/lib/lab/multus /run/lab/cni
 
 # By its control group it is known which processes are the node's.
 join_hierarchies() {

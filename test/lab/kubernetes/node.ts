@@ -102,6 +102,7 @@ export class LabNode {
           ...process.env,
           DEBIAN_ROOT: requireDebianRoot(),
           PROGRAMS: dirname(kubelet),
+          NODEJS: process.execPath,
           NODE_ADDRESS: place.address,
         },
       },
@@ -269,20 +270,29 @@ async function killInit({ init, initPid }: Running): Promise<void> {
 async function writeFiles({ plane, name, directory, imageStore, id, place }: NodeOptions): Promise<void> {
   const own = join(directory, "var-lib/lab");
   mkdirSync(join(own, "cni"), { recursive: true, mode: 0o700 });
-  const [, kubelet, proxy] = await Promise.all([
+  const [, kubelet, proxy, multus] = await Promise.all([
     imageStore.then((store) => copyImageStore(store, join(directory, "var-lib/containerd"))),
     plane.authority.issue({ name, subject: `/O=system:nodes/CN=system:node:${name}` }),
     plane.authority.issue({ name: `${name}-proxy`, subject: "/CN=system:kube-proxy" }),
+    plane.authority.issue({ name: `${name}-multus`, subject: "/O=system:masters/CN=multus" }),
   ]);
   copyFileSync(plane.writeKubeconfig(name, kubelet), join(own, "kubeconfig"));
   copyFileSync(plane.writeKubeconfig(`${name}-proxy`, proxy), join(own, "proxy-kubeconfig"));
   copyFileSync(plane.authority.certPath, join(own, "ca.crt"));
+  copyFileSync(multus.certPath, join(own, "multus.crt"));
+  copyFileSync(multus.keyPath, join(own, "multus.key"));
+  copyFileSync(join(import.meta.dirname, "multus.ts"), join(own, "multus.mts"));
+  writeFileSync(join(own, "multus"), multusStarter, { mode: 0o755 });
   writeFileSync(join(own, "resolv.conf"), "nameserver 127.0.0.1\n");
   writeFileSync(join(own, "containerd.toml"), containerdConfig);
   writeFileSync(join(own, "kubelet.yaml"), JSON.stringify(kubeletConfig(id)));
   writeFileSync(join(own, "kube-proxy.yaml"), JSON.stringify(proxyConfig(name)));
-  writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(place)));
+  writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(place, plane.url)));
 }
+
+const multusStarter = `#!/bin/sh
+NODE_COMPILE_CACHE=/run/lab/compiled exec /run/lab/nodejs --no-warnings /var/lib/lab/multus.mts
+`;
 
 const containerdConfig = `version = 2
 root = "/var/lib/containerd"
@@ -295,7 +305,7 @@ state = "/run/containerd"
   restrict_oom_score_adj = true
   disable_apparmor = true
 [plugins."io.containerd.grpc.v1.cri".cni]
-  bin_dir = "/run/lab/debian/usr/lib/cni"
+  bin_dir = "/run/lab/cni"
   conf_dir = "/var/lib/lab/cni"
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
   runtime_type = "io.containerd.runc.v2"
@@ -340,7 +350,7 @@ const proxyConfig = (name: string): object => ({
  * A pair of interfaces for each pod, no bridge: then also what goes from pod to pod of a node by a service's address comes back
  * through the node, which alone knows the way back. The route is for such addresses, which are on no interface.
  */
-function networkConfig(place: NodePlace): object {
+function networkConfig(place: NodePlace, server: string): object {
   const ipam = {
     type: "host-local",
     // A node that boots has no pods, so no address is taken.
@@ -348,5 +358,6 @@ function networkConfig(place: NodePlace): object {
     ranges: [[{ subnet: place.podRange }]],
     routes: [{ dst: "0.0.0.0/0" }],
   };
-  return { cniVersion: "0.4.0", name: "lab", plugins: [{ type: "ptp", ipam }] };
+  const multus = { type: "multus", server, capabilities: { "io.kubernetes.cri.pod-annotations": true } };
+  return { cniVersion: "0.4.0", name: "lab", plugins: [{ type: "ptp", ipam }, multus] };
 }

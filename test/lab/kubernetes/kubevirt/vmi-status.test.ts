@@ -65,6 +65,22 @@ test("what was written is not written again, as the API server keeps it: without
   expect(planMergePatch({ status: kept }, { status: again })).toBeUndefined();
 });
 
+test("the address on a Multus network is known once the guest has run, and stays known while it is paused", () => {
+  const spec = {
+    networks: [{ name: "lan", multus: { networkName: "lan" } }],
+    domain: {
+      firmware: { kernelBoot: { kernelArgs: "quiet twinrun.ip=10.77.0.61/24" } },
+      devices: { interfaces: [{ name: "lan" }] },
+    },
+  };
+  const vmi = { ...aVmi("Running"), spec };
+  const paused = { state: "paused", reason: "user" };
+  expect(planVmiStatus(observe(vmi, aPod("Running"), paused)).interfaces?.[0]).not.toHaveProperty("ipAddress");
+  const status = planVmiStatus(observe(vmi, aPod("Running"), running));
+  expect(status.interfaces).toMatchObject([{ name: "lan", ipAddress: "10.77.0.61" }]);
+  expect(planVmiStatus(observe({ ...vmi, status }, aPod("Running"), paused)).interfaces).toEqual(status.interfaces);
+});
+
 describe("conditions", () => {
   const typesOf = (observed: ObservedVmi): string[] =>
     (planVmiStatus(observed).conditions ?? []).map(({ type, status }) => `${type}=${status}`);

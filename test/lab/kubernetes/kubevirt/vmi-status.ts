@@ -92,18 +92,33 @@ function planVolumeStatus({ claims }: ObservedVmi): object[] {
   return [...claims].map(([name, info]) => ({ name, target: "", persistentVolumeClaimInfo: info }));
 }
 
-function listInterfaces({ vmi, pod }: ObservedVmi): object[] {
-  const { networks = [], domain } = vmi.spec;
-  return (domain.devices.interfaces ?? []).map(({ name, macAddress, state }) => {
+function listInterfaces(observed: ObservedVmi): object[] {
+  const { networks = [], domain } = observed.vmi.spec;
+  return (domain.devices.interfaces ?? []).map(({ name, macAddress, state }, index) => {
     const isPodNetwork = networks.find((network) => network.name === name)?.multus === undefined;
+    const ofAgent = isPodNetwork ? undefined : findAgentAddress(observed, index);
+    const ipAddress = isPodNetwork ? observed.pod?.status?.podIP : ofAgent;
     return {
       name,
-      infoSource: "domain",
+      infoSource: ofAgent === undefined ? "domain" : "domain, guest-agent",
       linkState: state ?? "up",
       ...(macAddress === undefined ? {} : { mac: macAddress }),
-      ...(isPodNetwork && pod?.status?.podIP !== undefined ? { ipAddress: pod.status.podIP } : {}),
+      ...(ipAddress === undefined ? {} : { ipAddress, ipAddresses: [ipAddress] }),
     };
   });
+}
+
+/**
+ * The address that a guest agent would report of an interface. The lab's guests take theirs from the kernel's arguments, so it is
+ * read there. An instance that has never run, such as a standby, has no agent that could answer.
+ */
+function findAgentAddress({ vmi, report }: ObservedVmi, index: number): string | undefined {
+  const before = vmi.status?.interfaces?.[index] as { readonly ipAddress?: string } | undefined;
+  if (report?.state !== "running") {
+    return before?.ipAddress;
+  }
+  const argument = new RegExp(`twinrun[.]ip${index === 0 ? "" : index}=([0-9.]+)`);
+  return argument.exec(vmi.spec.domain.firmware?.kernelBoot?.kernelArgs ?? "")?.[1];
 }
 
 type Wanted = Pick<Condition, "type" | "status" | "reason" | "message">;
