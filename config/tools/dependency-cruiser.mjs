@@ -62,6 +62,7 @@ const FILES = "[^/]+[.]tsx?";
 const roomsMayUse = {
   agent: {
     assignments: ["state-file.ts"],
+    figures: ["linux-process.ts"],
     freeze: ["state-file.ts"],
     hardware: ["state-file.ts"],
     launch: ["linux-process.ts", "state-file.ts"],

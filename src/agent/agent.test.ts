@@ -4,10 +4,11 @@ import { join } from "node:path";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
-import { AgentHost, issueShared, type NodeStatus, until } from "../../test/fixtures/agent-host.ts";
+import { AgentHost, type HttpAnswer, issueShared, type NodeStatus, until } from "../../test/fixtures/agent-host.ts";
 import { buildReport } from "../../test/fixtures/engine-report.ts";
 import { buildAssignment } from "../../test/fixtures/guest-assignment.ts";
 import { parsePrometheusText } from "../../test/fixtures/prometheus-text.ts";
+import { parseNodeFigures } from "../api/node-figures.ts";
 import { type FaultRecord } from "../decide/faults/fault-log.ts";
 import { type FoundGuest } from "../protocol/assignment.ts";
 import { type GuestStatus } from "./guest-runner.ts";
@@ -521,6 +522,34 @@ describe("the endpoint", () => {
     expect(await host.ask("GET", "/x")).toMatchObject({ code: 404 });
   });
 
+  test("has the figures of a guest although its engine does not answer, and refuses a bad list of guests", async () => {
+    const host = await openHost();
+    host.assign(web);
+    host.script("web", { wants: "primary" });
+    await host.start();
+    const { pid, startTime } = (await untilRunning(host)).qemu;
+    const totals = { instance: "first", qemu: { pid, startTime, vcpuThreads: [pid] }, packetsCount: 7 };
+    await host.say("web", { tag: "report", report: buildReport(), totals });
+    await until("the report shows", async () => (await host.guest("web"))?.report);
+    const ask = (guests: readonly string[]): Promise<HttpAnswer | undefined> =>
+      host.ask("GET", `/figures?${new URLSearchParams({ guests: guests.join(",") }).toString()}`);
+    const others = Array.from({ length: 1_023 }, (_, index) => String(index).padStart(63, "x"));
+    const figures = parseNodeFigures(JSON.parse((await ask([...others, "web"]))?.body ?? ""), "the agent");
+    expect(figures).toMatchObject({ node: "host-a", runningCount: 1 });
+    expect(figures.guests).toMatchObject([{ guest: "web", instance: "first", vcpus: { count: 1 }, packetsCount: 7 }]);
+    await untilHeard(host, "totalsWanted");
+    expect(await ask([...others, "web", "db"])).toMatchObject({
+      code: 400,
+      body: expect.stringMatching(/at most 1024/),
+    });
+    expect(await ask(["web", "../db"])).toMatchObject({
+      code: 400,
+      body: expect.stringMatching(/guests: name 2 must be/),
+    });
+    expect(JSON.parse((await ask([]))?.body ?? "")).toMatchObject({ runningCount: 1, guests: [] });
+    expect(await host.ask("POST", "/figures")).toMatchObject({ code: 405 });
+  });
+
   test("over TCP asks for a certificate of ours, and only shows", async () => {
     const host = await openHost();
     host.assign(web);
@@ -532,7 +561,17 @@ describe("the endpoint", () => {
     expect((await host.askSecurely("GET", "/metrics", metricsPort, monitor))?.code).toBe(200);
     for (const others of [{}, await issueShared("host-b"), await issueShared("q", "quorum")]) {
       expect(await host.askSecurely("GET", "/metrics", metricsPort, others)).toBeUndefined();
+      expect(await host.askSecurely("GET", "/figures", metricsPort, others)).toBeUndefined();
     }
+    const operator = await issueShared("twinrun", "operator");
+    const longest = `/figures?guests=${Array.from({ length: 1_024 }, () => "x".repeat(63)).join("%2C")}`;
+    for (const reader of [operator, monitor, host.tls]) {
+      expect((await host.askSecurely("GET", longest, metricsPort, reader))?.code).toBe(200);
+    }
+    for (const path of ["/metrics", "/status", "/healthz"]) {
+      expect((await host.askSecurely("GET", path, metricsPort, operator))?.code).toBe(403);
+    }
+    expect((await host.askSecurely("POST", "/guests/web/start", metricsPort, operator))?.code).toBe(403);
   });
 });
 

@@ -12,6 +12,7 @@ import { mkdirSync, realpathSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { type HardwareFault } from "../api/hardware-fault.ts";
+import { type NodeFigures } from "../api/node-figures.ts";
 import { planAssignmentChange, type AssignmentAction } from "../decide/node/assignment-change.ts";
 import { type FaultRecord } from "../decide/faults/fault-log.ts";
 import { encodeNodeNews } from "../decide/watchdog/node-news.ts";
@@ -27,6 +28,7 @@ import { killStrayCouriers } from "./recovery/courier-process.ts";
 import { CourierSupervisor } from "./recovery/courier-supervisor.ts";
 import { type EngineProgram, killStrayEngines, openEngineCache } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
+import { LayerFigures } from "./figures/layer-figures.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { type GuestListener, GuestRunner, type GuestStatus, type NodeSettings } from "./guest-runner.ts";
 import { HardwareMover } from "./hardware-mover.ts";
@@ -72,6 +74,7 @@ export class Agent implements NodeControl {
   readonly #options: AgentOptions;
   readonly #log: Log;
   readonly #metrics: AgentMetrics;
+  readonly #layers: LayerFigures;
   readonly #linkMeter = new LinkMeter();
   readonly #listener: GuestListener;
   readonly #endpoint: LocalEndpoint;
@@ -101,6 +104,11 @@ export class Agent implements NodeControl {
     this.#settings = settings;
     this.#log = log;
     this.#metrics = new AgentMetrics(settings.node);
+    this.#layers = new LayerFigures({
+      node: settings.node,
+      guests: this.#runners,
+      readRttMs: (peer, link) => this.#heartbeats?.readRecentRttMs(peer, link),
+    });
     this.#faults = new FaultRecorder({
       node: settings.node,
       runDirectory: settings.runDirectory,
@@ -223,6 +231,7 @@ export class Agent implements NodeControl {
     this.#options.launcher.close();
     await Promise.all([this.#heartbeats?.close(), this.#teller?.close()]);
     await this.#endpoint.close();
+    this.#layers.close();
     this.#lock?.close();
   }
 
@@ -246,7 +255,11 @@ export class Agent implements NodeControl {
       uplinks: this.#watch.uplinks,
       watchdogs: this.#teller?.listReached() ?? [],
     });
-    return `${figures}${this.#hardware.writeMetrics()}`;
+    return `${figures}${this.#layers.writeMetrics()}${this.#hardware.writeMetrics()}`;
+  }
+
+  readFigures(guests: readonly string[]): Promise<NodeFigures> {
+    return this.#layers.read(guests);
   }
 
   readStatus(): unknown {
@@ -317,6 +330,7 @@ export class Agent implements NodeControl {
     return {
       reported: (guest, report) => {
         metrics.reported(guest, report);
+        this.#layers.reported(guest, report);
         this.#linkMeter.note(guest, report.checkpoint.sentBytes, monotonicMs());
         this.#faults.reported(guest, report);
         this.#couriers.reported(guest, report);
@@ -327,6 +341,7 @@ export class Agent implements NodeControl {
       },
       engineEnded: (guest, ended) => {
         metrics.engineEnded(guest, ended);
+        this.#layers.engineEnded(guest);
         this.#linkMeter.forget(guest);
         this.#couriers.reported(guest, {});
       },
@@ -435,6 +450,7 @@ export class Agent implements NodeControl {
     this.#leave(guest, async () => {
       await runner.remove(this.#options.stopTimeoutMs);
       this.#metrics.guestRemoved(guest);
+      this.#layers.guestRemoved(guest);
       this.#faults.forget(guest);
       this.onGuestChanged(guest);
     });

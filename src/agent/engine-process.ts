@@ -15,6 +15,7 @@ import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { type AgentMessage, type EngineExitReason, type EngineMessage } from "../protocol/assignment.ts";
+import { type EngineTotals } from "../protocol/engine-totals.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
 import { killMarked } from "./linux-process.ts";
@@ -44,7 +45,7 @@ const MARKER = "TWINRUN_ENGINE";
 const WARM_UP_TIMEOUT_MS = 20_000;
 
 export class EngineProcess {
-  onMessage: (message: EngineMessage) => void = () => undefined;
+  onMessage: (message: Exclude<EngineMessage, { tag: "totals" }>) => void = () => undefined;
   onEnded: (ended: EngineEnded) => void = () => undefined;
   readonly pid: number | undefined;
 
@@ -53,6 +54,8 @@ export class EngineProcess {
   #lastWord: Extract<EngineMessage, { tag: "exiting" }> | undefined;
   #hasEnded = false;
   #heardAtMs = this.#startedAtMs;
+  #totals: EngineTotals | undefined;
+  #totalsWanted: PromiseWithResolvers<void> | undefined;
 
   constructor(program: EngineProgram, runDirectory: string) {
     this.#child = fork(program.path, [], {
@@ -100,6 +103,20 @@ export class EngineProcess {
     return monotonicMs() - this.#heardAtMs;
   }
 
+  /** The totals that the engine sent last; undefined before its first report. */
+  get totals(): EngineTotals | undefined {
+    return this.#totals;
+  }
+
+  /** Resolves when the engine has sent new totals, or has ended. An engine that hangs gets one question, however many ask. */
+  refreshTotals(): Promise<void> {
+    if (this.#totalsWanted === undefined) {
+      this.#totalsWanted = Promise.withResolvers();
+      this.send({ tag: "totalsWanted" });
+    }
+    return this.#totalsWanted.promise;
+  }
+
   /** Does nothing once the channel is closed. */
   send(message: AgentMessage): void {
     if (this.#child.connected) {
@@ -115,6 +132,15 @@ export class EngineProcess {
     if (message.tag === "exiting") {
       this.#lastWord = message;
     }
+    if (message.tag === "totals") {
+      this.#totals = message.totals;
+      this.#totalsWanted?.resolve();
+      this.#totalsWanted = undefined;
+      return;
+    }
+    if (message.tag === "report") {
+      this.#totals = message.totals;
+    }
     this.onMessage(message);
   }
 
@@ -123,6 +149,7 @@ export class EngineProcess {
       return;
     }
     this.#hasEnded = true;
+    this.#totalsWanted?.resolve();
     this.onEnded({
       reason: this.#lastWord?.reason,
       message: this.#lastWord?.message ?? `engine ended with ${says} without a word`,

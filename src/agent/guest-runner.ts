@@ -48,6 +48,7 @@ import { type Log } from "../telemetry/log.ts";
 import { BootGate } from "./boot-gate.ts";
 import { type EngineEnded, EngineProcess, type EngineProgram } from "./engine-process.ts";
 import { stopEngine, type StopOrder } from "./engine-stop.ts";
+import { type EngineView } from "./figures/layer-figures.ts";
 import { findFreezeTarget } from "./freeze/freeze-target.ts";
 import { GuestFreezer } from "./freeze/guest-freezer.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
@@ -442,6 +443,18 @@ export class GuestRunner {
     }
   }
 
+  /** What the engine told last; undefined while none runs, and until it has reported. */
+  get engineView(): EngineView | undefined {
+    const { pid, totals } = this.#engine ?? {};
+    const report = this.#report;
+    return pid === undefined || totals === undefined || report === undefined ? undefined : { pid, report, totals };
+  }
+
+  /** Resolves when the engine has sent new totals, or has ended; at once without an engine that has reported. */
+  async refreshTotals(): Promise<void> {
+    await (this.engineView === undefined ? undefined : this.#engine?.refreshTotals());
+  }
+
   readStatus(): GuestStatus {
     return {
       guest: this.#guest,
@@ -540,7 +553,7 @@ export class GuestRunner {
     this.#engine?.send(message);
   }
 
-  #take(engine: EngineProcess, message: Exclude<EngineMessage, { tag: "fault" | "repaired" }>): void {
+  #take(engine: EngineProcess, message: Exclude<EngineMessage, { tag: "fault" | "repaired" | "totals" }>): void {
     switch (message.tag) {
       case "report":
         this.#report = message.report;

@@ -67,11 +67,15 @@ export function readUsage(pid: number): ProcessUsage | undefined {
   return { residentBytes: Number(fields[21]) * PAGE_BYTES, cpuSeconds: ticks / TICKS_PER_SECOND };
 }
 
-/** The fields of /proc/PID/stat from the third one on: the state is number 0 here. */
 function readStat(pid: number): readonly string[] | undefined {
-  const stat = readText(`/proc/${pid}/stat`);
+  const stat = readProcText(`/proc/${pid}/stat`);
+  return stat === undefined ? undefined : splitStat(stat);
+}
+
+/** The fields of /proc/PID/stat from the third one on: the state is number 0 here. */
+export function splitStat(stat: string): readonly string[] {
   // The second field is the command in brackets and may itself hold brackets and spaces; the rest starts after the last.
-  return stat?.slice(stat.lastIndexOf(")") + 2).split(" ");
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ");
 }
 
 export function isAlive({ pid, startTime }: ProcessIdentity): boolean {
@@ -89,7 +93,7 @@ export function listProcesses(): readonly number[] {
 
 /** Entries of the form NAME=value, as they were at exec; undefined when they cannot be read. */
 export function readEnvironment(pid: number): readonly string[] | undefined {
-  return readText(`/proc/${pid}/environ`)?.split("\0");
+  return readProcText(`/proc/${pid}/environ`)?.split("\0");
 }
 
 /** Every living process whose environment (entries of the form NAME=value) matches. */
@@ -106,7 +110,7 @@ export function listEnvironments(matches: (environment: readonly string[]) => bo
 
 /** The user and group that count when it opens files. */
 export function readUser(pid: number): { readonly uid: number; readonly gid: number } | undefined {
-  const status = readText(`/proc/${pid}/status`) ?? "";
+  const status = readProcText(`/proc/${pid}/status`) ?? "";
   const [uid, gid] = ["Uid", "Gid"].map(
     (name) => new RegExp(`^${name}:(?:\\s+\\d+){3}\\s+(\\d+)$`, "m").exec(status)?.[1],
   );
@@ -155,7 +159,7 @@ function sendKill({ pid }: ProcessIdentity): void {
 }
 
 /** Undefined when the process went away, or does not let itself be read. */
-function readText(path: string): string | undefined {
+export function readProcText(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
   } catch {

@@ -4,17 +4,22 @@
  *   GET  /healthz                    200 while the agent runs
  *   GET  /metrics                    Prometheus text
  *   GET  /status                     JSON: the node, its guests with their last reports, its links
+ *   GET  /figures?guests=A,B         JSON: the figures of every layer below these guests (api/node-figures.ts); 400 for a bad list
  *   POST /guests/NAME/switchover     planned hand-over; 202 accepted, 409 refused with the reason, 404 no such guest
  *   POST /guests/NAME/start          starts a guest that shut itself down; 202, 409 when it has not
  *
  * Nothing listens without authentication. The unix socket RUN/agent.sock belongs to the agent's user and has mode 0600:
  * whoever may open it may already do everything. Over TCP there is only mutual TLS, TLS 1.3, certificates of Twinrun's
- * CA that may read figures (no other node's), and only what cannot change anything (GET).
+ * CA that may read figures (no other node's), and only what cannot change anything (GET). The operator may read /figures, and
+ * nothing else.
  */
 import { chmodSync, rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
-import { type AddressInfo } from "node:net";
+import { type AddressInfo, type Socket } from "node:net";
+import { type TLSSocket } from "node:tls";
+import { type NodeFigures } from "../api/node-figures.ts";
+import { parsePeerIdentity } from "../net/peer-identity.ts";
 import { mayReadFigures, type TlsCredentials } from "../net/tls.ts";
 import { type Endpoint } from "../protocol/assignment.ts";
 import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
@@ -25,12 +30,20 @@ import { type GuestRunner } from "./guest-runner.ts";
 export interface NodeControl {
   writeMetrics(): string;
   readStatus(): unknown;
+  readFigures(guests: readonly string[]): Promise<NodeFigures>;
   /** Undefined when there is no such guest. */
   findGuest(guest: string): Pick<GuestRunner, "requestSwitchover" | "startEnded"> | undefined;
 }
 
 type Answer = { readonly code: number; readonly type: string; readonly body: string };
 
+/** What the other end of a connection may do. */
+type Access = "change" | "read" | "figures";
+
+const GUESTS_MAX = 1_024;
+const GUEST_NAME = /^[-a-z0-9.]{1,63}$/;
+/** Room for the longest list of guests, with its commas escaped, and for the usual headers. */
+const HEADER_BYTES_MAX = GUESTS_MAX * (63 + "%2C".length) + 16 * 1024;
 const TIMEOUT_MS = 15_000;
 const CONNECTIONS_MAX = 64;
 
@@ -47,7 +60,10 @@ export class LocalEndpoint {
   /** The caller has made sure that no other agent lives: a file that is in the way is a dead one's. */
   async listenLocally(path: string): Promise<void> {
     rmSync(path, { force: true });
-    const server = createServer(this.#listener(true));
+    const server = createServer(
+      { maxHeaderSize: HEADER_BYTES_MAX },
+      this.#listener(() => "change"),
+    );
     const before = process.umask(0o177); // The socket must never exist with a wider mode, not for a moment.
     try {
       await this.#open(server, { path });
@@ -59,12 +75,15 @@ export class LocalEndpoint {
 
   /** Resolves with the port. */
   async listenSecurely({ host, port }: Endpoint, credentials: TlsCredentials): Promise<number> {
+    const readers = new WeakSet<Socket>();
     const server = createSecureServer(
-      { ...credentials.material(), requestCert: true, rejectUnauthorized: true },
-      this.#listener(false),
+      { ...credentials.material(), requestCert: true, rejectUnauthorized: true, maxHeaderSize: HEADER_BYTES_MAX },
+      this.#listener((socket) => (readers.has(socket) ? "read" : "figures")),
     );
     server.on("secureConnection", (socket) => {
-      if (!mayReadFigures(socket, credentials.identity)) {
+      if (mayReadFigures(socket, credentials.identity)) {
+        readers.add(socket);
+      } else if (!isOperator(socket)) {
         socket.destroy();
       }
     });
@@ -99,10 +118,10 @@ export class LocalEndpoint {
     this.#servers.push(server);
   }
 
-  #listener(mayChange: boolean): RequestListener {
+  #listener(accessOf: (socket: Socket) => Access): RequestListener {
     return (request, response) => {
       Promise.resolve()
-        .then(() => this.#answer(request, mayChange))
+        .then(() => this.#answer(request, accessOf(request.socket)))
         .catch((error: unknown) => {
           this.#log.error({ error, path: request.url }, "cannot answer a request");
           return say(500, "the agent failed to answer; its log says why");
@@ -114,15 +133,41 @@ export class LocalEndpoint {
     };
   }
 
-  #answer({ method = "", url = "" }: IncomingMessage, mayChange: boolean): Promise<Answer> {
+  #answer({ method = "", url = "" }: IncomingMessage, access: Access): Promise<Answer> {
     const path = url.split("?", 1)[0] ?? "";
+    if (access === "figures" && path !== "/figures") {
+      return Promise.resolve(say(403, "the operator may read /figures only; use a monitor's certificate"));
+    }
     const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start)$/.exec(path);
     if (action !== null) {
-      const refusal = refuseAction(method, mayChange);
+      const refusal = refuseAction(method, access === "change");
       return refusal === undefined ? this.#press(action[1] ?? "", action[2] ?? "") : Promise.resolve(refusal);
     }
-    const isRead = method === "GET" || method === "HEAD";
-    return Promise.resolve(isRead ? this.#read(path) : say(405, `${path} is only to be read: use GET`));
+    if (method !== "GET" && method !== "HEAD") {
+      return Promise.resolve(say(405, `${path} is only to be read: use GET`));
+    }
+    return path === "/figures" ? this.#readFigures(url.slice(path.length)) : Promise.resolve(this.#read(path));
+  }
+
+  /** Without `guests`, the answer has the figures of the node alone. */
+  async #readFigures(query: string): Promise<Answer> {
+    const lists = new URLSearchParams(query).getAll("guests");
+    const guests = lists.flatMap((list) => (list === "" ? [] : list.split(",")));
+    if (guests.length > GUESTS_MAX) {
+      return say(400, `guests: ${guests.length} names are too many; ask for at most ${GUESTS_MAX} at a time`);
+    }
+    const badAt = guests.findIndex((guest) => !GUEST_NAME.test(guest));
+    if (badAt !== -1) {
+      return say(
+        400,
+        `guests: name ${badAt + 1} must be 1 to 63 small letters, digits, dots or hyphens, as in guests=web,db`,
+      );
+    }
+    return {
+      code: 200,
+      type: "application/json",
+      body: `${JSON.stringify(await this.#control.readFigures(guests))}\n`,
+    };
   }
 
   async #press(guest: string, verb: string): Promise<Answer> {
@@ -147,9 +192,13 @@ export class LocalEndpoint {
           body: `${JSON.stringify(this.#control.readStatus(), null, 2)}\n`,
         };
       default:
-        return say(404, "there is /healthz, /metrics, /status and POST /guests/NAME/switchover or /start");
+        return say(404, "there is /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover or /start");
     }
   }
+}
+
+function isOperator(socket: TLSSocket): boolean {
+  return socket.authorized && parsePeerIdentity(socket.getPeerCertificate().subjectaltname)?.service === "operator";
 }
 
 function refuseAction(method: string, mayChange: boolean): Answer | undefined {

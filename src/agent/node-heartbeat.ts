@@ -44,9 +44,12 @@ export type NodeHeartbeatsOptions = {
 const INTERVAL_MS = 1_000;
 const SILENCE_MS_MAX = 3_000;
 const WINDOW_SAMPLES = 60;
+const RECENT_SAMPLES = 5;
 const LISTEN_AGAIN_MS = 1_000;
 
 type Connection = FrameConnection<Heartbeat>;
+
+const keyOf = (peer: string, { localHost, peerHost }: Link): string => `${peer} ${localHost} ${peerHost}`;
 
 /** One link to one peer, with the connection it has at the moment. */
 class PeerLink {
@@ -61,6 +64,7 @@ class PeerLink {
   peerUplinksUp = false;
   isPeerHardwareSound = false;
   readonly rttMs = new SampleWindow(WINDOW_SAMPLES);
+  readonly recentRttMs = new SampleWindow(RECENT_SAMPLES);
 
   constructor(peer: string, link: Link) {
     this.peer = peer;
@@ -101,7 +105,7 @@ export class NodeHeartbeats {
     const wanted = new Map<string, PeerLink>();
     for (const { peerNode, links } of assignments) {
       for (const link of links) {
-        const key = [peerNode, link.localHost, link.peerHost].join(" ");
+        const key = keyOf(peerNode, link);
         wanted.set(key, this.#links.get(key) ?? wanted.get(key) ?? new PeerLink(peerNode, link));
       }
     }
@@ -135,6 +139,13 @@ export class NodeHeartbeats {
         problem: alive ? null : (each.problem ?? "no heartbeat arrives"),
       };
     });
+  }
+
+  /** The median of the last five round trips, in milliseconds; undefined while the link is silent. */
+  readRecentRttMs(peer: string, link: Link): number | undefined {
+    const known = this.#links.get(keyOf(peer, link));
+    const isMeasured = known?.isAlive(monotonicMs()) === true && known.recentRttMs.count > 0;
+    return isMeasured ? known.recentRttMs.quantile(0.5) : undefined;
   }
 
   /** Lists the links by peer, for the decision whether a link or a whole peer has failed. */
@@ -289,7 +300,9 @@ export class NodeHeartbeats {
       peerLink.isPeerHardwareSound = isHardwareSound(heartbeat.sequence);
       connection.sendUrgent([encodeNodeHeartbeat({ ...heartbeat, tag: "pong", uplinksUp: this.ownUplinksUp })]);
     } else {
-      peerLink.rttMs.add(Math.max(0, peerLink.heardAtMs - heartbeat.sentAtMs));
+      const rttMs = Math.max(0, peerLink.heardAtMs - heartbeat.sentAtMs);
+      peerLink.rttMs.add(rttMs);
+      peerLink.recentRttMs.add(rttMs);
     }
   }
 

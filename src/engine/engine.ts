@@ -56,6 +56,7 @@ import { deliver, HostSessionEnds } from "./session/session-ends.ts";
 import { Sessions } from "./session/sessions.ts";
 import { SideMachine, type Taken } from "./side-machine.ts";
 import { GuestTakeover } from "./takeover.ts";
+import { TotalsReader } from "./totals-reader.ts";
 import { VerificationWatch } from "./session/verification-watch.ts";
 import {
   isTakingOver,
@@ -101,6 +102,7 @@ export class Engine {
   readonly #disks: DiskHealth;
   readonly #attached: AttachedGuest;
   readonly #watch: GuestWatch;
+  readonly #totals: TotalsReader;
   readonly #output: GuestOutput;
   readonly #links: Links;
   readonly #recovery: EngineRecovery;
@@ -135,6 +137,7 @@ export class Engine {
     this.#disks = this.#planDisks();
     this.#attached = this.#planAttached();
     this.#watch = this.#planWatch();
+    this.#totals = this.#planTotals();
     this.#output = new GuestOutput(
       () => this.#guest?.gate,
       () => this.#timing.leaseMs,
@@ -237,6 +240,19 @@ export class Engine {
       leaveToNext: this.#leaveToNext,
       onTrouble: this.#report,
       guest: () => this.#guest,
+    });
+  }
+
+  #planTotals(): TotalsReader {
+    return new TotalsReader({
+      nonce: this.#options.nonce,
+      attached: this.#attached,
+      figures: this.#figures,
+      log: this.#log,
+      onLook: (requests) => {
+        this.#disks.look(this.#attached.standbyDisks, requests);
+        void this.#watch.lookAtDevices();
+      },
     });
   }
 
@@ -510,13 +526,9 @@ export class Engine {
     this.#intervals.push(
       setInterval(() => {
         this.#syncDisks();
-        void this.#disks.look(
-          this.#attached.standbyDisks,
-          this.#attached.primaryDisks === undefined ? undefined : this.#guest,
-        );
-        void this.#watch.lookAtDevices();
       }, SYNC_MS),
     );
+    this.#totals.start();
     const { found } = this.#options;
     let state: FoundGuestState = "none";
     if (found !== null) {
@@ -595,6 +607,11 @@ export class Engine {
         return;
       case "switchover":
         this.#whenSwitchoverAsked(message.requestId);
+        return;
+      case "totalsWanted":
+        void this.#totals.refresh().then(() => {
+          this.#options.sendToAgent({ tag: "totals", totals: this.#totals.read() });
+        });
         return;
       case "release":
         this.#isReleasing = true;
@@ -869,6 +886,7 @@ export class Engine {
     this.#intervals.forEach((interval) => {
       clearInterval(interval);
     });
+    this.#totals.close();
     this.#timers.stopAll();
     if (this.#guest?.gate?.mode === "leased") {
       this.#output.hold(); // Output must be held before writes that the standby may lack are answered.
@@ -894,7 +912,7 @@ export class Engine {
   }
 
   readonly #report = (): void => {
-    this.#options.sendToAgent({ tag: "report", report: this.report() });
+    this.#options.sendToAgent({ tag: "report", report: this.report(), totals: this.#totals.read() });
   };
 
   /** Why the quorum does not answer, or answers and cannot decide. */

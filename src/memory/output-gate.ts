@@ -16,7 +16,16 @@ import { closeSync, readSync, writeSync } from "node:fs";
 import { Failure } from "../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { isSameFile, openDuplicate, usleep, watchReadable } from "./libc.ts";
-import { LOCK, MODES, OUTPUT_SINCE_OFFSET, type GateMode, RECORD_HEADER_BYTES, SKIP, WORD } from "./shim-layout.ts";
+import {
+  LOCK,
+  MODES,
+  OUTPUT_SINCE_OFFSET,
+  PACKETS_SENT_OFFSET,
+  type GateMode,
+  RECORD_HEADER_BYTES,
+  SKIP,
+  WORD,
+} from "./shim-layout.ts";
 
 export class OutputGateFailure extends Failure<{ readonly code: "OutputGateStuck"; readonly pid: number }> {}
 
@@ -54,6 +63,7 @@ export class OutputGate {
   readonly #options: OutputGateOptions;
   readonly #words: Int32Array;
   readonly #outputSince: BigInt64Array;
+  readonly #packetsSent: BigInt64Array;
   readonly #ring: Buffer;
   readonly #ringWords: Uint32Array;
   readonly #mask: number;
@@ -64,6 +74,8 @@ export class OutputGate {
   #head: number;
   #releases = 0;
   #packetsCounted: number | undefined;
+  /** The shim's count of held packets, continued beyond 2^32. */
+  #packetsHeld = 0;
   #droppedHere = 0;
   #marked: number;
   /** When this process first saw new output. It is used with an older shim, which does not note that time. */
@@ -76,6 +88,7 @@ export class OutputGate {
     const { memory, ringOffset, ringBytes, wakeFd } = options;
     this.#words = new Int32Array(memory, 0, ringOffset / 4);
     this.#outputSince = new BigInt64Array(memory, OUTPUT_SINCE_OFFSET, 1);
+    this.#packetsSent = new BigInt64Array(memory, PACKETS_SENT_OFFSET, 1);
     this.#ring = Buffer.from(memory, ringOffset, ringBytes);
     this.#ringWords = new Uint32Array(memory, ringOffset, ringBytes / 4);
     this.#mask = ringBytes - 1;
@@ -110,6 +123,19 @@ export class OutputGate {
     const before = this.#packetsCounted;
     this.#packetsCounted = this.#load(WORD.packetsIn);
     return (this.#packetsCounted - (before ?? this.#load(WORD.packetsOut))) >>> 0;
+  }
+
+  /**
+   * Packets that the guest has sent since QEMU started, held or not. An older shim counts only those that it holds, so with that shim
+   * the number is undefined while packets pass.
+   */
+  get sentPackets(): number | undefined {
+    const counted = Number(Atomics.load(this.#packetsSent, 0));
+    if (counted > 0) {
+      return counted;
+    }
+    this.#packetsHeld += (this.#load(WORD.packetsIn) - this.#packetsHeld) >>> 0;
+    return this.mode === "held" ? this.#packetsHeld : undefined;
   }
 
   /** Packets dropped while closed, discarded, or refused by a tap. */

@@ -40,6 +40,7 @@ export const WORD = {
 } as const;
 /** Byte offsets of the header's 64-bit words. */
 export const OUTPUT_SINCE_OFFSET = 88;
+export const PACKETS_SENT_OFFSET = 96;
 export const STATE_TAKEN_AT_OFFSET = 144;
 
 /** Whether the guest's clocks go on through checkpoints. An older shim does not handle clocks and leaves `unknown`. */

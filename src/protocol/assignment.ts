@@ -10,6 +10,7 @@
  *   engine -> killGuest            when its QEMU must not run any more; answered by guestDied once it is gone
  *   engine -> report, transition   transitions as they happen; a report with news, at most once a second, and without news
  *                                  at least every 5 s: an engine silent for 30 s hangs and is killed
+ *   agent  -> totalsWanted         somebody asks for the guest's figures; answered by totals (engine-totals.ts), which reports carry too
  *   engine -> fault, repaired      what of this side fails, each time it is seen, and what works again (faults.ts)
  *   agent  -> switchover           planned hand-over; answered by switchoverAnswered with the same requestId
  *   agent  -> retuned              the mode, the latency contract, the detection time or the order for recovery points changed, or a
@@ -32,6 +33,7 @@
  * new engine. QEMU dies with neither of them: it is adopted. What it sends stays held while no engine is there.
  */
 import { type Endpoint, type TlsFiles } from "./endpoint.ts";
+import { type EngineTotals } from "./engine-totals.ts";
 import { type Fault, type Repair } from "./faults.ts";
 import { type Override, type QuorumSeat } from "./quorum-record.ts";
 import { type FreezeNews, type FreezeWish } from "./recovery/freeze.ts";
@@ -340,7 +342,8 @@ export type EngineMessage =
       readonly fresh: boolean;
     }
   | { readonly tag: "killGuest" }
-  | { readonly tag: "report"; readonly report: EngineReport }
+  | { readonly tag: "report"; readonly report: EngineReport; readonly totals?: EngineTotals | undefined }
+  | { readonly tag: "totals"; readonly totals: EngineTotals }
   | { readonly tag: "transition"; readonly transition: EngineTransition }
   | ({ readonly tag: "fault" } & Fault)
   | ({ readonly tag: "repaired" } & Repair)
@@ -394,6 +397,7 @@ export type AgentMessage =
   | { readonly tag: "force"; readonly override: OverrideOrder }
   | { readonly tag: "health"; readonly isImpaired: boolean }
   | { readonly tag: "switchover"; readonly requestId: string }
+  | { readonly tag: "totalsWanted" }
   | { readonly tag: "release" }
   | { readonly tag: "stop"; readonly handOver: boolean }
   /**

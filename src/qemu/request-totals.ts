@@ -7,6 +7,8 @@ export type RequestTotals = {
   readonly node: string | undefined;
   readonly count: number;
   readonly totalMs: number;
+  /** How many requests `totalMs` is the time of: reads, writes and flushes. */
+  readonly timedCount: number;
   /** How many requests were answered, including flushes and discards. */
   readonly answeredCount: number;
 };
@@ -22,6 +24,7 @@ export async function readRequestTotals(qmp: QmpClient): Promise<readonly Reques
     node,
     count: stats.rd_operations + stats.wr_operations,
     totalMs: (stats.rd_total_time_ns + stats.wr_total_time_ns + stats.flush_total_time_ns) / 1e6,
+    timedCount: stats.rd_operations + stats.wr_operations + stats.flush_operations,
     answeredCount: stats.rd_operations + stats.wr_operations + stats.flush_operations + stats.unmap_operations,
   }));
 }

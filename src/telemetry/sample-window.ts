@@ -38,6 +38,10 @@ export class SampleWindow {
     return this.#count;
   }
 
+  get sum(): number {
+    return this.#sum;
+  }
+
   /** The value that the given share (0..1) of the kept samples does not exceed; 0 while there are none. */
   quantile(share: number): number {
     return valueAt(this.#sort(), share);

@@ -3,6 +3,7 @@
  * ask it for its disks and meet it in a directory of its pod, reports in the pair's status.
  */
 import { expect, test } from "@jest/globals";
+import { readAgentFigures } from "../lab/agent-client.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -11,6 +12,7 @@ import { startWitnesses, waitForReplies } from "../lab/load.ts";
 import { otherHost, placeGuest } from "../lab/placement.ts";
 import { createPodCluster } from "../lab/pod-cluster.ts";
 import { expectFlawless, tellOnPods } from "./pod-story.ts";
+import { expectFigures } from "./side-figures.ts";
 
 const patienceMs = 480_000;
 
@@ -39,6 +41,8 @@ if (remedy !== undefined) {
         const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
         const hear = (): Promise<void> => waitForReplies(witnesses, 20, patienceMs / 4);
         await hear();
+        await expectFigures(lab, guest, "a");
+        const waited = await readAgentFigures(lab.runDirectory("b"), [guest.name]);
 
         // The primary's QEMU dies while the API server is away; the pod that takes its place comes when it is back.
         await cluster.closeApi();
@@ -53,6 +57,7 @@ if (remedy !== undefined) {
           lastTakeover: { cause: "the primary's QEMU died", term: 2 },
         });
         expect(cluster.podOf("a").pid).not.toBe(killed.pid);
+        expect((await expectFigures(lab, guest, "b")).instance).not.toBe(waited?.guests[0]?.instance);
 
         // A planned change of sides, as the operator wishes it.
         await cluster.patchPair({ spec: { roles: { term: 3, primary: "host-a" } } });

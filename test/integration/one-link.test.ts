@@ -3,6 +3,7 @@ import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { type LinkFigures } from "../../src/protocol/assignment.ts";
 import { type Story, patienceMs, tellToClients } from "./guest-story.ts";
+import { expectFigures } from "./side-figures.ts";
 
 const links = ["replication1", "replication2"] as const;
 /** Heartbeats have gone and come back. */
@@ -14,6 +15,7 @@ test(
     await tellToClients({ disksCount: 2 }, async (story) => {
       const { lab, cluster, guest } = story;
       const sinceMs = Date.now();
+      await expectFigures(lab, guest, "a");
       for (const network of links) {
         await loseLink(story, network);
         lab.restoreLink(network);

@@ -63,7 +63,7 @@ const SYNC_STALL_MS = 30_000;
  */
 const SYNC_REQUEST_BYTES = 256 * 1024;
 
-/** The requests that have ended since the last sample. */
+/** Requests that have ended, and how long they took together. */
 export type DiskSample = { readonly count: number; readonly totalMs: number };
 
 export class StandbyDisk {
@@ -86,7 +86,8 @@ export class StandbyDisk {
   #syncing: Promise<void> | undefined;
   /** Called when the queue is empty or the disk has failed. */
   #whenQuiet: (() => void)[] = [];
-  #sample = { count: 0, totalMs: 0 };
+  #totals: DiskSample = { count: 0, totalMs: 0 };
+  #sampled = this.#totals;
   /** The time limit of each request under way, keyed by its deadline. */
   readonly #limitsMs = new Map<number, number>();
   failure: StandbyDiskFailure | undefined;
@@ -236,9 +237,14 @@ export class StandbyDisk {
 
   /** How long requests took since the last call. */
   takeSample(): DiskSample {
-    const sample = this.#sample;
-    this.#sample = { count: 0, totalMs: 0 };
-    return sample;
+    const before = this.#sampled;
+    this.#sampled = this.#totals;
+    return { count: this.#totals.count - before.count, totalMs: this.#totals.totalMs - before.totalMs };
+  }
+
+  /** How long requests took since the disk was opened. */
+  get totals(): DiskSample {
+    return this.#totals;
   }
 
   /** To be called now and then: a request that does not come back is a failure as well. */
@@ -294,8 +300,8 @@ export class StandbyDisk {
       return await request();
     } finally {
       this.#limitsMs.delete(startedAtMs + limitMs);
-      this.#sample.count += Math.max(1, requests);
-      this.#sample.totalMs += monotonicMs() - startedAtMs;
+      const { count, totalMs } = this.#totals;
+      this.#totals = { count: count + Math.max(1, requests), totalMs: totalMs + monotonicMs() - startedAtMs };
     }
   }
 

@@ -3,7 +3,7 @@
  * (disk-stop.ts), and which answer slowly (disk-watch.ts).
  */
 import { type GuestEvent } from "../../qemu/guest-events.ts";
-import { readRequestTotals } from "../../qemu/request-totals.ts";
+import { readRequestTotals, type RequestTotals } from "../../qemu/request-totals.ts";
 import { type Log } from "../../telemetry/log.ts";
 import { type DiskFault, DiskFaults, type NewDiskFault, sayDiskFault } from "../disks/disk-faults.ts";
 import { DiskStop } from "../disks/disk-stop.ts";
@@ -26,6 +26,9 @@ export type DiskHealthOptions = {
   /** The guest goes on after it stood still. */
   readonly onGoesOn: () => void;
 };
+
+/** The totals of a disk, with its id in the assignment. */
+export type GuestRequests = RequestTotals & { readonly id: string };
 
 const INCOMPLETE =
   "the guest does not run, for its disks here lack writes that it was told are done: kubectl twinrun failover " +
@@ -149,24 +152,14 @@ export class DiskHealth {
     this.#watch.forget();
   }
 
-  /** Samples how long requests took since the last call. Pass `guest` only if it runs on this side's disks. */
-  async look(standbyDisks: readonly StandbyDisk[], guest: Guest | undefined): Promise<void> {
+  /** Samples how long requests took since the last call. `requests` are those of a guest that runs on this side's disks. */
+  look(standbyDisks: readonly StandbyDisk[], requests: readonly GuestRequests[]): void {
     this.#faults.keep();
     for (const disk of standbyDisks) {
       this.#watch.note(disk.id, disk.takeSample());
     }
-    if (guest === undefined) {
-      return;
-    }
-    try {
-      for (const { node, device, ...totals } of await readRequestTotals(guest.qmp)) {
-        const disk = guest.findDisk({ node, device });
-        if (disk !== undefined) {
-          this.#watch.noteTotals(disk.id, totals);
-        }
-      }
-    } catch (error) {
-      this.#options.log.debug({ error }, "QEMU does not tell how long its disks take");
+    for (const { id, count, totalMs } of requests) {
+      this.#watch.noteTotals(id, { count, totalMs });
     }
   }
 

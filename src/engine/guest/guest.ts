@@ -91,6 +91,8 @@ export class Guest {
   /** Set only for a QEMU that waits for its state. */
   #taps: StandbyTaps | undefined;
   #closed = false;
+  /** The thread of each virtual CPU, by its id in this process's pid namespace. */
+  readonly vcpuThreads: number[] = [];
   /** The stat files of the threads that run virtual CPUs. */
   #cpuFds: number[] = [];
   readonly #stat = Buffer.alloc(64);
@@ -152,6 +154,7 @@ export class Guest {
     guest.#watch(listener);
     for (const cpu of await qmp.execute("query-cpus-fast", {})) {
       const tid = present(findThread(found.pid, cpu["thread-id"]), "the thread of a virtual CPU");
+      guest.vcpuThreads.push(tid);
       guest.#cpuFds.push(openSync(`/proc/${found.pid}/task/${tid}/stat`, "r"));
     }
     guest.#raisePriority(log);

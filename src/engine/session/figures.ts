@@ -4,6 +4,7 @@
 import { SampleWindow } from "../../telemetry/sample-window.ts";
 import { type RecordSample } from "./sample-log.ts";
 import { type CheckpointFigures, type CheckpointPhase, type DurationFigures } from "../../protocol/assignment.ts";
+import { type EngineTotals, type TimeTotal } from "../../protocol/engine-totals.ts";
 
 const PHASES: readonly CheckpointPhase[] = [
   "hold",
@@ -83,6 +84,20 @@ export class Figures {
     };
   }
 
+  /** Sorts nothing, unlike the methods that give quantiles. */
+  totals(): Pick<EngineTotals, "hold" | "checkpoints"> {
+    const phases = [...this.#phases].filter(([, { count }]) => count > 0);
+    return {
+      hold: totalOf(this.#addedLatency),
+      checkpoints: {
+        count: this.#count,
+        dirtyPagesCount: this.#dirtyPagesCount,
+        sentBytes: this.sentBytes,
+        phases: Object.fromEntries(phases.map(([phase, window]) => [phase, totalOf(window)])),
+      },
+    };
+  }
+
   #forget(nowMs: number): void {
     let old = 0;
     while (old < this.#recent.length && (this.#recent[old] ?? nowMs) < nowMs - RATE_WINDOW_MS) {
@@ -93,6 +108,8 @@ export class Figures {
     }
   }
 }
+
+const totalOf = ({ count, sum }: SampleWindow): TimeTotal => ({ count, ms: sum });
 
 function durations(window: SampleWindow): DurationFigures {
   const { p50, p99, max, sum, count } = window.figures();

@@ -202,6 +202,9 @@ static ssize_t gate(int fd, const struct iovec *iov, int count) {
     refused = !hold(fd, iov, count, (uint32_t)bytes);
   }
   int error = errno;
+  if (result >= 0 && !refused && mode != MODE_CLOSED) {
+    __atomic_store_n(&shared->packets_sent, shared->packets_sent + 1, __ATOMIC_RELAXED); /* The lock admits one writer. */
+  }
   __atomic_store_n(&shared->lock, LOCK_FREE, __ATOMIC_SEQ_CST);
   wake_engine();
   errno = error;

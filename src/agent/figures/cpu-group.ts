@@ -1,0 +1,84 @@
+/**
+ * Finds the directories of the control group that limits a process's processors, and of the groups above it.
+ *
+ * The agent's own mounts may not show that group: a container may have a cgroup namespace, or only its own group mounted. The mounts
+ * of the host's first process do, and an agent that shares the host's pid namespace reaches them under /proc/1/root. In a cgroup
+ * namespace the kernel writes all paths relative to the namespace's root, with `..` for each step up, and does not name the groups that
+ * those steps pass. They are found by looking for the process.
+ */
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { readProcText } from "../linux-process.ts";
+
+export type CpuGroups = {
+  readonly version: 1 | 2;
+  /** The process's own group first, then each one above it. */
+  readonly directories: readonly string[];
+};
+
+type Mount = { readonly root: readonly string[]; readonly directory: string };
+
+const splitPath = (path: string): readonly string[] => path.split("/").filter((name) => name !== "");
+const hasCpu = (controllers: string): boolean => controllers.split(",").includes("cpu");
+
+/** `membership` is the text of /proc/PID/cgroup. Undefined if no mount shows the group. */
+export function findCpuGroups(pid: number, membership: string, proc: string): CpuGroups | undefined {
+  const lines = [...membership.matchAll(/^\d+:([^:\n]*):(.*)$/gm)];
+  const ofVersion1 = lines.find(([, controllers = ""]) => hasCpu(controllers));
+  const path = (ofVersion1 ?? lines.find(([, controllers]) => controllers === ""))?.[2];
+  if (path === undefined) {
+    return undefined;
+  }
+  const version = ofVersion1 === undefined ? 2 : 1;
+  const mounts = [
+    ...listMounts(join(proc, "1/mountinfo"), join(proc, "1/root"), version),
+    ...listMounts(join(proc, "self/mountinfo"), join(proc, "self/root"), version),
+  ];
+  for (const mount of mounts) {
+    const names = findBelow(mount, splitPath(path), pid);
+    if (names !== undefined) {
+      const above = names.map((_, index) => join(mount.directory, ...names.slice(0, names.length - index)));
+      return { version, directories: [...above, mount.directory] };
+    }
+  }
+  return undefined;
+}
+
+function listMounts(mountinfo: string, rootDirectory: string, version: 1 | 2): readonly Mount[] {
+  const lines = (readProcText(mountinfo) ?? "").matchAll(/^\S+ \S+ \S+ (\S+) (\S+) .*? - (cgroup2?) \S+ (\S+)$/gm);
+  return [...lines]
+    .filter(([, , , type, options = ""]) => (version === 2 ? type === "cgroup2" : type === "cgroup" && hasCpu(options)))
+    .map(([, root = "", point = ""]) => ({ root: splitPath(root), directory: join(rootDirectory, point) }));
+}
+
+/** Returns the names that lead from the mount's directory to the process's group; undefined if the mount does not show it. */
+function findBelow({ root, directory }: Mount, path: readonly string[], pid: number): readonly string[] | undefined {
+  const differsAt = root.findIndex((name, index) => path[index] !== name);
+  const shared = differsAt === -1 ? root.length : differsAt;
+  const unnamed = root.slice(shared);
+  const named = path.slice(shared);
+  if (unnamed.some((name) => name !== "..") || named.includes("..")) {
+    return undefined;
+  }
+  return listGroups(directory, unnamed.length)
+    .map((above) => [...above, ...named])
+    .find((names) =>
+      readProcText(join(directory, ...names, "cgroup.procs"))
+        ?.split("\n")
+        .includes(String(pid)),
+    );
+}
+
+/** Lists the groups that lie exactly `depth` levels below a directory, each as the names that lead to it. */
+function listGroups(directory: string, depth: number): readonly (readonly string[])[] {
+  if (depth === 0) {
+    return [[]];
+  }
+  try {
+    return readdirSync(directory, { withFileTypes: true })
+      .filter((entry) => entry.isDirectory())
+      .flatMap(({ name }) => listGroups(join(directory, name), depth - 1).map((below) => [name, ...below]));
+  } catch {
+    return [];
+  }
+}

@@ -1,0 +1,103 @@
+/**
+ * The limit on the processors of one process, and for how long it was used up. A limit may be set on any control group above the
+ * process, as Kubernetes sets one on the pod; it may change, and the process may be moved to another group.
+ */
+import { join } from "node:path";
+import { type SideFigures } from "../../api/node-figures.ts";
+import { type CpuGroups, findCpuGroups } from "./cpu-group.ts";
+import { KernelFile } from "./kernel-file.ts";
+
+export class CpuLimit {
+  readonly #pid: number;
+  readonly #proc: string;
+  readonly #membership: KernelFile;
+  #known: string | undefined;
+  #groups: readonly GroupLimit[] = [];
+  #throttledMs = 0;
+
+  constructor(pid: number, proc: string) {
+    this.#pid = pid;
+    this.#proc = proc;
+    this.#membership = new KernelFile(join(proc, `${pid}/cgroup`));
+  }
+
+  /** `throttledMs` counts from the first reading, and `cores` is the tightest limit. Undefined if the group cannot be read. */
+  read(): SideFigures["limit"] {
+    this.#followMove();
+    if (this.#groups.length === 0) {
+      return undefined;
+    }
+    let cores = Infinity;
+    for (const group of this.#groups) {
+      const reading = group.read();
+      cores = Math.min(cores, reading.cores ?? Infinity);
+      this.#throttledMs += reading.throttledSinceMs;
+    }
+    return { throttledMs: this.#throttledMs, cores: cores === Infinity ? undefined : cores };
+  }
+
+  close(): void {
+    this.#membership.close();
+    this.#closeGroups();
+  }
+
+  #followMove(): void {
+    const membership = this.#membership.read();
+    if (membership !== this.#known) {
+      this.#known = membership;
+      this.#closeGroups();
+      const found = findCpuGroups(this.#pid, membership ?? "", this.#proc);
+      this.#groups = found?.directories.map((directory) => new GroupLimit(directory, found.version)) ?? [];
+    }
+  }
+
+  #closeGroups(): void {
+    for (const group of this.#groups) {
+      group.close();
+    }
+    this.#groups = [];
+  }
+}
+
+/** The names and units of each version; quota and period are in microseconds in both. */
+const FORMATS = {
+  1: { quota: "cpu.cfs_quota_us", period: "cpu.cfs_period_us", throttled: /^throttled_time (\d+)$/m, perMs: 1e6 },
+  2: { quota: "cpu.max", period: "cpu.max", throttled: /^throttled_usec (\d+)$/m, perMs: 1e3 },
+} as const;
+
+class GroupLimit {
+  readonly #format: (typeof FORMATS)[CpuGroups["version"]];
+  readonly #quota: KernelFile;
+  readonly #period: KernelFile;
+  readonly #stat: KernelFile;
+  #throttled: number;
+  #wasLimited = false;
+
+  constructor(directory: string, version: CpuGroups["version"]) {
+    this.#format = FORMATS[version];
+    this.#quota = new KernelFile(join(directory, this.#format.quota));
+    this.#period = new KernelFile(join(directory, this.#format.period));
+    this.#stat = new KernelFile(join(directory, "cpu.stat"));
+    this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? 0;
+  }
+
+  /** `throttledSinceMs` is the time since the previous reading for which the limit was used up. */
+  read(): { readonly cores: number | undefined; readonly throttledSinceMs: number } {
+    const quota = this.#quota.readNumber(/^(\d+)/);
+    const period = quota === undefined ? undefined : this.#period.readNumber(/(\d+)\s*$/);
+    const cores = quota === undefined || period === undefined ? undefined : quota / period;
+    const before = this.#throttled;
+    // To read cpu.stat makes the kernel add up all groups below, which is wasted on a group without a limit.
+    if (cores !== undefined || this.#wasLimited) {
+      this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? before;
+    }
+    this.#wasLimited = cores !== undefined;
+    return { cores, throttledSinceMs: Math.max(0, this.#throttled - before) / this.#format.perMs };
+  }
+
+  close(): void {
+    this.#quota.close();
+    this.#period.close();
+    this.#stat.close();
+  }
+}

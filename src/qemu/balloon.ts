@@ -1,0 +1,37 @@
+/** The statistics that QEMU collects from the guest's balloon driver, if whoever started QEMU gave the balloon a polling period. */
+import { type MachineDevice } from "./machine.ts";
+import { type QmpClient } from "./qmp-client.ts";
+
+export type BalloonReading = {
+  /** How often QEMU asks the driver; 0 if it never does. */
+  readonly periodMs: number;
+  readonly availableBytes?: number | undefined;
+  readonly swappedInBytes?: number | undefined;
+};
+
+type GuestStats = { readonly stats?: Readonly<Record<string, unknown>> };
+
+/** Sends no command for a machine without a balloon. Rejects with QmpFailure. */
+export async function readBalloon(
+  qmp: Pick<QmpClient, "execute">,
+  devices: readonly MachineDevice[],
+): Promise<BalloonReading> {
+  const path = devices.find(({ model }) => model.startsWith("virtio-balloon"))?.path;
+  if (path === undefined) {
+    return { periodMs: 0 };
+  }
+  const periodMs = Number(await qmp.execute("qom-get", { path, property: "guest-stats-polling-interval" })) * 1000;
+  if (periodMs === 0) {
+    return { periodMs };
+  }
+  const { stats = {} } = (await qmp.execute("qom-get", { path, property: "guest-stats" })) as GuestStats;
+  return {
+    periodMs,
+    availableBytes: parseStatistic(stats["stat-available-memory"]),
+    swappedInBytes: parseStatistic(stats["stat-swap-in"]),
+  };
+}
+
+/** QEMU says 2^64 - 1 for what the driver has not told, and the guest may tell any number at all. */
+const parseStatistic = (value: unknown): number | undefined =>
+  typeof value === "number" && Number.isSafeInteger(value) && value >= 0 ? value : undefined;

@@ -1,0 +1,79 @@
+/** What the agents of both sides have to answer to `GET /figures` about a protected guest whose clients are being served. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect } from "@jest/globals";
+import { type NodeFigures, type SideFigures } from "../../src/api/node-figures.ts";
+import { present } from "../../src/lib/assert.ts";
+import { parsePrometheusText } from "../fixtures/prometheus-text.ts";
+import { readAgentFigures, readAgentMetrics } from "../lab/agent-client.ts";
+import { type Lab } from "../lab/hosts.ts";
+import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
+
+const PATIENCE_MS = 60_000;
+const number = expect.any(Number);
+const schedule = { runMs: number, waitMs: number };
+
+/** Returns the figures of the primary. */
+export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairHost): Promise<SideFigures> {
+  const waitFor = (host: PairHost, holds: (side: SideFigures) => boolean): Promise<Answer> =>
+    waitForFigures(lab.runDirectory(host), guest.name, holds);
+  const isMeasured = ({ links = [], disks }: SideFigures): boolean =>
+    disks !== undefined && links.every(({ rttMs }) => rttMs !== undefined);
+  const shared = {
+    vcpus: { count: number, ...schedule },
+    mainLoop: schedule,
+    engine: schedule,
+    limit: { throttledMs: number },
+    memory: { majorFaultsCount: number },
+    disks: guest.specs[primary].disks.map(({ id }) => ({ id, count: number, ms: number })),
+  };
+
+  const first = await waitFor(primary, isMeasured);
+  expect(first.node).toMatchObject({ runningCount: 1, resyncs: { count: 0 } });
+  expect(first.node.resyncs?.sentBytes).toBeGreaterThan(2 ** 20);
+  expect(first.side).toMatchObject({ role: "primary", state: "protected", ...shared });
+  expect(first.side.links?.filter(({ carriesData }) => carriesData)).toHaveLength(1);
+  const before = listGrowing(first.side);
+  const later = await waitFor(primary, (side) => listGrowing(side).every((total, at) => total > (before[at] ?? 0)));
+  expect(later.side.instance).toBe(first.side.instance);
+
+  const standby = await waitFor(otherHost(primary), isMeasured);
+  expect(standby.node).toMatchObject({ runningCount: 0, resyncs: { count: 0 } });
+  expect(standby.side).toMatchObject({ role: "standby", state: "holding", ...shared });
+  expect([standby.side.hold, standby.side.checkpoints]).toEqual([undefined, undefined]);
+  // The virtual CPUs of a standby have never run the guest, which tells their threads from all others.
+  expect(standby.side.vcpus?.runMs).toBeLessThan(standby.side.mainLoop?.runMs ?? 0);
+
+  const families = parsePrometheusText((await readAgentMetrics(lab.runDirectory(primary))) ?? "");
+  expect(families.get("twinrun_guest_vcpu_seconds_total")?.samples).toHaveLength(2);
+  expect(families.get("twinrun_guest_disk_requests_total")?.samples).toHaveLength(shared.disks.length);
+  return later.side;
+}
+
+/** The totals that grow with every reply to a client. */
+function listGrowing({ vcpus, mainLoop, engine, hold, packetsCount, checkpoints }: SideFigures): readonly number[] {
+  const { count, dirtyPagesCount, sentBytes, phases = {} } = checkpoints ?? {};
+  const times = [hold, phases["pause"], phases["acknowledge"]].flatMap((total) => [total?.count, total?.ms]);
+  const runs = [vcpus, mainLoop, engine].map((thread) => thread?.runMs);
+  return [...runs, ...times, packetsCount, count, dirtyPagesCount, sentBytes].map((total) => total ?? 0);
+}
+
+type Answer = { readonly node: NodeFigures; readonly side: SideFigures };
+
+async function waitForFigures(
+  runDirectory: string,
+  guest: string,
+  holds: (side: SideFigures) => boolean,
+): Promise<Answer> {
+  const deadlineMs = Date.now() + PATIENCE_MS;
+  for (;;) {
+    const node = await readAgentFigures(runDirectory, [guest]);
+    const side = node?.guests[0];
+    if (side !== undefined && holds(side)) {
+      return { node: present(node, "figures"), side };
+    }
+    if (Date.now() > deadlineMs) {
+      throw new Error(`the figures of ${runDirectory} are not as expected: ${JSON.stringify(node)}`);
+    }
+    await sleep(200);
+  }
+}
