@@ -1,10 +1,9 @@
 /**
  * Finds the directories of the control group that limits a process's processors, and of the groups above it.
  *
- * The agent's own mounts may not show that group: a container may have a cgroup namespace, or only its own group mounted. The mounts
- * of the host's first process do, and an agent that shares the host's pid namespace reaches them under /proc/1/root. In a cgroup
- * namespace the kernel writes all paths relative to the namespace's root, with `..` for each step up, and does not name the groups that
- * those steps pass. They are found by looking for the process.
+ * Any mount of the agent that shows the group will do. A container's /sys/fs/cgroup may show only the container's own group, so the
+ * chart mounts the node's as well. In a cgroup namespace the kernel writes all paths relative to the namespace's root, with `..` for
+ * each step up, and does not name the groups that those steps pass. They are found by looking for the process.
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -30,11 +29,7 @@ export function findCpuGroups(pid: number, membership: string, proc: string): Cp
     return undefined;
   }
   const version = ofVersion1 === undefined ? 2 : 1;
-  const mounts = [
-    ...listMounts(join(proc, "1/mountinfo"), join(proc, "1/root"), version),
-    ...listMounts(join(proc, "self/mountinfo"), join(proc, "self/root"), version),
-  ];
-  for (const mount of mounts) {
+  for (const mount of listMounts(join(proc, "self/mountinfo"), version)) {
     const names = findBelow(mount, splitPath(path), pid);
     if (names !== undefined) {
       const above = names.map((_, index) => join(mount.directory, ...names.slice(0, names.length - index)));
@@ -44,11 +39,11 @@ export function findCpuGroups(pid: number, membership: string, proc: string): Cp
   return undefined;
 }
 
-function listMounts(mountinfo: string, rootDirectory: string, version: 1 | 2): readonly Mount[] {
+function listMounts(mountinfo: string, version: 1 | 2): readonly Mount[] {
   const lines = (readProcText(mountinfo) ?? "").matchAll(/^\S+ \S+ \S+ (\S+) (\S+) .*? - (cgroup2?) \S+ (\S+)$/gm);
   return [...lines]
     .filter(([, , , type, options = ""]) => (version === 2 ? type === "cgroup2" : type === "cgroup" && hasCpu(options)))
-    .map(([, root = "", point = ""]) => ({ root: splitPath(root), directory: join(rootDirectory, point) }));
+    .map(([, root = "", point = ""]) => ({ root: splitPath(root), directory: point }));
 }
 
 /** Returns the names that lead from the mount's directory to the process's group; undefined if the mount does not show it. */
