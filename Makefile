@@ -110,6 +110,9 @@ soak: for-hosts ## Test real guests with random faults, KILLS=30 of them (2 min)
 points: for-unit ## Check POINTS=1000 recovery points while processes are killed (15 min); SEED=N repeats the choices of a run
 	@$(NODEJS) test/soak/points/main.ts --points $(POINTS) $(if $(SEED),--seed $(SEED))
 
+scores: modules ## Score the causes that monitoring names on the kept recordings (seconds); RECORDINGS="FILE..." for others
+	@$(NODEJS) test/monitoring/main.ts $(RECORDINGS)
+
 bench: setup ## Measure every promised figure (1 hour); JSON=FILE gets the figures, with the samples beside it
 	@$(NODEJS) test/bench/main.ts --json $(JSON)
 

@@ -51,7 +51,7 @@ const root = resolve(import.meta.dirname, "..");
  */
 const inPairs = "--maxWorkers=2";
 /** Tests that start no guest. */
-const light = "(tidy|imports|lint|pages|fault-table|demo|golden|fuzz|sim|model|traces|scenario|soak)";
+const light = "(tidy|imports|lint|pages|fault-table|demo|golden|fuzz|sim|model|traces|scenario|soak|monitoring)";
 
 const kubernetes = "/test/(lab/kubernetes|chart)/";
 const endToEnd = "/test/e2e/";

@@ -47,7 +47,16 @@ export function watchProbe(
   // A probe that lacks its password has asked the guest nothing.
   const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
   const hindrance = trouble ?? reading.trouble ?? unasked;
-  const input = { atMs: round.atMs, spanMs, samples, rates, isProtected: round.isInSync, objective: probe.objective };
-  const track = hindrance === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
+  // A request that still hangs is counted when it ends, or as soon as it has failed.
+  const ended = samples.filter(({ isPending, failure }) => isPending !== true || failure !== undefined);
+  const input = {
+    atMs: round.atMs,
+    spanMs,
+    samples: ended,
+    rates,
+    isProtected: round.isInSync,
+    objective: probe.objective,
+  };
+  const track = hindrance === undefined && ended.length > 0 ? stepTrack(prepared, input) : prepared;
   return { track, status: describeTrack(probe, track, hindrance ?? findSilence(track, round.atMs)) };
 }

@@ -1,0 +1,49 @@
+/** Takes the figures of one layer out of a round: those that show the layer itself, not those that show its symptoms elsewhere. */
+import { type Layer } from "../../src/api/monitoring-status.ts";
+import { type SideFigures } from "../../src/api/node-figures.ts";
+import { type MeasuredSide, type MonitoringRound } from "../../src/decide/monitoring/monitoring-round.ts";
+
+type Blind = (round: MonitoringRound) => MonitoringRound;
+type Alter = (measured: MeasuredSide) => MeasuredSide;
+
+const onPrimary =
+  (alter: Alter): Blind =>
+  (round) => ({ ...round, primary: round.primary && alter(round.primary) });
+const onStandby =
+  (alter: Alter): Blind =>
+  (round) => ({ ...round, standby: round.standby && alter(round.standby) });
+const onBoth =
+  (alter: Alter): Blind =>
+  (round) =>
+    onPrimary(alter)(onStandby(alter)(round));
+
+const without =
+  (side: Partial<SideFigures>, node: Partial<MeasuredSide["node"]> = {}): Alter =>
+  (measured) => ({
+    ...measured,
+    node: { ...measured.node, ...node },
+    side: { ...measured.side, ...side },
+  });
+
+const withoutLinks: Alter = (measured) => {
+  const { checkpoints } = measured.side;
+  const phases = Object.entries(checkpoints?.phases ?? {}).filter(([name]) => !["ship", "acknowledge"].includes(name));
+  return without({
+    links: undefined,
+    checkpoints: checkpoints && { ...checkpoints, phases: Object.fromEntries(phases) },
+  })(measured);
+};
+
+export const BLINDS: Readonly<Record<Layer, Blind>> = {
+  ClientLink: (round) => ({ ...round, probed: { ...round.probed, pathMs: [] } }),
+  Dependency: (round) => ({ ...round, dependencies: {}, probed: { ...round.probed, services: {} } }),
+  GuestLoad: onPrimary(without({ vcpus: undefined })),
+  GuestMemory: onPrimary(without({ checkpoints: undefined, memory: undefined })),
+  ProcessorLimit: onPrimary(without({ limit: undefined })),
+  NodeProcessor: onPrimary(without({ vcpus: undefined, mainLoop: undefined }, { pressure: undefined })),
+  Engine: onBoth(without({ engine: undefined })),
+  Disk: onPrimary(without({ disks: undefined })),
+  StandbyDisk: onStandby(without({ disks: undefined })),
+  ReplicationLink: onBoth(withoutLinks),
+  Resync: onBoth(without({}, { resyncs: undefined })),
+};
