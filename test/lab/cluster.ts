@@ -23,7 +23,7 @@ import {
 import { type AvailabilityMode } from "../../src/protocol/messages.ts";
 import { readAgentStatus, requestSwitchover, type AgentStatus } from "./agent-client.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
-import { addressOf, readStartTime, type Lab } from "./hosts.ts";
+import { addressOf, readStartTime, type Lab, withControlGroups } from "./hosts.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "./placement.ts";
 import { Supervised } from "./supervised.ts";
@@ -426,7 +426,7 @@ export class Cluster {
       lab: this.lab,
       host,
       logPath: this.#agentLog(host),
-      command: [...this.#program("agent"), "--config", join(etc, "agent.json")],
+      command: withControlGroups([...this.#program("agent"), "--config", join(etc, "agent.json")]),
       ...(this.#options.environment === undefined ? {} : { environment: this.#options.environment }),
     });
   }

@@ -583,6 +583,16 @@ export function inControlGroup(name: string, command: readonly string[]): readon
   return ["sh", "-c", enter, join(hierarchy, name), ...command];
 }
 
+/**
+ * The command with the control groups of processors mounted, as on a real host. `ip netns exec` gives each command a mount namespace
+ * of its own, with a /sys that has no control groups.
+ */
+export function withControlGroups(command: readonly string[]): readonly string[] {
+  const controllers = /^\d+:((?:[^:\n]*,)?cpu(?:,[^:\n]*)?):/m.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1];
+  const type = controllers === undefined ? "cgroup2" : `cgroup -o ${controllers}`;
+  return ["sh", "-c", `mount -t ${type} cgroup ${controlGroups}; exec "$@"`, "sh", ...command];
+}
+
 async function removeControlGroup(name: string): Promise<void> {
   // Itself is the only one of cgroup v2.
   const paths = ["", ...readdirSync(controlGroups)].map((hierarchy) => join(controlGroups, hierarchy, name));

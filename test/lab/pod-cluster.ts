@@ -14,7 +14,7 @@ import { present } from "../../src/lib/assert.ts";
 import { type GuestShape } from "../../src/protocol/assignment.ts";
 import { LauncherPod, QEMU_USER } from "../fixtures/launcher-pod.ts";
 import { listGuestArguments } from "./guests.ts";
-import { addressOf, type HostName, type Lab } from "./hosts.ts";
+import { addressOf, type HostName, type Lab, withControlGroups } from "./hosts.ts";
 import { type ControlPlane } from "./kubernetes/control-plane.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "./placement.ts";
@@ -257,7 +257,7 @@ export class PodCluster {
 
   #supervise(host: HostName, name: string, program: readonly string[]): Supervised {
     const logPath = join(this.lab.logDirectory, `${name}.log`);
-    return new Supervised({ lab: this.lab, host, logPath, command: [process.execPath, ...program] });
+    return new Supervised({ lab: this.lab, host, logPath, command: withControlGroups([process.execPath, ...program]) });
   }
 
   #planAgent(host: PairHost): Supervised {

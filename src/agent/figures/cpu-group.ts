@@ -30,7 +30,7 @@ export function findCpuGroups(pid: number, membership: string, proc: string): Cp
   }
   const version = ofVersion1 === undefined ? 2 : 1;
   for (const mount of listMounts(join(proc, "self/mountinfo"), version)) {
-    const names = findBelow(mount, splitPath(path), pid);
+    const names = findBelow(mount, splitPath(path), (directory) => hasThread(directory, version, pid));
     if (names !== undefined) {
       const above = names.map((_, index) => join(mount.directory, ...names.slice(0, names.length - index)));
       return { version, directories: [...above, mount.directory] };
@@ -47,7 +47,11 @@ function listMounts(mountinfo: string, version: 1 | 2): readonly Mount[] {
 }
 
 /** Returns the names that lead from the mount's directory to the process's group; undefined if the mount does not show it. */
-function findBelow({ root, directory }: Mount, path: readonly string[], pid: number): readonly string[] | undefined {
+function findBelow(
+  { root, directory }: Mount,
+  path: readonly string[],
+  isWanted: (directory: string) => boolean,
+): readonly string[] | undefined {
   const differsAt = root.findIndex((name, index) => path[index] !== name);
   const shared = differsAt === -1 ? root.length : differsAt;
   const unnamed = root.slice(shared);
@@ -57,11 +61,13 @@ function findBelow({ root, directory }: Mount, path: readonly string[], pid: num
   }
   return listGroups(directory, unnamed.length)
     .map((above) => [...above, ...named])
-    .find((names) =>
-      readProcText(join(directory, ...names, "cgroup.procs"))
-        ?.split("\n")
-        .includes(String(pid)),
-    );
+    .find((names) => isWanted(join(directory, ...names)));
+}
+
+/** Looks among the threads, because a threaded group of version 2 refuses to list processes. */
+function hasThread(directory: string, version: 1 | 2, tid: number): boolean {
+  const threads = readProcText(join(directory, version === 1 ? "tasks" : "cgroup.threads")) ?? "";
+  return threads.split("\n").includes(String(tid));
 }
 
 /** Lists the groups that lie exactly `depth` levels below a directory, each as the names that lead to it. */

@@ -93,6 +93,7 @@ spec:
             - { name: state, mountPath: /var/lib/twinrun }
             - { name: tmp, mountPath: /tmp }
             - { name: pod-logs, mountPath: /var/log/pods, readOnly: true }
+            - { name: cgroups, mountPath: /host/cgroup, readOnly: true }
             - { name: recovery, mountPath: /etc/twinrun/recovery, readOnly: true }
       volumes:
         # What the next agent has to know of the guests that run on while this one is replaced. Gone when the node boots, like they.
@@ -103,6 +104,9 @@ spec:
         # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
         - name: pod-logs
           hostPath: { path: {{ $agent.podLogsDirectory }} }
+        # The limit on a guest's processors is in the control groups of its pod, which this container's own mount may not show.
+        - name: cgroups
+          hostPath: { path: /sys/fs/cgroup, type: Directory }
         # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy, or for a vault.
         - name: recovery
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
