@@ -28,6 +28,7 @@ describe("a command line that is right", () => {
     expect([...switches]).toEqual(["all-namespaces"]);
     expect([...refused]).toEqual([]);
     expect([...parse("failover web --no-wait").refused]).toEqual(["wait"]);
+    expect([...parse("status --no-headers").switches]).toEqual(["no-headers"]);
   });
 });
 

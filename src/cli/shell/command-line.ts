@@ -52,13 +52,16 @@ function parseValues(args: readonly string[]): { readonly values: Values; readon
     }),
   );
   try {
-    return parseArgs({
+    const { values, positionals } = parseArgs({
       args: args.flatMap(splitShort),
       options,
       strict: true,
       allowPositionals: true,
       allowNegative: true,
     });
+    // Node takes --no-headers for the refusal of a flag --headers, although it was told of a flag of the whole name.
+    const { headers, ...others } = values;
+    return { values: headers === false ? { ...others, "no-headers": true } : others, positionals };
   } catch (error) {
     throw usageWrong(explainRefusal(error));
   }
