@@ -24,6 +24,7 @@ import { runRecovery } from "./commands/run-recovery.ts";
 import { runResync } from "./commands/run-resync.ts";
 import { runScreen } from "./commands/run-screen.ts";
 import { runSerial } from "./commands/run-serial.ts";
+import { runAdvise, runSlow } from "./commands/run-slow.ts";
 import { runDescribe, runEvents, runStatus } from "./commands/run-status.ts";
 import { runVerify } from "./commands/run-verify.ts";
 import { runVersion } from "./commands/run-version.ts";
@@ -96,6 +97,8 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   recovery: runRecovery,
   events: runEvents,
   faults: runFaults,
+  slow: runSlow,
+  advise: runAdvise,
   incidents: runIncidents,
   notify: runNotify,
   doctor: runDoctor,

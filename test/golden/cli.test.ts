@@ -1,7 +1,5 @@
 /** What kubectl twinrun prints, whole: cli/NAME.txt. UPDATE=1 writes them anew; the change is for a reviewer to see. */
-import { describe, expect, test } from "@jest/globals";
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { describe, test } from "@jest/globals";
 import { checkCluster } from "../../src/decide/checks/cluster-checks.ts";
 import { COMMAND_NAMES } from "../../src/cli/shell/command-table.ts";
 import { writeDescription } from "../../src/cli/display/description.ts";
@@ -42,17 +40,7 @@ import { buildReportedSide } from "../fixtures/guest-pair-rows.ts";
 import { buildPairOn } from "../fixtures/pairs-on.ts";
 import { buildDrPolicy, buildGuestPair, buildSeenFault, recoveryStatus } from "../fixtures/resources.ts";
 import { buildShownVm, calmConditions, buildCondition, nowMs } from "../fixtures/shown-vms.ts";
-
-const folder = join(import.meta.dirname, "cli");
-
-function expectGolden(name: string, lines: readonly string[]): void {
-  const path = join(folder, `${name}.txt`);
-  const text = `${lines.join("\n")}\n`;
-  if (process.env["UPDATE"] === "1") {
-    writeFileSync(path, text);
-  }
-  expect(text).toBe(readFileSync(path, "utf8"));
-}
+import { expectGolden } from "./golden-text.ts";
 
 const lastFailover = { cause: "no sign of node-a on any link", at: "2026-01-31T08:24:48Z", durationMs: 570, epoch: 41 };
 const verification = {

@@ -21,6 +21,7 @@ import {
   sortObjects,
 } from "../shell/session.ts";
 import { hasPolicy } from "../../decide/operations/recovery-text.ts";
+import { hasProbes } from "../../decide/operations/service-summary.ts";
 import { listStatusColumns, type StatusTable } from "../display/status-table.ts";
 import { type Column, measureTable, writeTable } from "../../lib/table.ts";
 
@@ -56,17 +57,25 @@ function printStatus(session: Session, vms: readonly ShownVm[], namespace: strin
     return;
   }
   terminal.print(
-    writeTable(listColumns(session, namespace, { nowMs: Date.now(), withRecovery: vms.some(hasPolicy) }), vms, {
-      paint: terminal.paint,
-      headless: invocation.switches.has("no-headers"),
-    }),
+    writeTable(
+      listColumns(session, namespace, {
+        nowMs: Date.now(),
+        withRecovery: vms.some(hasPolicy),
+        withProbes: vms.some(hasProbes),
+      }),
+      vms,
+      {
+        paint: terminal.paint,
+        headless: invocation.switches.has("no-headers"),
+      },
+    ),
   );
 }
 
 const listColumns = (
   { invocation }: Session,
   namespace: string | undefined,
-  table: Pick<StatusTable, "nowMs" | "withRecovery">,
+  table: Pick<StatusTable, "nowMs" | "withRecovery" | "withProbes">,
 ): readonly Column<ShownVm>[] =>
   listStatusColumns({
     ...table,
@@ -84,19 +93,20 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
   let widths: readonly number[] = [];
   let headless = invocation.switches.has("no-headers");
   let withRecovery = false;
+  let withProbes = false;
   const show = (vms: readonly ShownVm[]): void => {
     const form = formOf(session);
     if (form !== undefined) {
       terminal.print(vms.map((vm) => (form === "yaml" ? "---\n" : "") + encodeOutput(encodeObjects([vm], true), form)));
       return;
     }
-    const columns = listColumns(session, namespace, { nowMs: Date.now(), withRecovery });
+    const columns = listColumns(session, namespace, { nowMs: Date.now(), withRecovery, withProbes });
     widths = measureTable(columns, vms, widths);
     terminal.print(writeTable(columns, vms, { paint: terminal.paint, headless, widths }));
     headless = true;
   };
   const isNews = (vm: ShownVm): boolean => {
-    const columns = listColumns(session, namespace, { nowMs: startedMs, withRecovery: false });
+    const columns = listColumns(session, namespace, { nowMs: startedMs, withRecovery: false, withProbes: true });
     const text = [
       ...writeTable(columns, [vm], { headless: true }),
       findVmCondition(vm, "RecoveryPointFresh")?.reason,
@@ -112,6 +122,7 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
       const first = sortObjects(vms.filter(isWanted));
       first.forEach(isNews);
       withRecovery = first.some(hasPolicy);
+      withProbes = first.some(hasProbes);
       if (first.length > 0) {
         show(first);
       }

@@ -1,6 +1,5 @@
 /** The text of `describe` for a ProtectedVM, in the style of kubectl describe. */
 import {
-  type DescribedField,
   listFailoverFields,
   listFigureFields,
   listHeadFields,
@@ -10,12 +9,15 @@ import {
 import { writeAgeOf } from "../../lib/age.ts";
 import { sortEvents, type KubeCondition, type KubeEvent } from "../../decide/operations/shown-objects.ts";
 import { listEventColumns } from "./event-table.ts";
+import { indentLines, writeFields } from "./field-lines.ts";
 import { type Known } from "../../lib/known.ts";
 import { listFaultColumns, listShownFaults } from "../../decide/operations/fault-table.ts";
 import { type Paint } from "../../lib/paint.ts";
 import { type ShownPair, type ShownSide, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { listRecoveryFields } from "../../decide/operations/recovery-text.ts";
 import { listReturnFields } from "../../decide/operations/return-request.ts";
+import { hasProbes, summarizeService } from "../../decide/operations/service-summary.ts";
+import { listShownProbes, probeColumns } from "../../decide/operations/service-tables.ts";
 import { round } from "../../lib/round.ts";
 import { type Column, oneLine, writeTable } from "../../lib/table.ts";
 import { listVerificationFields } from "../../decide/operations/verification-text.ts";
@@ -33,6 +35,7 @@ export function writeDescription(described: Described, paint: Paint): readonly s
     ...writeFields("", listHeadFields(vm, described.nowMs)),
     ...writeSection("Placement", writeFields("  ", listPlacementFields(vm))),
     ...writeSection("Figures", writeFields("  ", listFigureFields(vm))),
+    ...writeSection("Services", writeServices(vm, described.nowMs, paint)),
     ...writeSection("Links", writeLinks(vm)),
     ...writeSection("Disks", writeDisks(vm)),
     ...writeSection(
@@ -54,10 +57,15 @@ export function writeDescription(described: Described, paint: Paint): readonly s
 const writeSection = (title: string, lines: readonly string[]): readonly string[] =>
   lines.length === 0 ? [] : [`${title}:`, ...lines];
 
-function writeFields(indent: string, fields: readonly DescribedField[]): readonly string[] {
-  const given = fields.filter((field): field is readonly [string, string] => field[1] !== undefined);
-  const width = Math.max(0, ...given.map(([name]) => name.length));
-  return given.map(([name, value]) => `${indent}${`${name}:`.padEnd(width + 1)}  ${oneLine(value)}`);
+function writeServices(vm: ShownVm, nowMs: number, paint: Paint): readonly string[] {
+  if (!hasProbes(vm)) {
+    return [];
+  }
+  const { word, sentence } = summarizeService(vm, nowMs);
+  return indentLines([
+    `${word}: ${oneLine(sentence)}`,
+    ...writeTable(probeColumns, listShownProbes(vm, nowMs), { paint }),
+  ]);
 }
 
 type ShownLink = NonNullable<NonNullable<ShownVm["status"]>["links"]>[number];
@@ -69,7 +77,7 @@ function writeLinks({ status }: ShownVm): readonly string[] {
     { head: "ROUND TRIP", cell: ({ rttMs }) => (rttMs === undefined ? "" : `${round(rttMs)} ms`) },
     { head: "CARRIES", cell: ({ carriesData }) => (carriesData === true ? "checkpoints" : "heartbeats") },
   ];
-  return status?.links === undefined || status.links.length === 0 ? [] : indent(writeTable(columns, status.links));
+  return status?.links === undefined || status.links.length === 0 ? [] : indentLines(writeTable(columns, status.links));
 }
 
 type ShownTurn = NonNullable<NonNullable<ShownVm["status"]>["history"]>[number];
@@ -84,7 +92,7 @@ function writeHistory({ status }: ShownVm, nowMs: number): readonly string[] {
   ];
   return status?.history === undefined || status.history.length === 0
     ? []
-    : indent(writeTable(columns, status.history));
+    : indentLines(writeTable(columns, status.history));
 }
 
 function writeDisks({ status }: ShownVm): readonly string[] {
@@ -93,7 +101,7 @@ function writeDisks({ status }: ShownVm): readonly string[] {
     { head: "STANDBY HAS", cell: ({ syncPercent }) => `${round(syncPercent)}%` },
   ];
   const disks = status?.disks === undefined || status.disks.length === 0 ? [] : writeTable(columns, status.disks);
-  return indent([...disks, ...writeResync(status?.resync)]);
+  return indentLines([...disks, ...writeResync(status?.resync)]);
 }
 
 function writeResync(resync: NonNullable<ShownVm["status"]>["resync"]): readonly string[] {
@@ -108,7 +116,7 @@ function writeResync(resync: NonNullable<ShownVm["status"]>["resync"]): readonly
 function writeFaults(vm: ShownVm, nowMs: number, paint: Paint): readonly string[] {
   const shown = listShownFaults([vm]);
   const columns = listFaultColumns({ withNamespace: false, withName: false, isWide: false, nowMs });
-  return shown.length === 0 ? [] : indent(writeTable(columns, shown, { paint }));
+  return shown.length === 0 ? [] : indentLines(writeTable(columns, shown, { paint }));
 }
 
 /** True is good for some and bad for others. */
@@ -129,7 +137,7 @@ function writeConditions(conditions: readonly KubeCondition[], nowMs: number, pa
   ];
   return conditions.length === 0
     ? ["  none: the operator has not seen it yet"]
-    : indent(writeTable(columns, conditions, { paint }));
+    : indentLines(writeTable(columns, conditions, { paint }));
 }
 
 function writeSides({ pair, nowMs }: Described, paint: Paint): readonly string[] {
@@ -154,7 +162,5 @@ function writeEvents({ events, nowMs }: Described, paint: Paint): readonly strin
   }
   const columns = listEventColumns({ withNamespace: false, withObject: true, nowMs });
   const rows = sortEvents(events.value);
-  return rows.length === 0 ? ["Events:  <none>"] : ["Events:", ...indent(writeTable(columns, rows, { paint }))];
+  return rows.length === 0 ? ["Events:  <none>"] : ["Events:", ...indentLines(writeTable(columns, rows, { paint }))];
 }
-
-const indent = (lines: readonly string[]): readonly string[] => lines.map((line) => `  ${line}`);

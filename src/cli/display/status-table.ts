@@ -2,6 +2,7 @@
 import { writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/paint.ts";
 import { findVmCondition, findSyncPercent, type ShownVm } from "../../decide/operations/shown-vms.ts";
+import { hasProbes, summarizeService } from "../../decide/operations/service-summary.ts";
 import { round } from "../../lib/round.ts";
 import { type Column } from "../../lib/table.ts";
 import { writeRecoveryPoint } from "../../decide/operations/recovery-text.ts";
@@ -11,6 +12,8 @@ export type StatusTable = {
   readonly withNamespace: boolean;
   /** Whether recovery points are made of any VM. */
   readonly withRecovery: boolean;
+  /** Whether any VM has probes. */
+  readonly withProbes?: boolean;
   readonly isWide: boolean;
   readonly nowMs: number;
 };
@@ -45,7 +48,7 @@ function writeSync(vm: ShownVm): string {
 }
 
 export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[] {
-  const { withNamespace, withRecovery, isWide, nowMs } = table;
+  const { withNamespace, withRecovery, withProbes = false, isWide, nowMs } = table;
   const latency = (vm: ShownVm): string => {
     const figures = vm.status?.checkpoint?.addedLatency;
     return figures === undefined ? none : `${round(figures.p50Ms)}/${round(figures.p99Ms)} ms`;
@@ -63,6 +66,7 @@ export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[
       cell: ({ status }) => (status?.lastFailover === undefined ? "never" : writeAgeOf(status.lastFailover.at, nowMs)),
     },
     ...(withRecovery ? [{ head: "RECOVERY-POINT", cell: (vm: ShownVm) => writeRecoveryPoint(vm, nowMs) }] : []),
+    ...(withProbes ? [{ head: "SERVICES", cell: (vm: ShownVm) => writeServices(vm, nowMs) }] : []),
     { head: "AGE", cell: ({ metadata }) => writeAgeOf(metadata.creationTimestamp, nowMs) },
     ...(isWide
       ? [
@@ -77,6 +81,9 @@ export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[
       : []),
   ];
 }
+
+const writeServices = (vm: ShownVm, nowMs: number): string =>
+  hasProbes(vm) ? summarizeService(vm, nowMs).state : none;
 
 const writeRate = (perSecond: number | undefined): string => (perSecond === undefined ? none : `${round(perSecond)}/s`);
 

@@ -180,6 +180,7 @@ export type Command = {
 
 const someProtectedVms = { min: 0, max: 100, completes: "protectedVm" } as const;
 const oneProtectedVm = { min: 1, max: 1, completes: "protectedVm" } as const;
+const anyProtectedVm = { min: 0, max: 1, completes: "protectedVm" } as const;
 const none = { min: 0, max: 0 };
 
 const MINUTE_MS = 60_000;
@@ -455,6 +456,34 @@ const commandTable = {
       { line: "faults -A", says: "all protected VMs; -o wide shows the remedy beside each fault" },
       { line: "faults clear web node-a/host", says: "after node-a got its new power supply" },
     ],
+  },
+  slow: {
+    says: "show how the services of guests answer, and why they are slow",
+    takes: "[NAME]",
+    arguments: anyProtectedVm,
+    flags: ["all-namespaces", "output", "no-headers"],
+    outputs: ["table", "json", "yaml"],
+    details: [
+      "Without NAME it lists the guests that have probes in spec.monitoring, the worst first, and draws what depends on what.",
+      "With NAME it shows each probe, how many of the extra milliseconds each layer explains, what changed when the slowdown " +
+        "began, and what helps. For a guest without probes it shows the lines to add.",
+    ],
+    examples: [
+      { line: "slow -A", says: "is anything slow?" },
+      { line: "slow orders -n shop", says: "where the time of orders goes, and what to do" },
+    ],
+  },
+  advise: {
+    says: "say whether a guest needs other processors, another node or another mode",
+    takes: "[NAME]",
+    arguments: anyProtectedVm,
+    flags: ["all-namespaces", "output"],
+    outputs: ["table", "json", "yaml"],
+    details: [
+      "Changes nothing. It goes by what a guest with probes has used on at least 14 days, and names one step at a time, with " +
+        "its evidence and with what it costs protection. Fewer processors are advised only after two quiet month-ends.",
+    ],
+    examples: [{ line: "advise orders -n shop", says: "the next step for orders" }],
   },
   incidents: {
     says: "show the watchdog's incidents, and acknowledge them",

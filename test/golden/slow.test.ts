@@ -1,0 +1,144 @@
+/** What `slow` and `advise` print, from the command line to an API server and back. UPDATE=1 writes the texts anew. */
+import { afterAll, beforeAll, beforeEach, expect, jest, test } from "@jest/globals";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { parse } from "yaml";
+import { monitoring } from "../../src/api/monitoring.ts";
+import { run } from "../../src/cli/run.ts";
+import { COMPLETE_WORD } from "../../src/cli/shell/completion.ts";
+import { type Terminal } from "../../src/cli/shell/terminal.ts";
+import { readPath } from "../../src/lib/json-merge.ts";
+import { plainPaint } from "../../src/lib/paint.ts";
+import { buildMonitoredShop } from "../fixtures/monitored-vms.ts";
+import { PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { buildCondition, buildShownVm, calmConditions, nowMs } from "../fixtures/shown-vms.ts";
+import { expectGolden } from "./golden-text.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "twinrun-slow-"));
+const KUBECONFIG = join(folder, "kubeconfig");
+const clock = jest.spyOn(Date, "now");
+const shop = buildMonitoredShop(nowMs);
+let api: PlayedApiServer;
+
+const sides = {
+  primary: { node: "node-b", vmi: { namespace: "shop", name: "web" } },
+  standby: { node: "node-c", vmi: { namespace: "twinrun-guests", name: "web" } },
+};
+const putVm = (
+  name: string,
+  { spec = {}, status = {} }: { spec?: object; status?: object },
+  conditions = calmConditions,
+): void => {
+  api.put(
+    buildShownVm({ name, spec: { virtualMachineRef: { name }, ...spec }, status: { ...sides, ...status }, conditions }),
+  );
+};
+
+beforeAll(async () => {
+  // No token is sent without TLS.
+  api = await PlayedApiServer.open({ "": "anna" });
+  const config = {
+    "current-context": "it",
+    contexts: [{ name: "it", context: { cluster: "it", user: "it", namespace: "shop" } }],
+    clusters: [{ name: "it", cluster: { server: api.url.origin } }],
+    users: [{ name: "it", user: {} }],
+  };
+  writeFileSync(KUBECONFIG, JSON.stringify(config));
+});
+afterAll(async () => {
+  clock.mockRestore();
+  await api.close();
+  rmSync(folder, { recursive: true });
+});
+beforeEach(() => {
+  clock.mockReturnValue(nowMs);
+  api.clear();
+  for (const [name, parts] of Object.entries({ ...shop, plain: {} })) {
+    putVm(name, parts);
+  }
+});
+
+/** All that the command prints and says; an exit status other than 0 is the last line. */
+async function type(line: string): Promise<string> {
+  const lines: string[] = [];
+  const print = (more: readonly string[] | string): void => void lines.push(...[more].flat());
+  const terminal = { paint: plainPaint, saysPaint: plainPaint, print, say: print } as unknown as Terminal;
+  const signal = new AbortController().signal;
+  const status = await run(line.split(" "), { terminal, environment: { KUBECONFIG }, ownVersion: "1.0.0", signal });
+  return [...lines, ...(status === 0 ? [] : [`exit status ${status}`])].join("\n");
+}
+
+async function expectSession(name: string, lines: readonly string[]): Promise<void> {
+  const texts = await Promise.all(lines.map(async (line) => `$ kubectl twinrun ${line}\n${await type(line)}`));
+  expectGolden(name, [texts.join("\n\n")]);
+}
+
+test("slow", async () => {
+  const names = ["orders-db", "web", "cache", "mail", "plain", "nobody", "-n empty", "-A --no-headers"];
+  await expectSession("slow", ["slow", ...names.map((name) => `slow ${name}`)]);
+});
+
+test("advise", async () => {
+  await expectSession("advise", ["advise -A", "advise plain"]);
+});
+
+test("programs get the same as JSON and YAML", async () => {
+  const all = JSON.parse(await type("slow -A -o json")) as { services: { protectedVm: string }[] };
+  expect(all.services.map(({ protectedVm }) => protectedVm)).toEqual(["mail", "orders-db", "web", "cache"]);
+  expect(parse(await type("slow orders-db -o yaml"))).toMatchObject({ state: "Slow", slowdown: { causes: ["Disk"] } });
+  expect(JSON.parse(await type("advise cache -o json"))).toMatchObject({
+    advice: [{ namespace: "shop", protectedVm: "cache", verdict: "tooEarly", missingDaysCount: 9 }],
+  });
+});
+
+test("the lines that a guest without probes is offered are a spec that the API takes", async () => {
+  const [, lines = ""] = (await type("slow plain")).split("\n\n");
+  expect(monitoring.parse(readPath(parse(lines), "spec", "monitoring")).probes).toHaveLength(1);
+});
+
+test("the figures of a quiet guest may be minutes old; older ones are stale, and nothing is offered on their word", async () => {
+  clock.mockReturnValue(nowMs + 10 * 60_000);
+  expect(await type("slow cache")).toMatch(/^In time: [^]*Measured 10m ago/);
+  clock.mockReturnValue(nowMs + 60 * 60_000);
+  const shown = await type("slow orders-db");
+  expect(shown).toContain("Stale: The figures of orders-db are 60m old, and said then: slow.");
+  expect(shown).not.toContain("switchover");
+  expect(await type("slow")).not.toContain("In time");
+});
+
+test("a cycle that nothing leads to is drawn, and each dependency once", async () => {
+  api.clear();
+  const dependOn = (...names: string[]) => ({
+    spec: { monitoring: { ...shop.cache.spec.monitoring, dependsOn: names.map((protectedVm) => ({ protectedVm })) } },
+  });
+  putVm("a", dependOn("b", "c", "b"));
+  putVm("b", dependOn("c"));
+  putVm("c", dependOn("a", "plain"));
+  putVm("plain", {});
+  await expectSession("slow-cycle", ["slow c"]);
+  expect((await type("slow")).match(/[├└]─/g)).toHaveLength(5);
+});
+
+test("who may not list guests is not told that a dependency is missing", async () => {
+  api.admit = ({ path }) => (/protectedvms(\?|$)/.test(path) ? "no lists" : undefined);
+  expect(await type("slow web")).toMatch(/├─ orders-db +281 ms +Slow/);
+});
+
+test("what a status says cannot steer the terminal", async () => {
+  const escaped = JSON.stringify(shop["orders-db"]).replaceAll(/node-[bc]|switchover/g, "$&\\u001b[2J");
+  putVm("orders-db", JSON.parse(escaped) as object);
+  const shown = (await Promise.all(["slow", "slow orders-db", "describe orders-db"].map(type))).join();
+  expect([shown.includes("node-b[2J"), shown.includes("\u001b")]).toEqual([true, false]);
+});
+
+test("describe has the sentence and the condition, and a slow guest is ready all the same", async () => {
+  putVm("web", shop.web, [...calmConditions, buildCondition("ObjectiveMet", "False", "Slow", "web is slow")]);
+  expect(await type("describe web")).toMatch(/Services:\n {2}Slow: web is slow: 354 ms[^]*ObjectiveMet +False/);
+  expect(await type("status web")).toMatch(/web +True +Protected .* Slow /);
+});
+
+test.each(["slow", "advise"])("%s completes the names of guests, and takes one", async (command) => {
+  expect(await type(`${COMPLETE_WORD} ${command} ord`)).toContain("orders-db");
+  expect(await type(`${command} web cache`)).toMatch(/exit status 2$/);
+});
