@@ -82,6 +82,15 @@ hardware:
   # sync and that node predicts none.
   policy: Report
 
+# Guests with spec.monitoring are probed by small pods in their own namespaces: docs/monitoring.md.
+probing:
+  # With false no guest is probed, and the operator has no right to make pods and Secrets in the namespaces of guests.
+  enabled: true
+  # Of each prober. A prober that has used up its processor limit measures its own wait, so keep that limit high.
+  resources:
+    requests: { cpu: 20m, memory: 96Mi }
+    limits: { cpu: "1", memory: 256Mi }
+
 agent:
   logLevel: info
   # Ports on the node, on every replication link: heartbeats between agents, and figures over mutual TLS.

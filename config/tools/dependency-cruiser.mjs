@@ -78,6 +78,7 @@ const roomsMayUse = {
     streams: ["cluster"],
     guest: ["cluster", "faults"],
     pair: ["guest", "cluster", "faults"],
+    probing: ["monitoring", "guest", "cluster", "faults"],
     watchdog: ["cluster", "faults"],
     sides: ["pair", "guest", "cluster", "faults"],
     recovery: ["pair", "guest", "cluster", "faults"],

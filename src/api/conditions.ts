@@ -51,6 +51,8 @@ export const PROTECTED_VM_CONDITION_TYPES = [
   "PlacementMet",
   /** Only a guest with a DRPolicy has this condition. */
   "RecoveryPointFresh",
+  /** Only a guest with probes has this condition. */
+  "ObjectiveMet",
 ] as const;
 export type ProtectedVmConditionType = (typeof PROTECTED_VM_CONDITION_TYPES)[number];
 
@@ -263,6 +265,17 @@ export const PROTECTED_VM_REASONS = {
     /** No side runs the guest, so that there is nothing to make points of. */
     "NotRunning",
     NOT_REPORTED,
+  ],
+  /** Whether the guest's services answer their probes rightly and in time. It says nothing about the guest's protection. */
+  ObjectiveMet: [
+    /** Every probe is answered in time. */
+    "Met",
+    /** A probe is answered too late; the message says where the time is lost. */
+    "Slow",
+    /** A probe is answered wrongly or not at all. */
+    "Failing",
+    /** A probe is not measured; the message says why. */
+    "NotMeasured",
   ],
 } as const satisfies Readonly<Record<ProtectedVmConditionType, readonly string[]>>;
 

@@ -132,6 +132,12 @@ const usageDay = struct({
 
 export const monitoringStatus = struct({
   at: time().describe("When these figures were taken."),
+  target: struct({
+    network: text(253).describe("The guest's network, by its name in the VirtualMachine."),
+    address: text(45).describe("The last known address of the guest in that network."),
+  })
+    .optional()
+    .describe("Where the probes go; absent while no address is known."),
   probes: listByKey(probeStatus, "name", { max: PROBES_MAX }).describe("How each probe is answered."),
   slowdown: slowdown.optional().describe("The slowdown that lasts, or else the last one; absent if there was none."),
   dependencies: sequence(dependencyStatus, { max: DEPENDENCIES_MAX }).optional().describe("What dependsOn names."),

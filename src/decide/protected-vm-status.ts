@@ -15,6 +15,7 @@ import { isSameJson, readText } from "../lib/json-merge.ts";
 import { type PairReport } from "./cluster/cluster-objects.ts";
 import { judgeComponents, listFaultEvents } from "./fault-report.ts";
 import { addHardwareVerdict, listHardwareEvents } from "./hardware-report.ts";
+import { reportMonitoring } from "./monitoring-report.ts";
 import { encodeGroup, viewGroup } from "./pair/guest-group.ts";
 import { judgePlacement } from "./pair/misplacement.ts";
 import { isCold, isHandingOver, listSideHardware, type PairView, peerOf, type PairSide } from "./guest/pair-view.ts";
@@ -49,7 +50,9 @@ export type Findings = {
 };
 
 type Verdicts = {
-  readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh">]: Verdict<ProtectedVmReason[Type]>;
+  readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet">]: Verdict<
+    ProtectedVmReason[Type]
+  >;
 };
 
 /** `recovery` is undefined for a guest without a DRPolicy, which has no word about recovery points. */
@@ -72,11 +75,12 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const { previous, nowMs } = observed;
   // Remembered when the pair is gone, until the record is, too.
   const quorum = view === undefined ? previous?.quorum : view.pair.spec.quorum;
+  const monitoring = reportMonitoring(observed);
   const status: ProtectedVmStatus = {
     ...(generation === undefined ? {} : { observedGeneration: generation }),
     conditions: encodeConditions(
       { previous: previous?.conditions, generation, nowMs },
-      { ...verdicts, ...encodeRecoveryVerdict(recovery) },
+      { ...verdicts, ...encodeRecoveryVerdict(recovery), ...monitoring.verdicts },
     ),
     guest,
     ...(quorum === undefined ? {} : { quorum }),
@@ -85,6 +89,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...encodeRecovery(observed, findings),
     ...encodeFaultLists(faults, hardwareFaults),
     ...encodeRecoveryStatus(recovery),
+    ...monitoring.status,
   };
   return { ...status, ...encodeHistory(observed, view, status) };
 }

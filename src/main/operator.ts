@@ -13,6 +13,7 @@ import { Failure } from "../lib/failure.ts";
 import { mayReadFigures, TlsCredentials } from "../net/tls.ts";
 import { WatchdogTeller } from "../net/watchdog-teller.ts";
 import { openOwnCertificate } from "../operator/certificates/own-certificate.ts";
+import { PeerClients } from "../operator/monitoring/peer-clients.ts";
 import { OperatorEndpoint } from "../operator/operator-endpoint.ts";
 import { openFailPoints } from "../operator/operator-fail-points.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
@@ -109,7 +110,7 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
         ? openCredentials
         : provideCredentials({ settings, tls: undefined }, { cluster, stop: stopping.signal }, log, vault.tlsSecret),
   });
-  const { streams } = flags;
+  const { streams, probing } = flags;
   const hasWatchdog = flags.watchdogs.length > 0;
   const operator = new Operator({
     cluster,
@@ -117,6 +118,10 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
     usesCertManager,
     servesStreams: streams !== undefined,
     hasWatchdog,
+    probing: probing && {
+      settings: probing,
+      peers: new PeerClients({ openCredentials, agentPort: probing.agentPort }),
+    },
     quorumRecords,
     recoveries,
     identity,
@@ -168,7 +173,7 @@ function end(error: unknown, log: ProcessLog): never {
 
 function readFlags(): OperatorFlags {
   try {
-    return parseOperatorFlags(process.argv.slice(2));
+    return parseOperatorFlags(process.argv.slice(2), process.env);
   } catch (error) {
     if (!(error instanceof FlagFailure)) {
       throw error;

@@ -4,6 +4,7 @@
  * What plans read is typed in decide/cluster/cluster-objects.ts. A copy has to name each of those fields, so that none is forgotten
  * here and missing there.
  */
+import { BlockList, isIP } from "node:net";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../api/vmi-contract.ts";
 import {
   type Claim,
@@ -16,12 +17,15 @@ import {
   type VirtualMachine,
   type Vmi,
   type VmiCondition,
+  type VmiInterface,
   VMI_CONDITION_TYPES,
   type Volume,
 } from "../decide/cluster/cluster-objects.ts";
 import { isNodeProblem } from "../decide/cluster/node-problems.ts";
+import { claimNameOf } from "../decide/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../decide/pair/volume-places.ts";
 import { type KubeObject } from "../kube/kube-object.ts";
+import { type Json, readObjects, readText } from "../lib/json-merge.ts";
 
 /** An object as the API server gives it. */
 export type Given = KubeObject & ClusterObject;
@@ -77,12 +81,51 @@ export function keepVmi(object: Given): Kept<Vmi> {
   const { phase, nodeName, evacuationNodeName, fsFreezeStatus, conditions } = (object as Vmi).status ?? {};
   const told = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
   const kept = told.map(({ type, status, message }): Every<VmiCondition> => ({ type, status, message }));
+  const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
+  const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(keepInterface) : undefined;
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: keepMarks(object, { labels: [OUTDATED_LABEL] }),
-    status: { phase, nodeName, evacuationNodeName, fsFreezeStatus, conditions: kept },
+    spec: isProtected ? keepVmiSpec(object.spec) : {},
+    status: { phase, nodeName, evacuationNodeName, fsFreezeStatus, conditions: kept, interfaces },
   };
+}
+
+const keepVmiSpec = (spec: Json | undefined): Json => ({
+  networks: readObjects(spec, "networks"),
+  volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
+  tolerations: readObjects(spec, "tolerations"),
+});
+
+function keepInterface(given: Json): readonly Every<VmiInterface>[] {
+  const { ipAddress: first, ipAddresses: all } = given;
+  const name = readText(given, "name");
+  const ipAddress = findGuestAddress([first, ...(Array.isArray(all) ? (all as readonly unknown[]) : [])]);
+  return name === undefined || ipAddress === undefined
+    ? []
+    : [{ name, ipAddress, infoSource: readText(given, "infoSource") }];
+}
+
+/** Unspecified, loopback, link-local and multicast addresses, and IPv4 addresses that are written as IPv6. */
+const NO_GUESTS = { ipv4: new BlockList(), ipv6: new BlockList() };
+NO_GUESTS.ipv4.addSubnet("0.0.0.0", 8);
+NO_GUESTS.ipv4.addSubnet("127.0.0.0", 8);
+NO_GUESTS.ipv4.addSubnet("169.254.0.0", 16);
+NO_GUESTS.ipv4.addSubnet("224.0.0.0", 3);
+NO_GUESTS.ipv6.addSubnet("::", 16, "ipv6");
+NO_GUESTS.ipv6.addSubnet("fe80::", 10, "ipv6");
+NO_GUESTS.ipv6.addSubnet("ff00::", 8, "ipv6");
+
+/** The first address that a computer in a network can have. A guest agent tells what the guest likes, so the others are dropped. */
+export function findGuestAddress(given: readonly unknown[]): string | undefined {
+  return given.find((each): each is string => {
+    if (typeof each !== "string" || isIP(each) === 0 || each.includes("%")) {
+      return false;
+    }
+    const family = isIP(each) === 4 ? "ipv4" : "ipv6";
+    return !NO_GUESTS[family].check(each, family);
+  });
 }
 
 export function keepLauncher(object: Given): Kept<LauncherPod> {

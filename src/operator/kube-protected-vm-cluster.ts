@@ -49,6 +49,7 @@ export type KubeClusterOptions = {
   readonly settings: OperatorSettings;
   readonly quorumRecords: Pick<QuorumRecords, "remove" | "isInLeases">;
   readonly recoveries: Pick<Recoveries, "observe" | "perform">;
+  readonly readMonitoring?: ((protectedVm: ProtectedVm) => Observed["monitoring"]) | undefined;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
 };
@@ -131,6 +132,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
         return listNeighbours();
       },
       recovery: this.#options.recoveries.observe(given),
+      monitoring: this.#options.readMonitoring?.(protectedVm),
       refusal: remembered.refusal,
       nowMs,
     };

@@ -24,6 +24,7 @@ import {
   type Volume,
 } from "../decide/cluster/cluster-objects.ts";
 import { summarizePair } from "../decide/cluster/pair-brief.ts";
+import { hasProbes } from "../decide/probing/probed-guest.ts";
 import { type Cluster, type ListScope } from "../kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject, type ResourceKind } from "../kube/kube-object.ts";
 import { type Change, Reflector } from "../kube/reflector.ts";
@@ -439,6 +440,7 @@ const listIncomplete = ({ status }: StoredVm): readonly string[] =>
   status?.conditions?.some(({ type, status: value }) => type === "InSync" && value === "True") === true ? [] : [""];
 
 const VM_INDEXES = {
+  probed: (object: StoredVm) => (hasProbes(object) ? [""] : []),
   incomplete: listIncomplete,
   machine: listMachines,
   sites: listSitesOf,

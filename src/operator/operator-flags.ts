@@ -1,6 +1,7 @@
 /** The operator's command line, turned into what it means or into a sentence that says what is wrong with it. */
 import { parseArgs } from "node:util";
 import { HARDWARE_POLICIES } from "../api/hardware-fault.ts";
+import { parseProberSettings, type ProberSettings, PROBING_VARIABLE } from "../api/prober-settings.ts";
 import { type HookMode, type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
@@ -27,6 +28,8 @@ export type OperatorFlags = {
   readonly tls: { readonly certPath: string; readonly keyPath: string; readonly caPath: string } | undefined;
   readonly logLevel: LogLevel;
   readonly vault: VaultFlags | undefined;
+  /** Undefined where no guest is to be probed. */
+  readonly probing: ProberSettings | undefined;
 };
 
 const AUTHORITIES = ["operator", "cert-manager"] as const;
@@ -72,7 +75,7 @@ type Values = Readonly<Partial<Record<TextFlag, string>>> &
   Readonly<Partial<Record<"quorum" | "watchdog", readonly string[]>>>;
 
 /** Throws a {@link FlagFailure}. */
-export function parseOperatorFlags(args: readonly string[]): OperatorFlags {
+export function parseOperatorFlags(args: readonly string[], environment: NodeJS.ProcessEnv = {}): OperatorFlags {
   const values = readValues(args);
   const namespace = required(values, "namespace");
   const guestsNamespace = values["guests-namespace"] ?? `${namespace}-guests`;
@@ -101,7 +104,18 @@ export function parseOperatorFlags(args: readonly string[]): OperatorFlags {
     tls: parseTls(values),
     logLevel: values["log-level"] === undefined ? "info" : parseChoice(values, "log-level", LOG_LEVELS),
     vault: parseVaultFlags(values),
+    probing: parseProbing(environment[PROBING_VARIABLE]),
   };
+}
+
+function parseProbing(text: string | undefined): ProberSettings | undefined {
+  try {
+    return text === undefined ? undefined : parseProberSettings(JSON.parse(text));
+  } catch (error) {
+    throw new FlagFailure(
+      error instanceof SyntaxError ? `${PROBING_VARIABLE} is no JSON: ${error.message}` : messageOf(error),
+    );
+  }
 }
 
 function readValues(args: readonly string[]): Values {

@@ -2,6 +2,7 @@
  * The operator: copies of the cluster, a queue of ProtectedVMs that need a look, and a reconciler that looks. Copies are kept
  * by every replica, so that the next leader knows the cluster when it begins; only the leader works.
  */
+import { type ProberSettings } from "../api/prober-settings.ts";
 import { type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
 import { type Cluster } from "../kube/cluster.ts";
 import { EventRecorder } from "../kube/event-recorder.ts";
@@ -11,12 +12,15 @@ import { SchemaFit } from "../kube/schema-fit.ts";
 import { WorkQueue } from "../kube/work-queue.ts";
 import { encodeOperatorNews } from "../decide/watchdog/operator-news.ts";
 import { type Log } from "../telemetry/log.ts";
-import { startCertificates } from "./certificates/certificates.ts";
+import { type Certificates, startCertificates } from "./certificates/certificates.ts";
 import { DrPolicyReconciler, NO_POLICY } from "./dr-policy-reconciler.ts";
 import { keepRollingAgents } from "./agent-roller.ts";
 import { keepRollingEtcd } from "./etcd-roller.ts";
 import { keepAnsweringDrains } from "./given-back.ts";
 import { KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
+import { MonitoringLoop } from "./monitoring/monitoring-loop.ts";
+import { ProbeMetrics } from "./monitoring/probe-metrics.ts";
+import { type MonitoringPeers } from "./monitoring/round-questions.ts";
 import { ObjectCaches } from "./object-caches.ts";
 import { OperatorMetrics } from "./operator-metrics.ts";
 import { ProtectedVmReconciler } from "./protected-vm-reconciler.ts";
@@ -35,6 +39,8 @@ export type OperatorOptions = {
   readonly servesStreams: boolean;
   /** Whether a watchdog is told of the nodes. */
   readonly hasWatchdog: boolean;
+  /** Undefined where no guest is to be probed. */
+  readonly probing?: { readonly settings: ProberSettings; readonly peers: MonitoringPeers } | undefined;
   readonly quorumRecords: QuorumRecords;
   readonly recoveries: Recoveries;
   /** Different for every process that ever ran. */
@@ -54,6 +60,7 @@ export class Operator {
   readonly #options: OperatorOptions;
   readonly #caches: ObjectCaches;
   readonly metrics = new OperatorMetrics();
+  readonly probeMetrics = new ProbeMetrics();
   readonly guestSides: GuestSides;
   #queue: WorkQueue | undefined;
   #sitesQueue: WorkQueue | undefined;
@@ -115,6 +122,8 @@ export class Operator {
   async #lead(leadership: Leadership): Promise<void> {
     const { cluster, settings, quorumRecords, recoveries, identity, log, pass } = this.#options;
     const events = new EventRecorder({ cluster, controller: "twinrun.dev/operator", instance: identity, log });
+    const certificates = this.#startCertificates();
+    const monitoring = this.#openMonitoring(leadership, certificates, events);
     const view = new KubeProtectedVmCluster({
       cluster,
       schemaFit: new SchemaFit(log),
@@ -123,6 +132,7 @@ export class Operator {
       settings,
       quorumRecords,
       recoveries,
+      readMonitoring: (protectedVm) => (monitoring === undefined ? "off" : monitoring.readStatus(protectedVm)),
       isLeader: () => leadership.isCertain(),
     });
     const reconciler = new ProtectedVmReconciler({
@@ -148,14 +158,6 @@ export class Operator {
     addAll();
     const resync = setInterval(addAll, RESYNC_MS);
     queue.start();
-    const certificates = startCertificates(cluster, {
-      namespace: settings.namespace,
-      isOfCertManager: this.#options.usesCertManager,
-      servesStreams: this.#options.servesStreams,
-      hasVault: recoveries.isVaultOurs,
-      hasWatchdog: this.#options.hasWatchdog,
-      log,
-    });
     const sitesQueue = this.#startSites(() => leadership.isCertain());
     const policiesQueue = this.#startPolicies(() => leadership.isCertain());
     const roller = { cluster, namespace: settings.namespace, log, signal: leadership.signal };
@@ -163,6 +165,7 @@ export class Operator {
       keepRollingEtcd(roller),
       keepRollingAgents({ ...roller, caches: this.#caches }),
       keepAnsweringDrains({ ...roller, caches: this.#caches, events }),
+      monitoring?.run(leadership.signal) ?? Promise.resolve(),
     ];
     await new Promise<void>((resolve) => {
       leadership.signal.addEventListener("abort", () => {
@@ -176,6 +179,46 @@ export class Operator {
     this.metrics.setLeader(false);
     await Promise.all([queue.stop(), sitesQueue.stop(), policiesQueue.stop(), certificates.stop(), ...rolling]);
     await events.stop();
+  }
+
+  #startCertificates(): Certificates {
+    const { cluster, settings, recoveries, log } = this.#options;
+    return startCertificates(cluster, {
+      namespace: settings.namespace,
+      isOfCertManager: this.#options.usesCertManager,
+      servesStreams: this.#options.servesStreams,
+      hasVault: recoveries.isVaultOurs,
+      hasWatchdog: this.#options.hasWatchdog,
+      log,
+    });
+  }
+
+  #openMonitoring(
+    leadership: Leadership,
+    certificates: Certificates,
+    events: EventRecorder,
+  ): MonitoringLoop | undefined {
+    const { cluster, settings, probing, log } = this.#options;
+    if (probing === undefined) {
+      return undefined;
+    }
+    return new MonitoringLoop({
+      ...probing,
+      cluster,
+      certificates,
+      caches: this.#caches,
+      namespace: settings.namespace,
+      metrics: this.probeMetrics,
+      record: (regarding, { type, reason, message }) => {
+        events.record({ regarding, type, reason, action: reason, note: message });
+      },
+      onNews: (key) => {
+        this.#queue?.add(key);
+      },
+      isLeader: () => leadership.isCertain(),
+      nowMs: Date.now,
+      log,
+    });
   }
 
   #startSites(isLeader: () => boolean): WorkQueue {
@@ -225,7 +268,7 @@ export class Operator {
   }
 
   writeMetrics(): string {
-    return this.metrics.write({
+    const own = this.metrics.write({
       waitingCount: this.#queue?.waitingCount ?? 0,
       failingCount: this.#queue?.failingCount ?? 0,
       protectedVms: this.#caches.protectedVms.list(),
@@ -234,6 +277,7 @@ export class Operator {
       nodes: this.#caches.nodes.list(),
       agents: this.#caches.agents.list(),
     });
+    return own + this.probeMetrics.write();
   }
 }
 

@@ -132,3 +132,21 @@ brackets as an IPv6 address needs them: whoever fails to find it by name would b
 {{- define "twinrun.probe" -}}
 exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
 {{- end -}}
+
+{{/*
+What the operator is told about probers (src/api/prober-settings.ts); empty where guests are not probed. Takes the root. The values
+of an earlier release lack the key probing, so the defaults of values.yaml stand here once more.
+*/}}
+{{- define "twinrun.probing" -}}
+{{- $probing := .Values.probing | default dict -}}
+{{- if dig "enabled" true $probing -}}
+{{- $resources := dict "requests" (dict "cpu" "20m" "memory" "96Mi") "limits" (dict "cpu" "1" "memory" "256Mi") -}}
+{{- toJson (dict
+  "image" (include "twinrun.image" (list . .Values.image))
+  "pullPolicy" .Values.image.pullPolicy
+  "pullSecrets" (.Values.imagePullSecrets | default list)
+  "resources" (dig "resources" $resources $probing)
+  "securityContext" (include "twinrun.podSecurity" . | fromYaml)
+  "agentPort" (int .Values.agent.metricsPort)) -}}
+{{- end -}}
+{{- end -}}

@@ -2515,6 +2515,11 @@ spec:
           description: Time since the newest recovery point that the vault has told of.
           jsonPath: .status.disasterRecovery.newestPoint
           priority: 1
+        - name: Objective-Met
+          type: string
+          description: Whether the guest's services answer their probes in time.
+          jsonPath: .status.conditions[?(@.type=="ObjectiveMet")].status
+          priority: 1
       schema:
         openAPIV3Schema:
           type: object
@@ -2997,6 +3002,243 @@ spec:
                     - policyRef
                   description: Recovery points at a far site, from which the guest can be started after the loss of
                     this site.
+                monitoring:
+                  type: object
+                  properties:
+                    probes:
+                      description: Requests that are sent to the guest from another node, each once a second.
+                      maxItems: 8
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: The name of the probe in status, metrics and notices.
+                          port:
+                            type: integer
+                            minimum: 1
+                            maximum: 65535
+                            description: The TCP port of the guest.
+                          tcp:
+                            description: Opens a connection, or exchanges a line. A probe that names no protocol opens a TCP
+                              connection.
+                            type: object
+                            properties:
+                              send:
+                                description: "A line that is sent with a line feed; the probe ends with the next line that comes
+                                  back. Default: none."
+                                type: string
+                                minLength: 1
+                                maxLength: 256
+                              expect:
+                                description: "A text that the line of the server must contain. Default: any line is right."
+                                type: string
+                                minLength: 1
+                                maxLength: 256
+                          tls:
+                            description: Makes a TLS handshake, or exchanges a line over TLS.
+                            type: object
+                            properties:
+                              serverName:
+                                description: The name by which the server chooses its certificate and its site. The certificate is
+                                  not verified.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              send:
+                                description: "A line that is sent with a line feed; the probe ends with the next line that comes
+                                  back. Default: none."
+                                type: string
+                                minLength: 1
+                                maxLength: 256
+                              expect:
+                                description: "A text that the line of the server must contain. Default: any line is right."
+                                type: string
+                                minLength: 1
+                                maxLength: 256
+                          http:
+                            description: Asks for a page.
+                            type: object
+                            properties:
+                              path:
+                                default: /
+                                description: The path of a GET request, with its query. Redirects are not followed.
+                                type: string
+                                minLength: 1
+                                maxLength: 1024
+                                pattern: ^\/[!-~]*$
+                              expectStatus:
+                                description: "The status of a right answer. Default: any from 200 to 399."
+                                type: integer
+                                minimum: 100
+                                maximum: 599
+                              serverName:
+                                description: "The Host header. Default: the address."
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                          https:
+                            description: Asks for a page over TLS.
+                            type: object
+                            properties:
+                              path:
+                                default: /
+                                description: The path of a GET request, with its query. Redirects are not followed.
+                                type: string
+                                minLength: 1
+                                maxLength: 1024
+                                pattern: ^\/[!-~]*$
+                              expectStatus:
+                                description: "The status of a right answer. Default: any from 200 to 399."
+                                type: integer
+                                minimum: 100
+                                maximum: 599
+                              serverName:
+                                description: The name by which the server chooses its certificate and its site. The certificate is
+                                  not verified.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                          postgres:
+                            description: Runs a statement in PostgreSQL.
+                            type: object
+                            properties:
+                              credentialsSecretRef:
+                                type: object
+                                properties:
+                                  name:
+                                    type: string
+                                    minLength: 1
+                                    maxLength: 253
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    description: The name of the Secret.
+                                required:
+                                  - name
+                                description: A Secret of this namespace with the entries username and password. Only the prober
+                                  reads it.
+                              database:
+                                default: postgres
+                                description: The database.
+                                type: string
+                                minLength: 1
+                                maxLength: 63
+                              query:
+                                default: SELECT 1
+                                description: The statement. Only a statement that writes makes the probe feel the guest's disk.
+                                type: string
+                                minLength: 1
+                                maxLength: 1024
+                            required:
+                              - credentialsSecretRef
+                          redis:
+                            description: Sends PING to Redis.
+                            type: object
+                            properties:
+                              credentialsSecretRef:
+                                type: object
+                                properties:
+                                  name:
+                                    type: string
+                                    minLength: 1
+                                    maxLength: 253
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    description: The name of the Secret.
+                                required:
+                                  - name
+                                description: A Secret of this namespace with the entries username and password. Only the prober
+                                  reads it.
+                          reconnect:
+                            default: false
+                            description: Whether each request opens a connection, as some clients do. Otherwise the connection
+                              is kept open.
+                            type: boolean
+                          objective:
+                            description: What users are promised. Without it, the probe is slow when it takes much longer than
+                              it usually does.
+                            type: object
+                            properties:
+                              latencyMs:
+                                type: integer
+                                minimum: 1
+                                maximum: 10000
+                                description: How soon a request has to be answered, in milliseconds.
+                              percent:
+                                default: 99
+                                description: How many of a hundred requests have to be answered so soon.
+                                type: integer
+                                minimum: 50
+                                maximum: 100
+                            required:
+                              - latencyMs
+                        required:
+                          - name
+                          - port
+                        x-kubernetes-validations:
+                          - rule: "[has(self.tcp), has(self.tls), has(self.http), has(self.https), has(self.postgres),
+                              has(self.redis)].filter(given, given).size() <= 1"
+                            message: must hold at most one of tcp, tls, http, https, postgres, redis
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys:
+                        - name
+                    dependsOn:
+                      description: What the guest asks in order to answer. A slowdown that comes from there is put down to
+                        its cause there.
+                      maxItems: 8
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          protectedVm:
+                            description: A ProtectedVM of this namespace that has probes of its own.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          service:
+                            description: A Service of this namespace. The prober opens connections to its first port.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        x-kubernetes-validations:
+                          - rule: has(self.protectedVm) != has(self.service)
+                            message: must hold either protectedVm or service
+                      x-kubernetes-list-type: atomic
+                    network:
+                      description: How the prober reaches the guest.
+                      type: object
+                      properties:
+                        name:
+                          description: "The guest's network on which it is probed, by its name in the VirtualMachine. Default:
+                            the first."
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        attachment:
+                          description: "A NetworkAttachmentDefinition of this namespace that gives the prober an address in
+                            that network. Default: the one that the guest uses."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    notify:
+                      description: "Labels for the watchdog's notices about this guest, by which Alertmanager chooses
+                        receivers: team: payments."
+                      type: object
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                      maxProperties: 8
+                  description: Probes of the guest's services. When one gets slow, Twinrun says which layer the time
+                    is lost in.
               required:
                 - mode
                 - placement
@@ -3020,7 +3262,7 @@ spec:
                 conditions:
                   description: "What there is to know: Ready, Reconciling, Stalled, InSync, QuorumReachable,
                     LatencyWithinBound, DisksHealthy, LinksHealthy, ComponentsHealthy, PlacementMet,
-                    RecoveryPointFresh."
+                    RecoveryPointFresh, ObjectiveMet."
                   maxItems: 32
                   type: array
                   items:
@@ -4024,6 +4266,353 @@ spec:
                     - policy
                     - objectiveSeconds
                   description: The recovery points of the guest; absent without spec.disasterRecovery.
+                monitoring:
+                  type: object
+                  properties:
+                    at:
+                      type: string
+                      format: date-time
+                      description: When these figures were taken.
+                    target:
+                      description: Where the probes go; absent while no address is known.
+                      type: object
+                      properties:
+                        network:
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          description: The guest's network, by its name in the VirtualMachine.
+                        address:
+                          type: string
+                          minLength: 1
+                          maxLength: 45
+                          description: The last known address of the guest in that network.
+                      required:
+                        - network
+                        - address
+                    probes:
+                      maxItems: 8
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: The name of the probe.
+                          state:
+                            type: string
+                            enum:
+                              - Met
+                              - Slow
+                              - Failing
+                              - Unknown
+                            description: "Met: it answers in time. Slow: too late. Failing: wrongly or not at all. Unknown: not
+                              measured."
+                          latencyMs:
+                            description: The mean time of the last requests, in milliseconds.
+                            type: number
+                            minimum: 0
+                          healthyMs:
+                            description: The same in the last healthy window; absent if there was none.
+                            type: number
+                            minimum: 0
+                          withinPercent:
+                            description: How many of the recent requests met the objective, in percent.
+                            type: number
+                            minimum: 0
+                            maximum: 100
+                          roundTripsCount:
+                            description: The round trips of one request. In FaultTolerant each of them waits for a checkpoint.
+                            type: integer
+                            minimum: 0
+                          trouble:
+                            description: Why the probe fails or is not measured, with the remedy.
+                            type: string
+                            minLength: 1
+                            maxLength: 512
+                        required:
+                          - name
+                          - state
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys:
+                        - name
+                      description: How each probe is answered.
+                    slowdown:
+                      description: The slowdown that lasts, or else the last one; absent if there was none.
+                      type: object
+                      properties:
+                        probe:
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The probe that is slowed down most.
+                        since:
+                          type: string
+                          format: date-time
+                          description: When the slowdown began.
+                        until:
+                          description: When it ended; absent while it lasts.
+                          type: string
+                          format: date-time
+                        latencyMs:
+                          type: number
+                          minimum: 0
+                          description: The mean time of a request, in milliseconds.
+                        healthyMs:
+                          description: "The same in the last healthy window. Absent if there was none: then shares are parts
+                            of the whole time."
+                          type: number
+                          minimum: 0
+                        causes:
+                          maxItems: 2
+                          type: array
+                          items:
+                            type: string
+                            enum:
+                              - ClientLink
+                              - Dependency
+                              - GuestLoad
+                              - GuestMemory
+                              - ProcessorLimit
+                              - NodeProcessor
+                              - Engine
+                              - Disk
+                              - StandbyDisk
+                              - ReplicationLink
+                              - Resync
+                          x-kubernetes-list-type: atomic
+                          description: "The layer that explains it, or two together; empty: unknown."
+                        shares:
+                          maxItems: 11
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              layer:
+                                type: string
+                                enum:
+                                  - ClientLink
+                                  - Dependency
+                                  - GuestLoad
+                                  - GuestMemory
+                                  - ProcessorLimit
+                                  - NodeProcessor
+                                  - Engine
+                                  - Disk
+                                  - StandbyDisk
+                                  - ReplicationLink
+                                  - Resync
+                                description: Where the time is lost.
+                              ms:
+                                type: number
+                                minimum: 0
+                                description: The layer's part of the extra time, in milliseconds.
+                              subject:
+                                description: "Which one it is, such as: volume orders-data on node-a."
+                                type: string
+                                minLength: 1
+                                maxLength: 512
+                            required:
+                              - layer
+                              - ms
+                          x-kubernetes-list-type: map
+                          x-kubernetes-list-map-keys:
+                            - layer
+                          description: What each layer explains, the largest part first.
+                        unexplainedMs:
+                          type: number
+                          minimum: 0
+                          description: What no layer explains, in milliseconds.
+                        unmeasured:
+                          description: Layers whose figures are missing.
+                          maxItems: 11
+                          type: array
+                          items:
+                            type: string
+                            enum:
+                              - ClientLink
+                              - Dependency
+                              - GuestLoad
+                              - GuestMemory
+                              - ProcessorLimit
+                              - NodeProcessor
+                              - Engine
+                              - Disk
+                              - StandbyDisk
+                              - ReplicationLink
+                              - Resync
+                          x-kubernetes-list-type: set
+                        says:
+                          type: string
+                          minLength: 1
+                          maxLength: 1024
+                          description: The finding in sentences.
+                        changes:
+                          description: What changed within a minute of the onset. These are facts, not causes.
+                          maxItems: 4
+                          type: array
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 256
+                          x-kubernetes-list-type: atomic
+                        remedy:
+                          description: What to do.
+                          type: object
+                          properties:
+                            says:
+                              type: string
+                              minLength: 1
+                              maxLength: 512
+                              description: What helps, or why the obvious does not.
+                            command:
+                              description: The command that does it.
+                              type: string
+                              minLength: 1
+                              maxLength: 512
+                          required:
+                            - says
+                      required:
+                        - probe
+                        - since
+                        - latencyMs
+                        - causes
+                        - shares
+                        - unexplainedMs
+                        - says
+                    dependencies:
+                      description: What dependsOn names.
+                      maxItems: 8
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          kind:
+                            type: string
+                            enum:
+                              - ProtectedVM
+                              - Service
+                            description: What sort of object it is.
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: Its name.
+                          state:
+                            type: string
+                            enum:
+                              - Met
+                              - Slow
+                              - Failing
+                              - Unknown
+                            description: How it answers.
+                          latencyMs:
+                            description: The mean time of its last requests, in milliseconds.
+                            type: number
+                            minimum: 0
+                          trouble:
+                            description: Why it fails or is not measured, with the remedy.
+                            type: string
+                            minLength: 1
+                            maxLength: 512
+                        required:
+                          - kind
+                          - name
+                          - state
+                      x-kubernetes-list-type: atomic
+                    usage:
+                      description: What the guest has used, the latest day first; kubectl twinrun advise reads it.
+                      maxItems: 64
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          day:
+                            type: string
+                            minLength: 1
+                            maxLength: 10
+                            description: The day in UTC, such as 2026-01-31.
+                          minutesCount:
+                            type: integer
+                            minimum: 0
+                            description: For how many minutes of the day the guest was measured.
+                          vcpusCount:
+                            type: integer
+                            minimum: 0
+                            description: The guest's virtual processors.
+                          limitCores:
+                            description: How many processors the guest's own limit allows; absent without a limit.
+                            type: number
+                            minimum: 0
+                          busiestHourVcpus:
+                            type: number
+                            minimum: 0
+                            description: How many virtual processors the guest wanted in its busiest hour, 99th percentile.
+                          busySeconds:
+                            type: integer
+                            minimum: 0
+                            description: How long its virtual processors ran, together.
+                          throttledSeconds:
+                            type: integer
+                            minimum: 0
+                            description: How long the guest waited because its own limit was used up.
+                          slowdowns:
+                            description: The slowdowns of the day by their causes.
+                            maxItems: 11
+                            type: array
+                            items:
+                              type: object
+                              properties:
+                                layer:
+                                  type: string
+                                  enum:
+                                    - ClientLink
+                                    - Dependency
+                                    - GuestLoad
+                                    - GuestMemory
+                                    - ProcessorLimit
+                                    - NodeProcessor
+                                    - Engine
+                                    - Disk
+                                    - StandbyDisk
+                                    - ReplicationLink
+                                    - Resync
+                                  description: The cause.
+                                count:
+                                  type: integer
+                                  minimum: 0
+                                  description: How many slowdowns it caused.
+                              required:
+                                - layer
+                                - count
+                            x-kubernetes-list-type: map
+                            x-kubernetes-list-map-keys:
+                              - layer
+                          heldOverObjectiveMinutes:
+                            description: For how many minutes an objective was missed that would have been met had no output
+                              been held.
+                            type: integer
+                            minimum: 0
+                        required:
+                          - day
+                          - minutesCount
+                          - vcpusCount
+                          - busiestHourVcpus
+                          - busySeconds
+                          - throttledSeconds
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys:
+                        - day
+                  required:
+                    - at
+                    - probes
+                  description: What the probes of spec.monitoring found, written every ten seconds at most; absent
+                    without probes.
               description: The state of the guest and what Twinrun did about it.
 ---
 # Source: twinrun/templates/crds.yaml
@@ -4450,6 +5039,34 @@ rules:
     resources: [virtualmachineinstances/pause, virtualmachineinstances/unpause]
     verbs: [update]
 ---
+# Source: twinrun/templates/operator/probing.yaml
+# What the operator needs besides where guests are probed. policies/prober-pods.yaml limits it to the probers' pods.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: twinrun-operator-probing
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/component: operator
+rules:
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [create, delete]
+  # The probers' certificate. With a name, create is good for server-side apply alone.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [twinrun-prober-tls]
+    verbs: [create, patch, delete]
+  # The Services that guests depend on.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [get]
+---
 # Source: twinrun/templates/operator/rbac.yaml
 # What it does wherever there are guests.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -4563,6 +5180,26 @@ roleRef:
   name: twinrun-agent
 subjects:
   - { kind: ServiceAccount, name: twinrun-agent, namespace: twinrun }
+---
+# Source: twinrun/templates/operator/probing.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: twinrun-operator-probing
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/component: operator
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: twinrun-operator-probing
+subjects:
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: twinrun }
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -5044,6 +5681,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: TWINRUN_PROBING
+              value: "{\"agentPort\":9443,\"image\":\"docker.io/twinrun/twinrun:0.1.0\",\"pullPolicy\":\"IfNotPresent\",\"pullSecrets\":[],\"resources\":{\"limits\":{\"cpu\":\"1\",\"memory\":\"256Mi\"},\"requests\":{\"cpu\":\"20m\",\"memory\":\"96Mi\"}},\"securityContext\":{\"fsGroup\":65532,\"runAsGroup\":65532,\"runAsNonRoot\":true,\"runAsUser\":65532,\"seccompProfile\":{\"type\":\"RuntimeDefault\"}}}"
           ports:
             # It says only whether it is well.
             - { name: health, containerPort: 8081 }
@@ -6094,6 +6733,106 @@ spec:
       message: "annotation twinrun.dev/last-override is Twinrun's to write: leave it as it is"
       reason: Forbidden
 ---
+# Source: twinrun/templates/policies/prober-pods.yaml
+# RBAC cannot say which pods somebody may make. Outside its own namespace the operator makes and deletes only probers: without a
+# token, without anything of the node, and with nothing to run but the prober (src/decide/probing/prober-pod.ts).
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-prober-pods
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE, DELETE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+  variables:
+    - name: pod
+      expression: "request.operation == 'DELETE' ? oldObject : object"
+    - name: isDeleted
+      expression: request.operation == 'DELETE'
+    - name: container
+      expression: variables.pod.spec.containers[0]
+  validations:
+    - expression: >-
+        variables.pod.metadata.?name.orValue('').startsWith('twinrun-prober-')
+        && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
+      message: Twinrun's operator may make and delete only the pods of probers
+      reason: Forbidden
+    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.1.0'
+      message: >-
+        a prober has to run the image docker.io/twinrun/twinrun:0.1.0; if a webhook rewrites images, put what it makes into the chart's value image
+      reason: Forbidden
+    - expression: >-
+        variables.isDeleted || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
+        && variables.container.?command.orValue([]) == ['node', '--max-semi-space-size=1', 'src/main/prober.ts']
+        && !has(variables.container.workingDir) && !has(variables.container.lifecycle) && !has(variables.container.envFrom)
+        && !has(variables.container.livenessProbe) && !has(variables.container.readinessProbe)
+        && !variables.container.?startupProbe.?exec.hasValue()
+        && variables.container.?env.orValue([]).all(each, !each.name.matches('^(NODE_OPTIONS|NODE_PATH|PATH|LD_.*|OPENSSL_.*)$'))
+        && variables.container.?volumeMounts.orValue([]).all(each, each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
+      message: a prober runs nothing but the prober; keep webhooks from adding to pods with app.kubernetes.io/component=prober
+      reason: Forbidden
+    - expression: >-
+        variables.isDeleted || (!variables.pod.spec.?automountServiceAccountToken.orValue(true)
+        && variables.pod.spec.?volumes.orValue([]).all(each,
+        each.?secret.?secretName.orValue('') == 'twinrun-prober-tls'
+        || (has(each.projected) && each.projected.?sources.orValue([]).all(source, has(source.secret)))))
+      message: a prober has no token, and no volumes but its certificate and credentials
+      reason: Forbidden
+    - expression: >-
+        variables.isDeleted || (!variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
+        && !variables.pod.spec.?hostIPC.orValue(false) && variables.container.?ports.orValue([]).all(each, !has(each.hostPort))
+        && variables.pod.spec.?securityContext.?runAsNonRoot.orValue(false)
+        && variables.container.?securityContext.?runAsNonRoot.orValue(true)
+        && !variables.container.?securityContext.?privileged.orValue(false)
+        && !variables.container.?securityContext.?allowPrivilegeEscalation.orValue(true)
+        && variables.container.?securityContext.?capabilities.?add.orValue([]).size() == 0)
+      message: a prober has no privileges, and nothing of its node
+      reason: Forbidden
+---
+# Source: twinrun/templates/policies/prober-pods.yaml
+# Kubernetes would fill a Secret of another type with the token of any service account.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-prober-secrets
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [secrets]
+        resourceNames: [twinrun-prober-tls]
+        operations: [CREATE, UPDATE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+  validations:
+    - expression: object.?type.orValue('') == 'kubernetes.io/tls'
+      message: Secret twinrun-prober-tls holds a certificate and nothing else
+      reason: Forbidden
+---
 # Source: twinrun/templates/policies/recovery-starts.yaml
 # The vault keeps for years who started a guest at another site, so the name has to be true.
 apiVersion: admissionregistration.k8s.io/v1
@@ -6285,6 +7024,38 @@ metadata:
     app.kubernetes.io/name: twinrun
 spec:
   policyName: twinrun-owner-overrides
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/prober-pods.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-prober-pods
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+spec:
+  policyName: twinrun-prober-pods
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/prober-pods.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-prober-secrets
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+spec:
+  policyName: twinrun-prober-secrets
   validationActions: [Deny]
 ---
 # Source: twinrun/templates/policies/recovery-starts.yaml

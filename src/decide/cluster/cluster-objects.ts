@@ -80,8 +80,20 @@ export type VmiCondition = {
   readonly message?: string | undefined;
 };
 
+export type VmiInterface = {
+  /** The name of the network; absent for an interface that only the guest knows. */
+  readonly name?: string | undefined;
+  readonly ipAddress?: string | undefined;
+  /** Who tells of the interface, such as `domain, guest-agent`. */
+  readonly infoSource?: string | undefined;
+};
+
 export type Vmi = ObjectHead & {
+  /** Only networks, volumes on claims and tolerations are kept, and only of protected guests. */
+  readonly spec?: Json | undefined;
   readonly status?: {
+    /** Only those of protected guests are kept, with an address that can be probed. */
+    readonly interfaces?: readonly VmiInterface[] | undefined;
     readonly phase?: string | undefined;
     readonly nodeName?: string | undefined;
     readonly evacuationNodeName?: string | undefined;

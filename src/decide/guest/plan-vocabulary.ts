@@ -85,6 +85,8 @@ export type Observed = {
   readonly neighbours: readonly Neighbour[];
   /** Undefined where spec.recoverFrom is. */
   readonly recovery: RecoveryFacts | undefined;
+  /** What the probes have found; undefined while this leader knows nothing of them, "off" where the installation probes nothing. */
+  readonly monitoring?: ProtectedVmStatus["monitoring"] | "off";
   /** The last refusal by the API server, in its words; a person has to act on it. */
   readonly refusal: string | undefined;
   readonly nowMs: number;
@@ -210,7 +212,11 @@ export type EventReason =
   | "TestFailed"
   | "Superseded"
   | "RecoveryPointLate"
-  | "RecoveryPointFresh";
+  | "RecoveryPointFresh"
+  | "ServiceSlow"
+  | "SlowdownEnded"
+  | "ProbeFailed"
+  | "ProbeRecovered";
 
 export type PlannedEvent = {
   readonly type: "Normal" | "Warning";

@@ -6,6 +6,7 @@
  * Two operators at once do no harm. The authority's Secret is created or replaced by resourceVersion only: whoever comes second
  * finds what the first one made. Certificates are applied whole, key and all: the last one counts.
  */
+import { type OwnerReference } from "../../api/object-meta.ts";
 import {
   planAuthority,
   planLeaf,
@@ -44,6 +45,10 @@ export type LeafSecret = {
   readonly hosts?: readonly string[];
   /** How long the certificate is good; that of the timing unless it is given. */
   readonly lifeMs?: number | undefined;
+  /** The namespace of the Secret; that of the authority unless it is given. */
+  readonly namespace?: string | undefined;
+  /** The Secret goes with the last of these. */
+  readonly owners?: readonly OwnerReference[] | undefined;
 };
 
 export type CertificateTiming = AuthorityTiming & {
@@ -103,6 +108,16 @@ export class AuthorityKeeper {
     for (const leaf of leaves) {
       await this.#keepLeaf(leaf, authority);
     }
+  }
+
+  /** Keeps one certificate, and returns the uid of its Secret. Throws {@link AuthorityFailure} while there is no authority. */
+  async keepLeaf(leaf: LeafSecret): Promise<string> {
+    const { secret } = this.#options;
+    const authority = await this.read();
+    if (authority === undefined) {
+      throw new AuthorityFailure({ code: "AuthorityMissing", secret }, `there is no authority in Secret ${secret} yet`);
+    }
+    return (await this.#keepLeaf(leaf, authority)).metadata.uid ?? "";
   }
 
   async #keepAuthority(): Promise<Authority | undefined> {
@@ -236,11 +251,12 @@ export class AuthorityKeeper {
     await this.#cluster.apply(map, fieldManager);
   }
 
-  async #keepLeaf(leaf: LeafSecret, authority: Authority): Promise<void> {
-    const { namespace, nowMs, timing, log } = this.#options;
-    const secret = (await this.#readSecret(leaf.secret)) ?? noSecret;
+  async #keepLeaf(leaf: LeafSecret, authority: Authority): Promise<SecretObject> {
+    const { nowMs, timing, log } = this.#options;
+    const { namespace = this.#options.namespace } = leaf;
+    const secret = (await this.#readSecret(leaf.secret, namespace)) ?? noSecret;
     if (isOfCertManager(secret)) {
-      return;
+      return secret;
     }
     const pair = { certPem: readSecretText(secret, "tls.crt"), keyPem: readSecretText(secret, "tls.key") };
     const bundle = encodeBundle(authority);
@@ -251,21 +267,23 @@ export class AuthorityKeeper {
       hasCurrentBundle: readSecretText(secret, "ca.crt") === bundle,
     };
     const action = planLeaf(state, nowMs());
-    if (action === "none") {
-      return;
+    if (action === "none" && hasOwners(secret, leaf)) {
+      return secret;
     }
-    log.info({ secret: leaf.secret, action }, "a certificate is renewed");
+    log.info({ namespace, secret: leaf.secret, action }, "a certificate is renewed");
     const { identity, hosts = [] } = leaf;
     const seconds = Math.round((leaf.lifeMs ?? timing.leafMs) / 1_000);
-    const isKept = action === "replaceBundle";
-    const made = isKept ? pair : await makeCertificate(authority.current, { identity, hosts, seconds });
-    await this.#cluster.apply(encodeLeaf(leaf, { ...made, bundle, namespace }), fieldManager);
+    const made = action === "issue" ? await makeCertificate(authority.current, { identity, hosts, seconds }) : pair;
+    return this.#cluster.apply(encodeLeaf(leaf, { ...made, bundle, namespace }), fieldManager);
   }
 
-  #readSecret(name: string): Promise<SecretObject | undefined> {
-    return this.#cluster.read<SecretObject>({ kind: secretKind, namespace: this.#options.namespace, name });
+  #readSecret(name: string, namespace = this.#options.namespace): Promise<SecretObject | undefined> {
+    return this.#cluster.read<SecretObject>({ kind: secretKind, namespace, name });
   }
 }
+
+const hasOwners = ({ metadata: { ownerReferences = [] } }: SecretObject, { owners = [] }: LeafSecret): boolean =>
+  owners.every(({ uid }) => ownerReferences.some((each) => each.uid === uid));
 
 /** Whether cert-manager makes and renews this Secret. */
 const isOfCertManager = ({ metadata: { annotations = {} } }: SecretObject): boolean =>
@@ -289,6 +307,7 @@ function encodeLeaf(
       namespace,
       labels: MANAGED_LABELS,
       annotations: { [wanted]: encodeWish(leaf) },
+      ...(leaf.owners === undefined ? {} : { ownerReferences: leaf.owners }),
     },
     type: "kubernetes.io/tls",
     data: encodeData({ "ca.crt": bundle, "tls.crt": certPem, "tls.key": keyPem }),

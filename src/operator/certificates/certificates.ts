@@ -12,6 +12,7 @@
  *   Secret twinrun-vault-tls      for the vault of recovery points, where there is one; and one for each site that sends some: a
  *                                 person makes that Secret, with nothing in it, and takes what is in it then to the other site
  *   Secret twinrun-return-tls     for the couriers here, when they send a recovered guest back through that vault
+ *   Secret twinrun-prober-tls     for the probers, in each namespace that has guests with probes; see monitoring/prober-keeper.ts
  *
  *   Secret twinrun-etcd-ca, twinrun-etcd-tls, twinrun-etcd-client-tls      the same for etcd, whose authority signs nothing else,
  *                                 so that a node's certificate opens no etcd. It is not rotated: etcd reads it only at its start.
@@ -52,6 +53,8 @@ export type CertificatesCluster = Pick<
 export type Certificates = {
   /** Looks after the certificates now, as happens every minute anyway. Rejects if something could not be done. */
   keep(): Promise<void>;
+  /** Keeps a certificate of Twinrun's authority whose need comes and goes, and returns the uid of its Secret. */
+  keepLeaf(leaf: LeafSecret): Promise<string>;
   stop(): Promise<void>;
 };
 
@@ -118,6 +121,7 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
   requests.start();
   return {
     keep: () => loop.keep(),
+    keepLeaf: (leaf) => own.keepLeaf(leaf),
     stop: async () => {
       await Promise.all([loop.stop(), requests.stop()]);
     },

@@ -819,7 +819,7 @@ spec:
                 conditions:
                   description: "What there is to know: Ready, Reconciling, Stalled, InSync, QuorumReachable,
                     LatencyWithinBound, DisksHealthy, LinksHealthy, ComponentsHealthy, PlacementMet,
-                    RecoveryPointFresh."
+                    RecoveryPointFresh, ObjectiveMet."
                   maxItems: 32
                   type: array
                   items:
@@ -1830,6 +1830,23 @@ spec:
                       type: string
                       format: date-time
                       description: When these figures were taken.
+                    target:
+                      description: Where the probes go; absent while no address is known.
+                      type: object
+                      properties:
+                        network:
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          description: The guest's network, by its name in the VirtualMachine.
+                        address:
+                          type: string
+                          minLength: 1
+                          maxLength: 45
+                          description: The last known address of the guest in that network.
+                      required:
+                        - network
+                        - address
                     probes:
                       maxItems: 8
                       type: array

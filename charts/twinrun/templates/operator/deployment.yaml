@@ -90,6 +90,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            {{- with include "twinrun.probing" . }}
+            - name: TWINRUN_PROBING
+              value: {{ quote . }}
+            {{- end }}
           ports:
             # It says only whether it is well.
             - { name: health, containerPort: 8081 }

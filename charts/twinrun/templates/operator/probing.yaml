@@ -1,0 +1,35 @@
+{{- if include "twinrun.probing" . }}
+# What the operator needs besides where guests are probed. policies/prober-pods.yaml limits it to the probers' pods.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: twinrun-operator-probing
+  labels:
+    {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [create, delete]
+  # The probers' certificate. With a name, create is good for server-side apply alone.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [twinrun-prober-tls]
+    verbs: [create, patch, delete]
+  # The Services that guests depend on.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: twinrun-operator-probing
+  labels:
+    {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: twinrun-operator-probing
+subjects:
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+{{- end }}

@@ -1,0 +1,116 @@
+{{- if and .Values.admissionPolicies.enabled (include "twinrun.probing" .) }}
+{{- $operator := include "twinrun.username" (list . "twinrun-operator") }}
+{{- $image := include "twinrun.image" (list . .Values.image) }}
+# RBAC cannot say which pods somebody may make. Outside its own namespace the operator makes and deletes only probers: without a
+# token, without anything of the node, and with nothing to run but the prober (src/decide/probing/prober-pod.ts).
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-prober-pods
+  labels:
+    {{- include "twinrun.labels" (list . "") | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE, DELETE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == '{{ $operator }}'
+    {{- if or .Values.vault.enabled .Values.vault.endpoint }}
+    # The pods that fill volumes are there.
+    - name: outside-its-namespace
+      expression: request.namespace != '{{ .Release.Namespace }}'
+    {{- end }}
+  variables:
+    - name: pod
+      expression: "request.operation == 'DELETE' ? oldObject : object"
+    - name: isDeleted
+      expression: request.operation == 'DELETE'
+    - name: container
+      expression: variables.pod.spec.containers[0]
+  validations:
+    - expression: >-
+        variables.pod.metadata.?name.orValue('').startsWith('twinrun-prober-')
+        && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
+      message: Twinrun's operator may make and delete only the pods of probers
+      reason: Forbidden
+    - expression: variables.isDeleted || variables.container.image == '{{ $image }}'
+      message: >-
+        a prober has to run the image {{ $image }}; if a webhook rewrites images, put what it makes into the chart's value image
+      reason: Forbidden
+    - expression: >-
+        variables.isDeleted || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
+        && variables.container.?command.orValue([]) == ['node', '--max-semi-space-size=1', 'src/main/prober.ts']
+        && !has(variables.container.workingDir) && !has(variables.container.lifecycle) && !has(variables.container.envFrom)
+        && !has(variables.container.livenessProbe) && !has(variables.container.readinessProbe)
+        && !variables.container.?startupProbe.?exec.hasValue()
+        && variables.container.?env.orValue([]).all(each, !each.name.matches('^(NODE_OPTIONS|NODE_PATH|PATH|LD_.*|OPENSSL_.*)$'))
+        && variables.container.?volumeMounts.orValue([]).all(each, each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
+      message: a prober runs nothing but the prober; keep webhooks from adding to pods with app.kubernetes.io/component=prober
+      reason: Forbidden
+    - expression: >-
+        variables.isDeleted || (!variables.pod.spec.?automountServiceAccountToken.orValue(true)
+        && variables.pod.spec.?volumes.orValue([]).all(each,
+        each.?secret.?secretName.orValue('') == 'twinrun-prober-tls'
+        || (has(each.projected) && each.projected.?sources.orValue([]).all(source, has(source.secret)))))
+      message: a prober has no token, and no volumes but its certificate and credentials
+      reason: Forbidden
+    - expression: >-
+        variables.isDeleted || (!variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
+        && !variables.pod.spec.?hostIPC.orValue(false) && variables.container.?ports.orValue([]).all(each, !has(each.hostPort))
+        && variables.pod.spec.?securityContext.?runAsNonRoot.orValue(false)
+        && variables.container.?securityContext.?runAsNonRoot.orValue(true)
+        && !variables.container.?securityContext.?privileged.orValue(false)
+        && !variables.container.?securityContext.?allowPrivilegeEscalation.orValue(true)
+        && variables.container.?securityContext.?capabilities.?add.orValue([]).size() == 0)
+      message: a prober has no privileges, and nothing of its node
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-prober-pods
+  labels:
+    {{- include "twinrun.labels" (list . "") | nindent 4 }}
+spec:
+  policyName: twinrun-prober-pods
+  validationActions: [Deny]
+---
+# Kubernetes would fill a Secret of another type with the token of any service account.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-prober-secrets
+  labels:
+    {{- include "twinrun.labels" (list . "") | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [secrets]
+        resourceNames: [twinrun-prober-tls]
+        operations: [CREATE, UPDATE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == '{{ $operator }}'
+  validations:
+    - expression: object.?type.orValue('') == 'kubernetes.io/tls'
+      message: Secret twinrun-prober-tls holds a certificate and nothing else
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-prober-secrets
+  labels:
+    {{- include "twinrun.labels" (list . "") | nindent 4 }}
+spec:
+  policyName: twinrun-prober-secrets
+  validationActions: [Deny]
+{{- end }}
