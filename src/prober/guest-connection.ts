@@ -84,6 +84,12 @@ export class GuestConnection {
     this.#count(hasShakenTwice(socket) ? 1 : 0);
   }
 
+  /** Ends a request. Until the next one, only the fact that something has come is kept. */
+  rest(): void {
+    this.#watch = undefined;
+    this.#unread = this.#unread.slice(0, 1);
+  }
+
   /** Begins a further request, and forgets what the guest has sent unasked. */
   reuse(watch: Stopwatch): void {
     this.#watch = watch;
@@ -183,7 +189,7 @@ export class GuestConnection {
       this.close(new ProbeFailure("WrongAnswer", "the answer is longer than 1 MiB: ask for something smaller"));
       return;
     }
-    this.#unread += text;
+    this.#unread = this.#watch === undefined ? text.slice(0, 1) : this.#unread + text;
     this.#wake?.();
   }
 

@@ -7,7 +7,7 @@ import { isIPv6 } from "node:net";
 import { type ProbeSpec } from "../api/monitoring.ts";
 import { type Dialogue } from "./dialogue.ts";
 import { type GuestConnection } from "./guest-connection.ts";
-import { notSpoken, ProbeFailure } from "./probe-failure.ts";
+import { IdleFailure, notSpoken, ProbeFailure } from "./probe-failure.ts";
 
 type Page = NonNullable<ProbeSpec["http"]>;
 type Head = { readonly status: number; readonly isKept: boolean; readonly fields: string };
@@ -29,8 +29,12 @@ export function createHttpDialogue(address: string, probe: ProbeSpec, page: Page
       while (head.status < 200 && head.status !== 101) {
         head = await readHead(connection);
       }
+      const failure = judgeStatus(head.status, page.expectStatus);
+      if (failure !== undefined && head.status === 408) {
+        throw new IdleFailure("WrongAnswer", failure.message);
+      }
       await skipBody(connection, head);
-      return { isReusable: head.isKept && head.status !== 101, failure: judgeStatus(head.status, page.expectStatus) };
+      return { isReusable: head.isKept && head.status !== 101, failure };
     },
   };
 }

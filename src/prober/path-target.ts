@@ -4,8 +4,10 @@ import { SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { hasErrorCode } from "../lib/failure.ts";
 import { type HostPort } from "../lib/host-port.ts";
 import { toMicroseconds } from "./stopwatch.ts";
+import { WORK } from "./timetable.ts";
 
 export class PathTarget {
+  readonly work = WORK.newConnection;
   readonly #endpoint: HostPort;
   readonly #timeoutMs: number;
   #roundTripsMs: number[] = [];

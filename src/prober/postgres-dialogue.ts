@@ -9,11 +9,12 @@ import { type Dialogue, type Reply } from "./dialogue.ts";
 import { type GuestConnection } from "./guest-connection.ts";
 import { logInToPostgres } from "./postgres-login.ts";
 import { encodeInt32, encodePostgresMessage, parseSqlState, readPostgresMessage } from "./postgres-messages.ts";
-import { ProbeFailure } from "./probe-failure.ts";
+import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
 import { ScramClient } from "./scram.ts";
 
 const TERMINATE = encodePostgresMessage("X");
 const CANCEL_REQUEST = encodeInt32(80_877_102);
+const IDLE_SESSION_TIMEOUT = "57P05";
 
 export function createPostgresDialogue(postgres: NonNullable<ProbeSpec["postgres"]>): Dialogue {
   const { credentialsSecretRef, database, query } = postgres;
@@ -50,10 +51,11 @@ async function readResult(connection: GuestConnection): Promise<Reply> {
       return { isReusable: body === "I", failure };
     }
     if (type === "E") {
-      const says = `the statement fails (${parseSqlState(body)}): see PostgreSQL's log, or correct query`;
+      const state = parseSqlState(body);
+      const says = `the statement fails (${state}): see PostgreSQL's log, or correct query`;
       failure = new ProbeFailure("WrongAnswer", says);
       if (body.includes("\0VFATAL\0")) {
-        throw failure;
+        throw state === IDLE_SESSION_TIMEOUT ? new IdleFailure("Closed", says) : failure;
       }
     }
   }

@@ -10,6 +10,9 @@ export class ProbeFailure extends Failure<{ readonly code: Code }> {
   }
 }
 
+/** The server says that it ends the connection for being idle. On a kept connection, that is no answer to the request. */
+export class IdleFailure extends ProbeFailure {}
+
 /** The guest's answer breaks the rules of `protocol`. */
 export const notSpoken = (protocol: string): ProbeFailure =>
   new ProbeFailure("WrongAnswer", `the answer is not ${protocol}: correct the probe's port or its protocol`);

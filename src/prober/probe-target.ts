@@ -7,10 +7,11 @@ import { GuestConnection } from "./guest-connection.ts";
 import { createHttpDialogue } from "./http-dialogue.ts";
 import { createLineDialogue } from "./line-dialogue.ts";
 import { createPostgresDialogue } from "./postgres-dialogue.ts";
-import { ProbeFailure } from "./probe-failure.ts";
+import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
 import { createRedisDialogue } from "./redis-dialogue.ts";
 import { type SecretFiles } from "./secret-files.ts";
 import { type Measured, Stopwatch, toMicroseconds } from "./stopwatch.ts";
+import { WORK } from "./timetable.ts";
 
 export type ProbeTiming = {
   /** From one request of a target to its next. */
@@ -58,6 +59,17 @@ export class ProbeTarget {
 
   get secretName(): string | undefined {
     return this.#dialogue.secretName;
+  }
+
+  get work(): number {
+    if (this.#watch !== undefined) {
+      return WORK.nothing;
+    }
+    if (this.#connection?.isOpen === true) {
+      return WORK.keptConnection;
+    }
+    const { tls, https, postgres } = this.#options.probe;
+    return (tls ?? https ?? postgres) === undefined ? WORK.newConnection : WORK.handshake;
   }
 
   /** Sends a request unless one is open. */
@@ -120,6 +132,7 @@ export class ProbeTarget {
     clearTimeout(this.#deadline);
     this.#deadline = undefined;
     this.#watch = undefined;
+    this.#connection?.rest();
     if (!reply.isReusable || this.#options.probe.reconnect) {
       this.#connection?.close();
     }
@@ -134,7 +147,8 @@ export class ProbeTarget {
         return await this.#dialogue.ask(kept);
       } catch (error) {
         // A server may close an idle connection just as a request leaves. Clients then ask again on a new one.
-        const isStale = error instanceof ProbeFailure && error.detail.code === "Closed" && kept.isOwedAnswer;
+        const isUnanswered = error instanceof ProbeFailure && error.detail.code === "Closed" && kept.isOwedAnswer;
+        const isStale = isUnanswered || error instanceof IdleFailure;
         if (!isStale || this.#isClosed) {
           throw error;
         }

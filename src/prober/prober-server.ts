@@ -43,6 +43,10 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
   };
   const settings = { requestCert: true, rejectUnauthorized: true, handshakeTimeout: TIMEOUT_MS };
   const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
+    // Node still parses a request that came with the handshake of a connection that was closed for its certificate.
+    if (request.socket.destroyed) {
+      return;
+    }
     const reply = (text: string | Answer): void => {
       const { status, body } = typeof text === "string" ? answer(text) : text;
       response.statusCode = status;

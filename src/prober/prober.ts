@@ -1,5 +1,5 @@
 /** Probes what the last order names, and keeps the samples until the next order fetches them (api/prober-protocol.ts). */
-import { probeKindOf, type ProbeSpec } from "../api/monitoring.ts";
+import { type ProbeSpec } from "../api/monitoring.ts";
 import { PATH_PORT, type ProbeOrder, type ProbeResults } from "../api/prober-protocol.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import { decideAddressRefusal } from "./address-guard.ts";
@@ -7,7 +7,7 @@ import { OwnSchedule } from "./own-schedule.ts";
 import { PathTarget } from "./path-target.ts";
 import { ProbeTarget, type ProbeTiming } from "./probe-target.ts";
 import { SecretFiles } from "./secret-files.ts";
-import { Timetable, WORK } from "./timetable.ts";
+import { Timetable } from "./timetable.ts";
 
 type ProberTiming = ProbeTiming & {
   /** Probing stops when no order has come for so long. */
@@ -94,7 +94,7 @@ export class Prober {
         { host: address, port: this.#options.pathPort ?? PATH_PORT },
         this.#timing.timeoutMs,
       );
-      return this.#schedule(target, address, WORK.newConnection);
+      return { target, leave: this.#timetable.add(target, address) };
     });
     this.#secrets.keepOnly(new Set([...this.#targets.values()].map(({ target }) => target.secretName)));
   }
@@ -102,15 +102,7 @@ export class Prober {
   #startTarget(address: string, probe: ProbeSpec): Omit<Running<ProbeTarget>, "key"> {
     const refusal = this.#decideRefusal(address);
     const target = new ProbeTarget({ address, probe, refusal, secrets: this.#secrets, timing: this.#timing });
-    return this.#schedule(target, address, estimateWork(probe));
-  }
-
-  #schedule<Target extends { fire(): void }>(
-    target: Target,
-    address: string,
-    work: number,
-  ): Omit<Running<Target>, "key"> {
-    return { target, leave: this.#timetable.add({ address, work, fire: target.fire.bind(target) }) };
+    return { target, leave: this.#timetable.add(target, address) };
   }
 
   #decideRefusal(address: string): string | undefined {
@@ -135,13 +127,4 @@ function replaceChanged<Entry, Target extends { close(): void }>(
       running.set(name, { ...start(entry), key: JSON.stringify(entry) });
     }
   }
-}
-
-function estimateWork(probe: ProbeSpec): number {
-  const kind = probeKindOf(probe);
-  const sendsNothing = (kind === "tcp" || kind === "tls") && probe[kind]?.send === undefined;
-  if (!probe.reconnect && !sendsNothing) {
-    return WORK.keptConnection;
-  }
-  return ["tls", "https", "postgres"].includes(kind) ? WORK.handshake : WORK.newConnection;
 }

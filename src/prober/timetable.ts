@@ -2,18 +2,24 @@
  * When in each second a target is asked.
  *
  * Waking up costs more processor time than a request does, so targets share a slot. But an answer is not seen while the prober
- * works for other targets, so a slot takes only a fraction of a millisecond of work. Targets of one address get different slots,
- * lest they wait for each other in the guest.
+ * works for other targets, so only about a millisecond of work is begun at once, and the rest of a slot a little later. Targets of
+ * one address get different slots, so that they do not wait for each other in the guest.
  */
 const SLOT_BITS = 6;
 const SLOTS_COUNT = 2 ** SLOT_BITS;
-/** What a request costs the prober, and what fits into one slot. */
-export const WORK = { keptConnection: 1, newConnection: 5, handshake: 25 } as const;
-const SLOT_WORK_MAX = 25;
+/** What a request costs the prober, and how much of that is begun at once. */
+export const WORK = { nothing: 0, keptConnection: 1, newConnection: 5, handshake: 25 } as const;
+const BURST_WORK_MAX = 25;
+/** From one burst to the next while targets wait, as a share of the second. */
+const BURST_PAUSE = 0.005;
 /** Seconds vary in length by this share, so that a probe does not always meet the same moment of a guest's own rhythm. */
 const JITTER = 0.05;
 
-export type Turn = { readonly address: string; readonly work: number; readonly fire: () => void };
+export type Timed = {
+  /** What `fire` would cost now, as one of {@link WORK}. */
+  readonly work: number;
+  fire(): void;
+};
 
 /** Slots are filled in an order that keeps those in use far apart: 0, 32, 16, 48, 8 and so on. */
 const FILLING_ORDER = Array.from({ length: SLOTS_COUNT }, (_, index) =>
@@ -22,70 +28,76 @@ const FILLING_ORDER = Array.from({ length: SLOTS_COUNT }, (_, index) =>
 
 export class Timetable {
   readonly #everyMs: number;
-  readonly #slots = Array.from({ length: SLOTS_COUNT }, () => new Set<Turn>());
-  #timer: NodeJS.Timeout | undefined;
-  #cycleStartMs = 0;
-  /** The slots before this one have had their turn in this cycle. */
-  #next = 0;
+  /** Each slot has the addresses of its targets. */
+  readonly #slots = Array.from({ length: SLOTS_COUNT }, () => new Map<Timed, string>());
+  readonly #due = new Set<Timed>();
+  #slotTimer: NodeJS.Timeout | undefined;
+  #burstTimer: NodeJS.Timeout | undefined;
+  #secondStartMs = 0;
 
+  /** `everyMs` is the length of a second. */
   constructor(everyMs: number) {
     this.#everyMs = everyMs;
   }
 
-  /** Fires `turn` once in each cycle, until the returned function is called. */
-  add(turn: Turn): () => void {
-    const slot = this.#choose(turn);
-    slot.add(turn);
-    if (this.#timer === undefined) {
-      this.#cycleStartMs = performance.now();
-      this.#next = 0;
-      this.#wakeAt(this.#cycleStartMs, 0);
+  /** Fires `target` once a second, until the returned function is called. */
+  add(target: Timed, address: string): () => void {
+    const slot = this.#choose(address);
+    slot.set(target, address);
+    if (this.#slotTimer === undefined) {
+      this.#secondStartMs = performance.now();
+      this.#planFrom(0);
     }
     return () => {
-      slot.delete(turn);
+      slot.delete(target);
+      this.#due.delete(target);
       if (this.#slots.every(({ size }) => size === 0)) {
-        clearTimeout(this.#timer);
-        this.#timer = undefined;
+        clearTimeout(this.#slotTimer);
+        this.#slotTimer = undefined;
       }
     };
   }
 
-  #choose({ address, work }: Turn): Set<Turn> {
-    let best = { slot: new Set<Turn>(), cost: Infinity };
-    for (const slot of FILLING_ORDER.flatMap((index) => this.#slots[index] ?? [])) {
-      let cost = work;
-      for (const other of slot) {
-        cost += other.work + (other.address === address ? SLOT_WORK_MAX : 0);
-      }
-      if (cost <= SLOT_WORK_MAX) {
-        return slot;
-      }
-      best = cost < best.cost ? { slot, cost } : best;
-    }
-    return best.slot;
+  /** The first slot with room and without the address, or else the emptiest one. */
+  #choose(address: string): Map<Timed, string> {
+    const slots = FILLING_ORDER.flatMap((index) => this.#slots[index] ?? []);
+    const free = slots.find((slot) => slot.size < BURST_WORK_MAX && ![...slot.values()].includes(address));
+    return free ?? slots.reduce((emptiest, slot) => (slot.size < emptiest.size ? slot : emptiest));
   }
 
-  #wakeAt(atMs: number, index: number): void {
-    this.#timer = setTimeout(
-      () => {
-        // After a stall the later slots are put off too, instead of being fired all at once.
-        this.#cycleStartMs += Math.max(0, performance.now() - atMs - this.#everyMs / SLOTS_COUNT);
-        this.#next = index + 1;
-        this.#planNext();
-        for (const turn of this.#slots[index] ?? []) {
-          turn.fire();
-        }
-      },
-      Math.max(0, Math.ceil(atMs - performance.now())),
-    );
-  }
-
-  #planNext(): void {
-    let index = this.#slots.findIndex(({ size }, at) => at >= this.#next && size > 0);
+  #planFrom(first: number): void {
+    let index = this.#slots.findIndex(({ size }, at) => at >= first && size > 0);
     if (index < 0) {
-      this.#cycleStartMs += this.#everyMs * (1 + JITTER * (2 * Math.random() - 1));
+      this.#secondStartMs += this.#everyMs * (1 + JITTER * (2 * Math.random() - 1));
       index = this.#slots.findIndex(({ size }) => size > 0);
     }
-    this.#wakeAt(this.#cycleStartMs + (index * this.#everyMs) / SLOTS_COUNT, index);
+    const slotMs = this.#everyMs / SLOTS_COUNT;
+    const atMs = this.#secondStartMs + index * slotMs;
+    const wake = (): void => {
+      // After a stall the later slots are put off too, instead of being caught up with.
+      this.#secondStartMs += Math.max(0, performance.now() - atMs - slotMs);
+      this.#planFrom(index + 1);
+      for (const target of this.#slots[index]?.keys() ?? []) {
+        this.#due.add(target);
+      }
+      if (this.#burstTimer === undefined) {
+        this.#fireBurst();
+      }
+    };
+    this.#slotTimer = setTimeout(wake, Math.max(0, Math.ceil(atMs - performance.now())));
   }
+
+  readonly #fireBurst = (): void => {
+    this.#burstTimer = undefined;
+    let work = 0;
+    for (const target of this.#due) {
+      work += target.work;
+      if (work > BURST_WORK_MAX) {
+        this.#burstTimer = setTimeout(this.#fireBurst, BURST_PAUSE * this.#everyMs);
+        return;
+      }
+      this.#due.delete(target);
+      target.fire();
+    }
+  };
 }

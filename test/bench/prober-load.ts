@@ -1,0 +1,143 @@
+/**
+ * `node prober-load.ts WARM_MS MEASURE_MS`, in a network namespace of its own that has the addresses of the played guests: runs one
+ * real prober for each protocol, asks them as the operator does, and prints what they cost as JSON.
+ */
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { type Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseProbeResults, PROBER_PORT } from "../../src/api/prober-protocol.ts";
+import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
+import { assert, present } from "../../src/lib/assert.ts";
+import { createAuthority, issueCertificate } from "../../src/net/pki.ts";
+import { KeptClient } from "../../src/net/prober-client.ts";
+import { TlsCredentials } from "../../src/net/tls.ts";
+import { encodePostgresMessage } from "../../src/prober/postgres-messages.ts";
+import { createTalker, listenAsGuest, playPostgres, POSTGRES_READY } from "../fixtures/played-services.ts";
+
+export type ProberCost = {
+  readonly protocol: string;
+  /** Of one core. */
+  readonly percent: number;
+  readonly residentMebibytes: number;
+  /** Without the pages of files, such as Node's own program. */
+  readonly anonymousMebibytes: number;
+  readonly samplesCount: number;
+};
+
+const guestsCount = 50;
+const page = `HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 1024\r\n\r\n${"x".repeat(1024)}`;
+const rows = ["T", "D", "C"].map((type) => encodePostgresMessage(type, Buffer.alloc(16)));
+const result = Buffer.concat([...rows, POSTGRES_READY]);
+const protocols = [
+  { name: "http", probe: { http: {} }, answer: () => page },
+  { name: "tcp", probe: { tcp: { send: "ping", expect: "pong" } }, answer: () => "pong\n" },
+  {
+    name: "postgres",
+    probe: { postgres: { credentialsSecretRef: { name: "probe" } } },
+    answer: (turn: number) => playPostgres(turn, result),
+  },
+];
+
+const [warmMs = 0, measureMs = 0] = process.argv.slice(2).map(Number);
+const directory = mkdtempSync(join(tmpdir(), "twinrun-prober-bench-"));
+const children: ChildProcess[] = [];
+
+/** Real guests answer at moments of their own, and each answer wakes the prober. Answers that came at once would be cheaper. */
+function answerLater(socket: Socket, answer: Buffer | string): void {
+  setTimeout(() => socket.write(answer), 2 + Math.random() * 48);
+}
+
+function readProcessorMs(pid: number): number {
+  const threads = readdirSync(`/proc/${pid}/task`).map((id) =>
+    readFileSync(`/proc/${pid}/task/${id}/schedstat`, "utf8"),
+  );
+  return threads.reduce((sum, line) => sum + Number.parseInt(line) / 1e6, 0);
+}
+
+function readMebibytes(pid: number, field: string): number {
+  return Number(new RegExp(`${field}:\\s+(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) / 1024;
+}
+
+async function startProber(port: number, name: string): Promise<number> {
+  const { certPath, keyPath, caPath } = await issueCertificate(directory, { identity: { service: "prober", name } });
+  const flags = ["--listen", `127.0.0.1:${port}`, "--cert", certPath, "--key", keyPath, "--ca", caPath];
+  const program = join(import.meta.dirname, "../../src/main/prober.ts");
+  const child = spawn(process.execPath, [program, ...flags, "--credentials", directory], {
+    stdio: ["ignore", "pipe", "inherit"],
+  });
+  children.push(child);
+  await once(child.stdout, "data", { signal: AbortSignal.timeout(120_000) });
+  return present(child.pid, "the prober's process");
+}
+
+async function measure(
+  protocol: (typeof protocols)[number],
+  port: number,
+  credentials: TlsCredentials,
+): Promise<ProberCost> {
+  const talker = createTalker((socket, _said, turn) => {
+    answerLater(socket, protocol.answer(turn));
+  });
+  const service = await listenAsGuest(talker, "0.0.0.0");
+  const pid = await startProber(port, protocol.name);
+  const probe = { name: "probe", port: service.port, ...protocol.probe };
+  const targets = Array.from({ length: guestsCount }, (_, at) => ({
+    id: `guest-${at}`,
+    address: `10.99.0.${at + 1}`,
+    probe,
+  }));
+  const order = { targets, paths: ["10.99.0.101", "10.99.0.102"] };
+  const endpoint = { host: "127.0.0.1", port };
+  const client = new KeptClient({ endpoint, credentials, expected: { service: "prober" }, timeoutMs: 30_000 });
+  const askFor = async (durationMs: number): Promise<number> => {
+    let samplesCount = 0;
+    for (let waitedMs = 0; waitedMs < durationMs; waitedMs += ROUND_MS) {
+      await sleep(ROUND_MS);
+      const results = parseProbeResults(await client.post("/round", order), "the prober's answer");
+      const samples = results.targets.flatMap((target) => target.samples);
+      const failure = samples.find((sample) => sample.failure !== undefined)?.failure;
+      assert(failure === undefined, `a probe has failed: ${failure?.message}`);
+      samplesCount += samples.length;
+    }
+    return samplesCount;
+  };
+  await client.post("/round", order);
+  await askFor(warmMs);
+  const [fromMs, usedMs] = [performance.now(), readProcessorMs(pid)];
+  const samplesCount = await askFor(measureMs);
+  const elapsedMs = performance.now() - fromMs;
+  assert(samplesCount > (0.8 * guestsCount * elapsedMs) / 1000, `only ${samplesCount} requests were made`);
+  return {
+    protocol: protocol.name,
+    percent: (100 * (readProcessorMs(pid) - usedMs)) / elapsedMs,
+    residentMebibytes: readMebibytes(pid, "VmRSS"),
+    anonymousMebibytes: readMebibytes(pid, "RssAnon"),
+    samplesCount,
+  };
+}
+
+try {
+  assert(
+    !execFileSync("ip", ["link"], { encoding: "utf8" }).includes("UP"),
+    "this needs a network namespace of its own",
+  );
+  execFileSync("ip", ["-batch", "-"], { input: "link set lo up\naddress add 10.99.0.1/24 dev lo\n" });
+  mkdirSync(join(directory, "probe"));
+  writeFileSync(join(directory, "probe/username"), "probe");
+  writeFileSync(join(directory, "probe/password"), "unused");
+  await createAuthority(directory);
+  const operator = await issueCertificate(directory, { identity: { service: "operator", name: "bench" } });
+  const credentials = await TlsCredentials.open(operator);
+  const costs = await Promise.all(
+    protocols.map((protocol, at) => measure(protocol, PROBER_PORT + 10 + at, credentials)),
+  );
+  process.stdout.write(JSON.stringify(costs));
+} finally {
+  children.forEach((child) => child.kill());
+  rmSync(directory, { recursive: true });
+}
+process.exit(0);
