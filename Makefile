@@ -44,7 +44,7 @@ NETWORK ?= replication
 
 .DEFAULT_GOAL := help
 .PHONY: help setup modules build pages pictures generate format lint unit test sim model soak points demo traces bench clean \
-  package lab-binaries kubernetes kvm e2e for-unit for-hosts for-lab for-kvm for-images \
+  recordings package lab-binaries kubernetes kvm e2e for-unit for-hosts for-lab for-kvm for-images \
   lab lab-down lab-power-off lab-power-on lab-cut-link \
   lab-mend-link lab-api-outage \
   lab-frail-disks lab-fail-disk lab-mend-disk
@@ -112,6 +112,11 @@ points: for-unit ## Check POINTS=1000 recovery points while processes are killed
 
 scores: modules ## Score the causes that monitoring names on the kept recordings (seconds); RECORDINGS="FILE..." for others
 	@$(NODEJS) test/monitoring/main.ts $(RECORDINGS)
+
+recordings: for-hosts ## Record 12 injected causes of slowness to FILE (25 min); MACHINE=busy, CAUSES, STRENGTHS, RUNS; CALM=MINUTES
+	@$(NODEJS) test/monitoring/lab/main.ts --file $(or $(FILE),build/recordings/$(shell date -u +%Y%m%d-%H%M%S).jsonl.gz) \
+	  $(if $(MACHINE),--machine $(MACHINE)) $(if $(CAUSES),--causes $(CAUSES)) $(if $(STRENGTHS),--strengths $(STRENGTHS)) \
+	  $(if $(RUNS),--runs $(RUNS)) $(if $(CALM),--calm $(CALM))
 
 bench: setup ## Measure every promised figure (1 hour); JSON=FILE gets the figures, with the samples beside it
 	@$(NODEJS) test/bench/main.ts --json $(JSON)

@@ -1,0 +1,46 @@
+/** Each cause of slowness is injected once into real pairs, and the monitor is judged on what prober and agents have said. */
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { beforeAll, expect, test } from "@jest/globals";
+import { type JudgedRun, judgeRecording, scoreRuns } from "../../monitoring/judge.ts";
+import { CAUSES } from "../../monitoring/lab/causes.ts";
+import { recordInjections } from "../../monitoring/lab/injections.ts";
+import { type Recording, readRecording } from "../../monitoring/lab/recording.ts";
+
+/** The target for a busy machine, because nobody knows what else runs beside a test. */
+const RECALL_MIN = 0.6;
+
+let recording: Recording;
+let runs: readonly JudgedRun[];
+
+beforeAll(async () => {
+  // The file stays, so that `make scores` can show why a run has failed.
+  const directory = new URL("../../../build/recordings", import.meta.url).pathname;
+  const path = join(directory, "slowdown-causes.jsonl.gz");
+  mkdirSync(directory, { recursive: true });
+  const say = (): void => undefined;
+  await recordInjections({ path, machine: "quiet", causes: CAUSES, strengths: ["strong"], runsCount: 1, say });
+  recording = readRecording(path);
+  ({ runs } = judgeRecording(recording));
+}, 30 * 60_000);
+
+test("users feel every cause, and the shop stays in sync", () => {
+  expect(runs.filter(({ isFelt }) => isFelt).map(({ cause }) => cause)).toEqual(CAUSES.map(({ name }) => name));
+  const states = recording.entries.flatMap((entry) =>
+    entry.kind === "round" ? entry.nodes.flatMap(({ guests }) => guests.filter(({ guest }) => guest === "shop")) : [],
+  );
+  expect(new Set(states.map(({ state }) => state))).toEqual(new Set(["protected", "holding"]));
+});
+
+test("most causes are named, and none wrongly", () => {
+  const wrong = runs.filter(({ outcome }) => outcome === "wrong");
+  expect(wrong.map(({ cause, slowdown }) => `${cause}: ${slowdown?.says ?? ""}`)).toEqual([]);
+  expect(scoreRuns(runs).recall).toBeGreaterThanOrEqual(RECALL_MIN);
+});
+
+test("without the guilty layer's figures no other layer is blamed", () => {
+  const blamed = runs.flatMap(({ cause, blamedBlind }) =>
+    blamedBlind === undefined ? [] : [`${cause}: ${blamedBlind.says}`],
+  );
+  expect(blamed).toEqual([]);
+});

@@ -1,0 +1,177 @@
+/**
+ * The twelve causes of slowness by which the attribution is scored. Each is really there: nothing here touches a figure.
+ *
+ * The strengths are chosen for guests under emulation, whose healthy request takes some tens of milliseconds. Users feel the weak one
+ * barely and the strong one clearly, and the shop stays in sync.
+ */
+import { randomUUID } from "node:crypto";
+import { getPriority } from "node:os";
+import { type Layer } from "../../../src/api/monitoring-status.ts";
+import { type FaultyDisk } from "../../lab/faulty-disk.ts";
+import { type Lab } from "../../lab/hosts.ts";
+import { NODE_ADDRESS, orderAct } from "./pairs.ts";
+import { compete, confine } from "./processors.ts";
+import { type Strength } from "./recording.ts";
+import { type Shop, STANDBY_MIB_PER_SECOND } from "./shop.ts";
+
+type Undo = () => Promise<void> | void;
+
+export type Cause = {
+  readonly name: string;
+  readonly expected: Layer | "unknown";
+  /** What `prepare` and `inject` are given. */
+  readonly amounts: Readonly<Record<Strength, number>>;
+  /** Makes the circumstances in which the cause can be felt. They hold in the healthy time too. */
+  readonly prepare?: (shop: Shop, amount: number) => Promise<Undo> | Undo;
+  readonly inject: (shop: Shop, amount: number) => Promise<Undo> | Undo;
+};
+
+/** A narrow link with so much buffer delays packets, and drops none. */
+const BUFFER_MS = 2_000;
+const CLIENT_LINE = { mibPerSecond: 0.5, bufferMs: BUFFER_MS };
+
+export const CAUSES: readonly Cause[] = [
+  {
+    // So many loops of others run on the one processor that the guest's QEMU may use.
+    name: "node-processor",
+    expected: "NodeProcessor",
+    amounts: { weak: 1, middle: 3, strong: 6 },
+    prepare: ({ pids }) => confine(pids.qemu),
+    inject: ({ lab }, loopsCount) => compete(lab, loopsCount),
+  },
+  {
+    // QEMU's control group may use so many processors.
+    name: "own-limit",
+    expected: "ProcessorLimit",
+    amounts: { weak: 0.18, middle: 0.11, strong: 0.06 },
+    inject: ({ group }, cores) => {
+      group.limit(cores);
+      return () => {
+        group.limit(undefined);
+      };
+    },
+  },
+  {
+    // The shop's volume takes so many requests a second, and somebody else wants them all.
+    name: "disk",
+    expected: "Disk",
+    amounts: { weak: 70, middle: 30, strong: 12 },
+    inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.shop, requestsPerSecond),
+  },
+  {
+    // The standby's volume takes so many MiB a second. A standby acknowledges before it writes, so its volume is felt only when
+    // the guest writes more than the volume takes: here a journal.
+    name: "standby-disk",
+    expected: "StandbyDisk",
+    amounts: { weak: 4, middle: 3, strong: 2 },
+    prepare: (shop) => actUntil(shop, "journal", "rest"),
+    inject: async ({ disks }, mibPerSecond) => {
+      await disks.shopStandby.narrow(mibPerSecond);
+      return () => disks.shopStandby.narrow(STANDBY_MIB_PER_SECOND);
+    },
+  },
+  {
+    // An upload with a buffer of so many bytes fills the line from the clients to the node.
+    name: "client-link",
+    expected: "ClientLink",
+    amounts: { weak: 20_000, middle: 50_000, strong: 130_000 },
+    prepare: ({ lab }) => {
+      lab.narrowLink("guest", CLIENT_LINE);
+      return () => {
+        lab.widenLink("guest");
+      };
+    },
+    inject: ({ lab }, bufferBytes) => {
+      const program = new URL("upload.ts", import.meta.url).pathname;
+      const upload = lab.spawn("c", [process.execPath, program, NODE_ADDRESS, String(bufferBytes)], {
+        stdio: "ignore",
+      });
+      return () => void upload.kill("SIGKILL");
+    },
+  },
+  {
+    // The replication links carry so many MiB a second.
+    name: "replication-link",
+    expected: "ReplicationLink",
+    amounts: { weak: 0.65, middle: 0.45, strong: 0.25 },
+    inject: ({ lab }, mibPerSecond) => narrowReplication(lab, mibPerSecond),
+  },
+  {
+    // So many loops of the engine's own priority run on the one processor that the engine may use.
+    name: "engine",
+    expected: "Engine",
+    amounts: { weak: 2, middle: 5, strong: 10 },
+    prepare: ({ pids }) => confine(pids.engine),
+    inject: ({ lab, pids }, loopsCount) => compete(lab, loopsCount, getPriority(pids.engine)),
+  },
+  {
+    // The guest rewrites so many MiB over and over, at its lowest priority, so that requests do not wait for its processor.
+    name: "guest-memory",
+    expected: "GuestMemory",
+    amounts: { weak: 4, middle: 10, strong: 24 },
+    inject: (shop, mibCount) => actUntil(shop, `rewrite ${mibCount}`, "rest"),
+  },
+  {
+    // So many loops in the guest want its one processor.
+    name: "guest-load",
+    expected: "GuestLoad",
+    amounts: { weak: 2, middle: 4, strong: 8 },
+    inject: (shop, loopsCount) => actUntil(shop, `loops ${loopsCount}`, "rest"),
+  },
+  {
+    // As "disk", but it is the volume of the ledger, which the shop asks for each order.
+    name: "dependency",
+    expected: "Dependency",
+    amounts: { weak: 50, middle: 25, strong: 12 },
+    prepare: (shop) => actUntil(shop, `ledger ${shop.ledger.address}`, "ledger"),
+    inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.ledger, requestsPerSecond),
+  },
+  {
+    // The ledger is copied whole and without a limit, over links of so many MiB a second, which is enough for the shop otherwise.
+    // The copy lasts until the links are widened again.
+    name: "resync",
+    expected: "Resync",
+    amounts: { weak: 5, middle: 2.5, strong: 1.2 },
+    prepare: ({ lab }, mibPerSecond) => narrowReplication(lab, mibPerSecond),
+    inject: ({ cluster, ledger }) => {
+      cluster.reassign(ledger.name, { checkpoint: {}, fullResync: randomUUID() });
+      return () => undefined;
+    },
+  },
+  {
+    // The application sleeps for so many milliseconds in each request, which nothing outside of the guest can see.
+    name: "application",
+    expected: "unknown",
+    amounts: { weak: 35, middle: 100, strong: 250 },
+    inject: (shop, ms) => actUntil(shop, `dawdle ${ms * 1_000}`, "dawdle"),
+  },
+];
+
+async function actUntil({ lab, shop }: Shop, act: string, endingAct: string): Promise<Undo> {
+  await orderAct(lab, shop, act);
+  return () => orderAct(lab, shop, endingAct);
+}
+
+/** A limit alone would let the guest's few requests pass at once. Behind a reader that uses it up, each of them waits. */
+async function crowdDisk(lab: Lab, disk: FaultyDisk, requestsPerSecond: number): Promise<Undo> {
+  await disk.slowDown(requestsPerSecond);
+  const reader = lab.spawn("a", ["dd", `if=${disk.path}`, "of=/dev/null", "bs=4096", "iflag=direct"], {
+    stdio: "ignore",
+  });
+  return () => {
+    reader.kill("SIGKILL");
+    return disk.slowDown(0);
+  };
+}
+
+function narrowReplication(lab: Lab, mibPerSecond: number): Undo {
+  const networks = ["replication1", "replication2"] as const;
+  networks.forEach((network) => {
+    lab.narrowLink(network, { mibPerSecond, bufferMs: BUFFER_MS });
+  });
+  return () => {
+    networks.forEach((network) => {
+      lab.widenLink(network);
+    });
+  };
+}

@@ -1,0 +1,43 @@
+/** What both sorts of recording begin with: protected busybox guests on the two hosts, each with its shop open. */
+import { assert } from "../../../src/lib/assert.ts";
+import { type Cluster, createCluster } from "../../lab/cluster.ts";
+import { askGuest } from "../../lab/guest-acts.ts";
+import { waitForGuest } from "../../lab/guest-health.ts";
+import { guestNetworkBits } from "../../lab/guests.ts";
+import { type Lab } from "../../lab/hosts.ts";
+import { type PlacedGuest } from "../../lab/placement.ts";
+import { type RecordedGuest } from "./recording.ts";
+
+export const PATIENCE_MS = 300_000;
+/** Host A, which runs the guests, in the guest network. It stands for the prober on that node. */
+export const NODE_ADDRESS = "10.77.0.1";
+
+/** No injected cause may lead to a takeover. */
+const DETECTION_TIMEOUT_MS = 10_000;
+
+export type MonitoredGuest = RecordedGuest & { readonly placed: PlacedGuest };
+
+/** Has a guest do an act of images/busybox/serve-acts.sh; throws if it does not. */
+export async function orderAct(lab: Lab, guest: PlacedGuest, act: string): Promise<void> {
+  const answer = await askGuest(lab, guest, act, 60_000);
+  assert(answer === "done", `guest ${guest.name} answered "${answer}" to "${act}"`);
+}
+
+export async function startPairs(lab: Lab, guests: readonly MonitoredGuest[]): Promise<Cluster> {
+  lab.run("a", ["ip", "address", "add", `${NODE_ADDRESS}/${guestNetworkBits}`, "dev", "br-guest"]);
+  const cluster = await createCluster(lab, {
+    guests: guests.map(({ placed }) => placed),
+    firstPrimary: "a",
+    failover: { detectionTimeoutMs: DETECTION_TIMEOUT_MS },
+  });
+  guests.forEach(({ mode, name }) => {
+    cluster.setMode(mode, name);
+  });
+  cluster.start();
+  for (const { placed } of guests) {
+    await waitForGuest(placed, PATIENCE_MS);
+    await orderAct(lab, placed, "shop");
+  }
+  await cluster.waitUntilProtected(PATIENCE_MS);
+  return cluster;
+}

@@ -1,0 +1,86 @@
+/** Takes processor time from processes of the lab: by other work on their processor, or by a limit of their own. */
+import { type ChildProcess } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { present } from "../../../src/lib/assert.ts";
+import { type Lab, runCommand } from "../../lab/hosts.ts";
+
+const LOOP = "while :; do :; done";
+/** Works and rests in turns, each for 0.1 to 0.9 s. */
+const BURSTS = `while :; do timeout 0.$((RANDOM % 9 + 1)) sh -c '${LOOP}'; sleep 0.$((RANDOM % 9 + 1)); done`;
+/** Kubernetes' period. */
+const QUOTA_PERIOD_US = 100_000;
+
+/** The processors that this process may use, as taskset takes them: 0-3,6. */
+const readOwnProcessors = (): string =>
+  present(/^Cpus_allowed_list:\s*(\S+)/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1], "a list of processors");
+
+/** The processor on which a confined process meets its competitors. */
+const findContested = (): string => present(readOwnProcessors().split(/[,-]/).at(-1), "a processor");
+
+/** Confines all threads of a process to one processor, until the returned function is called. */
+export function confine(pid: number): () => void {
+  const allow = (processors: string): void => {
+    runCommand(["taskset", "--all-tasks", "--cpu-list", "--pid", processors, String(pid)]);
+  };
+  allow(findContested());
+  return () => {
+    allow(readOwnProcessors());
+  };
+}
+
+/** Starts endless loops on the processor of {@link confine}; `niceness` below 0 makes each weigh more. Returns what ends them. */
+export function compete(lab: Lab, loopsCount: number, niceness = 0): () => void {
+  const command = ["nice", "-n", String(niceness), "taskset", "--cpu-list", findContested(), "sh", "-c", LOOP];
+  const loops = Array.from({ length: loopsCount }, () => startWork(lab, command));
+  return () => {
+    loops.forEach((loop) => loop.kill("SIGKILL"));
+  };
+}
+
+/** Neighbours that want one core on average, anything from none to two at a time. They end with the lab. */
+export function startBusyNeighbours(lab: Lab): void {
+  startWork(lab, ["bash", "-c", BURSTS]);
+  startWork(lab, ["bash", "-c", BURSTS]);
+}
+
+/** A recorder that is killed with -9 must not leave loops that burn until the next lab removes them. */
+const startWork = (lab: Lab, command: readonly string[]): ChildProcess =>
+  lab.spawn("a", ["setpriv", "--pdeathsig", "KILL", ...command], { stdio: "ignore" });
+
+/** A control group below that of this process, with a limit of processor time such as a pod has. */
+export class LimitedGroup {
+  /** The path within the hierarchy. A lab that is told this name removes the group. */
+  readonly name: string;
+  readonly #isVersion1 = existsSync("/sys/fs/cgroup/cpu/cpu.cfs_quota_us");
+  readonly #path: string;
+
+  constructor() {
+    const line = this.#isVersion1 ? /^\d+:(?:[^:\n]*,)?cpu(?:,[^:\n]*)?:(.*)$/m : /^0::(.*)$/m;
+    const own = present(line.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1], "a control group for processors");
+    this.name = join(own, `twinrun-recorder-${process.pid}`);
+    this.#path = join(this.#isVersion1 ? "/sys/fs/cgroup/cpu" : "/sys/fs/cgroup", this.name);
+  }
+
+  /** Makes the group, without a limit, and moves the process into it. */
+  admit(pid: number): void {
+    mkdirSync(this.#path);
+    if (!this.#isVersion1) {
+      // The parent has processes of its own, and version 2 gives a controller to the children of such only if they are threaded.
+      writeFileSync(join(this.#path, "cgroup.type"), "threaded");
+      writeFileSync(join(this.#path, "../cgroup.subtree_control"), "+cpu");
+    }
+    writeFileSync(join(this.#path, "cgroup.procs"), String(pid));
+  }
+
+  /** Allows so many processors; undefined takes the limit away. */
+  limit(cores: number | undefined): void {
+    const quotaUs = cores === undefined ? undefined : Math.round(cores * QUOTA_PERIOD_US);
+    if (this.#isVersion1) {
+      writeFileSync(join(this.#path, "cpu.cfs_period_us"), String(QUOTA_PERIOD_US));
+      writeFileSync(join(this.#path, "cpu.cfs_quota_us"), String(quotaUs ?? -1));
+    } else {
+      writeFileSync(join(this.#path, "cpu.max"), `${quotaUs ?? "max"} ${QUOTA_PERIOD_US}`);
+    }
+  }
+}
