@@ -5,7 +5,8 @@
  * another computer.
  */
 import { z } from "zod";
-import { listByKey, objectName, sequence, shortName, struct, text, textMap, wholeNumber } from "./fields.ts";
+import { listByKey, objectName, sequence, shortName, struct, text, wholeNumber } from "./fields.ts";
+import { noticeLabels } from "./notice-labels.ts";
 import { withRule } from "./structural.ts";
 
 export const PROBES_MAX = 8;
@@ -124,7 +125,7 @@ export const monitoring = struct({
   })
     .optional()
     .describe("How the prober reaches the guest."),
-  notify: textMap(8, 63)
+  notify: noticeLabels
     .optional()
     .describe(
       "Labels for the watchdog's notices about this guest, by which Alertmanager chooses receivers: team: payments.",

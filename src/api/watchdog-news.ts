@@ -4,7 +4,7 @@
  *
  *   { runs: ["orders-5f2c"], runsAlone: [], standsBy: ["web-77ab"], ended: [], isCutOff: false,
  *     peersHeard: ["node-b"], peersSilent: [], isQuorumSilent: false, isLeaving: false, faults: [...] }      an agent
- *   { nodes: [{ name: "node-a", site: "east", isPlanned: true }] }                         the operator
+ *   { nodes: [{ name: "node-a", site: "east", isPlanned: true }], services: {...}, audiences: [...] }       the operator
  */
 import { z } from "zod";
 
@@ -40,6 +40,34 @@ const toldNode = z.object({
   ignoredParts: z.array(text, "a list of parts").max(64, "a list of up to 64 parts").optional(),
 });
 
+/** A tenant's labels for notices. The watchdog uses only those that api/notice-labels.ts allows. */
+const labels = z.record(z.string(), text, "labels").default({});
+
+/** A ProtectedVM whose probe fails or is slow, and that no dependency is to blame for. */
+const toldService = z.object({
+  namespace: name,
+  name,
+  guest: name,
+  isFailing: yesOrNo,
+  probe: text,
+  /** The ProtectedVMs that fail or are slow because of this one, in words. */
+  dependents: text.default(""),
+  labels,
+  /** Twinrun's own sentences: the diagnosis of a slowdown, and what to do. Empty if there are none, or no room for them. */
+  says: text.default(""),
+  remedy: text.default(""),
+});
+
+const toldServices = z.object({
+  troubled: z.array(toldService, "a list of services").max(2_000, "a list of up to 2000 services"),
+  /** NAMESPACE/NAME of those that are not known to be well: they are not measured, or a dependency is to blame. */
+  unclear: z.array(text, "a list of names").max(8_000, "a list of up to 8000 names"),
+  /** For so many entries of the two lists there was no room. */
+  leftOutCount: z.int("a count").min(0, "a count").default(0),
+});
+
+const toldAudience = z.object({ labels, guests: names });
+
 const watchdogNews = z.object(
   {
     /** Guests that run on the node and would survive its loss. */
@@ -60,6 +88,9 @@ const watchdogNews = z.object(
     isLeaving: yesOrNo,
     faults: z.array(toldFault, "a list of faults").max(64, "a list of up to 64 faults").default([]),
     nodes: z.array(toldNode, "a list of nodes").max(2_000, "a list of up to 2000 nodes").optional(),
+    services: toldServices.optional(),
+    /** The guests that have `spec.monitoring.notify`, by their labels. */
+    audiences: z.array(toldAudience, "a list of audiences").max(2_000, "a list of up to 2000 audiences").optional(),
   },
   "an object",
 );
@@ -67,6 +98,9 @@ const watchdogNews = z.object(
 export type WatchdogNews = z.output<typeof watchdogNews>;
 export type ToldFault = WatchdogNews["faults"][number];
 export type ToldNode = NonNullable<WatchdogNews["nodes"]>[number];
+export type ToldService = z.output<typeof toldService>;
+export type ToldServices = z.output<typeof toldServices>;
+export type ToldAudience = z.output<typeof toldAudience>;
 
 /** Returns undefined if the body is not a valid message. */
 export function parseWatchdogNews(body: string): WatchdogNews | undefined {

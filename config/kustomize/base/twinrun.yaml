@@ -739,6 +739,133 @@ data:
               "legendFormat": "{{process}} {{guest}} on {{node}}"
             }
           ]
+        },
+        {
+          "id": 15,
+          "title": "Probes: 99th percentile and objective",
+          "type": "timeseries",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 44,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s"
+            },
+            "overrides": []
+          },
+          "options": {},
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "histogram_quantile(0.99, sum by (namespace, name, probe, le) (rate(twinrun_probe_duration_seconds_bucket{phase=\"total\"}[5m]))) and on (namespace, name) twinrun_protected_vm_running{guest=~\"$guest\"}",
+              "legendFormat": "{{namespace}}/{{name}} {{probe}}"
+            },
+            {
+              "refId": "B",
+              "expr": "max by (namespace, name, probe) (twinrun_probe_objective_seconds) and on (namespace, name) twinrun_protected_vm_running{guest=~\"$guest\"}",
+              "legendFormat": "{{namespace}}/{{name}} {{probe}} objective"
+            }
+          ]
+        },
+        {
+          "id": 16,
+          "title": "Slowdowns: extra time by layer",
+          "type": "timeseries",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 44,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s",
+              "custom": {
+                "fillOpacity": 60,
+                "stacking": {
+                  "mode": "normal"
+                }
+              }
+            },
+            "overrides": []
+          },
+          "options": {},
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max by (namespace, name, probe, layer) (twinrun_slowdown_seconds) and on (namespace, name) twinrun_protected_vm_running{guest=~\"$guest\"}",
+              "legendFormat": "{{namespace}}/{{name}} {{probe}} {{layer}}"
+            }
+          ]
+        },
+        {
+          "id": 17,
+          "title": "Probes: requests that fail",
+          "type": "timeseries",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 52,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "reqps"
+            },
+            "overrides": []
+          },
+          "options": {},
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (namespace, name, probe, code) (rate(twinrun_probe_failures_total[5m])) and on (namespace, name) twinrun_protected_vm_running{guest=~\"$guest\"}",
+              "legendFormat": "{{namespace}}/{{name}} {{probe}} {{code}}"
+            }
+          ]
+        },
+        {
+          "id": 18,
+          "title": "Probes: median of each phase",
+          "type": "timeseries",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 52,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s"
+            },
+            "overrides": []
+          },
+          "options": {},
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "histogram_quantile(0.5, sum by (namespace, name, probe, phase, le) (rate(twinrun_probe_duration_seconds_bucket{phase!=\"total\"}[5m]))) and on (namespace, name) twinrun_protected_vm_running{guest=~\"$guest\"}",
+              "legendFormat": "{{namespace}}/{{name}} {{probe}} {{phase}}"
+            }
+          ]
         }
       ]
     }
@@ -3237,6 +3364,13 @@ spec:
                         type: string
                         maxLength: 63
                       maxProperties: 8
+                      x-kubernetes-validations:
+                        - rule: self.all(key, key.matches('^[a-zA-Z][a-zA-Z0-9_]{0,62}$') && !(key in ['alertname',
+                            'incident', 'severity', 'source', 'site', 'node', 'component', 'part',
+                            'fault', 'guest', 'namespace', 'name']))
+                          message: must have names of up to 63 letters, digits and _ that begin with a letter, and none of
+                            alertname, incident, severity, source, site, node, component, part,
+                            fault, guest, namespace, name
                   description: Probes of the guest's services. When one gets slow, Twinrun says which layer the time
                     is lost in.
               required:

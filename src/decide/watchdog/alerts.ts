@@ -5,7 +5,7 @@
  * ends a day ahead: with the usual few minutes a watchdog that died would report a recovery that is none. Only names, codes, times
  * and the sentences of Twinrun's own catalogues leave, unless `details` says so.
  */
-import { INCIDENT_CODES } from "./troubles.ts";
+import { INCIDENT_CODES } from "./watch-trouble.ts";
 import { type Incident } from "./watch-state.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 

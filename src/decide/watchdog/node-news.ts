@@ -4,6 +4,7 @@ import { NEWS_BYTES_MAX, type ToldFault, type WatchdogNews } from "../../api/wat
 import { type EngineReport } from "../../protocol/assignment.ts";
 import { type FaultRecord } from "../faults/fault-log.ts";
 import { rankHardwareFaults, toFaultRecord } from "../faults/hardware-faults.ts";
+import { countNewsBytes } from "./news-size.ts";
 
 export type TellingGuest = {
   readonly guest: string;
@@ -29,7 +30,7 @@ const HARDWARE_TOLD_MAX = 8;
 export function encodeNodeNews(facts: NodeFacts): string {
   const news = buildNodeNews(facts);
   const text = JSON.stringify(news);
-  if (countBytes(text) <= NEWS_BYTES_MAX) {
+  if (countNewsBytes(text) <= NEWS_BYTES_MAX) {
     return text;
   }
   // If the news is too long, the number of guests matters more than their names.
@@ -39,9 +40,6 @@ export function encodeNodeNews(facts: NodeFacts): string {
   const short = Object.fromEntries(Object.entries(lists).map(([name, guests]) => [name, cutOff(guests, budget)]));
   return JSON.stringify({ ...news, ...short, faults, isCutOff: true });
 }
-
-/** Counts at least as many bytes as the text has in UTF-8. */
-const countBytes = (text: string): number => text.replaceAll(/[^ -~]/g, "???").length;
 
 function buildNodeNews({ guests, peers, isLeaving, hardwareFaults = [] }: NodeFacts): WatchdogNews {
   const named = guests.filter(({ guest }) => NODE_NAME.test(guest));

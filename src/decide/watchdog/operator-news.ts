@@ -1,14 +1,18 @@
-/** What the operator tells the watchdog: which nodes there are, in which site, on which somebody works, and their problems. */
-import { type ToldNode } from "../../api/watchdog-news.ts";
+/** What the operator tells the watchdog: the nodes with their sites, planned work and problems, and the guests' services. */
+import { NEWS_BYTES_MAX, type ToldNode } from "../../api/watchdog-news.ts";
 import { type ClusterNode, type Pod } from "../cluster/cluster-objects.ts";
 import { findMaintenance } from "../cluster/maintenance.ts";
 import { listNodeFaults, readIgnoredParts } from "../cluster/node-problems.ts";
 import { type PairLike } from "../cluster/pair-brief.ts";
 import { findSite, type Sites } from "../cluster/placement-rule.ts";
 import { rankHardwareFaults } from "../faults/hardware-faults.ts";
+import { countNewsBytes, NewsRoom } from "./news-size.ts";
 import { tellHardwareFault } from "./node-news.ts";
+import { buildServiceNews, listAudiences, type MonitoredVm } from "./service-news.ts";
 
 const PROBLEMS_TOLD_MAX = 8;
+/** The names and brackets around services and audiences take less than this. */
+const FRAME_BYTES = 100;
 
 export type OperatorNewsFacts = {
   readonly nodes: readonly ClusterNode[];
@@ -16,10 +20,11 @@ export type OperatorNewsFacts = {
   readonly agents: readonly Pod[];
   readonly pairs: readonly PairLike[];
   readonly sitePairs: readonly { readonly spec: { readonly sites: Sites } }[];
+  readonly protectedVms?: readonly MonitoredVm[];
 };
 
 /** Returns JSON. A node that Kubernetes has removed stays listed while a guest has a side there, so that it counts as lost. */
-export function encodeOperatorNews({ nodes, agents, pairs, sitePairs }: OperatorNewsFacts): string {
+export function encodeOperatorNews({ nodes, agents, pairs, sitePairs, protectedVms = [] }: OperatorNewsFacts): string {
   const withAgent = agents.flatMap(({ spec }) => spec?.nodeName ?? []);
   const withSide = pairs.flatMap(({ spec }) => spec?.sides ?? []).map(({ node }) => node);
   const told = [...new Set([...withAgent, ...withSide])].sort().map((name): ToldNode => {
@@ -32,5 +37,8 @@ export function encodeOperatorNews({ nodes, agents, pairs, sitePairs }: Operator
   const names = new Set(told.map(({ name }) => name));
   const problems = nodes.filter(({ metadata }) => names.has(metadata.name)).flatMap((node) => listNodeFaults(node));
   const faults = rankHardwareFaults(problems).slice(0, PROBLEMS_TOLD_MAX).map(tellHardwareFault);
-  return JSON.stringify({ nodes: told, ...(faults.length === 0 ? {} : { faults }) });
+  const ofNodes = { nodes: told, ...(faults.length === 0 ? {} : { faults }) };
+  const room = new NewsRoom(NEWS_BYTES_MAX - FRAME_BYTES - countNewsBytes(JSON.stringify(ofNodes)));
+  const services = room.fitServices(buildServiceNews(protectedVms, pairs));
+  return JSON.stringify({ ...ofNodes, services, audiences: room.fitAudiences(listAudiences(protectedVms)) });
 }

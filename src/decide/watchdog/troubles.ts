@@ -14,12 +14,15 @@
  * | guests find no quorum that answers                        | FailoverFrozen   | critical after 1 min                          |
  * | a part of a server predicts a failure, or needs a person  | HardwareFailing, HardwareDegraded | critical, warning            |
  * | another fault is open                                     | ComponentFailed  | warning                                       |
+ * | a probe fails, or is slow (service-troubles.ts)           | ServiceFailing, ServiceSlow | critical, warning; after 1 min     |
  */
 import { type ToldFault, type WatchdogNews } from "../../api/watchdog-news.ts";
 import { present } from "../../lib/assert.ts";
 import { FAULTS } from "../faults/fault-catalogue.ts";
 import { findPartOf, isIgnoredPart, isPredictingCode, sayOutlook, sayPart } from "../faults/hardware-faults.ts";
 import { countGuests, sayDone, sayUsers, traceGuests, unite, writeNames } from "./guest-lines.ts";
+import { findAudience, judgeServices, sayServiceLines } from "./service-troubles.ts";
+import { type Judgement, type Notice, type WatchTrouble } from "./watch-trouble.ts";
 import {
   isAloneSilent,
   isHeard,
@@ -30,46 +33,6 @@ import {
   type WatchSource,
 } from "./watched-nodes.ts";
 
-export const INCIDENT_CODES = [
-  "NodeLost",
-  "NodeUnseen",
-  "SiteSilent",
-  "SiteUnseen",
-  "EverythingSilent",
-  "OperatorSilent",
-  "MonitoringSilent",
-  "GuestDown",
-  "FailoverFrozen",
-  "ComponentFailed",
-  "HardwareFailing",
-  "HardwareDegraded",
-] as const;
-export type IncidentCode = (typeof INCIDENT_CODES)[number];
-export type Severity = "warning" | "critical";
-
-/** Sentences for people; see the catalogue of faults for the words. */
-export type Notice = {
-  /** Whether users are affected. */
-  readonly users: string;
-  readonly failed: string;
-  readonly done: string;
-  readonly remedy: string;
-  /** Free text of agents, which may name paths and addresses. */
-  readonly details: readonly string[];
-};
-
-export type WatchTrouble = {
-  /** Such as `node/node-a`; there is at most one trouble of a subject. */
-  readonly subject: string;
-  readonly code: IncidentCode;
-  readonly severity: Severity;
-  readonly labels: Readonly<Record<string, string>>;
-  readonly sinceMs: number;
-  /** How long the trouble has to last before it is an incident. */
-  readonly waitMs: number;
-  readonly notice: Notice;
-};
-
 export type Watched = {
   readonly sources: readonly WatchSource[];
   readonly sites: WatchedSites | undefined;
@@ -79,14 +42,6 @@ export type Watched = {
   /** When the service outside answered last; undefined where there is none. */
   readonly outsideAnsweredAtMs: number | undefined;
   readonly nowMs: number;
-};
-
-export type Judgement = {
-  readonly troubles: readonly WatchTrouble[];
-  /** Whether nothing can be said of this subject now: an incident of it is neither over nor anew. */
-  readonly isUnclear: (subject: string) => boolean;
-  /** Nobody is heard, and whether it is we who are cut off is not known yet. */
-  readonly asksOutside: boolean;
 };
 
 /** The first message already says what was done: a takeover takes less than a second. */
@@ -109,18 +64,22 @@ export function judge(watched: Watched): Judgement {
   const silentSites = listSilentSites(nodes);
   const single = silent.filter(({ site }) => !silentSites.includes(site));
   const undecided = new Set(single.filter((node) => !isAloneSilent(node, nodes)).map(({ name }) => name));
+  const stopped = listStopped(watched, nodes);
+  const told = isOperatorHeard ? operator.news : undefined;
+  const services = judgeServices({ operator: told, nodes, stopped, nowMs });
   const troubles = [
-    ...silentSites.map((site) => judgeSite(site, nodes)),
-    ...single.filter(({ name }) => !undecided.has(name)).map((node) => judgeNode(node, nodes)),
+    ...silentSites.map((site) => judgeSite(site, nodes, told)),
+    ...single.filter(({ name }) => !undecided.has(name)).map((node) => judgeNode(node, nodes, told)),
     ...judgeParts(watched),
-    ...listStopped(watched, nodes).map((guest) => sayGuestDown(guest, nowMs)),
+    ...stopped.map((guest) => sayGuestDown(guest, findAudience(operator?.news, guest), nowMs)),
     ...judgeQuorum(here, nowMs),
     ...judgeFaults(here, nodes, nowMs),
     ...judgeHardware(nodes, operator?.news, nowMs),
+    ...services.troubles,
   ];
   const inSilentSites = nodes.filter(({ site }) => silentSites.includes(site)).map(({ name }) => name);
   const unclear = new Set([...undecided, ...inSilentSites].map((name) => `node/${name}`));
-  return { troubles, isUnclear: (subject) => unclear.has(subject), asksOutside: false };
+  return { troubles, isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject), asksOutside: false };
 }
 
 /** Nobody is heard at all. Then it is we who are cut off, unless somebody else answers. */
@@ -161,7 +120,7 @@ function listSilentSites(nodes: readonly WatchedNode[]): readonly string[] {
   });
 }
 
-function judgeSite(site: string, nodes: readonly WatchedNode[]): WatchTrouble {
+function judgeSite(site: string, nodes: readonly WatchedNode[], operator: WatchdogNews | undefined): WatchTrouble {
   const own = nodes.filter((node) => node.site === site);
   const seen = own.filter(({ isHeardByPeers }) => isHeardByPeers);
   const shared = {
@@ -177,7 +136,7 @@ function judgeSite(site: string, nodes: readonly WatchedNode[]): WatchTrouble {
   const notice: Notice = {
     users: sayUsers(guests),
     failed: `Site ${site} is silent: nothing is heard of ${writeNames(own.map(({ name }) => name))}`,
-    done: sayDone(guests),
+    done: sayDone(guests) + sayServiceLines(operator, guests),
     remedy: "see to the site's power and to its lines; do not start its guests by hand while the site may come back",
     details: [],
   };
@@ -192,7 +151,7 @@ const sayUnseen = (what: string): Notice => ({
   details: [],
 });
 
-function judgeNode(node: WatchedNode, nodes: readonly WatchedNode[]): WatchTrouble {
+function judgeNode(node: WatchedNode, nodes: readonly WatchedNode[], operator: WatchdogNews | undefined): WatchTrouble {
   const { name, site, silentFromMs: sinceMs } = node;
   const labels = site === "" ? { node: name } : { node: name, site };
   const shared = { subject: `node/${name}`, labels, sinceMs, waitMs: SPEAK_AFTER_MS };
@@ -205,7 +164,7 @@ function judgeNode(node: WatchedNode, nodes: readonly WatchedNode[]): WatchTroub
   const notice: Notice = {
     users: sayUsers(guests),
     failed: `${name} is lost: nothing is heard of it`,
-    done: sayDone(guests),
+    done: sayDone(guests) + sayServiceLines(operator, guests),
     remedy: (said.some(({ code }) => code === "AgentSilent") ? FAULTS.AgentSilent : FAULTS.HostSilent).remedy,
     details: unite(said.map(({ message }) => message)),
   };
@@ -254,11 +213,11 @@ function listStopped({ everRan }: Watched, nodes: readonly WatchedNode[]): reado
   return waiting.filter((guest) => everRan.has(guest) && !elsewhere.has(guest));
 }
 
-const sayGuestDown = (guest: string, nowMs: number): WatchTrouble => ({
+const sayGuestDown = (guest: string, audience: WatchTrouble["labels"], nowMs: number): WatchTrouble => ({
   subject: `guest/${guest}`,
   code: "GuestDown",
   severity: "critical",
-  labels: { guest },
+  labels: { ...audience, guest },
   sinceMs: nowMs,
   waitMs: GUEST_WAIT_MS,
   notice: {

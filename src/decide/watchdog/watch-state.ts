@@ -11,7 +11,8 @@
  */
 import { type WatchdogNews } from "../../api/watchdog-news.ts";
 import { unite } from "./guest-lines.ts";
-import { type Judgement, judge, type WatchTrouble } from "./troubles.ts";
+import { judge } from "./troubles.ts";
+import { type Judgement, type WatchTrouble } from "./watch-trouble.ts";
 import { listExpected, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
 
 export type Incident = Omit<WatchTrouble, "sinceMs" | "waitMs"> & {

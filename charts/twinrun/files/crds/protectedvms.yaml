@@ -794,6 +794,13 @@ spec:
                         type: string
                         maxLength: 63
                       maxProperties: 8
+                      x-kubernetes-validations:
+                        - rule: self.all(key, key.matches('^[a-zA-Z][a-zA-Z0-9_]{0,62}$') && !(key in ['alertname',
+                            'incident', 'severity', 'source', 'site', 'node', 'component', 'part',
+                            'fault', 'guest', 'namespace', 'name']))
+                          message: must have names of up to 63 letters, digits and _ that begin with a letter, and none of
+                            alertname, incident, severity, source, site, node, component, part,
+                            fault, guest, namespace, name
                   description: Probes of the guest's services. When one gets slow, Twinrun says which layer the time
                     is lost in.
               required:

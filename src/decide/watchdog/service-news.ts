@@ -1,0 +1,170 @@
+/** What the operator tells the watchdog of the guests' services: which are slow or fail, and who is to be notified of a guest. */
+import { type MonitoringSpec } from "../../api/monitoring.ts";
+import { type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import { keepNoticeLabels } from "../../api/notice-labels.ts";
+import { type ProtectedVmStatus } from "../../api/protected-vm.ts";
+import { type ToldAudience, type ToldService, type ToldServices } from "../../api/watchdog-news.ts";
+import { listLatest, type PairLike } from "../cluster/pair-brief.ts";
+import { writeNames } from "./guest-lines.ts";
+
+export type MonitoredVm = {
+  readonly metadata: { readonly namespace?: string | undefined; readonly name: string };
+  readonly spec: { readonly monitoring?: MonitoringSpec | undefined };
+  readonly status?: ProtectedVmStatus | undefined;
+};
+
+/** A guest that is meant to run. `Slowed`: it has a slowdown, and still meets its objectives. */
+type ServingGuest = {
+  readonly namespace: string;
+  readonly name: string;
+  readonly guest: string;
+  readonly state: ProbeStatus["state"] | "Slowed" | "Down";
+  readonly probe: ProbeStatus | undefined;
+  /** The slowdown that lasts. */
+  readonly slowdown: Slowdown | undefined;
+  readonly spec: MonitoringSpec;
+};
+
+type Guests = ReadonlyMap<string, ServingGuest>;
+
+const keyOf = ({ namespace, name }: Pick<ServingGuest, "namespace" | "name">): string => `${namespace}/${name}`;
+const isTroubled = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
+
+/** The whole news, the most urgent first. */
+export function buildServiceNews(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ToldServices {
+  const ended = new Set(
+    pairs.filter((pair) => listLatest(pair).some(({ role }) => role === "ended")).map(({ metadata }) => metadata.name),
+  );
+  const all = protectedVms.flatMap((protectedVm) => readServing(protectedVm, ended) ?? []);
+  const guests = new Map(
+    all.sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1)).map((each) => [keyOf(each), each]),
+  );
+  const byRoot = Map.groupBy(all.filter(isTroubled), (guest) => findRoot(guest, guests));
+  const troubled = [...byRoot].flatMap(([root, own]) => (root.state === "Down" ? [] : [tellService(root, own)]));
+  const told = new Set(troubled.map(keyOf));
+  const isOpen = (guest: ServingGuest): boolean => isTroubled(guest) || ["Unknown", "Down"].includes(guest.state);
+  const unclear = all.filter((guest) => hasProbes(guest) && isOpen(guest) && !told.has(keyOf(guest))).map(keyOf);
+  return { troubled: takeTurns(troubled), unclear, leftOutCount: 0 };
+}
+
+/** Guests with the same labels share an entry, so that hundreds of guests fit into one message. */
+export function listAudiences(protectedVms: readonly MonitoredVm[]): ToldAudience[] {
+  const labelled = protectedVms.flatMap(({ spec, status }) => {
+    const labels = keepNoticeLabels(spec.monitoring?.notify);
+    return status?.guest === undefined || Object.keys(labels).length === 0 ? [] : [{ labels, guest: status.guest }];
+  });
+  return [...Map.groupBy(labelled, ({ labels }) => JSON.stringify(labels)).values()]
+    .map((same) => ({ labels: same[0]?.labels ?? {}, guests: same.map(({ guest }) => guest).sort() }))
+    .sort((one, other) => JSON.stringify(one.labels).length - JSON.stringify(other.labels).length);
+}
+
+const hasProbes = ({ spec }: ServingGuest): boolean => (spec.probes ?? []).length > 0;
+
+/** Undefined for a guest that was never started, has shut itself down, or is being deleted. */
+function readServing(protectedVm: MonitoredVm, ended: ReadonlySet<string>): ServingGuest | undefined {
+  const { metadata, spec, status = {} } = protectedVm;
+  const { guest, term, primary } = status;
+  const reason = findReadyReason(status);
+  if (
+    guest === undefined ||
+    term === undefined ||
+    reason === "Deleting" ||
+    (primary === undefined && ended.has(guest))
+  ) {
+    return undefined;
+  }
+  const { monitoring = {} } = spec;
+  const findings = readFindings(monitoring, status);
+  const state = primary === undefined || reason === "NotRunning" ? "Down" : findings.state;
+  return { ...findings, namespace: metadata.namespace ?? "", name: metadata.name, guest, spec: monitoring, state };
+}
+
+const findReadyReason = ({ conditions }: ProtectedVmStatus): string | undefined =>
+  conditions?.find(({ type }) => type === "Ready")?.reason;
+
+/** The worst probe decides, as for the condition ObjectiveMet. */
+function readFindings(
+  { probes: wanted = [] }: MonitoringSpec,
+  { monitoring }: ProtectedVmStatus,
+): Pick<ServingGuest, "state" | "probe" | "slowdown"> {
+  const probes = monitoring?.probes.filter(({ name }) => wanted.some((each) => each.name === name)) ?? [];
+  const [probe] = ["Failing", "Slow", "Unknown", "Met"].flatMap((state) =>
+    probes.filter((each) => each.state === state),
+  );
+  const slowdown = monitoring?.slowdown?.until === undefined ? monitoring?.slowdown : undefined;
+  const { state = "Unknown" } = probe ?? {};
+  return { state: state === "Met" && slowdown !== undefined ? "Slowed" : state, probe, slowdown };
+}
+
+/** Follows the blame along `dependsOn`. Guests that blame one another in a circle all come to the first of them by name. */
+function findRoot(guest: ServingGuest, guests: Guests): ServingGuest {
+  const path = [guest];
+  for (let next = findBlamed(guest, guests); next !== undefined; next = findBlamed(next, guests)) {
+    if (path.includes(next)) {
+      return path.slice(path.indexOf(next)).reduce((first, each) => (each.name < first.name ? each : first));
+    }
+    path.push(next);
+  }
+  return path.at(-1) ?? guest;
+}
+
+/** A failure is put down to a dependency that fails or is down, and a slowdown to one only if the diagnosis says so. */
+function findBlamed({ namespace, spec, state, slowdown }: ServingGuest, guests: Guests): ServingGuest | undefined {
+  const dependencies = (spec.dependsOn ?? []).flatMap(
+    ({ protectedVm: name = "" }) => guests.get(keyOf({ namespace, name })) ?? [],
+  );
+  if (state === "Failing") {
+    return dependencies.find((each) => each.state === "Failing" || each.state === "Down");
+  }
+  const name = state === "Down" ? undefined : nameSlowDependency(slowdown);
+  return dependencies.find((each) => each.name === name && !["Met", "Unknown"].includes(each.state));
+}
+
+/** The subject of the share begins with the dependency, as in `ledger -> db: volume db-data on node-a`. */
+function nameSlowDependency(slowdown: Slowdown | undefined): string | undefined {
+  const share = slowdown?.shares.find(({ layer }) => layer === "Dependency");
+  return slowdown?.causes[0] === "Dependency" ? share?.subject?.split(/ -> |: /)[0] : undefined;
+}
+
+function tellService(root: ServingGuest, own: readonly ServingGuest[]): ToldService {
+  const { namespace, name, guest, state, spec } = root;
+  const dependents = own.filter((each) => each !== root).map((each) => each.name);
+  const { probe, says, remedy } = state === "Failing" ? tellFailure(root.probe) : tellSlowdown(root);
+  return {
+    namespace,
+    name,
+    guest,
+    isFailing: state === "Failing",
+    probe,
+    dependents: writeNames(dependents).slice(0, 512),
+    labels: keepNoticeLabels(spec.notify),
+    says: says.slice(0, 1_024),
+    remedy: remedy.slice(0, 1_024),
+  };
+}
+
+type Sentences = Pick<ToldService, "probe" | "says" | "remedy">;
+
+/** The trouble of a probe that fails is a sentence of the prober, which repeats nothing of the guest's answer but its code. */
+const tellFailure = (probe: ProbeStatus | undefined): Sentences => ({
+  probe: probe?.name ?? "",
+  says: "",
+  remedy: probe?.trouble ?? "",
+});
+
+function tellSlowdown({ slowdown, probe }: ServingGuest): Sentences {
+  if (slowdown === undefined) {
+    return { probe: probe?.name ?? "", says: "", remedy: "" };
+  }
+  const remedy = [slowdown.remedy?.says, slowdown.remedy?.command].filter((part) => part !== undefined).join(" ");
+  return { probe: slowdown.probe, says: slowdown.says, remedy };
+}
+
+/** Namespaces take turns, so that the many troubles of one tenant do not push those of another out of the message. */
+function takeTurns(services: readonly ToldService[]): ToldService[] {
+  const urgent = services.toSorted((one, other) => Number(other.isFailing) - Number(one.isFailing));
+  return [...Map.groupBy(urgent, ({ namespace }) => namespace).values()]
+    .flatMap((own) => own.map((service, turn) => ({ service, turn })))
+    .sort((one, other) => one.turn - other.turn)
+    .map(({ service }) => service);
+}
