@@ -440,8 +440,107 @@ const ofOneCases = ofOne.map(({ alert, series, labels, says }): AlertCase => {
   return { when: alert, series, atMinute: isOfLater ? 14 : 11, fires: { [alert]: [{ labels, summary: says }] } };
 });
 
+const ofProbe = (name: string, metric: string, labels: Labels = {}): string =>
+  ofOperator(metric, { namespace: "shop", name, probe: "web", ...labels });
+const inState = (state: string, names: readonly string[] = [guest]): Series =>
+  Object.fromEntries(names.map((name) => [ofProbe(name, "twinrun_probe_state", { state }), begins]));
+const slowDisk: Series = {
+  ...inState("Slow"),
+  [ofProbe(guest, "twinrun_probe_latency_seconds")]: "0.094x9 0.3x12 0.354x37",
+  [ofProbe(guest, "twinrun_probe_healthy_latency_seconds")]: "0.094x60",
+  [ofProbe(guest, "twinrun_slowdown_seconds", { layer: "Disk" })]: "_x10 0.218x50",
+  [ofProbe(guest, "twinrun_slowdown_seconds", { layer: "Unexplained" })]: "_x10 0.042x50",
+};
+const diskCause = ofProbe(guest, "twinrun_slowdown_cause", { layer: "Disk", subject: "volume data on node-a" });
+const saySlow = (summary: string): AlertCase["fires"] => ({
+  TwinrunServiceSlow: [{ labels: { namespace: "shop", name: guest }, summary: `shop/guest-3 is slow${summary}` }],
+});
+const slowedByDisk = saySlow(": 354ms instead of 94ms. 218ms of it are due to volume data on node-a.");
+const allTroubled = { ...inState("Slow", guests.slice(0, 5)), ...inState("Failing", guests.slice(5)) };
+
+const ofServices: readonly AlertCase[] = [
+  {
+    when: "a slowdown stays one alert while its figures change and its cause is found",
+    series: { ...slowDisk, [diskCause]: "_x22 1x38" },
+    atMinute: 12,
+    fires: slowedByDisk,
+  },
+  {
+    when: "a slowdown has no known cause",
+    series: slowDisk,
+    atMinute: 12,
+    fires: saySlow(": 354ms instead of 94ms. The cause is unknown."),
+  },
+  {
+    when: "a slowdown outlasts the operator's leader",
+    series: { [ofProbe(guest, "twinrun_probe_state", { state: "Slow" })]: "0x9 1x12 stale 1x20" },
+    atMinute: 12,
+    fires: saySlow(". The cause is unknown."),
+  },
+  {
+    when: "a guest is slowed by one that is slow itself",
+    series: {
+      ...slowDisk,
+      [diskCause]: "_x10 1x50",
+      ...inState("Slow", ["guest-4"]),
+      [ofProbe("guest-4", "twinrun_slowdown_cause", { layer: "Dependency", subject: `${guest}: volume data` })]: begins,
+      [ofOperator("twinrun_dependency_state", {
+        namespace: "shop",
+        name: "guest-4",
+        kind: "ProtectedVM",
+        dependency: guest,
+        state: "Slow",
+      })]: begins,
+    },
+    atMinute: 12,
+    fires: slowedByDisk,
+  },
+  {
+    when: "one probe fails and another is slow",
+    series: { ...inState("Slow"), [ofProbe(guest, "twinrun_probe_state", { probe: "db", state: "Failing" })]: begins },
+    atMinute: 12,
+    fires: {
+      TwinrunServiceFailing: [
+        {
+          labels: { namespace: "shop", name: guest },
+          summary: "shop/guest-3 runs, but answers wrongly or not at all. Probe db fails.",
+        },
+      ],
+    },
+  },
+  {
+    when: "services suffer from a lost node, after their guests went on at the other one",
+    series: {
+      ...silence("node-a"),
+      ...takenOver,
+      ...ofKubernetes("node-a", "NotReady"),
+      ...join(
+        guests.map((each) => ({ [running(each)]: vanishes, [running(each).replace("node-a", "node-b")]: "_x10 1x50" })),
+      ),
+      ...allTroubled,
+    },
+    atMinute: 12,
+    fires: { TwinrunNodeLost: [lost("node-a")] },
+  },
+  {
+    when: "services suffer from maintenance",
+    series: { ...ofKubernetes("node-a", "InMaintenance"), ...allTroubled },
+    atMinute: 12,
+    fires: {},
+  },
+  {
+    when: "the probes of guests that are down fail",
+    series: { ...isDown, ...allTroubled },
+    atMinute: 12,
+    fires: { TwinrunGuestNotRunning: stopped },
+  },
+];
+
 test("each alert fires for the node that it is about, and no other does", () => {
-  const cases = [...ofNodes, ...ofOneCases].map((each) => ({ ...each, series: { ...calm, ...each.series } }));
+  const cases = [...ofNodes, ...ofOneCases, ...ofServices].map((each) => ({
+    ...each,
+    series: { ...calm, ...each.series },
+  }));
   expect(judgeAlerts(cases)).toBe("");
   const tried = new Set(cases.flatMap(({ fires }) => Object.keys(fires)));
   expect(readRules().flatMap(({ alert }) => (tried.has(alert) ? [] : [alert]))).toEqual([]);

@@ -28,19 +28,21 @@ describe("the files of the chart", () => {
 
   test("alerts and dashboard name metrics that there are, and every alert has its section in README.md", () => {
     const known = new Set(
-      ["agent/agent", "operator/operator", "vault/vault", "watchdog/watchdog"].flatMap((name) =>
-        [...readFileSync(join(root, `src/${name}-metrics.ts`), "utf8").matchAll(/"(twinrun_[a-z_]+)"/g)].map(
-          (match) => match[1],
-        ),
+      ["agent/agent", "operator/operator", "operator/monitoring/probe", "vault/vault", "watchdog/watchdog"].flatMap(
+        (name) =>
+          [...readFileSync(join(root, `src/${name}-metrics.ts`), "utf8").matchAll(/"(twinrun_[a-z_]+)"/g)].map(
+            (match) => match[1],
+          ),
       ),
     );
     const alerts = parse(readFileSync(join(chartPath, "files/alerts.yaml"), "utf8")) as {
       readonly alert: string;
       readonly expr: string;
+      readonly summary: string;
     }[];
     const dashboard = readFileSync(join(chartPath, "files/dashboard.json"), "utf8");
-    const text = [dashboard, ...alerts.map(({ expr }) => expr)].join("\n");
-    const named = [...text.matchAll(/twinrun_[a-z_]+/g)].map(([name]) => name);
+    const text = [dashboard, ...alerts.flatMap(({ expr, summary }) => [expr, summary])].join("\n");
+    const named = [...text.matchAll(/twinrun_[a-z_]+/g)].map(([name]) => name.replace(/(?<=_seconds)_bucket$/, ""));
     expect(named.length).toBeGreaterThan(20);
     expect(named.filter((name) => !known.has(name))).toEqual([]);
     const readme = readFileSync(join(chartPath, "README.md"), "utf8");

@@ -41,6 +41,41 @@
   for: 0m
   severity: warning
   summary: "Guest {{ $labels.guest }} changes more than its share of the links of {{ $labels.node }} carries, and is slowed down."
+# The next two look back a minute, so that a new leader of the operator does not resolve them. Their figures are queried for the
+# summary and are no labels: an alert stays the same one while its latency or its cause changes.
+- alert: TwinrunServiceSlow
+  expr: >-
+    max by (namespace, name) (max_over_time(twinrun_probe_state{state="Slow"}[1m])) == 1
+    and on (namespace, name) (twinrun_protected_vm_running == 1
+    unless on (guest) twinrun_component_state{component=~"host|agent",state="OutOfService"} == 1
+    unless on (node) twinrun_node_sides{state=~"NotReady|InMaintenance"} > 0)
+    unless on (namespace, name) twinrun_probe_state{state="Failing"} == 1
+    unless on (namespace, name) (twinrun_dependency_state{kind="ProtectedVM",state=~"Slow|Failing"} == 1
+    and on (namespace, name, dependency)
+    label_replace(twinrun_slowdown_cause{layer="Dependency"}, "dependency", "$1", "subject", "([^ :]+).*"))
+  for: 5m
+  severity: warning
+  summary: >-
+    {{ $of := printf "{namespace=%q,name=%q}" $labels.namespace $labels.name -}}
+    {{ $labels.namespace }}/{{ $labels.name }} is slow
+    {{- with printf "twinrun_probe_latency_seconds%s and on (probe) twinrun_slowdown_seconds%s" $of $of | query }}:
+    {{ first . | value | humanizeDuration }}
+    {{- with printf "twinrun_probe_healthy_latency_seconds%s and on (probe) twinrun_slowdown_seconds%s" $of $of | query }}
+    instead of {{ first . | value | humanizeDuration }}{{ end }}{{ end }}.
+    {{- range printf "sort_desc(twinrun_slowdown_cause%s * ignoring (subject) group_left twinrun_slowdown_seconds%s)" $of $of | query }}
+    {{ .Value | humanizeDuration }} of it are due to {{ .Labels.subject }}.{{ else }} The cause is unknown.{{ end }}
+- alert: TwinrunServiceFailing
+  expr: >-
+    max by (namespace, name) (max_over_time(twinrun_probe_state{state="Failing"}[1m])) == 1
+    and on (namespace, name) (twinrun_protected_vm_running == 1
+    unless on (guest) twinrun_component_state{component=~"host|agent",state="OutOfService"} == 1
+    unless on (node) twinrun_node_sides{state=~"NotReady|InMaintenance"} > 0)
+  for: 3m
+  severity: critical
+  summary: >-
+    {{ $labels.namespace }}/{{ $labels.name }} runs, but answers wrongly or not at all.
+    {{- range printf "twinrun_probe_state{namespace=%q,name=%q,state='Failing'} == 1" $labels.namespace $labels.name | query | sortByLabel "probe" }}
+    Probe {{ .Labels.probe }} fails.{{ end }}
 - alert: TwinrunDiskFailed
   expr: max by (guest, node) (twinrun_guest_condition{type="DisksHealthy",status="False"}) == 1
   for: 1m
