@@ -341,6 +341,14 @@ monitoring:
   dashboard: true
   # The document that has a section for each alert; the heading is the name of the alert.
   runbookUrl: https://github.com/twinrun/twinrun/blob/main/charts/twinrun/README.md
+  # Sends the figures of probes under OpenTelemetry's names; see docs/monitoring-metrics.md.
+  otlp:
+    # A receiver of OTLP/HTTP, such as http://collector.monitoring:4318. Empty: nothing is sent.
+    endpoint: ""
+    # A Secret in the namespace of the release. Each of its entries is sent as a header, such as Authorization.
+    headersSecret: ""
+    # A Secret with the entry ca.crt, the authority of the receiver's certificate. Empty: the public authorities.
+    caSecret: ""
 
 # Before the chart is removed, a Job refuses the removal while there is a ProtectedVM.
 uninstallGuard:

@@ -13,6 +13,7 @@ import { Failure } from "../lib/failure.ts";
 import { mayReadFigures, TlsCredentials } from "../net/tls.ts";
 import { WatchdogTeller } from "../net/watchdog-teller.ts";
 import { openOwnCertificate } from "../operator/certificates/own-certificate.ts";
+import { OtlpExporter } from "../operator/monitoring/otlp-exporter.ts";
 import { PeerClients } from "../operator/monitoring/peer-clients.ts";
 import { OperatorEndpoint } from "../operator/operator-endpoint.ts";
 import { openFailPoints } from "../operator/operator-fail-points.ts";
@@ -112,6 +113,7 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
   });
   const { streams, probing } = flags;
   const hasWatchdog = flags.watchdogs.length > 0;
+  const otlp = flags.otlp && new OtlpExporter({ target: flags.otlp, identity, log });
   const operator = new Operator({
     cluster,
     settings,
@@ -122,6 +124,7 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
       settings: probing,
       peers: new PeerClients({ openCredentials, agentPort: probing.agentPort }),
     },
+    otlp,
     quorumRecords,
     recoveries,
     identity,
@@ -140,6 +143,7 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
   const end = await operator.run(stopping.signal);
   stopping.abort();
   telling.stop();
+  otlp?.close();
   await Promise.all([endpoint.close(), serving]);
   cluster.close();
   return end === "stopped" ? 0 : 1;

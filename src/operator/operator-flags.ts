@@ -6,7 +6,9 @@ import { type HookMode, type OperatorSettings } from "../decide/guest/plan-vocab
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseHostPort } from "../lib/host-port.ts";
+import { type WebTarget } from "../net/web-request.ts";
 import { LOG_LEVELS, type LogLevel } from "../telemetry/log.ts";
+import { OTLP_FLAGS_USAGE, OTLP_OPTIONS, parseOtlpFlags } from "./monitoring/otlp-flags.ts";
 import { type Address } from "./operator-endpoint.ts";
 import { parseVaultFlags, VAULT_OPTIONS, VAULT_FLAGS_USAGE, type VaultFlags } from "./recovery/vault-flags.ts";
 
@@ -28,6 +30,8 @@ export type OperatorFlags = {
   readonly tls: { readonly certPath: string; readonly keyPath: string; readonly caPath: string } | undefined;
   readonly logLevel: LogLevel;
   readonly vault: VaultFlags | undefined;
+  /** Where the probes' figures go by OTLP. */
+  readonly otlp: WebTarget | undefined;
   /** Undefined where no guest is to be probed. */
   readonly probing: ProberSettings | undefined;
 };
@@ -42,6 +46,7 @@ export const OPERATOR_USAGE = `usage: node src/main/operator.ts --namespace NAME
     [--authority ${AUTHORITIES.join("|")}] [--renew-launchers ${YES_OR_NO.join("|")}] [--quorum-service NAME] [--quorum HOST:PORT]...
     [--watchdog HOST:PORT]... [--hardware-policy ${HARDWARE_POLICIES.join("|")}]
     ${VAULT_FLAGS_USAGE}
+    ${OTLP_FLAGS_USAGE}
     [--health HOST:PORT] [--streams HOST:PORT]
     [--metrics HOST:PORT [--cert FILE --key FILE --ca FILE]] [--log-level ${LOG_LEVELS.join("|")}]`;
 
@@ -69,6 +74,7 @@ const OPTIONS = {
   ca: TEXT,
   "log-level": TEXT,
   ...VAULT_OPTIONS,
+  ...OTLP_OPTIONS,
 };
 type TextFlag = Exclude<keyof typeof OPTIONS, "quorum" | "watchdog">;
 type Values = Readonly<Partial<Record<TextFlag, string>>> &
@@ -104,6 +110,7 @@ export function parseOperatorFlags(args: readonly string[], environment: NodeJS.
     tls: parseTls(values),
     logLevel: values["log-level"] === undefined ? "info" : parseChoice(values, "log-level", LOG_LEVELS),
     vault: parseVaultFlags(values),
+    otlp: parseOtlpFlags(values),
     probing: parseProbing(environment[PROBING_VARIABLE]),
   };
 }

@@ -19,6 +19,7 @@ import { keepRollingEtcd } from "./etcd-roller.ts";
 import { keepAnsweringDrains } from "./given-back.ts";
 import { KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 import { MonitoringLoop } from "./monitoring/monitoring-loop.ts";
+import { type OtlpExporter } from "./monitoring/otlp-exporter.ts";
 import { ProbeMetrics } from "./monitoring/probe-metrics.ts";
 import { type MonitoringPeers } from "./monitoring/round-questions.ts";
 import { ObjectCaches } from "./object-caches.ts";
@@ -41,6 +42,8 @@ export type OperatorOptions = {
   readonly hasWatchdog: boolean;
   /** Undefined where no guest is to be probed. */
   readonly probing?: { readonly settings: ProberSettings; readonly peers: MonitoringPeers } | undefined;
+  /** Also exports the probes' figures under OpenTelemetry's names. */
+  readonly otlp?: OtlpExporter | undefined;
   readonly quorumRecords: QuorumRecords;
   readonly recoveries: Recoveries;
   /** Different for every process that ever ran. */
@@ -60,7 +63,7 @@ export class Operator {
   readonly #options: OperatorOptions;
   readonly #caches: ObjectCaches;
   readonly metrics = new OperatorMetrics();
-  readonly probeMetrics = new ProbeMetrics();
+  readonly probeMetrics: ProbeMetrics;
   readonly guestSides: GuestSides;
   #queue: WorkQueue | undefined;
   #sitesQueue: WorkQueue | undefined;
@@ -69,6 +72,7 @@ export class Operator {
 
   constructor(options: OperatorOptions) {
     this.#options = options;
+    this.probeMetrics = new ProbeMetrics(options.otlp);
     this.#caches = new ObjectCaches({
       cluster: options.cluster,
       namespace: options.settings.namespace,
@@ -262,9 +266,9 @@ export class Operator {
 
   /** Only the leader reports to the watchdog, because the other replicas may know less. */
   writeNews(): string | undefined {
-    const { nodes, agents, pairs, splitSitePairs } = this.#caches;
+    const { nodes, agents, pairs, splitSitePairs, protectedVms } = this.#caches;
     const facts = { nodes: nodes.list(), agents: agents.list(), pairs: pairs.list(), sitePairs: splitSitePairs.list() };
-    return this.#queue === undefined ? undefined : encodeOperatorNews(facts);
+    return this.#queue === undefined ? undefined : encodeOperatorNews({ ...facts, protectedVms: protectedVms.list() });
   }
 
   writeMetrics(): string {

@@ -7,7 +7,7 @@ import { type Alert, encodeAlert, encodeSilence, encodeTest, parseAlert } from "
 import { type Notified } from "../decide/watchdog/notices.ts";
 import { type Incident } from "../decide/watchdog/watch-state.ts";
 import { messageOf } from "../lib/failure.ts";
-import { askWeb, readTargetUrl, WebFailure } from "./web-request.ts";
+import { askWeb, readTargetUrl, WebFailure } from "../net/web-request.ts";
 
 type DeliveryConfig = Pick<WatchdogConfig, "alertmanagers" | "webhook" | "details" | "runbookUrl">;
 /** `problems` has a sentence for each target that did not take it. */

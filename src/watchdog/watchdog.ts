@@ -20,7 +20,7 @@ import { type Log } from "../telemetry/log.ts";
 import { deliverNotices, findOpenIncidents } from "./delivery.ts";
 import { readWatchFile, writeWatchFile } from "./watch-file.ts";
 import { WatchdogMetrics } from "./watchdog-metrics.ts";
-import { askWeb } from "./web-request.ts";
+import { askWeb } from "../net/web-request.ts";
 
 export type WatchdogTiming = {
   readonly stepMs: number;

@@ -4,6 +4,7 @@ import { type MonitoringStatus, type ProbeStatus, type Slowdown } from "../../ap
 import { PROBE_PHASES, type ProbeSample } from "../../api/prober-protocol.ts";
 import { type MonitoringRound } from "../../decide/monitoring/monitoring-round.ts";
 import { type Gauge, type MetricLabels, MetricsRegistry } from "../../telemetry/metrics.ts";
+import { type OtlpExporter } from "./otlp-exporter.ts";
 
 /** The newest findings of a guest. */
 type NotedGuest = {
@@ -32,29 +33,33 @@ export class ProbeMetrics {
     labelNames: [...OF_PROBE, "code"],
   });
   readonly #guests = new Map<string, NotedGuest>();
+  readonly #otlp: OtlpExporter | undefined;
+
+  /** With an exporter, the samples also go out under OpenTelemetry's names. */
+  constructor(otlp?: OtlpExporter) {
+    this.#otlp = otlp;
+  }
 
   /** Counts the round's samples, and takes `status` for the guest's findings. A probe that has left the spec loses its series. */
-  note({ namespace, name, spec: { probes = [] }, probed }: MonitoringRound, status: MonitoringStatus): void {
+  note(round: MonitoringRound, status: MonitoringStatus): void {
+    this.#otlp?.histograms.note(round);
+    const {
+      namespace,
+      name,
+      spec: { probes = [] },
+    } = round;
     const labels = { namespace, name };
     const before = this.#guests.get(`${namespace}/${name}`);
     for (const gone of before?.probes.filter((old) => !probes.some((probe) => probe.name === old.name)) ?? []) {
       this.#registry.remove({ ...labels, probe: gone.name });
     }
-    const successes = new Map<string, boolean>();
-    if (!("trouble" in probed)) {
-      const samples = new Map(Object.entries(probed.probes));
-      for (const { name: probe } of probes) {
-        const isRight = this.#count(samples.get(probe) ?? [], { ...labels, probe }) ?? before?.successes.get(probe);
-        if (isRight !== undefined) {
-          successes.set(probe, isRight);
-        }
-      }
-    }
+    const successes = this.#countRound(round, before?.successes);
     this.#guests.set(`${namespace}/${name}`, { labels, probes, status, successes });
   }
 
   /** Ends every series of the guest. */
   forget(namespace: string, name: string): void {
+    this.#otlp?.histograms.forget(namespace, name);
     if (this.#guests.delete(`${namespace}/${name}`)) {
       this.#registry.remove({ namespace, name });
     }
@@ -66,7 +71,24 @@ export class ProbeMetrics {
     this.#guests.forEach((guest) => {
       findings.set(guest);
     });
-    return this.#registry.write() + findings.registry.write();
+    return this.#registry.write() + findings.registry.write() + (this.#otlp?.writeMetrics() ?? "");
+  }
+
+  /** A probe without a sample in this round keeps what was known `before`. */
+  #countRound(
+    { namespace, name, spec, probed }: MonitoringRound,
+    before: NotedGuest["successes"] | undefined,
+  ): NotedGuest["successes"] {
+    if ("trouble" in probed) {
+      return new Map();
+    }
+    const samples = new Map(Object.entries(probed.probes));
+    return new Map(
+      (spec.probes ?? []).flatMap(({ name: probe }) => {
+        const isRight = this.#count(samples.get(probe) ?? [], { namespace, name, probe }) ?? before?.get(probe);
+        return isRight === undefined ? [] : [[probe, isRight] as const];
+      }),
+    );
   }
 
   /** Returns whether the newest sample was right; undefined without samples. */

@@ -1,4 +1,12 @@
 {{- $operator := .Values.operator }}
+{{- /* The values of an earlier release lack the key. */}}
+{{- $otlp := .Values.monitoring.otlp | default dict }}
+{{- if and (not $otlp.endpoint) (or $otlp.headersSecret $otlp.caSecret) }}
+{{- fail "monitoring.otlp.endpoint is empty: name the receiver that headersSecret and caSecret are for" }}
+{{- end }}
+{{- if and $otlp.caSecret (not (hasPrefix "https://" $otlp.endpoint)) }}
+{{- fail "monitoring.otlp.caSecret needs an endpoint that begins with https://" }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -79,6 +87,15 @@ spec:
             {{- with include "twinrun.watchdogFlags" . }}
             {{- . | nindent 12 }}
             {{- end }}
+            {{- with $otlp.endpoint }}
+            - {{ printf "--otlp=%s" . | quote }}
+            {{- end }}
+            {{- if $otlp.headersSecret }}
+            - --otlp-headers=/etc/twinrun/otlp-headers
+            {{- end }}
+            {{- if $otlp.caSecret }}
+            - --otlp-ca=/etc/twinrun/otlp-ca/ca.crt
+            {{- end }}
             - --health=0.0.0.0:8081
             - --metrics=0.0.0.0:9443
             {{- if .Values.screens.enabled }}
@@ -115,10 +132,25 @@ spec:
             {{- include "twinrun.containerSecurity" . | nindent 12 }}
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
+            {{- if $otlp.headersSecret }}
+            - { name: otlp-headers, mountPath: /etc/twinrun/otlp-headers, readOnly: true }
+            {{- end }}
+            {{- if $otlp.caSecret }}
+            - { name: otlp-ca, mountPath: /etc/twinrun/otlp-ca, readOnly: true }
+            {{- end }}
       volumes:
         # Keys pass through it.
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
+        {{- /* Both are optional, so that a missing Secret stops the export and not the operator. */}}
+        {{- with $otlp.headersSecret }}
+        - name: otlp-headers
+          secret: { secretName: {{ quote . }}, optional: true }
+        {{- end }}
+        {{- with $otlp.caSecret }}
+        - name: otlp-ca
+          secret: { secretName: {{ quote . }}, optional: true, items: [{ key: ca.crt, path: ca.crt }] }
+        {{- end }}
       {{- with $operator.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}

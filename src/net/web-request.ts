@@ -1,9 +1,20 @@
-/** Requests to what people have named in the watchdog's configuration: Alertmanagers, a webhook, the service outside. */
-import { readFileSync } from "node:fs";
+/** Requests to what people have named in a configuration: Alertmanagers, a webhook, a heartbeat service, a receiver of OTLP. */
+import { readdirSync, readFileSync } from "node:fs";
 import { type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders, request } from "node:http";
 import { request as requestSecurely } from "node:https";
-import { type NoticeTarget } from "../api/watchdog-config.ts";
+import { join } from "node:path";
 import { Failure, messageOf } from "../lib/failure.ts";
+
+/** Either `url`, or `urlPath`, a file with the URL. */
+export type WebTarget = {
+  readonly url?: string | undefined;
+  readonly urlPath?: string | undefined;
+  /** A file with a bearer token. */
+  readonly tokenPath?: string | undefined;
+  /** A directory with a file for each header, as a mounted Secret is. */
+  readonly headersPath?: string | undefined;
+  readonly caPath?: string | undefined;
+};
 
 export class WebFailure extends Failure<{ readonly code: "NotTaken" }> {}
 
@@ -11,7 +22,7 @@ const TIMEOUT_MS = 5_000;
 const ANSWER_BYTES_MAX = 1024 * 1024;
 
 /** The URL may be a secret: only its origin may be shown. Throws a {@link WebFailure} if its file cannot be used. */
-export function readTargetUrl({ url, urlPath = "" }: NoticeTarget): URL {
+export function readTargetUrl({ url, urlPath = "" }: WebTarget): URL {
   const text = url ?? readSecret(urlPath);
   const parsed = URL.canParse(text) ? new URL(text) : undefined;
   if (parsed === undefined || !/^https?:$/.test(parsed.protocol)) {
@@ -25,7 +36,7 @@ function readSecret(path: string): string {
   try {
     return readFileSync(path, "utf8").trim();
   } catch (cause) {
-    throw new WebFailure({ code: "NotTaken" }, `${path} cannot be read: it must be a file that the watchdog may read`, {
+    throw new WebFailure({ code: "NotTaken" }, `${path} cannot be read: it must be a file that this process may read`, {
       cause,
     });
   }
@@ -35,7 +46,7 @@ function readSecret(path: string): string {
  * Sends `body` as JSON to `path` below the target's URL (GET without a body), and resolves with what comes back. Throws a
  * {@link WebFailure} unless it is taken. Redirections are not followed.
  */
-export async function askWeb(target: NoticeTarget, path: string, body?: unknown): Promise<string> {
+export async function askWeb(target: WebTarget, path: string, body?: unknown): Promise<string> {
   const url = extendUrl(readTargetUrl(target), path);
   const sending = openRequest(url, target, body === undefined ? undefined : JSON.stringify(body));
   try {
@@ -66,8 +77,8 @@ function extendUrl(url: URL, path: string): URL {
   return extended;
 }
 
-function openRequest(url: URL, { tokenPath, caPath }: NoticeTarget, text: string | undefined): ClientRequest {
-  const headers: OutgoingHttpHeaders = {};
+function openRequest(url: URL, { tokenPath, headersPath, caPath }: WebTarget, text: string | undefined): ClientRequest {
+  const headers: OutgoingHttpHeaders = headersPath === undefined ? {} : readHeaders(headersPath);
   if (text !== undefined) {
     headers["content-type"] = "application/json";
     headers["content-length"] = Buffer.byteLength(text);
@@ -78,6 +89,12 @@ function openRequest(url: URL, { tokenPath, caPath }: NoticeTarget, text: string
   const options = { method: text === undefined ? "GET" : "POST", headers, signal: AbortSignal.timeout(TIMEOUT_MS) };
   const ca = caPath === undefined ? {} : { ca: readSecret(caPath) };
   return (url.protocol === "https:" ? requestSecurely(url, { ...options, ...ca }) : request(url, options)).end(text);
+}
+
+/** The kubelet keeps entries of its own in a mounted Secret, whose names begin with a dot. */
+function readHeaders(directory: string): OutgoingHttpHeaders {
+  const names = readdirSync(directory).filter((name) => !name.startsWith("."));
+  return Object.fromEntries(names.map((name) => [name.toLowerCase(), readSecret(join(directory, name))]));
 }
 
 async function readAll(response: IncomingMessage): Promise<string> {
