@@ -238,6 +238,40 @@ describe("the end", () => {
   });
 });
 
+describe("what fell silent together and comes back one by one", () => {
+  /** Each node is away until its second, and never if it has none. */
+  const awayUntil = (seconds: readonly number[]): World =>
+    Object.fromEntries(
+      ["a", "b", "c", "d"].map((name, index) => [
+        `node/node-${name}`,
+        (second: number) => (second < LOST_AT || second >= (seconds[index] ?? 0) ? {} : undefined),
+      ]),
+    );
+  const once = (incident: string): string[] => [`opened ${incident} critical`, `ended ${incident} critical`];
+  const given = { sites, seconds: 1_200 };
+
+  test("is one incident of the site", () => {
+    expect(list(play(awayUntil([200, 380]), given))).toEqual(once("site/east SiteSilent"));
+  });
+
+  test("is one incident of everything, though the operator is the last", () => {
+    const nodes = Object.values(sites).flatMap((names) => names.map((name) => ({ name })));
+    const operator = (second: number) => (second < LOST_AT || second > 700 ? { nodes } : undefined);
+    const world = { ...awayUntil([500, 620, 507, 560]), operator };
+    expect(list(play(world, { ...given, expects: ["operator"] }))).toEqual(once("everything EverythingSilent"));
+  });
+
+  test("is no incident if it was the watchdog that was cut off", () => {
+    expect(play(awayUntil([200, 203, 206, 209]), { ...given, outsideAnswers: false })).toEqual([]);
+  });
+
+  test("leaves a node that stays away as an incident of its own, five minutes later", () => {
+    const effects = play(awayUntil([200, Infinity]), given);
+    expect(list(effects)).toEqual([...once("site/east SiteSilent"), "opened node/node-b NodeLost warning"]);
+    expect(effects.at(-1)?.second).toBeLessThan(200 + 310);
+  });
+});
+
 test("a process that stood still takes nobody for silent", () => {
   const settings = { sites: undefined, expects: [], hasOutside: false };
   const heard: WatchdogEvent = { tag: "heard", source: "node/node-a", news: tell({}) };

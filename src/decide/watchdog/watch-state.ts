@@ -11,6 +11,7 @@
  */
 import { type WatchdogNews } from "../../api/watchdog-news.ts";
 import { unite } from "./guest-lines.ts";
+import { BOOTS_AFTER_RETURN_MS, endsSilence, isLeftOf, REPORTS_AFTER_RETURN_MS } from "./returning.ts";
 import { judge } from "./troubles.ts";
 import { type Judgement, type WatchTrouble } from "./watch-trouble.ts";
 import { listExpected, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
@@ -19,6 +20,8 @@ export type Incident = Omit<WatchTrouble, "sinceMs" | "waitMs"> & {
   readonly startedAtMs: number;
   /** Undefined until the trouble has lasted long enough for people to be notified. */
   readonly openedAtMs?: number | undefined;
+  /** The trouble came to light when a silence ended, and may be gone by this time without anybody's help. */
+  readonly notBeforeMs?: number | undefined;
   readonly calmSinceMs?: number | undefined;
   readonly endedAtMs?: number | undefined;
   /** The incident was found at an Alertmanager by a watchdog that knows nothing else yet. */
@@ -33,6 +36,8 @@ export type WatchState = {
   readonly past: readonly Incident[];
   readonly everRan: readonly string[];
   readonly outsideAnsweredAtMs?: number | undefined;
+  /** When a silence ended last. */
+  readonly returnedAtMs?: number | undefined;
   readonly steppedAtMs: number;
 };
 
@@ -89,7 +94,7 @@ export function adoptIncidents(state: WatchState, found: readonly Incident[]): W
 }
 
 export function stepWatch(before: WatchState, event: WatchdogEvent, settings: WatchSettings, nowMs: number): WatchStep {
-  const state = takeEvent(skipGap(before, nowMs), event, nowMs);
+  const state = takeEvent(noteReturn(skipGap(before, nowMs), event, nowMs), event, nowMs);
   const watched = {
     ...settings,
     sources: state.sources,
@@ -109,6 +114,13 @@ function passOver(state: WatchState, nowMs: number): WatchState {
   const gapMs = nowMs - state.steppedAtMs;
   const sources = state.sources.map((source) => ({ ...source, heardAtMs: source.heardAtMs + gapMs }));
   return { ...state, sources, steppedAtMs: nowMs };
+}
+
+function noteReturn(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
+  const source = event.tag === "heard" ? event.source : undefined;
+  return event.tag !== "timePassed" && endsSilence(state.sources, source, nowMs)
+    ? { ...state, returnedAtMs: nowMs }
+    : state;
 }
 
 function takeEvent(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
@@ -144,11 +156,13 @@ function expectAll(
 
 function settle(state: WatchState, judgement: Judgement, nowMs: number): WatchStep {
   const { troubles, asksOutside } = judgement;
-  const settled = state.incidents.flatMap((incident) => goOn(incident, judgement, state.past, nowMs) ?? []);
+  const settled = state.incidents.flatMap((incident) => goOn(incident, judgement, state, nowMs) ?? []);
   const ended = settled.filter(({ endedAtMs }) => endedAtMs !== undefined);
   const kept = settled.filter(({ endedAtMs }) => endedAtMs === undefined);
   const anew = troubles.filter(({ subject }) => !kept.some((incident) => incident.subject === subject));
-  const incidents = [...kept, ...anew.map(begin)].map((incident) => openInTime(incident, troubles, nowMs));
+  const incidents = [...kept, ...anew.map((trouble) => begin(trouble, state))].map((incident) =>
+    kept.some((outage) => isLeftOf(outage, incident)) ? incident : openInTime(incident, troubles, nowMs),
+  );
   const wasOpen = new Set(kept.flatMap(({ subject, openedAtMs }) => (openedAtMs === undefined ? [] : [subject])));
   const opened = incidents.filter(({ subject, openedAtMs }) => openedAtMs !== undefined && !wasOpen.has(subject));
   const effects = [
@@ -163,7 +177,7 @@ function settle(state: WatchState, judgement: Judgement, nowMs: number): WatchSt
 function goOn(
   incident: Incident,
   { troubles, isUnclear }: Judgement,
-  past: readonly Incident[],
+  state: WatchState,
   nowMs: number,
 ): Incident | undefined {
   const trouble = troubles.find(({ subject }) => subject === incident.subject);
@@ -173,24 +187,29 @@ function goOn(
   if (incident.openedAtMs === undefined) {
     return undefined;
   }
-  if (trouble !== undefined || isOver(incident, past, nowMs)) {
+  if (trouble !== undefined || isOver(incident, state, nowMs)) {
     return { ...incident, endedAtMs: nowMs };
   }
   return { ...incident, calmSinceMs: isUnclear(incident.subject) ? undefined : (incident.calmSinceMs ?? nowMs) };
 }
 
-const begin = ({ subject, code, severity, labels, notice, sinceMs }: WatchTrouble): Incident => ({
+const begin = (
+  { subject, code, severity, labels, notice, sinceMs }: WatchTrouble,
+  { returnedAtMs = -Infinity }: WatchState,
+): Incident => ({
   subject,
   code,
   severity,
   labels,
   notice,
   startedAtMs: sinceMs,
+  ...(sinceMs <= returnedAtMs ? { notBeforeMs: returnedAtMs + REPORTS_AFTER_RETURN_MS } : {}),
 });
 
 function openInTime(incident: Incident, troubles: readonly WatchTrouble[], nowMs: number): Incident {
   const waitMs = troubles.find(({ subject }) => subject === incident.subject)?.waitMs ?? Infinity;
-  const isDue = incident.openedAtMs === undefined && nowMs - incident.startedAtMs >= waitMs;
+  const { openedAtMs, startedAtMs, notBeforeMs = startedAtMs } = incident;
+  const isDue = openedAtMs === undefined && nowMs >= Math.max(startedAtMs + waitMs, notBeforeMs);
   return isDue ? { ...incident, openedAtMs: nowMs } : incident;
 }
 
@@ -202,15 +221,13 @@ const isOther = (incident: Incident, { code, severity }: WatchTrouble): boolean 
   (incident.severity === "warning" && severity === "critical") ||
   (incident.code !== code && ["NodeUnseen", "SiteUnseen"].includes(incident.code));
 
-function isOver(
-  { subject, calmSinceMs, openedAtMs = 0, isAdopted }: Incident,
-  past: readonly Incident[],
-  nowMs: number,
-): boolean {
+function isOver(incident: Incident, { incidents, past }: WatchState, nowMs: number): boolean {
+  const { subject, calmSinceMs, openedAtMs = 0, isAdopted } = incident;
   const isFlapping = past.some(({ endedAtMs = 0, ...each }) => {
     // An incident that replaced a milder one opened at the very moment that one ended, which is no flapping.
     return each.subject === subject && openedAtMs > endedAtMs && openedAtMs - endedAtMs < FLAPPING_MS;
   });
-  const usualMs = isFlapping ? FLAPPING_MS : SETTLE_MS;
+  const isComingBack = incidents.some((part) => isLeftOf(incident, part));
+  const usualMs = Math.max(isFlapping ? FLAPPING_MS : SETTLE_MS, isComingBack ? BOOTS_AFTER_RETURN_MS : 0);
   return calmSinceMs !== undefined && nowMs - calmSinceMs >= (isAdopted === true ? ADOPTED_CALM_MS : usualMs);
 }
