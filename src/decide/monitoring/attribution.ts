@@ -76,8 +76,8 @@ function chooseCauses([first, second]: readonly LayerShare[], extraMs: number): 
     : [];
 }
 
-/** `dependencyMs` is how much slower the slowest dependency has become, of those that slowed first. */
-export function attributeSlowdown(comparison: Comparison, dependencyMs: number): Attribution {
+/** `dependency` is the time that a dependency has lost, if one slowed first. */
+export function attributeSlowdown(comparison: Comparison, dependency: readonly TimePart[]): Attribution {
   const { now, before } = comparison;
   const extraMs = growthOf(now.latencyMs, before.latencyMs);
   const disks = chargeDisks(comparison);
@@ -88,7 +88,7 @@ export function attributeSlowdown(comparison: Comparison, dependencyMs: number):
       ...chargeCheckpoints(comparison),
     ],
     [...disks.likely, ...chargeComputing(comparison)],
-    [{ layer: "Dependency", ms: dependencyMs }],
+    dependency,
     [...disks.further, ...listPossible(comparison)],
   ];
   const parts = claims.reduce((taken, claim) => [...taken, ...fitParts(claim, extraMs - totalMsOf(taken))], []);

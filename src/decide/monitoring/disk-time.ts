@@ -3,7 +3,7 @@ import { type LayerCosts } from "./layer-costs.ts";
 import { chargeEngineWait, chargeQemuWait, slowingOf } from "./processor-time.ts";
 import { sumOf } from "./request-window.ts";
 import { chargeLink } from "./standby-time.ts";
-import { type Comparison, growthOf, scaleParts, shareOut, type TimePart } from "./time-parts.ts";
+import { type Comparison, growthOf, scaleParts, shareOut, type TimePart, totalMsOf } from "./time-parts.ts";
 
 /** What is left of a request without the ways to the client and the hold. */
 export const insideMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>
@@ -13,13 +13,17 @@ const diskLoadOf = ({ primary }: LayerCosts): number =>
   sumOf([...(primary.disks?.values() ?? [])].map(({ ms, perMs }) => ms * perMs));
 
 /**
- * The time whose disk requests belong to one request of the probe. `likely` shares them among the requests of all clients, `most`
- * gives them all to the probe. Neither is more than fits into the time that a request usually spends inside the guest.
+ * The time whose disk requests belong to one request of the probe. `likely` shares them among the requests of all clients. `most`
+ * is three times that, because a request may have been counted twice and may wait behind another. Neither is more than the probe
+ * would have alone, or than fits into the time that a request usually spends inside the guest.
  */
 function spansOf(usual: LayerCosts): { readonly likely: number; readonly most: number } {
   // The hold is a mean over all packets, and a bare acknowledgement is held while its request is still at work.
   const fitsMs = Math.max(insideMsOf(usual), usual.latencyMs / 4) / Math.max(1e-9, diskLoadOf(usual));
-  return { likely: Math.min(1 / usual.requestsPerMs, fitsMs), most: Math.min(1 / usual.probesPerMs, fitsMs) };
+  return {
+    likely: Math.min(1 / usual.requestsPerMs, fitsMs),
+    most: Math.min(3 / usual.requestsPerMs, 1 / usual.probesPerMs, fitsMs),
+  };
 }
 
 /** How long a request usually waits for disks. */
@@ -68,12 +72,23 @@ export function splitDiskRequests(comparison: Comparison): ReadonlyMap<string, r
   );
 }
 
-/** How often a request goes to a disk does not change with how long that takes, so it is taken from the usual window. */
+/** A disk whose requests have grown by less than so many times their usual time is within the scatter of disks. */
+const CLEARLY_SLOWER = 3;
+
+/**
+ * How often a request goes to a disk does not change with how long that takes, so it is taken from the usual window. `further` is
+ * what a disk that is clearly slower may cost beyond that.
+ */
 export function chargeDisks(comparison: Comparison): Readonly<Record<"likely" | "further", readonly TimePart[]>> {
-  const { usual } = comparison;
-  const { likely, most } = spansOf(usual);
-  const forEachMs = [...splitDiskRequests(comparison)].flatMap(([disk, parts]) =>
-    scaleParts(parts, usual.primary.disks?.get(disk)?.perMs ?? 0),
-  );
-  return { likely: scaleParts(forEachMs, likely), further: scaleParts(forEachMs, most - likely) };
+  const { likely, most } = spansOf(comparison.usual);
+  const disks = [...splitDiskRequests(comparison)].map(([disk, parts]) => {
+    const { ms = 0, perMs = 0 } = comparison.usual.primary.disks?.get(disk) ?? {};
+    return { parts, perMs, isClearlySlower: totalMsOf(parts) >= CLEARLY_SLOWER * ms };
+  });
+  return {
+    likely: disks.flatMap(({ parts, perMs }) => scaleParts(parts, perMs * likely)),
+    further: disks.flatMap(({ parts, perMs, isClearlySlower }) =>
+      isClearlySlower ? scaleParts(parts, perMs * (most - likely)) : [],
+    ),
+  };
 }

@@ -112,7 +112,8 @@ export function stepMonitor(
   const slow = watched.filter(({ track }) => isTrackSlow(track));
   const measured = slow.filter(({ status }) => status.state !== "Unknown");
   const effects = [...listFailureEffects(monitor, watched)];
-  let slowdown = findSlowdown(measured, { round, services, changes: reading.changes, lasting }) ?? monitor.slowdown;
+  let slowdown =
+    findSlowdown(measured, { round, services, dependencies, changes: reading.changes, lasting }) ?? monitor.slowdown;
   if (lasting !== undefined && slow.length === 0) {
     slowdown = endSlowdown(lasting, watched, round.atMs);
     effects.push({ tag: "slowdownEnded", slowdown });

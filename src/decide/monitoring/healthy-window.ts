@@ -11,6 +11,10 @@ export type HealthyWindow = RequestWindow & {
   readonly roundsCount: number;
   /** The variance of the rounds' means, in square milliseconds. */
   readonly variance: number;
+  /** By how much the last half minute was slower than the mean. */
+  readonly driftMs: number;
+  /** The variance of that. Only faster times count, doubled: ups and downs have both, a service that creeps has none. */
+  readonly driftVariance: number;
   /** For how many rounds in a row requests have taken less than half as long. */
   readonly fasterCount: number;
   readonly isProtected: boolean;
@@ -21,12 +25,24 @@ const ROUNDS_REMEMBERED = 3_600_000 / ROUND_MS;
 export const HEALTHY_ROUNDS_MIN = 2;
 /** The scatter of fewer rounds is chance, and counts only in part. */
 const SCATTER_ROUNDS_MIN = 12;
+const DRIFT_ROUNDS = 30_000 / ROUND_MS;
 const FASTER_ROUNDS_MAX = 300_000 / ROUND_MS;
 
 /** A window that knows only `from`, and weighs as much as `roundsCount` rounds. */
 export function startHealthy(from: RequestWindow, isProtected: boolean, roundsCount: number): HealthyWindow {
   const { latencyMs, roundTripsCount, probesPerMs, rates } = from;
-  return { latencyMs, roundTripsCount, probesPerMs, rates, roundsCount, variance: 0, fasterCount: 0, isProtected };
+  return {
+    latencyMs,
+    roundTripsCount,
+    probesPerMs,
+    rates,
+    roundsCount,
+    variance: 0,
+    driftMs: 0,
+    driftVariance: 0,
+    fasterCount: 0,
+    isProtected,
+  };
 }
 
 /** Takes in a round that belongs to no slowdown. */
@@ -54,11 +70,16 @@ function blendRound(healthy: HealthyWindow, round: ProbeRound): HealthyWindow {
   const isHiccup = round.latencyMs - healthy.latencyMs > deviationMsMax;
   const deviationMs = isHiccup ? deviationMsMax : round.latencyMs - healthy.latencyMs;
   const blend = (old: number, fresh: number): number => old + (fresh - old) / roundsCount;
+  const scatter = (old: number, fresh: number): number =>
+    old + (fresh - old) / Math.max(roundsCount, SCATTER_ROUNDS_MIN);
+  const driftMs = healthy.driftMs + (deviationMs - healthy.driftMs) / DRIFT_ROUNDS;
   return {
     ...healthy,
     roundsCount,
+    driftMs,
+    driftVariance: scatter(healthy.driftVariance, 2 * Math.min(0, driftMs) ** 2),
     latencyMs: healthy.latencyMs + deviationMs / roundsCount,
-    variance: healthy.variance + (deviationMs ** 2 - healthy.variance) / Math.max(roundsCount, SCATTER_ROUNDS_MIN),
+    variance: scatter(healthy.variance, deviationMs ** 2),
     roundTripsCount: blend(healthy.roundTripsCount, round.roundTripsCount),
     probesPerMs: healthy.probesPerMs === 0 ? round.probesPerMs : blend(healthy.probesPerMs, round.probesPerMs),
     rates: isHiccup ? healthy.rates : blendRates(healthy.rates, round.rates, 1 / roundsCount),

@@ -123,8 +123,13 @@ function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInp
 function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
   const { healthy, recent, slowSinceMs = input.atMs } = track;
   const ended = { ...track, slowSinceMs: undefined, learntUntilMs: newest.fromMs };
-  if (healthy === undefined || hasSpedUp(recent, healthy)) {
+  if (healthy === undefined) {
     return ended;
+  }
+  if (hasSpedUp(recent, healthy)) {
+    // What is mild and passes belongs to the service's ups and downs. If it were never learnt, it would be told every time.
+    const mildMs = Math.min(2 * healthy.latencyMs, input.objective?.latencyMs ?? Infinity);
+    return { ...ended, healthy: recent.filter(({ latencyMs }) => latencyMs <= mildMs).reduce(learnRound, healthy) };
   }
   return input.atMs - slowSinceMs >= USUAL_AFTER_MS && !track.late.isBroken
     ? { ...ended, healthy: startHealthy(joinRounds(recent), input.isProtected, recent.length) }

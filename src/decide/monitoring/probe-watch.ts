@@ -32,6 +32,12 @@ function findSilence({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): st
     : undefined;
 }
 
+/** A request that still hangs is counted when it ends. Only a round in which nothing else ended counts its overdue one as failed. */
+function listCounted(samples: readonly ProbeSample[]): readonly ProbeSample[] {
+  const ended = samples.filter(({ isPending }) => isPending !== true);
+  return ended.length > 0 ? ended : samples.filter(({ failure }) => failure !== undefined);
+}
+
 /** `trouble` says why this one is not probed. */
 export function watchProbe(
   probe: Pick<ProbeSpec, "name" | "objective">,
@@ -47,8 +53,7 @@ export function watchProbe(
   // A probe that lacks its password has asked the guest nothing.
   const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
   const hindrance = trouble ?? reading.trouble ?? unasked;
-  // A request that still hangs is counted when it ends, or as soon as it has failed.
-  const ended = samples.filter(({ isPending, failure }) => isPending !== true || failure !== undefined);
+  const ended = listCounted(samples);
   const input = {
     atMs: round.atMs,
     spanMs,

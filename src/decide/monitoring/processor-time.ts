@@ -73,7 +73,9 @@ export function isBusyByItself({ now, before, usual }: Comparison): boolean {
   if (now.vcpus === undefined || before.vcpus === undefined) {
     return false;
   }
-  const stood = now.checkpoint === undefined ? 0 : now.checkpoint.pauseMs * now.checkpoint.perMs;
+  // A virtual processor cannot be wanted during a pause, nor while it needs QEMU's main thread and that thread waits.
+  const stood =
+    (now.checkpoint === undefined ? 0 : now.checkpoint.pauseMs * now.checkpoint.perMs) + (now.mainLoop?.wait ?? 0);
   const wanted = (now.vcpus.run + now.vcpus.wait) / now.vcpusCount;
   return wanted > BUSY * (1 - Math.min(0.5, stood)) && (usual === now || now.vcpus.run > MORE_WORK * before.vcpus.run);
 }

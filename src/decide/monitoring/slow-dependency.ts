@@ -1,5 +1,10 @@
 /** What a guest's dependencies say, and which of them may have slowed the guest down. */
-import { type DependencyStatus, type MonitoringStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import {
+  type DependencyStatus,
+  type Layer,
+  type MonitoringStatus,
+  type Slowdown,
+} from "../../api/monitoring-status.ts";
 import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
 import { type ProbeTrack } from "./probe-track.ts";
 import { isSlower, latestMsOf } from "./track-status.ts";
@@ -10,6 +15,8 @@ export type SlowDependency = {
   readonly extraMs: number;
   /** Where the last of the chain loses its time; undefined if that is not known. */
   readonly cause: string | undefined;
+  /** The layer of the dependency's own finding; undefined if it has none. */
+  readonly layer?: Layer | undefined;
   readonly remedy: Slowdown["remedy"];
 };
 
@@ -33,9 +40,12 @@ function findingsOf(round: MonitoringRound, name: string): MonitoringStatus | un
 }
 
 function followSlowdown(name: string, slowdown: Slowdown, own: string): SlowDependency | undefined {
-  const { causes, shares, latencyMs, healthyMs = 0, remedy } = slowdown;
+  // A dependency without a healthy window was always as slow.
+  const { causes, shares, latencyMs, healthyMs = latencyMs, remedy } = slowdown;
   const subject = shares.find(({ layer }) => layer === causes[0])?.subject;
-  const found = { chain: [name], extraMs: latencyMs - healthyMs, cause: subject, remedy };
+  // The way from the prober to the dependency is not the way from the guest.
+  const clientsMs = shares.find(({ layer }) => layer === "ClientLink")?.ms ?? 0;
+  const found = { chain: [name], extraMs: latencyMs - healthyMs - clientsMs, cause: subject, layer: causes[0], remedy };
   if (causes[0] !== "Dependency" || subject === undefined) {
     return found;
   }
@@ -73,11 +83,16 @@ function askService(name: string, track: ProbeTrack | undefined, sinceMs: number
   return { chain: [`Service ${name}`], extraMs, cause: undefined, remedy: undefined };
 }
 
-/** Of the dependencies that slowed no later than `sinceMs`, the one that slowed most. */
+/** Two guests that are slow together may have one cause below both. That is ruled out only where the guest's own layer is measured. */
+const mayBeSibling = ({ layer }: SlowDependency, unmeasured: readonly Layer[]): boolean =>
+  layer === undefined ? unmeasured.length > 0 : unmeasured.includes(layer);
+
+/** Of the dependencies that slowed no later than `sinceMs`, the one that slowed most. `unmeasured` are layers of the guest. */
 export function findSlowDependency(
   round: MonitoringRound,
   services: ReadonlyMap<string, ProbeTrack>,
   sinceMs: number,
+  unmeasured: readonly Layer[],
 ): SlowDependency | undefined {
   return (round.spec.dependsOn ?? [])
     .map(({ protectedVm, service = "" }) =>
@@ -86,7 +101,7 @@ export function findSlowDependency(
         : askProtectedVm(round, protectedVm, sinceMs),
     )
     .filter((found) => found !== undefined)
-    .filter(({ extraMs, chain }) => extraMs > 0 && chain[0] !== round.name)
+    .filter((found) => found.extraMs > 0 && found.chain[0] !== round.name && !mayBeSibling(found, unmeasured))
     .toSorted((one, other) => other.extraMs - one.extraMs)[0];
 }
 

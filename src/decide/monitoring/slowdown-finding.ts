@@ -1,6 +1,6 @@
 /** What is found of a slowdown in one round: the probe that suffers most, its shares, the sentence and the remedy. */
 import { type ProbeSpec } from "../../api/monitoring.ts";
-import { type Slowdown } from "../../api/monitoring-status.ts";
+import { type DependencyStatus, type Layer, type Slowdown } from "../../api/monitoring-status.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { type Attribution, attributeSlowdown, listUnmeasured } from "./attribution.ts";
 import { type HealthyWindow } from "./healthy-window.ts";
@@ -13,7 +13,7 @@ import { findSlowDependency, type SlowDependency, writeChain } from "./slow-depe
 import { chooseRemedy } from "./slowdown-remedy.ts";
 import { nameSubject, writeSlowdown } from "./slowdown-words.ts";
 import { isSlowRound } from "./slowness.ts";
-import { type Comparison } from "./time-parts.ts";
+import { type Comparison, type TimePart } from "./time-parts.ts";
 import { toTenths } from "./track-status.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
@@ -21,6 +21,7 @@ export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack 
 type Surroundings = {
   readonly round: MonitoringRound;
   readonly services: ReadonlyMap<string, ProbeTrack>;
+  readonly dependencies: readonly DependencyStatus[];
   readonly changes: readonly NotedChange[];
   /** The finding of the round before, while the same slowdown lasts. */
   readonly lasting: Slowdown | undefined;
@@ -98,12 +99,28 @@ function listShares(
     .filter(({ ms }) => ms > 0);
 }
 
-function explain(evidence: Evidence, { round, services, changes: noted, lasting }: Surroundings): Slowdown {
+const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
+
+/** A dependency that is slowed by the guest's own node or link adds to that layer's share: there is one thing to mend. */
+function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
+  if (dependency === undefined) {
+    return [];
+  }
+  const { layer = "Dependency", extraMs: ms, cause } = dependency;
+  const isShared = SHARED_LAYERS.includes(layer) && nameSubject({ layer, ms }, round) === cause;
+  return [{ layer: isShared ? layer : "Dependency", ms }];
+}
+
+function explain(
+  evidence: Evidence,
+  { round, services, dependencies, changes: noted, lasting }: Surroundings,
+): Slowdown {
   const { probe, window, healthy, isOccasional } = evidence;
   const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
   const comparison = compare(evidence, round);
-  const dependency = findSlowDependency(round, services, sinceMs);
-  const attribution = attributeSlowdown(comparison, dependency?.extraMs ?? 0);
+  const unmeasured = listUnmeasured(comparison);
+  const dependency = findSlowDependency(round, services, sinceMs, unmeasured);
+  const attribution = attributeSlowdown(comparison, chargeDependency(dependency, round));
   const causes = isOccasional ? [] : [...attribution.causes];
   const cause = attribution.shares.find(({ layer }) => layer === causes[0]);
   const remedy = chooseRemedy(cause, { round, now: comparison.now, dependency });
@@ -115,19 +132,19 @@ function explain(evidence: Evidence, { round, services, changes: noted, lasting 
     causes,
     shares: listShares(attribution, round, dependency),
     unexplainedMs: toTenths(attribution.unexplainedMs),
-    ...listFacts(listUnmeasured(comparison), nameChanges(lasting?.changes ?? [], noted, sinceMs)),
+    ...listFacts(
+      [...(dependencies.some(({ state }) => state === "Unknown") ? (["Dependency"] as const) : []), ...unmeasured],
+      nameChanges(lasting?.changes ?? [], noted, sinceMs),
+    ),
     ...(remedy === undefined ? {} : { remedy }),
   };
   const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
   return { ...finding, says: writeSlowdown(round.name, finding, objective) };
 }
 
-function listFacts(
-  unmeasured: ReturnType<typeof listUnmeasured>,
-  changes: string[],
-): Pick<Slowdown, "unmeasured" | "changes"> {
+function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unmeasured" | "changes"> {
   return {
-    ...(unmeasured.length === 0 ? {} : { unmeasured: [...unmeasured] }),
+    ...(unmeasured.length === 0 ? {} : { unmeasured }),
     ...(changes.length === 0 ? {} : { changes }),
   };
 }

@@ -9,6 +9,8 @@ const SLOW_REQUESTS_MIN = 4;
 const PATIENT_ROUNDS = 6;
 /** In standard errors. There are 17,280 rounds in a day, and latencies have longer tails than a normal distribution. */
 const SCATTER_TIMES = 6;
+/** In standard deviations. The load of neighbours comes and goes within minutes, so more rounds do not average it away. */
+const DRIFT_TIMES = 4;
 /** A slowdown ends further down than it begins, so that a service near the line does not cross it again and again. */
 const ENDING_GRADE = 0.75;
 const ENDING_ROUNDS = 6;
@@ -33,7 +35,8 @@ function isClearlySlow(rounds: readonly ProbeRound[], healthy: HealthyWindow): b
     isSlow(meanMs) &&
     requestsMs.filter(isSlow).length >= SLOW_REQUESTS_MIN &&
     (rounds.length >= PATIENT_ROUNDS || isRaised(medianOf(requestsMs) ?? 0)) &&
-    meanMs - healthy.latencyMs >= SCATTER_TIMES * Math.sqrt(healthy.variance / rounds.length)
+    meanMs - healthy.latencyMs >= SCATTER_TIMES * Math.sqrt(healthy.variance / rounds.length) &&
+    meanMs - healthy.latencyMs >= DRIFT_TIMES * Math.sqrt(healthy.driftVariance)
   );
 }
 

@@ -1,0 +1,172 @@
+import { describe, expect, test } from "@jest/globals";
+import { BLINDS } from "../../../test/monitoring/blindness.ts";
+import { type Alter, type Circumstances, MadeUpGuest } from "../../../test/monitoring/made-up-guest.ts";
+import { type Layer, type Slowdown } from "../../api/monitoring-status.ts";
+
+type Options = ConstructorParameters<typeof MadeUpGuest>[0];
+
+const find = (slow: Circumstances, options?: Options, usual: Circumstances = {}): Slowdown =>
+  new MadeUpGuest(options).live(120, usual).live(30, { ...usual, ...slow }).slowdown;
+
+const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
+const STARVED_QEMU = { latencyMs: 140, vcpuWait: 0.8, mainLoopWait: 0.16, diskMs: 12, stopMs: 9, holdMs: 21 };
+const LATE_WORD = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
+const BUSY = { latencyMs: 200, vcpuRun: 0.9, vcpuWait: 0.04 };
+
+describe("each layer", () => {
+  const causes: readonly (readonly [Layer, Circumstances, string])[] = [
+    [
+      "ClientLink",
+      { latencyMs: 140, pathMs: 101 },
+      "100 of the extra 100 ms are lost in the network between the clients and node-a",
+    ],
+    ["Disk", SLOW_DISK, "240 of the extra 240 ms are disk requests of volume orders-data on node-a"],
+    ["NodeProcessor", STARVED_QEMU, "waits for the processors of node-a"],
+    ["ProcessorLimit", { ...STARVED_QEMU, throttled: 0.78 }, "the processor limit of orders is used up"],
+    [
+      "Engine",
+      { latencyMs: 120, engineWait: 0.5, holdMs: 64, acknowledgeMs: 50, diskMs: 8 },
+      "the engine on node-a waits",
+    ],
+    ["Engine", { latencyMs: 100, standbyEngineWait: 0.6, holdMs: 74, acknowledgeMs: 68 }, "the engine on node-b waits"],
+    ["ReplicationLink", LATE_WORD, "200 of the extra 200 ms are waits for the replication link from node-a to node-b"],
+    ["Resync", { ...LATE_WORD, resyncsCount: 1, rttMs: 150 }, "waits behind a resync"],
+    ["StandbyDisk", { ...LATE_WORD, standbyDiskMs: 32 }, "waits for the standby's volume orders-data on node-b"],
+    ["GuestLoad", BUSY, "waits behind the own work of orders"],
+    [
+      "GuestMemory",
+      { ...BUSY, pagesCount: 4_000, copyMs: 20, acknowledgeMs: 60, holdMs: 120 },
+      "the memory that orders changes",
+    ],
+  ];
+
+  test.each(causes)("%s is named, and the shares add up (%#)", (layer, slow, words) => {
+    const { causes, says, shares, unexplainedMs, latencyMs, unmeasured, remedy } = find(slow);
+    expect({ causes, unmeasured }).toEqual({ causes: [layer], unmeasured: undefined });
+    expect(says).toContain(words);
+    expect(remedy).toBeDefined();
+    expect(shares.reduce((sum, { ms }) => sum + ms, unexplainedMs)).toBeCloseTo(latencyMs - 40, 0);
+  });
+
+  test.each(causes)("%s without its figures is said to be missing, and nobody is blamed (%#)", (layer, slow) => {
+    const { causes, says, unmeasured } = find(slow, { alter: BLINDS[layer] });
+    expect(causes).toEqual([]);
+    expect(unmeasured).toContain(layer);
+    expect(says).toMatch(new RegExp(`Cause unknown.* Not measured: .*${layer}`));
+  });
+});
+
+describe("the verdict", () => {
+  test("is unknown if the application sleeps", () => {
+    expect(find({ latencyMs: 120 }).says).toBe(
+      "orders is slow since 10:42 UTC: 120 ms instead of 40. Cause unknown: 80 of the extra 80 ms are not explained by anything outside the guest; look at the application.",
+    );
+  });
+
+  test("names two layers that have 70 percent together, and none that have less", () => {
+    const both = { pathMs: 49, diskMs: 11 };
+    const { causes, says } = find({ ...both, latencyMs: 140 });
+    expect(causes).toEqual(["ClientLink", "Disk"]);
+    expect(says).toContain(
+      "48 of the extra 100 ms are lost in the network between the clients and node-a, and 24 ms are disk",
+    );
+    expect(find({ ...both, latencyMs: 160 }).causes).toEqual([]);
+  });
+
+  test("is unknown if no agent answers", () => {
+    const alter: Alter = (round) => ({ ...round, primary: undefined, standby: undefined });
+    expect(find(SLOW_DISK, { alter })).toMatchObject({ causes: [], unexplainedMs: 240 });
+  });
+
+  test("names what changed within a minute of the onset, as facts", () => {
+    const edited: Alter = (round) => ({ ...round, changes: ["the spec was edited"] });
+    const guest = new MadeUpGuest().live(60).live(5, {}, edited).live(120).live(20, { resyncsCount: 1 });
+    const { causes, changes, says } = guest.live(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
+    expect(causes).toEqual(["Disk"]);
+    expect(changes).toEqual(["At 10:43 UTC another guest started on node-a", "At 10:43 UTC a resync began on node-a"]);
+    expect(says).toMatch(/ At 10:43 UTC a resync began on node-a[.]$/);
+  });
+});
+
+describe("a symptom is charged to its cause", () => {
+  test("the disk requests of other clients are not the probe's", () => {
+    const slow = { latencyMs: 240, diskMs: 4 };
+    expect(find(slow, {}, { requestsPerSecond: 200 })).toMatchObject({ causes: [] });
+    expect(find(slow, {}, { requestsPerSecond: 200 }).unexplainedMs).toBeGreaterThan(190);
+  });
+
+  test("a slow disk does not take the time that the line is seen to take", () => {
+    expect(find({ latencyMs: 140, pathMs: 101, diskMs: 300 }).causes).toEqual(["ClientLink"]);
+  });
+
+  test("a checkpoint that waits for disk requests is the disk's", () => {
+    expect(find({ latencyMs: 340, diskMs: 83, stopMs: 52, holdMs: 64 }).shares).toMatchObject([
+      { layer: "Disk", ms: 300 },
+    ]);
+  });
+
+  test("an engine that waits as the guest does is the node's", () => {
+    const { shares } = find({ ...STARVED_QEMU, latencyMs: 170, engineWait: 0.16, acknowledgeMs: 23, holdMs: 37 });
+    expect(shares.map(({ layer }) => layer)).toEqual(["NodeProcessor"]);
+  });
+
+  test("checkpoints that have more pages only because they are rarer are the link's", () => {
+    expect(find({ ...LATE_WORD, requestsPerSecond: 2, pagesCount: 900 }).causes).toEqual(["ReplicationLink"]);
+  });
+
+  test("a standby's disk that is slower but keeps up costs nothing in FaultTolerant", () => {
+    expect(find({ ...LATE_WORD, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
+  });
+
+  test("each round trip pays for the line", () => {
+    const { shares } = find({ latencyMs: 220, pathMs: 51 }, {}, { latencyMs: 70, roundTripsCount: 3 });
+    expect(shares).toMatchObject([{ layer: "ClientLink", ms: 150 }]);
+  });
+
+  test.each<[Layer, Circumstances]>([
+    ["Disk", {}],
+    ["ReplicationLink", { rttMs: 75 }],
+    ["StandbyDisk", { standbyDiskMs: 80 }],
+  ])("in HighAvailability slow disk requests can be %s", (layer, slow) => {
+    const options = { mode: "HighAvailability" } as const;
+    expect(find({ ...SLOW_DISK, ...slow }, options).causes).toEqual([layer]);
+    expect(find({ ...SLOW_DISK, ...slow }, { ...options, alter: BLINDS[layer] }).causes).toEqual([]);
+  });
+});
+
+describe("the remedy", () => {
+  const command = "kubectl twinrun switchover orders -n shop";
+
+  test("for a slow disk is a switchover, which says what the disk may still cost", () => {
+    expect(find(SLOW_DISK).remedy).toEqual({
+      says: expect.stringMatching(
+        /^A switchover moves orders to node-b, whose disk answers in 2 ms[.] The slow disk then is the standby's/,
+      ),
+      command,
+    });
+    expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toContain("writes are mirrored");
+  });
+
+  test("for a crowded node is a switchover to one that is not", () => {
+    expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy?.command).toBe(command);
+  });
+
+  test.each<[string, Circumstances, Options]>([
+    ["Moving does not help: the disk of node-b takes 60 ms", { ...SLOW_DISK, standbyDiskMs: 60 }, {}],
+    ["has to wait until the standby is in sync", { ...SLOW_DISK, isInSync: false }, {}],
+    ["the disk of node-b is not measured", SLOW_DISK, { alter: BLINDS.StandbyDisk }],
+    ["Moving does not help: on node-b tasks wait", { ...STARVED_QEMU, pressure: 0.9, standbyPressure: 0.8 }, {}],
+    ["the limit moves along", { ...STARVED_QEMU, throttled: 0.78, pressure: 0.9 }, {}],
+  ])("is no switchover, and says: %s", (words, slow, options) => {
+    expect(find(slow, options).remedy).toEqual({ says: expect.stringContaining(words) });
+  });
+
+  test("for several round trips in FaultTolerant is to keep connections", () => {
+    const usual = { latencyMs: 70, roundTripsCount: 3 };
+    const slow = { latencyMs: 220, holdMs: 64, acknowledgeMs: 58 };
+    expect(find(slow, {}, usual).remedy?.says).toContain(
+      "3 round trips waits for a checkpoint: clients that keep their connections save 128 ms",
+    );
+    expect(find({ latencyMs: 220 }, { mode: "HighAvailability" }, usual).remedy).toBeUndefined();
+  });
+});
