@@ -4,7 +4,9 @@ import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse, parseAllDocuments } from "yaml";
+import { type ProberSettings } from "../../src/api/prober-settings.ts";
 import { present } from "../../src/lib/assert.ts";
+import { parseOperatorFlags } from "../../src/operator/operator-flags.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
 
 export type Json = Readonly<Record<string, unknown>>;
@@ -24,6 +26,7 @@ export type ChartContainer = {
   readonly image: string;
   readonly args?: readonly string[];
   readonly command?: readonly string[];
+  readonly env?: readonly { readonly name: string; readonly value?: string }[];
   readonly resources?: Json;
   readonly securityContext?: Json;
   readonly volumeMounts?: readonly { readonly name: string; readonly mountPath: string }[];
@@ -85,6 +88,13 @@ export function listPodSpecs(objects: readonly ChartObject[]): { readonly name: 
 
 export function findPodSpec(objects: readonly ChartObject[], name: string): PodSpec {
   return present(listPodSpecs(objects).find((each) => each.name === name)?.spec, name);
+}
+
+/** What the operator makes of the chart's settings for probers; undefined where it is to probe nothing. */
+export function readProberSettings(objects: readonly ChartObject[]): ProberSettings | undefined {
+  const { env = [] } = present(findPodSpec(objects, "Deployment twinrun-operator").containers[0], "the operator");
+  const environment = Object.fromEntries(env.map(({ name, value }) => [name, value]));
+  return parseOperatorFlags(["--namespace=n", "--identity=i", "--hook-image=h"], environment).probing;
 }
 
 /** What Helm prints after an installation, which `helm template` leaves out: a copy of the chart has it in a manifest. */

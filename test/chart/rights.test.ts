@@ -11,15 +11,18 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { encodeOverrideRequest } from "../../src/api/requests.ts";
 import { type PeerIdentity } from "../../src/net/peer-identity.ts";
+import { encodeProberPod, listWantedProbers } from "../../src/decide/probing/prober-pod.ts";
 import { present } from "../../src/lib/assert.ts";
+import { mergeJson, readObjects } from "../../src/lib/json-merge.ts";
 import { createAuthority, issueCertificate } from "../../src/net/pki.ts";
 import { buildReportedSide } from "../fixtures/guest-pair-rows.ts";
 import { buildReport } from "../fixtures/engine-report.ts";
+import { viewShop } from "../fixtures/probed-shop.ts";
 import { buildGuestPair, buildProtectedVm, buildTemplate } from "../fixtures/resources.ts";
 import { type ApiAnswer, applyPatch } from "../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findPrograms, findRemedy } from "../lab/kubernetes/programs.ts";
-import { chartPath, type Json, parseObjects, renderChart, runHelm, systemNamespace } from "./chart.ts";
+import { chartPath, type Json, parseObjects, readProberSettings, renderChart, runHelm, systemNamespace } from "./chart.ts";
 import { kubevirtCrds } from "./kubevirt-kinds.ts";
 import { kustomizeBasePath } from "./kustomize.ts";
 
@@ -222,6 +225,8 @@ async function waitForPolicies(): Promise<void> {
       "guest-records",
       "guest-template",
       "owner-overrides",
+      "prober-pods",
+      "prober-secrets",
     ]) {
       let policy: Json = {};
       do {
@@ -415,7 +420,7 @@ async function waitForPolicies(): Promise<void> {
         `/api/v1/namespaces/${shop}/secrets?dryRun=All`,
         { metadata: { name: "s" } },
       ],
-      ["make pods", "POST", `/api/v1/namespaces/${systemNamespace}/pods?dryRun=All`, { metadata: { name: "p" } }],
+      ["run commands in pods", "POST", `/api/v1/namespaces/${shop}/pods/p/exec`],
       ["make ProtectedVMs", "POST", `${twinrun}/namespaces/${shop}/protectedvms?dryRun=All`, buildProtectedVm()],
       ["delete VirtualMachines", "DELETE", `${vms}/web`],
       ["write nodes", "PATCH", "/api/v1/nodes/node-a", { metadata: { labels: { a: "b" } } }],
@@ -450,6 +455,70 @@ async function waitForPolicies(): Promise<void> {
         await send(operator, "PUT", `${requests}/kubelet/approval`, { body: granted }),
         /not permitted to approve/,
       );
+    });
+  });
+
+  describe("the operator, where guests are probed,", () => {
+    const [restricted, open] = ["restricted", "open"];
+    const podsOf = (namespace: string): string => `/api/v1/namespaces/${namespace}/pods`;
+    let prober: Json;
+
+    beforeAll(async () => {
+      const settings = present(readProberSettings(renderChart()), "settings of probers");
+      const probes = [{ name: "db", port: 5_432, postgres: { credentialsSecretRef: { name: "probe" } } }];
+      const wanted = present(listWantedProbers([viewShop({ monitoring: { probes } })], settings)[0], "a prober");
+      prober = mergeJson(encodeProberPod(wanted, settings, "uid-1"), { metadata: { namespace: null } });
+      const labels = { "pod-security.kubernetes.io/enforce": "restricted" };
+      await ask("POST", "/api/v1/namespaces", { metadata: { name: restricted, labels } });
+      await ask("POST", "/api/v1/namespaces", { metadata: { name: open } });
+      for (const namespace of [restricted, open]) {
+        while ((await plane.admin.send("GET", `/api/v1/namespaces/${namespace}/serviceaccounts/default`)).status !== 200) {
+          await sleep(100);
+        }
+      }
+    });
+
+    test("makes a prober where Pod Security is restricted", async () => {
+      expectDone(await send(operator, "POST", `${podsOf(restricted)}?dryRun=All`, { body: prober }));
+    });
+
+    const mounts = (mountPath: string): Json => ({ volumeMounts: [{ name: "tls", mountPath }] });
+    test.each<[string, { pod?: Json; container?: Json; volume?: Json }, string]>([
+      ["another name", { pod: { metadata: { name: "web" } } }, "only the pods of probers"],
+      ["another image", { container: { image: "busybox" } }, "has to run the image"],
+      ["another command", { container: { command: ["sh"] } }, "nothing but the prober"],
+      ["options for Node", { container: { env: [{ name: "NODE_OPTIONS", value: "x" }] } }, "nothing but the prober"],
+      ["files over its program", { container: mounts("/opt/twinrun/src/main") }, "nothing but the prober"],
+      ["a token", { pod: { spec: { automountServiceAccountToken: true } } }, "a prober"],
+      ["a projected token", { volume: { projected: { sources: [{ serviceAccountToken: { path: "t" } }] } } }, "no token"],
+      ["a directory of the node", { volume: { hostPath: { path: "/" } } }, "no volumes but"],
+      ["the node's processes", { pod: { spec: { hostPID: true } } }, "nothing of its node"],
+      ["a capability", { container: { securityContext: { capabilities: { add: ["NET_RAW"] } } } }, "no privileges"],
+    ])("makes no prober with %s", async (...[, { pod = {}, container = {}, volume }, says]) => {
+      const containers = readObjects(prober, "spec", "containers").map((each) => mergeJson(each, container));
+      const volumes = [...readObjects(prober, "spec", "volumes"), ...(volume ? [{ name: "more", ...volume }] : [])];
+      const body = mergeJson(mergeJson(prober, { spec: { containers, volumes } }), pod);
+      expectRefused(await send(operator, "POST", `${podsOf(open)}?dryRun=All`, { body }), says);
+    });
+
+    test("deletes probers, and no other pods", async () => {
+      const unowned = mergeJson(prober, { metadata: { name: "twinrun-prober-0", ownerReferences: null } });
+      await ask("POST", podsOf(open), unowned);
+      await ask("POST", podsOf(open), mergeJson(unowned, { metadata: { name: "web" } }));
+      expectDone(await send(operator, "DELETE", `${podsOf(open)}/twinrun-prober-0`));
+      expectRefused(await send(operator, "DELETE", `${podsOf(open)}/web`), "only the pods of probers");
+    });
+
+    test("keeps the probers' certificate, and no other Secret", async () => {
+      const secrets = `/api/v1/namespaces/${open}/secrets`;
+      const apply = (name: string, type = "kubernetes.io/tls"): Promise<ApiAnswer> => {
+        const body = { apiVersion: "v1", kind: "Secret", metadata: { name }, type, data: { "tls.crt": "", "tls.key": "" } };
+        return send(operator, "PATCH", `${secrets}/${name}?fieldManager=twinrun-operator`, { body, type: applyPatch });
+      };
+      expectRefused(await apply("other"), rbac);
+      expectRefused(await apply("twinrun-prober-tls", "Opaque"), "a certificate and nothing else");
+      expectDone(await apply("twinrun-prober-tls"));
+      expectDone(await send(operator, "DELETE", `${secrets}/twinrun-prober-tls`));
     });
   });
 

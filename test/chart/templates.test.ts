@@ -17,6 +17,7 @@ import {
   findPodSpec,
   type Json,
   listPodSpecs,
+  readProberSettings,
   renderChart,
   renderNotes,
   runHelm,
@@ -227,6 +228,24 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       (arg) => /^--([a-z-]+)=/.exec(arg)?.[1],
     );
     expect(flags.filter((flag) => !new RegExp(`^  "?${flag ?? "none"}"?: (text|[{])`, "m").test(known))).toEqual([]);
+  });
+
+  test("tells the operator what probers are made of, also with the values of a release that had none", () => {
+    const settings = readProberSettings(renderChart());
+    expect(settings).toMatchObject({ agentPort: 9_443, securityContext: { runAsUser: 65_532 } });
+    expect(readProberSettings(renderChart({ probing: null }))).toEqual(settings);
+    const values = { imagePullSecrets: ["registry"], agent: { metricsPort: 9_444 } };
+    expect(readProberSettings(renderChart(values, "--api-versions", "security.openshift.io/v1"))).toEqual({
+      ...settings,
+      pullSecrets: ["registry"],
+      agentPort: 9_444,
+      securityContext: { runAsNonRoot: true, seccompProfile: { type: "RuntimeDefault" } },
+    });
+  });
+
+  test("has neither probers nor the operator's rights for them where they are switched off", () => {
+    const objects = renderChart({ probing: { enabled: false } });
+    expect([readProberSettings(objects), namesOf(objects).filter((name) => name.includes("prob"))]).toEqual([undefined, []]);
   });
 
   test("leaves authorities to cert-manager where that is wanted", () => {
