@@ -5,6 +5,7 @@ metadata:
   name: web
   namespace: shop
 spec:
+  mode: FaultTolerant
   virtualMachineRef: { name: web }
   placement:
     nodes: [node-a, node-b]

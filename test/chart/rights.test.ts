@@ -22,7 +22,15 @@ import { buildGuestPair, buildProtectedVm, buildTemplate } from "../fixtures/res
 import { type ApiAnswer, applyPatch } from "../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findPrograms, findRemedy } from "../lab/kubernetes/programs.ts";
-import { chartPath, type Json, parseObjects, readProberSettings, renderChart, runHelm, systemNamespace } from "./chart.ts";
+import {
+  chartPath,
+  type Json,
+  parseObjects,
+  readProberSettings,
+  renderChart,
+  runHelm,
+  systemNamespace,
+} from "./chart.ts";
 import { kubevirtCrds } from "./kubevirt-kinds.ts";
 import { kustomizeBasePath } from "./kustomize.ts";
 
@@ -472,7 +480,9 @@ async function waitForPolicies(): Promise<void> {
       await ask("POST", "/api/v1/namespaces", { metadata: { name: restricted, labels } });
       await ask("POST", "/api/v1/namespaces", { metadata: { name: open } });
       for (const namespace of [restricted, open]) {
-        while ((await plane.admin.send("GET", `/api/v1/namespaces/${namespace}/serviceaccounts/default`)).status !== 200) {
+        while (
+          (await plane.admin.send("GET", `/api/v1/namespaces/${namespace}/serviceaccounts/default`)).status !== 200
+        ) {
           await sleep(100);
         }
       }
@@ -490,7 +500,11 @@ async function waitForPolicies(): Promise<void> {
       ["options for Node", { container: { env: [{ name: "NODE_OPTIONS", value: "x" }] } }, "nothing but the prober"],
       ["files over its program", { container: mounts("/opt/twinrun/src/main") }, "nothing but the prober"],
       ["a token", { pod: { spec: { automountServiceAccountToken: true } } }, "a prober"],
-      ["a projected token", { volume: { projected: { sources: [{ serviceAccountToken: { path: "t" } }] } } }, "no token"],
+      [
+        "a projected token",
+        { volume: { projected: { sources: [{ serviceAccountToken: { path: "t" } }] } } },
+        "no token",
+      ],
       ["a directory of the node", { volume: { hostPath: { path: "/" } } }, "no volumes but"],
       ["the node's processes", { pod: { spec: { hostPID: true } } }, "nothing of its node"],
       ["a capability", { container: { securityContext: { capabilities: { add: ["NET_RAW"] } } } }, "no privileges"],
@@ -502,7 +516,10 @@ async function waitForPolicies(): Promise<void> {
     });
 
     test("deletes probers, and no other pods", async () => {
-      const unowned = mergeJson(prober, { metadata: { name: "twinrun-prober-0", ownerReferences: null } });
+      const unowned = mergeJson(prober, {
+        metadata: { name: "twinrun-prober-0", ownerReferences: null },
+        spec: { nodeName: null },
+      });
       await ask("POST", podsOf(open), unowned);
       await ask("POST", podsOf(open), mergeJson(unowned, { metadata: { name: "web" } }));
       expectDone(await send(operator, "DELETE", `${podsOf(open)}/twinrun-prober-0`));
@@ -512,7 +529,13 @@ async function waitForPolicies(): Promise<void> {
     test("keeps the probers' certificate, and no other Secret", async () => {
       const secrets = `/api/v1/namespaces/${open}/secrets`;
       const apply = (name: string, type = "kubernetes.io/tls"): Promise<ApiAnswer> => {
-        const body = { apiVersion: "v1", kind: "Secret", metadata: { name }, type, data: { "tls.crt": "", "tls.key": "" } };
+        const body = {
+          apiVersion: "v1",
+          kind: "Secret",
+          metadata: { name },
+          type,
+          data: { "tls.crt": "", "tls.key": "" },
+        };
         return send(operator, "PATCH", `${secrets}/${name}?fieldManager=twinrun-operator`, { body, type: applyPatch });
       };
       expectRefused(await apply("other"), rbac);

@@ -245,7 +245,10 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
   test("has neither probers nor the operator's rights for them where they are switched off", () => {
     const objects = renderChart({ probing: { enabled: false } });
-    expect([readProberSettings(objects), namesOf(objects).filter((name) => name.includes("prob"))]).toEqual([undefined, []]);
+    expect([readProberSettings(objects), namesOf(objects).filter((name) => name.includes("prob"))]).toEqual([
+      undefined,
+      [],
+    ]);
   });
 
   test("leaves authorities to cert-manager where that is wanted", () => {

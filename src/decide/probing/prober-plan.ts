@@ -79,11 +79,19 @@ export function listProberStates(facts: ProberFacts): readonly ProberState[] {
     const trouble = pod === undefined ? explainAbsence(wanted, facts) : explainPod(wanted, pod, facts);
     return trouble === undefined && pod?.host !== undefined
       ? { ...place, tag: "ready", host: pod.host, address: pod.addresses?.[attachment ?? ""] }
-      : { ...place, tag: "unusable", trouble: trouble ?? `the prober on ${node} is not ready yet; ${sayLook(wanted)}` };
+      : { ...place, tag: "unusable", trouble: trouble ?? sayStarting(wanted) };
   });
 }
 
 const sayLook = ({ namespace, name }: WantedProber): string => `see kubectl describe pod ${name} -n ${namespace}`;
+
+/** Why the network of a pod cannot be set up stands only in its events, which the operator may not read. */
+function sayStarting(wanted: WantedProber): string {
+  const { node, attachment } = wanted;
+  const check =
+    attachment === undefined ? "" : `check that attachment ${attachment} exists and has a free address, and `;
+  return `the prober on ${node} is not ready yet; if that lasts, ${check}${sayLook(wanted)}`;
+}
 
 /** The remedy comes before the words of others, which may be cut off. */
 function explainAbsence({ name, node }: WantedProber, { tries, findNode }: ProberFacts): string {

@@ -127,15 +127,13 @@ export class ProberKeeper {
   }
 
   async #keepNamespace(namespace: string, guests: readonly ProbedGuest[]): Promise<void> {
-    const { cluster, isLeader, log } = this.#options;
-    if (!isLeader()) {
+    if (!this.#options.isLeader()) {
       return;
     }
     const facts = this.#readFacts(namespace, guests);
     const { create, remove } = planProbers(facts);
-    for (const { name, uid } of remove.map(({ metadata }) => metadata)) {
-      log.info({ namespace, name }, "a prober is removed");
-      await cluster.remove({ kind: cachedKinds.pod, namespace, name }, { uid });
+    for (const pod of remove) {
+      await this.#remove(pod);
     }
     const owners = listSecretOwners(guests);
     if (owners.length === 0) {
@@ -153,6 +151,15 @@ export class ProberKeeper {
     if (before !== JSON.stringify(owners) || facts.nowMs - atMs >= SECRET_CHECK_MS) {
       await this.#keepSecret(namespace, tenant, owners);
     }
+  }
+
+  /** A pod that cannot be removed must not keep the namespace's certificate from being renewed. */
+  async #remove({ metadata: { namespace, name, uid } }: ProberPod): Promise<void> {
+    const { cluster, log } = this.#options;
+    log.info({ namespace, name }, "a prober is removed");
+    await cluster.remove({ kind: cachedKinds.pod, namespace, name }, { uid }).catch((error: unknown) => {
+      log.warn({ namespace, name, error }, "a prober cannot be removed now");
+    });
   }
 
   async #leave(namespace: string): Promise<void> {
