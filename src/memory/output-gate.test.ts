@@ -4,7 +4,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Failure } from "../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { openShim, type Shim } from "./shim.ts";
-import { LOCK, RECORD_HEADER_BYTES, SHIM_VERSION, WORD } from "./shim-layout.ts";
+import {
+  LOCK,
+  OUTPUT_SINCE_OFFSET,
+  PACKETS_SENT_OFFSET,
+  RECORD_HEADER_BYTES,
+  SHIM_VERSION,
+  WORD,
+} from "./shim-layout.ts";
 
 let guest: FakeGuest;
 let shim: Shim;
@@ -40,6 +47,12 @@ function watchDone(promise: Promise<unknown>): () => boolean {
   return () => done;
 }
 
+/** Leaves a 64-bit word of the header as an older shim does, which does not know it. */
+function clearLongWord(offset: number): void {
+  guest.applyWord(offset / 4, 0);
+  guest.applyWord(offset / 4 + 1, 0);
+}
+
 afterEach(async () => {
   shim.close();
   await guest.stop();
@@ -64,6 +77,19 @@ describe("modes", () => {
     expect(shim.gate.countNewPackets()).toBe(3);
     await send(6, 1);
     expect(shim.gate.countNewPackets()).toBe(1);
+  });
+
+  test("sent packets are counted whether they pass or are held; of an older shim, only while it holds them", async () => {
+    await send(0, 3);
+    shim.gate.setMode("closed");
+    await send(3, 4);
+    shim.gate.setMode("held");
+    await send(7, 2);
+    expect(shim.gate.sentPackets).toBe(5);
+    clearLongWord(PACKETS_SENT_OFFSET);
+    expect(shim.gate.sentPackets).toBe(2);
+    shim.gate.setMode("open");
+    expect(shim.gate.sentPackets).toBeUndefined();
   });
 
   test("held keeps packets until their epoch is released, in order and once", async () => {
@@ -299,6 +325,31 @@ describe("waiting output", () => {
       expect(shim.gate.outputSinceMs).toBeUndefined();
     }
   });
+
+  test("is measured from when the engine first sees it, if an older shim notes no time", async () => {
+    shim.gate.onOutput(() => undefined);
+    await send(0, 1);
+    clearLongWord(OUTPUT_SINCE_OFFSET);
+    const beforeMs = monotonicMs();
+    const seenMs = shim.gate.outputSinceMs;
+    expect(seenMs).toBeGreaterThanOrEqual(beforeMs);
+    expect(shim.gate.outputSinceMs).toBe(seenMs);
+  });
+
+  test.each(["openAndRelease", "discard"] as const)(
+    "does not count after %s, so the time without a standby is no latency of the next session",
+    async (end) => {
+      shim.gate.onOutput(() => undefined);
+      await send(0, 1);
+      shim.gate[end]();
+      shim.gate.onOutput(() => undefined);
+      shim.gate.setMode("held");
+      expect(shim.gate.outputSinceMs).toBeUndefined();
+      const beforeMs = monotonicMs();
+      await send(1, 1);
+      expect(shim.gate.outputSinceMs).toBeGreaterThanOrEqual(beforeMs);
+    },
+  );
 
   test("does not call back while the gate is open", async () => {
     const calls = { count: 0 };

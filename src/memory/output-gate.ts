@@ -172,16 +172,21 @@ export class OutputGate {
    */
   position(): number {
     const head = this.#advanceHead();
-    this.#marked = head;
-    this.#seenAtMs = undefined;
-    Atomics.store(this.#outputSince, 0, 0n);
+    this.#mark(head);
     this.#arm();
     return head;
   }
 
+  /** Only packets behind this position count for {@link outputSinceMs} and {@link onOutput} from now on. */
+  #mark(position: number): void {
+    this.#marked = position;
+    this.#seenAtMs = undefined;
+    Atomics.store(this.#outputSince, 0, 0n);
+  }
+
   /**
    * When the first packet behind the last {@link position} was held, in milliseconds of the host's monotonic clock; undefined while
-   * there is none. QEMU notes the time itself: this process may get a processor much later.
+   * there is none, and once all have left or were discarded. QEMU notes the time itself: this process may get a processor much later.
    */
   get outputSinceMs(): number | undefined {
     if (this.#advanceHead() <= this.#marked) {
@@ -237,7 +242,9 @@ export class OutputGate {
 
   /** Sends all that is held; the mode stays. */
   releaseAll(): Released {
-    return this.releaseThrough(this.#advanceHead());
+    const head = this.#advanceHead();
+    this.#mark(head);
+    return this.releaseThrough(head);
   }
 
   /** Sends all that is held, then opens; a packet sent meanwhile neither overtakes nor is left behind. */
@@ -269,7 +276,8 @@ export class OutputGate {
   /** Throws away what is held. Returns how many packets that were. */
   discard(): number {
     const packets = this.heldPackets;
-    const through = this.#load(WORD.head);
+    this.#mark(this.#advanceHead());
+    const through = this.#marked >>> 0;
     let count = 0;
     for (let at = this.#load(WORD.released); at !== through;) {
       const place = at & this.#mask;

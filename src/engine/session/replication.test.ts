@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type PageRuns, PageSet } from "../../memory/page-runs.ts";
+import { monotonicMs } from "../../telemetry/clock.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { Figures } from "./figures.ts";
 import { Replication } from "./replication.ts";
@@ -9,14 +10,14 @@ const nothing = (): undefined => undefined;
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** A session whose first checkpoint has begun. The guest has written `writtenCount` pages, and stops when `stopped` is resolved. */
-function beginCheckpoint(writtenCount = 10) {
+function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
   const stopped = Promise.withResolvers<undefined>();
   const looked = Promise.withResolvers<boolean>();
   const seen = { scansCount: 0, epochs: [] as number[] };
   const capture = async (whileStopped: () => void): Promise<object> => {
     await stopped.promise;
     whileStopped();
-    return { stateBytes: 0, phases: { stopMs: 0, saveMs: 0, pauseMs: 0, answerMs: 0 } };
+    return { stateBytes: 1024, phases: { stopMs: 0, saveMs: 0, pauseMs: 0, answerMs: 0 } };
   };
   const scan = (runs: PageRuns): void => {
     seen.scansCount += 1;
@@ -27,9 +28,13 @@ function beginCheckpoint(writtenCount = 10) {
       throw new Error(`no memory to read ${runs.pageCount} pages into`);
     }
   };
+  const captured = Promise.withResolvers<undefined>();
   const broken = Promise.withResolvers<string>();
   const events = {
     keepsDevices: () => looked.promise,
+    onCaptured: () => {
+      captured.resolve(undefined);
+    },
     onBroken: () => {
       broken.resolve("the session");
     },
@@ -38,24 +43,26 @@ function beginCheckpoint(writtenCount = 10) {
     },
   };
   const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
+  const figures = new Figures(undefined);
   const lacking = new PageSet(PAGES);
   const replication = new Replication({
     session: "1",
     guest: {
       checkpointer: { capture },
-      shim: { gate, setQuiet: nothing },
+      shim: { gate: { ...gate, outputSinceMs, releaseThrough: nothing }, setQuiet: nothing },
+      isBusy: () => false,
       memory: { pageCount: PAGES, scan, read },
     },
     disks: { setEpoch: (epoch: number) => seen.epochs.push(epoch), acknowledge: nothing, endSession: nothing },
-    connection: { backlogBytes: 0 },
+    connection: { backlogBytes: 0, send: nothing },
     contract: { minIntervalMs: 5, maxIntervalMs: 1_000, maxAddedLatencyMs: 50 },
     lacking,
-    figures: new Figures(undefined),
+    figures,
     events,
     log: silentLog,
   } as unknown as ConstructorParameters<typeof Replication>[0]);
   replication.startEpochs(1);
-  return { replication, stopped, looked, seen, lacking, broken };
+  return { replication, stopped, looked, seen, lacking, broken, captured, figures };
 }
 
 test("a guest that stops after its session has ended is not scanned, and no epoch begins", async () => {
@@ -83,4 +90,15 @@ test("a copy ahead that fails ends the session, and what it left is not copied i
   stopped.resolve(undefined);
   expect([await broken.promise, seen.scansCount]).toEqual(["the session", 1]);
   replication.end(0);
+});
+
+test("added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
+  const { replication, stopped, looked, captured, broken, figures } = beginCheckpoint(10, monotonicMs() - 60_000);
+  stopped.resolve(undefined);
+  looked.resolve(true);
+  await Promise.race([captured.promise, broken.promise]);
+  replication.release(1);
+  replication.end(1);
+  expect(figures.totals().hold?.count).toBe(1);
+  expect(figures.totals().hold?.ms).toBeGreaterThan(60_000);
 });
