@@ -20,7 +20,7 @@ const sideFigures = struct({
   role: text(16),
   /** The engine's state within the role, such as protected or syncing. */
   state: text(64),
-  /** All virtual processors together. */
+  /** All virtual processors together. `count` is that of their threads: 1 where emulation runs them all in one. */
   vcpus: schedule.extend({ count: counter() }).optional(),
   /** QEMU's main thread, which serves the guest's disks and network cards. */
   mainLoop: schedule.optional(),
@@ -33,7 +33,13 @@ const sideFigures = struct({
     .array(total.extend({ id: text(253) }))
     .max(64)
     .optional(),
-  /** From the moment output was held to the moment it left, once for each release. */
+  /**
+   * Counts once for each acknowledged checkpoint that had output: from the moment the shim held its first packet to the moment the
+   * engine begins to let the packets out. So it includes the wait for the checkpoint to begin, the pause from then on, the phase
+   * `acknowledge` (of which `ship` is a part), and every wait of either engine for a processor in that time. It does not include the
+   * time before QEMU wrote the packet, the writes to the tap, or output that left because the standby was lost. Under a shim of an
+   * older release it begins when the engine first saw the packet. It does not grow in HighAvailability.
+   */
   hold: total.optional(),
   /** Packets that the guest has sent. */
   packetsCount: counter().optional(),
@@ -44,7 +50,7 @@ const sideFigures = struct({
     sentBytes: counter(),
     phases: z.record(text(32), total),
   }).optional(),
-  /** The links to the other side, with the round trip between the two agents. */
+  /** The links to the other side, with the median of the last five round trips between the two agents, a second apart. */
   links: z
     .array(struct({ name: text(63), carriesData: z.boolean(), rttMs: measure().optional() }))
     .max(8)

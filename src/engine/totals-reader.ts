@@ -1,9 +1,9 @@
 /**
  * Gathers the engine's totals (protocol/engine-totals.ts), and decides when QEMU is asked about its disks and devices.
  *
- * A command to QEMU undoes the priming of the next checkpoint (qemu/qmp-client.ts). So a question of the agent brings the look forward
- * that is due every five seconds anyway, and the next look is counted from then. An agent that asks every five seconds gets fresh
- * figures without another command.
+ * A command to QEMU undoes the priming of the next checkpoint (qemu/qmp-client.ts). So a question of the agent brings forward
+ * the look that is due every five seconds anyway, and the next look is counted from then. An agent that asks every five seconds
+ * gets fresh figures without another command.
  */
 import { type BalloonStatistics, type EngineTotals } from "../protocol/engine-totals.ts";
 import { readBalloon } from "../qemu/balloon.ts";

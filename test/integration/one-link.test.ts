@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { type LinkFigures } from "../../src/protocol/assignment.ts";
 import { type Story, patienceMs, tellToClients } from "./guest-story.ts";
-import { expectFigures } from "./side-figures.ts";
+import { expectBalloonFigures, expectFigures } from "./side-figures.ts";
 
 const links = ["replication1", "replication2"] as const;
 /** Heartbeats have gone and come back. */
@@ -12,9 +12,11 @@ const isWhole = ({ alive, rttMs }: LinkFigures): boolean => alive && rttMs !== n
 test(
   "a guest that loses one replication link after the other stays protected, and its host may die while one is cut",
   async () => {
-    await tellToClients({ disksCount: 2 }, async (story) => {
+    const options = { secondMonitor: true, devices: ["balloon"] as const };
+    await tellToClients({ disksCount: 2, options }, async (story) => {
       const { lab, cluster, guest } = story;
       const sinceMs = Date.now();
+      await expectBalloonFigures(story);
       await expectFigures(lab, guest, "a");
       for (const network of links) {
         await loseLink(story, network);

@@ -7,6 +7,7 @@ import { parsePrometheusText } from "../fixtures/prometheus-text.ts";
 import { readAgentFigures, readAgentMetrics } from "../lab/agent-client.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
+import { type Story, withMonitor } from "./guest-story.ts";
 
 const PATIENCE_MS = 60_000;
 const number = expect.any(Number);
@@ -47,6 +48,15 @@ export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairH
   expect(families.get("twinrun_guest_vcpu_seconds_total")?.samples).toHaveLength(2);
   expect(families.get("twinrun_guest_disk_requests_total")?.samples).toHaveLength(shared.disks.length);
   return later.side;
+}
+
+/** Gives the balloon of a guest on A a polling period, as libvirt does. Call it before anything else asks for figures. */
+export async function expectBalloonFigures(story: Story): Promise<void> {
+  const period = { path: "/machine/peripheral/balloon0", property: "guest-stats-polling-interval", value: 1 };
+  await withMonitor(story, "a", (monitor) => monitor.execute("qom-set", period));
+  const isTold = ({ memory }: SideFigures): boolean => memory?.availableBytes !== undefined;
+  const { side } = await waitForFigures(story.lab.runDirectory("a"), story.guest.name, isTold);
+  expect(side.memory?.availableBytes).toBeGreaterThan(2 ** 20);
 }
 
 /** The totals that grow with every reply to a client. */
