@@ -29,6 +29,8 @@ export type Cause = {
 /** A narrow link with so much buffer delays packets, and drops none. */
 const BUFFER_MS = 2_000;
 const CLIENT_LINE = { mibPerSecond: 0.5, bufferMs: BUFFER_MS };
+/** At this rate a copy of the ledger takes longer than a run. */
+const SHARED_MIB_PER_SECOND = 6;
 
 export const CAUSES: readonly Cause[] = [
   {
@@ -63,7 +65,7 @@ export const CAUSES: readonly Cause[] = [
     // the guest writes more than the volume takes: here a journal.
     name: "standby-disk",
     expected: "StandbyDisk",
-    amounts: { weak: 4, middle: 3, strong: 2 },
+    amounts: { weak: 3, middle: 2.4, strong: 1.8 },
     prepare: (shop) => actUntil(shop, "journal", "rest"),
     inject: async ({ disks }, mibPerSecond) => {
       await disks.shopStandby.narrow(mibPerSecond);
@@ -93,14 +95,14 @@ export const CAUSES: readonly Cause[] = [
     // The replication links carry so many MiB a second.
     name: "replication-link",
     expected: "ReplicationLink",
-    amounts: { weak: 0.65, middle: 0.45, strong: 0.25 },
+    amounts: { weak: 1.1, middle: 0.7, strong: 0.4 },
     inject: ({ lab }, mibPerSecond) => narrowReplication(lab, mibPerSecond),
   },
   {
     // So many loops of the engine's own priority run on the one processor that the engine may use.
     name: "engine",
     expected: "Engine",
-    amounts: { weak: 2, middle: 5, strong: 10 },
+    amounts: { weak: 1, middle: 3, strong: 7 },
     prepare: ({ pids }) => confine(pids.engine),
     inject: ({ lab, pids }, loopsCount) => compete(lab, loopsCount, getPriority(pids.engine)),
   },
@@ -122,17 +124,17 @@ export const CAUSES: readonly Cause[] = [
     // As "disk", but it is the volume of the ledger, which the shop asks for each order.
     name: "dependency",
     expected: "Dependency",
-    amounts: { weak: 50, middle: 25, strong: 12 },
+    amounts: { weak: 40, middle: 22, strong: 12 },
     prepare: (shop) => actUntil(shop, `ledger ${shop.ledger.address}`, "ledger"),
     inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.ledger, requestsPerSecond),
   },
   {
-    // The ledger is copied whole and without a limit, over links of so many MiB a second, which is enough for the shop otherwise.
-    // The copy lasts until the links are widened again.
+    // The ledger is copied whole and without a limit, over a line that buffers so many milliseconds and is wide enough for the shop
+    // otherwise. The copy lasts until the line is taken away.
     name: "resync",
     expected: "Resync",
-    amounts: { weak: 5, middle: 2.5, strong: 1.2 },
-    prepare: ({ lab }, mibPerSecond) => narrowReplication(lab, mibPerSecond),
+    amounts: { weak: 40, middle: 90, strong: 200 },
+    prepare: ({ lab }, bufferMs) => shareReplicationLine(lab, bufferMs),
     inject: ({ cluster, ledger }) => {
       cluster.reassign(ledger.name, { checkpoint: {}, fullResync: randomUUID() });
       return () => undefined;
@@ -173,5 +175,23 @@ function narrowReplication(lab: Lab, mibPerSecond: number): Undo {
     networks.forEach((network) => {
       lab.widenLink(network);
     });
+  };
+}
+
+/** Leads both replication links of host A through one line. With a line each, a copy takes the idle one and nobody feels it. */
+function shareReplicationLine(lab: Lab, bufferMs: number): Undo {
+  const run = (command: string): void => void lab.run("a", command.split(" "));
+  const devices = ["repl1", "repl2"];
+  run("ip link add line up type ifb");
+  run(`tc qdisc add dev line root tbf rate ${SHARED_MIB_PER_SECOND * 8 * 2 ** 20}bit burst 64kb latency ${bufferMs}ms`);
+  for (const device of devices) {
+    run(`tc qdisc add dev ${device} clsact`);
+    run(`tc filter add dev ${device} egress u32 match u32 0 0 action mirred egress redirect dev line`);
+  }
+  return () => {
+    for (const device of devices) {
+      run(`tc qdisc delete dev ${device} clsact`);
+    }
+    run("ip link delete line");
   };
 }

@@ -108,10 +108,10 @@ export class RecordingWriter {
   }
 }
 
-/** Digits that are only noise would be most of the file. Totals keep a tenth of a millisecond, for their growth is what counts. */
+/** Digits that are only noise would be most of the file. */
 function roundNumber(key: string, value: unknown): unknown {
-  if (typeof value !== "number" || Number.isInteger(value)) {
+  if (typeof value !== "number" || key === "cores") {
     return value;
   }
-  return Number(value.toFixed(key === "cores" ? 3 : ["atMs", "ageMs", "sinceMs"].includes(key) ? 0 : 1));
+  return Number(value.toFixed(value < 100 ? 1 : 0));
 }
