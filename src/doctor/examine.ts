@@ -28,7 +28,9 @@ export async function examine(
   }
   for (let at = 0; at < vms.value.length; at += AT_ONCE) {
     const some = vms.value.slice(at, at + AT_ONCE);
-    groups.push(...(await Promise.all(some.map(async (vm) => checkGuest(facts, await readGuestFacts(inquiry, vm))))));
+    groups.push(
+      ...(await Promise.all(some.map(async (vm) => checkGuest(facts, await readGuestFacts(inquiry, facts, vm))))),
+    );
   }
   return vms.value.length === 0
     ? [...groups, { subject: "ProtectedVMs", findings: [note("ProtectedVMs", "nothing is protected yet")] }]
@@ -44,6 +46,6 @@ export async function examineDraft(
   const { subject, findings } = checkCluster(facts);
   return [
     { subject, findings: findings.filter(({ level }) => level === "failure") },
-    checkGuest(facts, await readGuestFacts(inquiry, draft)),
+    checkGuest(facts, await readGuestFacts(inquiry, facts, draft)),
   ];
 }

@@ -22,6 +22,7 @@ import { type ShownVm } from "../decide/operations/shown-vms.ts";
 import { ask, findObject, kinds, listObjects } from "../kube/cluster-reading.ts";
 import { askPair } from "../transfer/guest-reading.ts";
 import { type Inquiry } from "./inquiry.ts";
+import { readMonitoringFacts } from "./monitoring-facts.ts";
 import { readIncidents } from "./watchdog-pod.ts";
 
 /** The label of everything that belongs to the chart. */
@@ -90,6 +91,7 @@ export async function readClusterFacts(
     guestsNamespace,
     guestsAccount,
     watchdog,
+    readsSecrets,
   };
 }
 
@@ -153,10 +155,10 @@ function parseCertificate(name: string, base64: string | undefined): readonly Ce
   }
 }
 
-export async function readGuestFacts(inquiry: Inquiry, vm: ShownVm): Promise<GuestFacts> {
+export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: ShownVm): Promise<GuestFacts> {
   const namespace = vm.metadata.namespace ?? "";
   const vmName = machineNameOf(vm);
-  const [virtualMachine, vmis, launchers, account, pair, claims, dataVolumes] = await Promise.all([
+  const [virtualMachine, vmis, launchers, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
     vmName === undefined
       ? ({ tag: "absent" } as const)
       : ask(findObject<ShownVirtualMachine>(inquiry, { kind: kinds.virtualMachine, namespace, name: vmName })),
@@ -166,13 +168,14 @@ export async function readGuestFacts(inquiry: Inquiry, vm: ShownVm): Promise<Gue
     askPair(inquiry, vm),
     ask(listObjects(inquiry, kinds.claim, { namespace })),
     ask(listObjects(inquiry, kinds.dataVolume, { namespace })),
+    readMonitoringFacts(inquiry, vm, facts),
   ]);
   const volumes = change(
     claims,
     (items) => new Set([...items, ...valueOr(dataVolumes, [])].map(({ metadata }) => metadata.name)),
   );
   const networks = known(new Set<string>());
-  const guest: GuestFacts = { vm, virtualMachine, vmis, launchers, account, pair, volumes, networks };
+  const guest: GuestFacts = { vm, virtualMachine, vmis, launchers, account, pair, volumes, networks, monitoring };
   return { ...guest, networks: await readNetworks(inquiry, guest) };
 }
 

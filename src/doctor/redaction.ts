@@ -4,7 +4,9 @@
  * In doubt it takes out: what is missing can be asked for, what was sent cannot be taken back. It is no proof that nothing is left,
  * which the help of `logs` says too.
  */
-import { type Json } from "../lib/json-merge.ts";
+import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
+import { PROBE_KINDS } from "../api/monitoring.ts";
+import { isJson, type Json } from "../lib/json-merge.ts";
 import { isSecretName } from "../lib/secret-names.ts";
 
 export const REDACTED = "[redacted]";
@@ -29,7 +31,13 @@ const SECRET_TEXTS = new Set([
 /** Fields that are secret with all that is in them. */
 const SECRET_FIELDS = /^(stringData|binaryData|accessCredentials|chpasswd)$/i;
 /** Annotations that contain the whole object once more, unredacted. */
-const COPIES_OF_OBJECTS = ["kubectl.kubernetes.io/last-applied-configuration", "twinrun.dev/original"];
+const COPIES_OF_OBJECTS = [
+  "kubectl.kubernetes.io/last-applied-configuration",
+  "twinrun.dev/original",
+  CHANGE_TASK_ANNOTATION,
+];
+/** What a probe sends and expects. A statement, a path or a line may hold a password or the data of a customer. */
+const PROBE_TEXTS = ["query", "path", "send", "expect"];
 
 /** The object without what is secret in it; the kind Secret is nothing but that. */
 export function redactObject(object: Json): Json {
@@ -51,7 +59,19 @@ function redact(value: unknown): unknown {
 
 function redactFields(fields: Json): Json {
   const entries = Object.entries(fields).filter(([name]) => name !== "managedFields");
-  return Object.fromEntries(entries.map(([name, value]) => [name, redactField(name, value)]));
+  const isExchange = (name: string): boolean => "port" in fields && PROBE_KINDS.some((kind) => kind === name);
+  return Object.fromEntries(
+    entries.map(([name, value]) => [name, redactField(name, isExchange(name) ? redactExchange(value) : value)]),
+  );
+}
+
+/** `exchange` is the part of a probe that is named after its protocol. */
+function redactExchange(exchange: unknown): unknown {
+  if (!isJson(exchange)) {
+    return exchange;
+  }
+  const entries = Object.entries(exchange);
+  return Object.fromEntries(entries.map(([name, value]) => [name, PROBE_TEXTS.includes(name) ? REDACTED : value]));
 }
 
 function redactField(name: string, value: unknown): unknown {

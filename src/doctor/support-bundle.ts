@@ -7,6 +7,7 @@ import { listFaultColumns, listShownFaults } from "../decide/operations/fault-ta
 import { type KubeEvent } from "../decide/operations/shown-objects.ts";
 import { type ShownPod } from "../decide/operations/shown-pods.ts";
 import { type ShownVm } from "../decide/operations/shown-vms.ts";
+import { isProbed } from "../decide/operations/service-summary.ts";
 import { ask, isBearable, kinds, listObjects } from "../kube/cluster-reading.ts";
 import { type KubeObject, type ResourceKind } from "../kube/kube-object.ts";
 import { valueOr } from "../lib/known.ts";
@@ -16,6 +17,7 @@ import { type Collected, type CollectedLog, listBundleFiles } from "./bundle-fil
 import { examine } from "./examine.ts";
 import { isForGuest, listEvents } from "./guest-events.ts";
 import { type Inquiry } from "./inquiry.ts";
+import { PROBERS } from "./monitoring-facts.ts";
 import { OURS, readClusterFacts } from "./read-facts.ts";
 
 export type BundleWish = {
@@ -41,10 +43,11 @@ export async function collectBundle(inquiry: Inquiry, wish: BundleWish): Promise
   const now = new Date();
   onProgress?.("reading objects");
   const collected = await Promise.all(listPlans(inquiry, vms).map((plan) => collect(inquiry, plan)));
-  const kindsCollected = mergeKinds([...collected, await collectEvents(inquiry, vms)]);
+  const probers = await collectProbers(inquiry, vms);
+  const kindsCollected = mergeKinds([...collected, ...probers, await collectEvents(inquiry, vms)]);
   // The first list of pods is Twinrun's own. Those of guests are left out, because their logs have the serial line.
   const pods = collected.find(({ plural }) => plural === kinds.pod.plural)?.objects ?? [];
-  const { logs, troubles } = await readLogs(inquiry, pods, wish);
+  const { logs, troubles } = await readLogs(inquiry, [...pods, ...probers.flatMap(({ objects }) => objects)], wish);
   onProgress?.("asking the doctor");
   const facts = await readClusterFacts(inquiry, { readsSecrets: false });
   const groups = await examine(inquiry, facts, { tag: "known", value: vms });
@@ -108,6 +111,17 @@ async function collect(inquiry: Inquiry, { kind, scope, isWanted = () => true }:
     objects: [],
     missing: found.tag === "absent" ? "the cluster does not know it" : found.why,
   };
+}
+
+/** The probers of the system namespace are among Twinrun's own pods already. */
+async function collectProbers(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<readonly Collected[]> {
+  const namespaces = new Set(vms.filter(isProbed).map(({ metadata }) => metadata.namespace ?? "default"));
+  namespaces.delete(inquiry.systemNamespace);
+  const collected: Collected[] = [];
+  for (const namespace of namespaces) {
+    collected.push(await collect(inquiry, { kind: kinds.pod, scope: { namespace, labelSelector: PROBERS } }));
+  }
+  return collected;
 }
 
 /** Events of the guests, and all events of the system namespace. */

@@ -1,7 +1,7 @@
 /** `slow`: how the services of guests answer, and why they are slow; `advise`: what to change of a guest for good. */
 import { adviseVm } from "../../decide/operations/advice-text.ts";
 import { buildServiceMap } from "../../decide/operations/service-map.ts";
-import { hasProbes, listServices, summarizeService } from "../../decide/operations/service-summary.ts";
+import { isProbed, listServices, summarizeService } from "../../decide/operations/service-summary.ts";
 import { encodeService, listServiceColumns } from "../../decide/operations/service-tables.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { encodeOutput } from "../../kube/object-text.ts";
@@ -90,7 +90,7 @@ const ADVICE_ORDER = ["step", "fits", "tooEarly"] as const;
 export async function runAdvise(session: Session): Promise<number> {
   const { namespace, vms, named, style } = await readAsked(session);
   const advised = vms
-    .filter(hasProbes)
+    .filter(isProbed)
     .map((vm) => ({ vm, advice: adviseVm(vm, style.nowMs) }))
     .sort((one, other) => ADVICE_ORDER.indexOf(one.advice.tag) - ADVICE_ORDER.indexOf(other.advice.tag));
   const encoded = advised.map(({ vm: { metadata }, advice: { tag, ...rest } }) => ({

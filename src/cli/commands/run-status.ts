@@ -21,7 +21,7 @@ import {
   sortObjects,
 } from "../shell/session.ts";
 import { hasPolicy } from "../../decide/operations/recovery-text.ts";
-import { hasProbes } from "../../decide/operations/service-summary.ts";
+import { isProbed } from "../../decide/operations/service-summary.ts";
 import { listStatusColumns, type StatusTable } from "../display/status-table.ts";
 import { type Column, measureTable, writeTable } from "../../lib/table.ts";
 
@@ -61,7 +61,7 @@ function printStatus(session: Session, vms: readonly ShownVm[], namespace: strin
       listColumns(session, namespace, {
         nowMs: Date.now(),
         withRecovery: vms.some(hasPolicy),
-        withProbes: vms.some(hasProbes),
+        withProbes: vms.some(isProbed),
       }),
       vms,
       {
@@ -122,7 +122,7 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
       const first = sortObjects(vms.filter(isWanted));
       first.forEach(isNews);
       withRecovery = first.some(hasPolicy);
-      withProbes = first.some(hasProbes);
+      withProbes = first.some(isProbed);
       if (first.length > 0) {
         show(first);
       }

@@ -16,7 +16,7 @@ import { type Paint } from "../../lib/paint.ts";
 import { type ShownPair, type ShownSide, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { listRecoveryFields } from "../../decide/operations/recovery-text.ts";
 import { listReturnFields } from "../../decide/operations/return-request.ts";
-import { hasProbes, summarizeService } from "../../decide/operations/service-summary.ts";
+import { isProbed, summarizeService } from "../../decide/operations/service-summary.ts";
 import { listShownProbes, probeColumns } from "../../decide/operations/service-tables.ts";
 import { round } from "../../lib/round.ts";
 import { type Column, oneLine, writeTable } from "../../lib/table.ts";
@@ -58,7 +58,7 @@ const writeSection = (title: string, lines: readonly string[]): readonly string[
   lines.length === 0 ? [] : [`${title}:`, ...lines];
 
 function writeServices(vm: ShownVm, nowMs: number, paint: Paint): readonly string[] {
-  if (!hasProbes(vm)) {
+  if (!isProbed(vm)) {
     return [];
   }
   const { word, sentence } = summarizeService(vm, nowMs);

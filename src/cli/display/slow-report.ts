@@ -10,7 +10,7 @@ import {
   sayMapNote,
   type ServiceMap,
 } from "../../decide/operations/service-map.ts";
-import { FIRST_PROBE, hasProbes, type ShownService } from "../../decide/operations/service-summary.ts";
+import { FIRST_PROBE, isProbed, type ShownService } from "../../decide/operations/service-summary.ts";
 import {
   listProbeTroubles,
   listShownProbes,
@@ -68,7 +68,7 @@ export function writeServiceReport(
 ): readonly string[] {
   const { paint, nowMs } = style;
   const dependencies = writeMap("Depends on:", listMapRows(map, mapKeyOfVm(vm)), style);
-  if (!hasProbes(vm)) {
+  if (!isProbed(vm)) {
     return [...writeFirstProbe(vm), ...separate(dependencies)];
   }
   const probes = listShownProbes(vm, nowMs);
@@ -155,8 +155,5 @@ export function writeAdvice(vm: ShownVm, advice: Advice, style: ReportStyle): re
     ...listAdviceFields(advice),
     ["Command", advice.tag === "step" ? advice.step.command : undefined] as const,
   ];
-  return [
-    writeAbout(vm, advice.says, style),
-    ...writeFields("  ", fields),
-  ];
+  return [writeAbout(vm, advice.says, style), ...writeFields("  ", fields)];
 }

@@ -2,7 +2,7 @@
 import { writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/paint.ts";
 import { findVmCondition, findSyncPercent, type ShownVm } from "../../decide/operations/shown-vms.ts";
-import { hasProbes, summarizeService } from "../../decide/operations/service-summary.ts";
+import { isProbed, summarizeService } from "../../decide/operations/service-summary.ts";
 import { round } from "../../lib/round.ts";
 import { type Column } from "../../lib/table.ts";
 import { writeRecoveryPoint } from "../../decide/operations/recovery-text.ts";
@@ -82,8 +82,7 @@ export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[
   ];
 }
 
-const writeServices = (vm: ShownVm, nowMs: number): string =>
-  hasProbes(vm) ? summarizeService(vm, nowMs).state : none;
+const writeServices = (vm: ShownVm, nowMs: number): string => (isProbed(vm) ? summarizeService(vm, nowMs).state : none);
 
 const writeRate = (perSecond: number | undefined): string => (perSecond === undefined ? none : `${round(perSecond)}/s`);
 

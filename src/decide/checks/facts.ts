@@ -46,6 +46,20 @@ export type ClusterFacts = {
   readonly hasMacPool: Known<boolean>;
   /** What the watchdog says; undefined where none is installed. */
   readonly watchdog?: Known<IncidentReport> | undefined;
+  /** Whether Secrets may be read for the facts of guests. A support bundle reads none. */
+  readonly readsSecrets?: boolean;
+};
+
+export type MonitoringFacts = {
+  /** The Secrets that probes name, with the names of their entries. */
+  readonly credentials: readonly { readonly name: string; readonly entries: Known<readonly string[]> }[];
+  readonly dependencies: readonly {
+    readonly kind: "ProtectedVM" | "Service";
+    readonly name: string;
+    readonly object: Known<ObjectHead>;
+  }[];
+  /** The pods of the probers in the guest's namespace. */
+  readonly probers: Known<readonly ShownPod[]>;
 };
 
 export type GuestFacts = {
@@ -62,6 +76,8 @@ export type GuestFacts = {
   readonly volumes: Known<ReadonlySet<string>>;
   /** `NAMESPACE/NAME` of NetworkAttachmentDefinitions in the namespaces its networks name. */
   readonly networks: Known<ReadonlySet<string>>;
+  /** Undefined for a guest without `spec.monitoring`. */
+  readonly monitoring?: MonitoringFacts | undefined;
 };
 
 type GuestTemplate = { readonly metadata?: unknown; readonly spec?: Json };

@@ -16,6 +16,7 @@ import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning
 import { type KubeCondition, type Node, type ShownVirtualMachine, type ShownVmi } from "../operations/shown-objects.ts";
 import { valueOr } from "../../lib/known.ts";
 import { checkLaterDrain } from "./drain-checks.ts";
+import { checkMonitoring } from "./monitoring-checks.ts";
 import { findGitTool } from "./owners.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
 import { judgeReadOnlyDisks } from "./read-only-disks.ts";
@@ -38,6 +39,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkVmis(guest),
     ...checkQuorumPlaces(cluster, guest.vm),
     ...checkPullSecrets(cluster, guest.vm.metadata.namespace ?? "", guest.account),
+    ...checkMonitoring(guest.vm, guest.monitoring),
   ];
   return { subject: `ProtectedVM ${keyOf(guest.vm.metadata)}`, findings };
 }
@@ -54,6 +56,7 @@ const CONDITION_RULES: readonly ConditionRule[] = [
   { type: "LatencyWithinBound", bad: "False", level: "warning" },
   { type: "DisksHealthy", bad: "False", level: "failure" },
   { type: "LinksHealthy", bad: "False", level: "warning" },
+  { type: "ObjectiveMet", bad: "False", level: "warning" },
 ];
 
 /** Repeats what the operator and the engines have found; their messages contain the remedy. */

@@ -36,7 +36,7 @@ export const describeService = (state: ServiceState, sentence = ""): ServiceSumm
 /** 0 for the worst state. */
 export const rankService = ({ state }: ServiceSummary): number => Object.keys(SERVICE_WORDS).indexOf(state);
 
-export const hasProbes = ({ spec }: ShownVm): boolean => (spec?.monitoring?.probes?.length ?? 0) > 0;
+export const isProbed = ({ spec }: ShownVm): boolean => (spec?.monitoring?.probes?.length ?? 0) > 0;
 
 export function findLastingSlowdown({ status }: ShownVm): Slowdown | undefined {
   const slowdown = status?.monitoring?.slowdown;
@@ -50,7 +50,7 @@ export const hasStaleProbes = ({ status }: ShownVm, nowMs: number): boolean =>
   status?.monitoring !== undefined && nowMs - Date.parse(status.monitoring.at) > STALE_AFTER_MS;
 
 export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
-  if (!hasProbes(vm)) {
+  if (!isProbed(vm)) {
     return describeService("NoProbes", `${vm.metadata.name} has no probes.`);
   }
   const found = describeFindings(vm);
@@ -79,7 +79,7 @@ export function listServices(vms: readonly ShownVm[], nowMs: number): readonly S
   const key = ({ vm: { metadata }, summary }: ShownService): string =>
     `${rankService(summary)} ${metadata.namespace ?? ""}\n${metadata.name}`;
   return vms
-    .filter(hasProbes)
+    .filter(isProbed)
     .map((vm) => ({ vm, summary: summarizeService(vm, nowMs) }))
     .sort((one, other) => (key(one) < key(other) ? -1 : 1));
 }
