@@ -142,11 +142,21 @@ type Finding = {
   readonly nodes: readonly { readonly target: readonly unknown[]; readonly failureSummary?: string }[];
 };
 
+/** A button changes its colours slowly, and must not be judged or pictured halfway. */
+export async function settleColours(page: Page): Promise<void> {
+  await page.evaluate("document.getAnimations().forEach((each) => each instanceof CSSTransition && each.finish())");
+}
+
+/** A dialog that is closed has no role any more, but the page learns of that only a moment later, and then removes it. */
+export const awaitNoDialog = (page: Page): Promise<void> =>
+  page.locator("dialog").first().waitFor({ state: "detached" });
+
 /** What axe finds, and whether the page is wider than its window. */
 export async function listDefects(page: Page): Promise<readonly string[]> {
   if ((await page.evaluate("'axe' in window")) !== true) {
     await page.evaluate(axeSource);
   }
+  await settleColours(page);
   const found = await page.evaluate<readonly Finding[]>("axe.run().then(({ violations }) => violations)");
   const isTooWide = await page.evaluate<boolean>(
     "[...document.querySelectorAll('html, main')].some((each) => each.scrollWidth > each.clientWidth)",

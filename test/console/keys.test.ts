@@ -3,7 +3,8 @@ import { expect, test } from "@jest/globals";
 import { type Locator, type Page } from "playwright-core";
 import { type WebSocket } from "ws";
 import { playScreen } from "../fixtures/played-screen.ts";
-import { type ConsoleBrowser, findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { awaitNoDialog, type ConsoleBrowser, findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { awaitNodeChoice } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { findSample } from "./sample-clusters.ts";
 
@@ -112,9 +113,13 @@ describePages("the console by keyboard", (browser) => {
     const { page, said } = await browser().openPage("machines");
     await see(page, "2 of 5 would stop");
     await tabAndEnter(page.getByRole("link", { name: "Protect a machine" }));
-    await page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
-    await tabTo(page.getByLabel("Machine", { exact: true }));
-    await page.keyboard.type("shop/billing");
+    await awaitNodeChoice(page);
+    const machine = page.getByLabel("Machine", { exact: true });
+    await tabTo(machine);
+    // A list forgets typed letters after a second, which a busy computer may need between two keys.
+    await page.keyboard.press("End");
+    expect(await machine.inputValue()).toBe("shop/render");
+    await page.keyboard.press("ArrowUp");
     await tabTo(page.getByLabel(/^It may be restarted once/));
     await page.keyboard.press("Space");
     await tabAndEnter(findButton(page, "Check"));
@@ -149,10 +154,10 @@ describePages("the console by keyboard", (browser) => {
     await page.keyboard.press("?");
     await list.getByText("Leave a screen or a serial line").waitFor();
     await page.keyboard.press("Escape");
-    await list.waitFor({ state: "hidden" });
+    await awaitNoDialog(page);
     await tabAndEnter(findButton(page, "Keys"));
     await tabAndEnter(findButton(page, "Close"));
-    await list.waitFor({ state: "hidden" });
+    await awaitNoDialog(page);
     expect(await hasFocus(findButton(page, "Keys"))).toBe(true);
     await page.keyboard.type("/ledger");
     await page.getByRole("link", { name: "ledger" }).waitFor();

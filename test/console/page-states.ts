@@ -60,8 +60,12 @@ const withChange =
     }
   };
 
+/** A form that is checked before it knows the nodes complains that none are named. */
+export const awaitNodeChoice = (page: Page): Promise<void> =>
+  page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
+
 export async function fillNewMachine(page: Page): Promise<void> {
-  await page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
+  await awaitNodeChoice(page);
   await fill(page, "Name", "wiki");
   await fill(page, "Namespace", "shop");
   await fill(page, "Address of the image", "https://images.example.org/debian-13.qcow2");
@@ -70,7 +74,7 @@ export async function fillNewMachine(page: Page): Promise<void> {
 
 /** Chooses a machine to protect, when the nodes are known. */
 export async function chooseMachine(page: Page, key: string): Promise<void> {
-  await page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
+  await awaitNodeChoice(page);
   await page.getByLabel("Machine", { exact: true }).selectOption(key);
 }
 
@@ -323,6 +327,7 @@ const recoveryStates = {
   "recover-question": {
     path: "recover?guest=shop/till&verb=move",
     act: async (page) => {
+      await awaitNodeChoice(page);
       await fill(page, "Reason", "new switches");
       await pressing("Check", "Move shop/till")(page);
     },

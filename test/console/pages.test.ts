@@ -1,13 +1,13 @@
 /** The pages in a real browser: what they show and do, and that they say nothing wrong in any state, light, dark and on a phone. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
-import { type Page } from "playwright-core";
+import { type Locator, type Page } from "playwright-core";
 import { type WebSocket } from "ws";
 import { type CallRequest } from "../../src/api/console-protocol.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
 import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
 import { playScreen, type PlayedScreen } from "../fixtures/played-screen.ts";
-import { findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { awaitNoDialog, findOne, listDefects, waitUntil } from "./console-browser.ts";
 import { openState, press } from "./page-states.ts";
 import { describePages, see, testStates } from "./page-suite.ts";
 import { buildHarmfulCluster, buildManyVms, changeSample, findSample, HARMFUL } from "./sample-clusters.ts";
@@ -33,6 +33,26 @@ async function changeAgainst(page: Page, api: PlayedApiServer, patches: Json[]):
   await press(page, "Change it");
   await page.getByRole("dialog").getByRole("button", { name: "Change it" }).click();
 }
+
+/** Lets patches reach the API server, and keeps their answers from the page until the returned function is called. */
+async function holdPatchAnswers(page: Page): Promise<() => void> {
+  let answer = (): void => undefined;
+  const answering = new Promise<void>((resolve) => {
+    answer = resolve;
+  });
+  await page.route("**/api/call", async (route) => {
+    if ((route.request().postDataJSON() as CallRequest).verb !== "patch") {
+      return route.continue();
+    }
+    const response = await route.fetch({ timeout: 0 });
+    await answering;
+    return route.fulfill({ response });
+  });
+  return answer;
+}
+
+const findNodeD = (page: Page): Locator =>
+  page.getByRole("listitem").filter({ has: page.getByRole("heading", { name: "node-d" }) });
 
 const withMemory = (guest: string) => ({ spec: { template: { spec: { domain: { memory: { guest } } } } } });
 
@@ -85,7 +105,7 @@ describePages("the console's pages", (browser) => {
     await page.keyboard.type("web");
     expect(await confirm.getAttribute("aria-disabled")).toBe("false");
     await page.keyboard.press("Escape");
-    await confirm.waitFor({ state: "detached" });
+    await awaitNoDialog(page);
     expect(await page.evaluate("document.activeElement.textContent")).toBe("Fail over");
     await page.keyboard.press("Escape");
     await page.getByRole("button", { name: "Fail over" }).waitFor({ state: "hidden" });
@@ -172,15 +192,41 @@ describePages("the console's pages", (browser) => {
 
   test("a node goes into maintenance and out of it", async () => {
     const { page } = await browser().openPage("nodes");
-    const node = page.getByRole("listitem").filter({ has: page.getByRole("heading", { name: "node-d" }) });
+    const node = findNodeD(page);
+    const dialog = page.getByRole("dialog");
+    const readDialog = (): Promise<string[]> => dialog.locator("h2, [type=submit], [role=alert]").allInnerTexts();
+    const answer = await holdPatchAnswers(page);
     await node.getByRole("button", { name: "Begin maintenance" }).click();
     await page.getByLabel("Reason").fill("new fans");
     await page.keyboard.press("Enter");
+    // The watch brings the changed node while the request is not answered yet.
     await node.getByText(/node-d may be switched off now/).waitFor();
     await see(page, /by anna: new fans/);
+    expect(await readDialog()).toEqual(["Begin the maintenance of node-d?", "Begin maintenance"]);
+    expect(await page.getByLabel("Reason").inputValue()).toBe("new fans");
+    answer();
+    await awaitNoDialog(page);
     await node.getByRole("button", { name: "End maintenance" }).click();
-    await page.getByRole("dialog").getByRole("button", { name: "End maintenance" }).click();
+    await dialog.getByRole("button", { name: "End maintenance" }).click();
+    await awaitNoDialog(page);
     await node.getByRole("button", { name: "Begin maintenance" }).waitFor();
+  });
+
+  test("a dialog does not do the opposite of its question when somebody else was quicker", async () => {
+    const { api } = browser();
+    const { page } = await browser().openPage("nodes");
+    await findNodeD(page).getByRole("button", { name: "Begin maintenance" }).click();
+    await page.getByLabel("Reason").focus();
+    changeSample(api, "Node", "node-d", { metadata: { annotations: { "twinrun.dev/maintenance": "new fans" } } });
+    await findNodeD(page).getByText("In maintenance", { exact: true }).waitFor();
+    const dialog = page.getByRole("dialog");
+    expect(await dialog.getByRole("heading").innerText()).toBe("Begin the maintenance of node-d?");
+    await dialog.getByRole("alert").getByText("has changed meanwhile").waitFor();
+    await page.keyboard.press("Enter");
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+    await awaitNoDialog(page);
+    await findNodeD(page).getByRole("button", { name: "End maintenance" }).waitFor();
+    expect(api.requests.filter(({ method }) => method === "PATCH")).toEqual([]);
   });
 
   test("among thousands of machines the worst are shown first, and one is found by its name", async () => {

@@ -7,8 +7,8 @@ import { parse, parseAllDocuments } from "yaml";
 import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
-import { ANSWER_REFUSED, findOne } from "./console-browser.ts";
-import { chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
+import { ANSWER_REFUSED, awaitNoDialog, findOne } from "./console-browser.ts";
+import { awaitNodeChoice, chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, condition, playWatchdog } from "./sample-installation.ts";
@@ -16,9 +16,8 @@ import { ago, condition, playWatchdog } from "./sample-installation.ts";
 /** Presses the button, and the one of its dialog. */
 async function confirm(page: Page, name: string): Promise<void> {
   await press(page, name);
-  const dialog = page.getByRole("dialog");
-  await dialog.getByRole("button", { name, exact: true }).click();
-  await dialog.waitFor({ state: "detached" });
+  await page.getByRole("dialog").getByRole("button", { name, exact: true }).click();
+  await awaitNoDialog(page);
 }
 
 /** The requests that change something, or ask whether they could: method, plural, name. */
@@ -82,6 +81,8 @@ describePages("tasks in the console", (browser) => {
     await fill(first.page, "Size of disk orders", "200Gi");
     await fill(first.page, "Network of new card 1", "backup");
     await confirm(first.page, "End protection");
+    // The dialog goes with its form as soon as the task is noted, which may be before the protection is ended.
+    await findOne(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
     await first.close();
     const { page, said } = await browser().openPage("machines");
     await page.getByRole("link", { name: "Go on with the change of web" }).click();
@@ -145,6 +146,7 @@ describePages("tasks in the console", (browser) => {
     await press(page, "Return it");
     await page.getByLabel("Type historian to go on").fill("historian");
     await page.keyboard.press("Enter");
+    await awaitNoDialog(page);
     await page.getByRole("button", { name: "Call the return off" }).waitFor();
     expect(findWish()).toBe("true");
     const known = {
@@ -169,6 +171,7 @@ describePages("tasks in the console", (browser) => {
       spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
     });
     await page.goto(new URL("/plant-hamburg/recover?guest=plant/historian&verb=move", page.url()).href);
+    await awaitNodeChoice(page);
     await fill(page, "Reason", "hamburg is back");
     await fill(page, "Name here", "historian-2");
     await press(page, "Check");
@@ -188,6 +191,8 @@ describePages("tasks in the console", (browser) => {
 
   test("the report is saved for a spreadsheet, and a test is ended", async () => {
     const { page, said } = await openState(browser(), "recovery");
+    // The state waits for the policy, and the report is made of the machines.
+    await page.getByRole("button", { name: "End the test" }).waitFor();
     const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Save as CSV")]);
     const lines = readFileSync(await download.path(), "utf8")
       .trimEnd()
@@ -204,6 +209,8 @@ describePages("tasks in the console", (browser) => {
   test("a support bundle is saved that tar reads, and no Secret was read for it", async () => {
     const { api } = browser();
     const { page, said } = await openState(browser(), "doctor-bundle");
+    // The page's own examination reads Secrets, so it has to be over.
+    await see(page, /^Checked \w+ ago/);
     api.requests.length = 0;
     await page.getByLabel("Logs", { exact: true }).selectOption("The last hour");
     changeSample(api, "Pod", "twinrun-agent-node-b", { spec: { containers: [{ name: "agent" }] } });

@@ -101,8 +101,3 @@ export class TransferBench {
     rmSync(this.#directory, { recursive: true, force: true });
   }
 }
-
-/** A button changes its colours slowly, and must not be judged or pictured halfway. */
-export async function settleColours(page: Page): Promise<void> {
-  await page.evaluate("document.getAnimations().forEach((each) => each.finish())");
-}

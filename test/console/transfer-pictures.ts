@@ -6,8 +6,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
-import { findChromium } from "./console-browser.ts";
-import { settleColours, TransferBench } from "./transfer-bench.ts";
+import { findChromium, settleColours } from "./console-browser.ts";
+import { TransferBench } from "./transfer-bench.ts";
 import { transferStories } from "./transfer-stories.ts";
 
 const OF_THE_MANUAL = ["import", "import-waiting", "import-done", "export"];

@@ -133,6 +133,7 @@ const importOva: Story = async (bench, show) => {
   await see(page, /The import of billing.ova as shop\/billing began/);
   await show("import-unfinished", page);
   await choose(page, bench.file("billing.ova"));
+  await awaitNodes(page);
   await press(button(page, "Check"));
   await press(button(page, "Import billing"));
   await see(page, "The disks are there.");
@@ -188,6 +189,7 @@ const importOthers: Story = async (bench, show) => {
   await press(button(page, "Back to the form"));
   await choose(page, bench.file(isoName));
   await field(page, "Node").waitFor();
+  await awaitNodes(page);
   await type(field(page, "Name"), "setup");
   await press(page.getByText("More settings"));
   await show("import-iso", page);

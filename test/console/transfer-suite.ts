@@ -2,23 +2,21 @@
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { type Page } from "playwright-core";
 import { findChromium, listDefects } from "./console-browser.ts";
-import { settleColours, TransferBench } from "./transfer-bench.ts";
+import { TransferBench } from "./transfer-bench.ts";
 import { transferStories } from "./transfer-stories.ts";
 
 const STORY_MS_MAX = 300_000;
 /** Between them these have every part that the pages are made of. */
 const QUICK_STATES = ["import", "import-waiting", "import-iso", "export-done"];
 
-const judge = (page: Page): Promise<readonly string[]> => settleColours(page).then(() => listDefects(page));
-
 async function listDefectsOfLooks(page: Page): Promise<readonly string[]> {
   const turn = (): Promise<unknown> => page.evaluate("document.documentElement.classList.toggle('pf-v6-theme-dark')");
-  const light = await judge(page);
+  const light = await listDefects(page);
   await turn();
-  const dark = await judge(page);
+  const dark = await listDefects(page);
   await turn();
   await page.setViewportSize({ width: 390, height: 844 });
-  const narrow = await judge(page);
+  const narrow = await listDefects(page);
   await page.setViewportSize({ width: 1_200, height: 860 });
   return Object.entries({ light, dark, narrow }).flatMap(([look, found]) => found.map((each) => `${look}: ${each}`));
 }
@@ -42,7 +40,7 @@ export function describeTransferPages(depth: "quick" | "all"): void {
         const defects: string[] = [];
         await story(bench, async (state, page) => {
           if (depth === "all" || QUICK_STATES.includes(state)) {
-            const found = await (depth === "all" ? listDefectsOfLooks(page) : judge(page));
+            const found = await (depth === "all" ? listDefectsOfLooks(page) : listDefects(page));
             defects.push(...found.map((each) => `${state}: ${each}`));
           }
         });

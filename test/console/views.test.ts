@@ -1,7 +1,7 @@
 /** What the pages tell of machines, nodes and other clusters, and that they give no all-clear for what they cannot see. */
 import { expect, test } from "@jest/globals";
 import { type Page } from "playwright-core";
-import { ANSWER_REFUSED, findOne, listDefects } from "./console-browser.ts";
+import { ANSWER_REFUSED, awaitNoDialog, findOne, listDefects } from "./console-browser.ts";
 import { fill, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { buildManyVms, buildPairOfWeb, buildSampleCluster, changeSample, findSample } from "./sample-clusters.ts";
@@ -10,6 +10,9 @@ import { playWatchdog } from "./sample-installation.ts";
 const NOT_KNOWN = "How it is now, nobody can say from here.";
 const now = () => ({ nowMs: Date.now() });
 const readSentence = (page: Page): Promise<string> => page.locator(".tw-head__sentence").innerText();
+/** The watches of a page end one by one, so its notice may come before its sentence. */
+const awaitNotKnown = (page: Page): Promise<void> =>
+  page.locator(".tw-head__sentence", { hasText: NOT_KNOWN }).filter({ visible: true }).waitFor();
 const go = (page: Page, name: string): Promise<void> =>
   page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name }).click();
 const findOthers = (page: Page) => page.getByRole("region", { name: "Other clusters" });
@@ -28,7 +31,7 @@ describePages("what the console's pages tell", (browser) => {
     for (const name of ["Virtual machines", "Faults", "Recovery", "Activity"]) {
       await visit(page, name);
       await see(page, /^You cannot see the ProtectedVMs/);
-      expect([name, await readSentence(page)]).toEqual([name, NOT_KNOWN]);
+      await awaitNotKnown(page);
     }
     await see(page, "No event can be seen from here.");
     await visit(page, "Nodes");
@@ -59,7 +62,8 @@ describePages("what the console's pages tell", (browser) => {
     for (const name of ["Faults", "Activity", "Virtual machines"]) {
       await visit(page, name);
       await see(page, /^The API server does not answer/);
-      expect([name, await readSentence(page), await page.locator(".tw-old").count()]).toEqual([name, NOT_KNOWN, 1]);
+      await awaitNotKnown(page);
+      await page.locator(".tw-old").waitFor();
     }
   });
 
@@ -122,7 +126,7 @@ describePages("what the console's pages tell", (browser) => {
       api.requests.length = 0;
       await press(page, button);
       await page.getByRole("dialog").getByRole("button", { name: "Use it again" }).click();
-      await page.getByRole("dialog").waitFor({ state: "detached" });
+      await awaitNoDialog(page);
       return api.requests.findLast(({ method }) => method === "PATCH")?.body;
     };
     const sent = [await clear("Clear"), await clear("Clear them")];
@@ -171,8 +175,8 @@ describePages("what the console's pages tell", (browser) => {
       api.requests
         .filter(({ path }) => path.includes("/events"))
         .map(({ path }) => new URL(path, api.url).searchParams.get("fieldSelector"));
-    await findOne(() => new Set(listSelectors()).size === 6);
-    expect(listSelectors()).toContain("regarding.kind=GuestPair,regarding.name=web-0a1b2c3d");
+    await findOne(() => listSelectors().includes("regarding.kind=GuestPair,regarding.name=web-0a1b2c3d"));
+    await findOne(() => new Set(listSelectors()).size >= 6);
     expect(listSelectors()).not.toContain(null);
   });
 

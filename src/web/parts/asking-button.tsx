@@ -49,6 +49,7 @@ export function AskingButton(props: AskingButtonProps): ReactNode {
           question={question}
           verb={verb}
           isDangerous={isDangerous}
+          refused={refused}
           onConfirm={onConfirm}
           onClose={() => {
             setAsking(false);

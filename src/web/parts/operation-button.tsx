@@ -38,6 +38,8 @@ export function OperationButton({ operation, vm, look, onSent }: OperationButton
   const { label, question, verb, isDangerous } = operation;
   return (
     <AskingButton
+      // A question about one machine is not answered for another one of the same name.
+      key={vm.metadata.uid}
       label={label}
       question={question}
       verb={verb}

@@ -1,4 +1,10 @@
-/** Asks before something is changed, with the words of the command line. The browser keeps the focus inside, and Escape closes it. */
+/**
+ * Asks before something is changed, with the words of the command line. The browser keeps the focus inside, and Escape closes it.
+ *
+ * The object may change while the dialog is open, by the dialog's own request or by somebody else's, and the page may then offer
+ * another thing in the same place: to end what was to be begun. The dialog keeps the question that it was opened with, and refuses
+ * to go on while the page has another one.
+ */
 import { type SyntheticEvent, type ReactNode, useEffect, useId, useRef, useState } from "react";
 import { type Question } from "../../decide/operations/questions.ts";
 import { Button } from "./button.tsx";
@@ -8,6 +14,8 @@ type QuestionDialogProps = {
   /** What the button does. */
   readonly verb: string;
   readonly isDangerous: boolean;
+  /** Why it cannot be done any more. */
+  readonly refused?: string | undefined;
   /** May throw an error whose message is shown. The signal is aborted when the user closes the dialog. */
   readonly onConfirm: (closed: AbortSignal) => Promise<unknown>;
   readonly onClose: () => void;
@@ -15,15 +23,43 @@ type QuestionDialogProps = {
   readonly children?: ReactNode;
 };
 
+const OVERTAKEN =
+  "Something has changed meanwhile, and this cannot be done any more. Cancel, and look at the page again.";
+
+/** The props for as long as they are about the first question, else the last ones that were. */
+function useOwnProps(props: QuestionDialogProps): QuestionDialogProps {
+  const kept = useRef(props);
+  const { asks, word } = kept.current.question;
+  const own = props.question.asks === asks && props.question.word === word ? props : kept.current;
+  useEffect(() => {
+    kept.current = own;
+  });
+  return own;
+}
+
+function findRefusal(
+  isSending: boolean,
+  obstacle: string | undefined,
+  word: string | undefined,
+  typed: string,
+): string | undefined {
+  if (isSending) {
+    return "It is under way.";
+  }
+  return obstacle ?? (word === undefined || typed === word ? undefined : `Type ${word} first.`);
+}
+
 export function QuestionDialog(props: QuestionDialogProps): ReactNode {
-  const { question, verb, isDangerous, onConfirm, onClose, children } = props;
+  const own = useOwnProps(props);
+  const { question, verb, isDangerous, onConfirm, children } = own;
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [typed, setTyped] = useState("");
-  const [trouble, setTrouble] = useState("");
-  const [isSending, setSending] = useState(false);
+  const [trouble, setTrouble] = useState<string | undefined>();
+  // The question as it was when it was confirmed, while its request is under way.
+  const [confirmed, setConfirmed] = useState<Question | undefined>();
   const [closing] = useState(() => new AbortController());
-  const { asks, explains, word } = question;
+  const { asks, explains, word } = confirmed ?? question;
   useEffect(() => {
     ref.current?.showModal();
   }, []);
@@ -31,18 +67,19 @@ export function QuestionDialog(props: QuestionDialogProps): ReactNode {
   const close = (): void => {
     ref.current?.close();
   };
-  const untyped = word === undefined || typed === word ? undefined : `Type ${word} first.`;
-  const refused = isSending ? "It is under way." : untyped;
+  const obstacle = own === props ? props.refused : OVERTAKEN;
+  const refused = findRefusal(confirmed !== undefined, obstacle, word, typed);
+  const alert = confirmed === undefined ? (trouble ?? obstacle) : undefined;
   const confirm = (event: SyntheticEvent): void => {
     event.preventDefault();
     if (refused !== undefined) {
       return;
     }
-    setTrouble("");
-    setSending(true);
+    setTrouble(undefined);
+    setConfirmed(question);
     onConfirm(closing.signal).then(close, (error: unknown) => {
       setTrouble((error as Error).message);
-      setSending(false);
+      setConfirmed(undefined);
     });
   };
   return (
@@ -52,7 +89,7 @@ export function QuestionDialog(props: QuestionDialogProps): ReactNode {
       aria-labelledby={`${id}-asks`}
       onClose={() => {
         closing.abort();
-        onClose();
+        props.onClose();
       }}
     >
       <form onSubmit={confirm}>
@@ -61,24 +98,10 @@ export function QuestionDialog(props: QuestionDialogProps): ReactNode {
           <p key={line}>{line}</p>
         ))}
         {children}
-        {word !== undefined && (
-          <label className="tw-field">
-            <span>
-              Type <b>{word}</b> to go on
-            </span>
-            <input
-              value={typed}
-              autoComplete="off"
-              spellCheck={false}
-              onChange={({ target }) => {
-                setTyped(target.value);
-              }}
-            />
-          </label>
-        )}
-        {trouble !== "" && (
+        {word !== undefined && <WordField word={word} typed={typed} onChange={setTyped} />}
+        {alert !== undefined && (
           <p className="tw-dialog__trouble" role="alert">
-            {trouble}
+            {alert}
           </p>
         )}
         <div className="tw-dialog__do">
@@ -91,5 +114,25 @@ export function QuestionDialog(props: QuestionDialogProps): ReactNode {
         </div>
       </form>
     </dialog>
+  );
+}
+
+type WordFieldProps = { readonly word: string; readonly typed: string; readonly onChange: (typed: string) => void };
+
+function WordField({ word, typed, onChange }: WordFieldProps): ReactNode {
+  return (
+    <label className="tw-field">
+      <span>
+        Type <b>{word}</b> to go on
+      </span>
+      <input
+        value={typed}
+        autoComplete="off"
+        spellCheck={false}
+        onChange={({ target }) => {
+          onChange(target.value);
+        }}
+      />
+    </label>
   );
 }
