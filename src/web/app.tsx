@@ -20,6 +20,7 @@ const NodesPage = lazy(async () => ({ default: (await import("./pages/nodes-page
 const PointsPage = lazy(async () => ({ default: (await import("./pages/points-page.tsx")).PointsPage }));
 const RecoverPage = lazy(async () => ({ default: (await import("./pages/recover-page.tsx")).RecoverPage }));
 const RecoveryPage = lazy(async () => ({ default: (await import("./pages/recovery-page.tsx")).RecoveryPage }));
+const ServicesPage = lazy(async () => ({ default: (await import("./pages/services-page.tsx")).ServicesPage }));
 const SitesPage = lazy(async () => ({ default: (await import("./pages/sites-page.tsx")).SitesPage }));
 const ProtectPage = lazy(async () => ({ default: (await import("./pages/protect-page.tsx")).ProtectPage }));
 const ImportPage = lazy(async () => ({ default: (await import("./transfer/import-page.tsx")).ImportPage }));
@@ -30,6 +31,7 @@ const YamlPage = lazy(async () => ({ default: (await import("./pages/yaml-page.t
 
 const PAGES = {
   machines: () => <MachinesPage />,
+  services: () => <ServicesPage />,
   nodes: () => <NodesPage />,
   faults: () => <FaultsPage />,
   activity: () => <ActivityPage />,

@@ -95,7 +95,7 @@ function requestOf(cluster: string, vm: ShownVm, offer: Offer, words: Words): Op
 const hasRequest = (vm: ShownVm | undefined, request: Request): boolean =>
   vm?.metadata.annotations?.[annotationOf(request)] !== undefined;
 
-const switchOver = (cluster: string, vm: ShownVm): Operation => {
+export const switchOver = (cluster: string, vm: ShownVm): Operation => {
   const node = vm.status?.standby?.node;
   const label = node === undefined ? "Switch over" : `Switch over to ${node}`;
   return requestOf(cluster, vm, offerSwitchover(vm), { label, verb: "Switch over", isDangerous: false });

@@ -8,6 +8,7 @@ import { writePath } from "./route.ts";
 /** The entries of the navigation; `g` and the key lead there. */
 export const NAVIGATION = [
   { tag: "machines", says: "Virtual machines", key: "v" },
+  { tag: "services", says: "Services", key: "m" },
   { tag: "nodes", says: "Nodes", key: "n" },
   { tag: "sites", says: "Sites", key: "s" },
   { tag: "recovery", says: "Recovery", key: "r" },

@@ -2,6 +2,7 @@
 
 const PLAIN = [
   "machines",
+  "services",
   "nodes",
   "sites",
   "recovery",

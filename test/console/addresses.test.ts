@@ -7,6 +7,7 @@ test("every page has an address that leads back to it, whatever its cluster is c
     ...(
       [
         "machines",
+        "services",
         "nodes",
         "faults",
         "activity",

@@ -7,6 +7,7 @@ import { ANSWER_REFUSED, type ConsoleBrowser, type Look, type OpenPage } from ".
 import { endSession, forgetSession, loseApiServer, loseConsoleServer, visitAsStranger } from "./played-troubles.ts";
 import { buildArrivals, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, buildSites, condition } from "./sample-installation.ts";
+import { serviceStates } from "./service-states.ts";
 import { viewStates } from "./view-states.ts";
 
 export type PageState = {
@@ -438,6 +439,7 @@ export const pageStates = {
   ...recoveryStates,
   ...formStates,
   ...viewStates,
+  ...serviceStates,
 };
 export type StateName = keyof typeof pageStates;
 

@@ -10,7 +10,7 @@ import { playScreen, type PlayedScreen } from "../fixtures/played-screen.ts";
 import { awaitNoDialog, findOne, listDefects, waitUntil } from "./console-browser.ts";
 import { openState, press } from "./page-states.ts";
 import { describePages, see, testStates } from "./page-suite.ts";
-import { buildHarmfulCluster, buildManyVms, changeSample, findSample, HARMFUL } from "./sample-clusters.ts";
+import { buildHarmfulCluster, buildManyVms, changeSample, findSample, HARMFUL, LONG_NAME } from "./sample-clusters.ts";
 
 /**
  * Confirms the change of web's hardware, while somebody else's patches of the machine arrive, one just before each attempt of the
@@ -60,7 +60,8 @@ describePages("the console's pages", (browser) => {
   // One state of each sort of page; test/e2e/long/console-states.test.ts has all.
   testStates(browser, [
     "machines",
-    "machine",
+    "machine-slow",
+    "services-list",
     "nodes",
     "sites-broken",
     "recovery",
@@ -188,6 +189,11 @@ describePages("the console's pages", (browser) => {
     await see(page, HARMFUL);
     expect(await page.title()).toBe("Activity - Twinrun");
     expect(await page.locator("main img").count()).toBe(0);
+    await page.getByRole("link", { name: "Services", exact: true }).click();
+    await page.locator(".tw-map").getByText(HARMFUL).waitFor();
+    await page.locator(".tw-map").getByRole("link", { name: LONG_NAME }).click();
+    await page.locator(".tw-shares").getByText(HARMFUL).first().waitFor();
+    expect(await page.locator("main img").count()).toBe(0);
   });
 
   test("a node goes into maintenance and out of it", async () => {
@@ -227,6 +233,34 @@ describePages("the console's pages", (browser) => {
     await awaitNoDialog(page);
     await findNodeD(page).getByRole("button", { name: "End maintenance" }).waitFor();
     expect(api.requests.filter(({ method }) => method === "PATCH")).toEqual([]);
+  });
+
+  test("the map leads from a slow service to its cause, whose remedy is a switchover, and follows the recovery", async () => {
+    const { api } = browser();
+    const { page, said } = await openState(browser(), "services");
+    const map = page.getByRole("group", { name: /^shop: 4 services/ });
+    const latencies = await map.locator(".tw-map__label").allInnerTexts();
+    expect(latencies.toSorted()).toEqual(["0.8 ms", "12.6 ms", "281 ms", "281 ms"]);
+    await map.getByRole("link", { name: "orders-db" }).press("Enter");
+    await see(page, "If either node fails now, orders-db keeps running");
+    await see(page, "Give orders-db 3 vCPUs instead of 2.");
+    const services = page.getByRole("region", { name: "Services" });
+    await services.getByText("disk: volume orders-data on node-b (cause)").waitFor();
+    await services.getByRole("button", { name: "Switch over to node-c" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Switch over" }).click();
+    await see(page, "Waiting for the operator.");
+    expect(findSample(api, "ProtectedVM", "orders-db")).toMatchObject({
+      metadata: { annotations: { "twinrun.dev/switchover-to": "node-c" } },
+    });
+    changeSample(api, "ProtectedVM", "orders-db", {
+      status: { primary: { node: "node-c" }, standby: { node: "node-b" } },
+    });
+    await page.getByRole("button", { name: "Switch over to node-b" }).first().waitFor();
+    expect(await services.getByRole("button").count()).toBe(0);
+    const monitoring = { probes: [{ name: "db", state: "Met" }], slowdown: { until: new Date().toISOString() } };
+    changeSample(api, "ProtectedVM", "orders-db", { status: { monitoring } });
+    await services.getByText(/^The last slowdown ended/).waitFor();
+    expect([await services.getByText("What to do").count(), ...said]).toEqual([0]);
   });
 
   test("among thousands of machines the worst are shown first, and one is found by its name", async () => {

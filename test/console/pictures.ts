@@ -21,10 +21,12 @@ const OF_THE_MANUAL: readonly StateName[] = [
     "change-unprotected",
   ] as const),
   ...(["nodes", "sites", "recovery", "points", "recover", "faults", "incidents", "activity", "doctor"] as const),
-  ...(["check", "sign-in"] as const),
+  ...(["check", "sign-in", "services", "machine-slow"] as const),
 ];
 /** The manual shows the top of a long page. */
 const HEIGHT_MAX = 1_150;
+/** What these are about is far down. */
+const SHOWN_WHOLE: readonly StateName[] = ["services", "machine-slow"];
 const HIDDEN_HEIGHT = "(main => main.scrollHeight - main.clientHeight)(document.querySelector('main'))";
 
 const [directory = "docs/pictures", ...words] = process.argv.slice(2);
@@ -54,7 +56,10 @@ try {
       height += await page.evaluate<number>(HIDDEN_HEIGHT);
       await page.setViewportSize({ width, height });
     }
-    await page.setViewportSize({ width, height: asked.length === 0 ? Math.min(height, HEIGHT_MAX) : height });
+    await page.setViewportSize({
+      width,
+      height: asked.length === 0 && !SHOWN_WHOLE.includes(name) ? Math.min(height, HEIGHT_MAX) : height,
+    });
     await page.evaluate("document.querySelector('main').scrollTo(0, 0)");
     const session = await page.context().newCDPSession(page);
     const { data } = await session.send("Page.captureScreenshot", { format: "webp", quality: 70 });

@@ -1,6 +1,7 @@
 /** A cluster to look at: the objects that an API server would have, with a protected VM in each state. All names are invented. */
 import { present } from "../../src/lib/assert.ts";
 import { type Json } from "../../src/lib/json-merge.ts";
+import { buildMonitoredShop } from "../fixtures/monitored-vms.ts";
 import { type PlayedApiServer, type PlayedObject } from "../fixtures/played-api-server.ts";
 import { ago, alter, buildInstallation, condition, type Moment } from "./sample-installation.ts";
 
@@ -305,6 +306,12 @@ export const buildSampleCluster = (moment: Moment): readonly PlayedObject[] => [
   buildEvent(moment, "Warning", "Unprotected", "the guest runs alone"),
 ];
 
+/** Protected machines with probes; all but cache replace machines of the sample cluster. */
+export const buildMonitoredVms = (moment: Moment): readonly PlayedObject[] =>
+  Object.entries(buildMonitoredShop(moment.nowMs)).map(([name, parts]) =>
+    alter(buildVm({ name, namespace: name === "mail" ? "office" : "shop", status: buildProtected(moment) }), parts),
+  );
+
 export const buildManyVms = (count: number, moment: Moment): readonly PlayedObject[] => {
   const status = buildProtected(moment);
   return Array.from({ length: count }, (_none, index) => buildVm({ name: `vm-${index}`, namespace: "load", status }));
@@ -315,12 +322,29 @@ export const LONG_NAME = "w".repeat(253);
 
 /** The sample cluster with web called {@link LONG_NAME}, and {@link HARMFUL} in every message and in the names of other things. */
 export function buildHarmfulCluster(moment: Moment): readonly PlayedObject[] {
-  const objects = JSON.stringify([...buildSampleCluster(moment), ...buildArrivals(moment)], (field, value: unknown) => {
+  const { web, "orders-db": database } = buildMonitoredShop(moment.nowMs);
+  const slowWeb = {
+    ...web,
+    status: { monitoring: { ...web.status.monitoring, slowdown: database.status.monitoring.slowdown } },
+  };
+  const samples = buildSampleCluster(moment).map((each) =>
+    each.kind === "ProtectedVM" && each.metadata.name === "web" ? alter(each, slowWeb) : each,
+  );
+  const objects = JSON.stringify([...samples, ...buildArrivals(moment)], (field, value: unknown) => {
     if (typeof value !== "string" || field === "kind") {
       return value;
     }
-    const isTold = ["message", "note", "remedy", "says"].includes(field);
-    const isNamed = ["node-b", "campus", "hall-north", "far-away", "lan", "replication-1", "hamburg"].includes(value);
+    const isTold = ["message", "note", "remedy", "says", "subject", "command"].includes(field);
+    const isNamed = [
+      "node-b",
+      "campus",
+      "hall-north",
+      "far-away",
+      "lan",
+      "replication-1",
+      "hamburg",
+      "payments",
+    ].includes(value);
     return value === "web" ? LONG_NAME : isTold || isNamed ? `${value} ${HARMFUL}` : value;
   });
   return JSON.parse(objects) as readonly PlayedObject[];

@@ -4,6 +4,7 @@ import { type ProbeStatus } from "../../api/monitoring-status.ts";
 import { type Paint } from "../../lib/paint.ts";
 import { round } from "../../lib/round.ts";
 import { type Column } from "../../lib/table.ts";
+import { type MapRow, nameMapNode, sayMapNote } from "./service-map.ts";
 import { type Tone } from "./protection-summary.ts";
 import {
   describeService,
@@ -83,6 +84,15 @@ export const probeColumns: readonly Column<ShownProbe>[] = [
   },
   { head: "MET", cell: ({ found }) => (found?.withinPercent === undefined ? NONE : `${round(found.withinPercent)}%`) },
   { head: "ROUND-TRIPS", cell: ({ found }) => found?.roundTripsCount?.toString() ?? NONE },
+];
+
+/** For the rows of the service map that are edges. */
+export const dependencyColumns: readonly Column<MapRow>[] = [
+  { head: "MACHINE", cell: ({ node, from }) => `${node.namespace}/${from?.node.name ?? ""}` },
+  { head: "DEPENDS-ON", cell: ({ node }) => nameMapNode(node) },
+  { head: "STATE", cell: ({ node }) => node.summary.word, paint: ({ node }) => TONE_PAINTS[node.summary.tone] },
+  { head: "LATENCY", cell: ({ from }) => writeLatency(from?.latencyMs) },
+  { head: "NOTE", cell: (row) => (row.repeats === "above" ? "" : sayMapNote(row)) || NONE },
 ];
 
 /** For programs: the findings without the days of usage. */

@@ -67,3 +67,7 @@ export function listSlowdownFields({ unmeasured = [], changes = [] }: Slowdown):
 /** The title of a slowdown that is over. */
 export const sayPastSlowdown = ({ since, until = since }: Slowdown, nowMs: number): string =>
   `The last slowdown ended ${writeAgeOf(until, nowMs)} ago, after ${writeAge(Date.parse(until) - Date.parse(since))}`;
+
+/** The name of the guest that the command of a remedy switches over; undefined for any other command. */
+export const findSwitchedGuest = (command: string): string | undefined =>
+  /^kubectl twinrun switchover ([-a-z0-9.]+) /.exec(command)?.[1];

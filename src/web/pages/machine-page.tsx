@@ -14,6 +14,7 @@ import { FeedNotice } from "../parts/feed-notice.tsx";
 import { LastHour } from "../parts/last-hour.tsx";
 import { LazyFold } from "../parts/lazy-fold.tsx";
 import { MachineDetails } from "../parts/machine-details.tsx";
+import { MachineServices, ServiceLine } from "../parts/machine-services.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../parts/operation-button.tsx";
 import { PairMap } from "../parts/pair-map.tsx";
 import { classOfFeeds, NOBODY_CAN_SAY, sayMissing } from "../parts/page-head.tsx";
@@ -44,6 +45,7 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
               <GuestFigures vm={machine.vm} nowMs={nowMs} />
               <FiguresAge vm={machine.vm} nowMs={nowMs} />
               <LastHour vm={machine.vm} nowMs={isOld ? feed.liveAtMs : nowMs} isLive={!isOld} />
+              <MachineServices vm={machine.vm} nowMs={nowMs} onSent={setSent} />
             </>
           )}
           <FaultList vms={[machine.vm]} nowMs={nowMs} onSent={setSent} />
@@ -95,6 +97,7 @@ function Head({ machine: { vm, summary }, nowMs, liveAtMs, onSent }: HeadProps):
             {!isOld && since !== undefined && <span> for {writeAgeOf(since, nowMs)}</span>}
           </p>
           <p className="tw-head__sentence">{isOld ? NOBODY_CAN_SAY : sentence}</p>
+          {!isOld && <ServiceLine vm={vm} nowMs={nowMs} />}
         </div>
         <MachineButtons vm={vm} onSent={onSent} />
       </header>

@@ -12,10 +12,9 @@ describePages("every state of the console's pages", (browser) => {
 
   const machine = `machines/shop/${LONG_NAME}`;
   test.each([
-    ...["machines", "nodes", "sites", "recovery", "faults", "incidents", "activity", "doctor"].map((path) => [
-      path,
-      path,
-    ]),
+    ...["machines", "services", "nodes", "sites", "recovery", "faults", "incidents", "activity", "doctor"].map(
+      (path) => [path, path],
+    ),
     ["machine", machine],
     ...["yaml", "points", "check", "screen", "serial", "export"].map((last) => [last, `${machine}/${last}`]),
     ["recover", `recover?guest=${encodeURIComponent(HARMFUL)}`],

@@ -1,0 +1,51 @@
+/** States of the pages about services: the map, and the probes, slowdown and advice of a machine. */
+import { buildMonitoredShop } from "../fixtures/monitored-vms.ts";
+import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import type { PageState } from "./page-states.ts";
+import { buildMonitoredVms, changeSample } from "./sample-clusters.ts";
+
+const withProbes = (api: PlayedApiServer): void => {
+  api.put(...buildMonitoredVms({ nowMs: Date.now() }));
+};
+
+export const serviceStates = {
+  services: { path: "services", arrange: withProbes, says: "1 failing, 2 slow, 1 in time." },
+  "services-list": {
+    path: "services",
+    arrange: withProbes,
+    act: (page) => page.getByText("The map as a list").click(),
+    says: "This closes a cycle.",
+  },
+  "services-none": { path: "services", says: "No machine has probes." },
+  "services-forbidden": {
+    path: "services",
+    arrange: (api) => void api.forbidden.add("protectedvms"),
+    says: /^You cannot see the ProtectedVMs/,
+  },
+  "machine-slow": {
+    path: "machines/shop/orders-db",
+    arrange: withProbes,
+    says: "Where the extra 260 ms of probe db go",
+  },
+  "machine-slow-dependency": { path: "machines/shop/web", arrange: withProbes, says: "Go to orders-db" },
+  "machine-slow-before": {
+    path: "machines/shop/cache",
+    arrange: withProbes,
+    act: (page) => page.getByText(/^The last slowdown ended/).click(),
+    says: "look at the application",
+  },
+  "machine-failing": { path: "machines/office/mail", arrange: withProbes, says: "Probe smtp fails" },
+  "machine-stale": {
+    path: "machines/shop/orders-db",
+    arrange: (api) => {
+      withProbes(api);
+      changeSample(api, "ProtectedVM", "orders-db", buildMonitoredShop(Date.now() - 3_600_000)["orders-db"]);
+    },
+    says: "and said then: slow.",
+  },
+  "machine-no-probes": {
+    path: "machines/shop/web",
+    act: (page) => page.getByText("Services: no probes").click(),
+    says: /^Add a probe to the ProtectedVM/,
+  },
+} satisfies Record<string, PageState>;
