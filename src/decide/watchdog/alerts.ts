@@ -30,7 +30,7 @@ export function encodeAlert(incident: Incident, { details, runbookUrl }: AlertOp
     labels: { ...labels, alertname: `Twinrun${code}`, incident: subject, severity, source: "watchdog" },
     annotations: {
       summary: isOver
-        ? `Over since ${encodeTime(endedAtMs)}: ${failed}.`
+        ? `Over since ${encodeTime(endedAtMs)}. The incident was: ${failed}.`
         : `${users} ${failed} since ${encodeTime(startedAtMs)}.`,
       done,
       remedy,

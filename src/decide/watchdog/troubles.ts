@@ -82,10 +82,18 @@ export function judge(watched: Watched): Judgement {
   return { troubles, isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject), asksOutside: false };
 }
 
+const findSilentFromMs = (nodes: readonly WatchedNode[]): number =>
+  Math.max(...nodes.map(({ silentFromMs }) => silentFromMs));
+
+/** People compare the time in a notice with their logs, so it is that of the last report and not that of the watchdog's verdict. */
+function timeSilence(nodes: readonly WatchedNode[]): Pick<WatchTrouble, "sinceMs" | "waitMs"> {
+  const sinceMs = Math.max(...nodes.map(({ heardAtMs }) => heardAtMs));
+  return { sinceMs, waitMs: findSilentFromMs(nodes) - sinceMs + SPEAK_AFTER_MS };
+}
+
 /** Nobody is heard at all. Then it is we who are cut off, unless somebody else answers. */
 function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedNode[]): Judgement {
-  const sinceMs = Math.max(...nodes.map(({ silentFromMs }) => silentFromMs));
-  const isCutOff = outsideAnsweredAtMs !== undefined && outsideAnsweredAtMs < sinceMs;
+  const isCutOff = outsideAnsweredAtMs !== undefined && outsideAnsweredAtMs < findSilentFromMs(nodes);
   const isPlanned = nodes.every((node) => node.isPlanned);
   const guests = traceGuests(nodes, nodes);
   const trouble: WatchTrouble = {
@@ -93,8 +101,7 @@ function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedN
     code: "EverythingSilent",
     severity: "critical",
     labels: {},
-    sinceMs,
-    waitMs: SPEAK_AFTER_MS,
+    ...timeSilence(nodes),
     notice: {
       users: `${countGuests(guests.all.length)} may be down.`,
       failed: `Nothing is heard of any of ${nodes.length} nodes`,
@@ -126,8 +133,7 @@ function judgeSite(site: string, nodes: readonly WatchedNode[], operator: Watchd
   const shared = {
     subject: `site/${site}`,
     labels: { site },
-    sinceMs: Math.max(...own.map(({ silentFromMs }) => silentFromMs)),
-    waitMs: SPEAK_AFTER_MS,
+    ...timeSilence(own),
   };
   if (seen.length > 0) {
     return { ...shared, code: "SiteUnseen", severity: "warning", notice: sayUnseen(`Site ${site}`) };
@@ -145,16 +151,16 @@ function judgeSite(site: string, nodes: readonly WatchedNode[], operator: Watchd
 
 const sayUnseen = (what: string): Notice => ({
   users: "No guest is affected.",
-  failed: `${what} is not heard here, but other nodes hear it`,
+  failed: `${what} is heard by other nodes, but has not reached the watchdog`,
   done: "nothing had to be done",
   remedy: "see to the line between it and the watchdog: until it works, a fault there is told late or by others",
   details: [],
 });
 
 function judgeNode(node: WatchedNode, nodes: readonly WatchedNode[], operator: WatchdogNews | undefined): WatchTrouble {
-  const { name, site, silentFromMs: sinceMs } = node;
+  const { name, site } = node;
   const labels = site === "" ? { node: name } : { node: name, site };
-  const shared = { subject: `node/${name}`, labels, sinceMs, waitMs: SPEAK_AFTER_MS };
+  const shared = { subject: `node/${name}`, labels, ...timeSilence([node]) };
   if (node.isHeardByPeers) {
     return { ...shared, code: "NodeUnseen", severity: "warning", notice: sayUnseen(name) };
   }

@@ -84,6 +84,7 @@ describe("what is one incident", () => {
     expect(others).toEqual([]);
     expect(list(first === undefined ? [] : [first])).toEqual(["opened node/node-a NodeLost critical"]);
     expect(first?.second).toBeLessThan(LOST_AT + 27);
+    expect(first?.incident.startedAtMs).toBe(50_000); // That was its last report.
     expect(first?.incident.notice.users).toMatch(count === 1 ? /^Its guest runs on/ : /^All 10+ guests run on/);
   });
 
