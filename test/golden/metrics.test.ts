@@ -1,0 +1,64 @@
+/** docs/metrics.md has what the programs register. UPDATE=1 writes its tables anew; the change is for a reviewer to see. */
+import { expect, jest, test } from "@jest/globals";
+import { readFileSync, writeFileSync } from "node:fs";
+import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
+import { LayerMetrics } from "../../src/agent/figures/layer-metrics.ts";
+import { writeHardwareMetrics } from "../../src/agent/hardware/hardware-metrics.ts";
+import { OtlpExporter } from "../../src/operator/monitoring/otlp-exporter.ts";
+import { ProbeMetrics } from "../../src/operator/monitoring/probe-metrics.ts";
+import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
+import { MetricsRegistry } from "../../src/telemetry/metrics.ts";
+import { VaultMetrics } from "../../src/vault/vault-metrics.ts";
+import { WatchdogMetrics } from "../../src/watchdog/watchdog-metrics.ts";
+import { sources } from "../repository.ts";
+
+const PAGE = new URL("../../docs/metrics.md", import.meta.url);
+
+const registerAll: Readonly<Record<string, () => unknown>> = {
+  Agent: () => [new AgentMetrics("node-a"), new LayerMetrics()],
+  "Agent: hardware": () => writeHardwareMetrics({ sources: {}, faults: [], state: [], readings: [] }),
+  Operator: () => new OperatorMetrics(),
+  "Operator: probes": () => {
+    new ProbeMetrics().write();
+    new OtlpExporter({ target: { url: "http://unused.invalid" }, identity: "operator", log: silentLog }).close();
+  },
+  Vault: () => {
+    const unused = (): never => {
+      throw new Error("a vault without guests has no use for this");
+    };
+    return new VaultMetrics(unused, () => [], unused).write();
+  },
+  Watchdog: () => new WatchdogMetrics(),
+};
+
+function listRows(register: () => unknown): readonly string[] {
+  const types = ["counter", "gauge", "histogram", "summary"] as const;
+  const spies = types.map((type) => ({ type, spy: jest.spyOn(MetricsRegistry.prototype, type) }));
+  register();
+  const rows = spies.flatMap(({ type, spy }) =>
+    spy.mock.calls.map(([{ name, help, labelNames = [] }]) => {
+      return `| \`${name}\` | ${type} | ${labelNames.join(", ")} | ${help} |`.replace("|  |", "| |");
+    }),
+  );
+  jest.restoreAllMocks();
+  return rows.sort();
+}
+
+test("the page of metrics has every metric that the source names, with its type, labels and meaning", () => {
+  const page = readFileSync(PAGE, "utf8");
+  const head = ["| metric | type | labels | meaning |", "| --- | --- | --- | --- |"];
+  const sections = Object.entries(registerAll).map(
+    ([heading, register]) => `## ${heading}\n\n${[...head, ...listRows(register)].join("\n")}\n`,
+  );
+  const written = page.slice(0, page.indexOf("\n## ") + 1) + sections.join("\n");
+  if (process.env["UPDATE"] === "1") {
+    writeFileSync(PAGE, written);
+  }
+  expect(readFileSync(PAGE, "utf8")).toBe(written);
+  const named = sources
+    .filter(({ path }) => path.startsWith("src/") && !path.endsWith(".test.ts"))
+    .flatMap(({ text }) => [...text.matchAll(/"(twinrun_[a-z_]+)"/g)].map(([, name = ""]) => name));
+  expect(named.length).toBeGreaterThan(100);
+  expect(named.filter((name) => !written.includes(`| \`${name}\` |`))).toEqual([]);
+});
