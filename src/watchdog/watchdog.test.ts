@@ -1,12 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
-import { spawn, spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, type Server } from "node:http";
-import { type AddressInfo } from "node:net";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import { findFreePort } from "../../test/fixtures/free-port.ts";
+import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../../test/fixtures/real-alertmanager.ts";
+import { type ServerProcess } from "../../test/fixtures/server-process.ts";
+import { waitToSee, WebReceiver } from "../../test/fixtures/web-receiver.ts";
 import { parseWatchdogConfig, type WatchdogConfig } from "../api/watchdog-config.ts";
 import { NEWS_BYTES_MAX, parseWatchdogNews } from "../api/watchdog-news.ts";
 import { type Alert } from "../decide/watchdog/alerts.ts";
@@ -23,61 +21,6 @@ const directory = mkdtempSync(join(tmpdir(), "twinrun-watchdog-"));
 afterAll(() => {
   rmSync(directory, { recursive: true });
 });
-
-/** Other tests may have the machine: it only has to happen. */
-async function until<Value>(what: string, look: () => Value | undefined): Promise<Value> {
-  const endMs = performance.now() + WAIT_MS;
-  while (performance.now() < endMs) {
-    const value = look();
-    if (value !== undefined) {
-      return value;
-    }
-    await sleep(20);
-  }
-  throw new Error(`waited in vain until ${what}`);
-}
-
-type Post = { readonly path: string; readonly body: string };
-
-/** Takes what is sent to it, on loopback. */
-class Receiver {
-  readonly posts: Post[] = [];
-  status = 200;
-  readonly #server: Server;
-
-  private constructor(server: Server) {
-    this.#server = server;
-  }
-
-  static async open(): Promise<Receiver> {
-    const server = createServer();
-    const receiver = new Receiver(server);
-    server.on("request", (request, response) => {
-      let body = "";
-      request.setEncoding("utf8").on("data", (part: string) => {
-        body += part;
-      });
-      request.on("end", () => {
-        if (receiver.status === 200) {
-          receiver.posts.push({ path: request.url ?? "", body });
-        }
-        response.writeHead(receiver.status).end();
-      });
-    });
-    await new Promise<void>((resolve) => {
-      server.listen(0, "127.0.0.1", resolve);
-    });
-    return receiver;
-  }
-
-  get url(): string {
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
-  }
-
-  close(): void {
-    this.#server.close().closeAllConnections();
-  }
-}
 
 const paths = { certPath: "/none", keyPath: "/none", caPath: "/none" };
 let count = 0;
@@ -132,54 +75,29 @@ class PlayedNodes {
   }
 }
 
-const hasAlertmanager = spawnSync("prometheus-alertmanager", ["--version"]).error === undefined;
-if (!hasAlertmanager) {
+if (!hasAlertmanager()) {
   process.stderr.write("SKIPPED in watchdog.test.ts: there is no prometheus-alertmanager (make for-unit)\n");
 }
 
-(hasAlertmanager ? describe : describe.skip)("with a real Alertmanager", () => {
-  let person: Receiver;
-  let url: string;
-  let stop: () => Promise<void>;
+(hasAlertmanager() ? describe : describe.skip)("with a real Alertmanager", () => {
+  let person: WebReceiver;
+  let alertmanager: ServerProcess;
 
   beforeAll(async () => {
-    person = await Receiver.open();
-    const address = `127.0.0.1:${await findFreePort()}`;
-    const route = { receiver: "person", group_by: ["incident"], group_wait: "1s", group_interval: "1s" };
-    const receivers = [{ name: "person", webhook_configs: [{ url: person.url, send_resolved: true }] }];
-    writeFileSync(join(directory, "alertmanager.yml"), JSON.stringify({ route, receivers }));
-    const child = spawn(
-      "prometheus-alertmanager",
-      [
-        `--config.file=${join(directory, "alertmanager.yml")}`,
-        `--storage.path=${join(directory, "alertmanager")}`,
-        `--web.listen-address=${address}`,
-        "--cluster.listen-address=",
-      ],
-      { stdio: "ignore" },
-    );
-    const ended = new Promise((resolve) => child.once("close", resolve));
-    url = `http://${address}`;
-    stop = async () => {
-      child.kill();
-      await ended;
-      person.close();
-    };
-    const isReady = (): Promise<boolean> =>
-      fetch(`${url}/-/ready`).then(
-        ({ ok }) => ok,
-        () => false,
-      );
-    while (!(await isReady())) {
-      await sleep(50);
-    }
+    person = await WebReceiver.open();
+    const receivers = [{ name: "person", webhook_configs: [{ url: person.url }] }];
+    alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers });
+    await alertmanager.start();
   }, WAIT_MS);
-  afterAll(() => stop());
+  afterAll(async () => {
+    await alertmanager.kill();
+    person.close();
+  });
 
   test(
     "a lost node is one notice with 10 and with 100 guests, and one more when it is back",
     async () => {
-      const config = configure({ alertmanagers: [{ url }] });
+      const config = configure({ alertmanagers: [{ url: `http://127.0.0.1:${alertmanager.port}` }] });
       const watchdog = new Watchdog(config, silentLog, fast());
       await watchdog.start();
       const nodes = new PlayedNodes(watchdog, { small: 10, large: 100 });
@@ -193,10 +111,10 @@ if (!hasAlertmanager) {
       for (const node of ["small", "large"]) {
         nodes.lost.add(node);
         expected.push(`firing node/${node}`);
-        await until(`people are told that ${node} is lost`, () => listNotices()[expected.length - 1]);
+        await waitToSee(`people are told that ${node} is lost`, () => listNotices()[expected.length - 1]);
         nodes.lost.delete(node);
         expected.push(`resolved node/${node}`);
-        await until(`people are told that ${node} is back`, () => listNotices()[expected.length - 1]);
+        await waitToSee(`people are told that ${node} is back`, () => listNotices()[expected.length - 1]);
       }
       nodes.close();
       await watchdog.close();
@@ -211,7 +129,7 @@ if (!hasAlertmanager) {
 test(
   "a webhook gets each change once, also when it was away, and the outside learns that it is",
   async () => {
-    const [hook, outside] = await Promise.all([Receiver.open(), Receiver.open()]);
+    const [hook, outside] = await Promise.all([WebReceiver.open(), WebReceiver.open()]);
     hook.status = 503;
     const config = configure({
       webhook: { url: `${hook.url}/hook` },
@@ -222,12 +140,12 @@ test(
     await watchdog.start();
     const nodes = new PlayedNodes(watchdog, { web: 1 });
     nodes.lost.add("web");
-    await until("the heartbeat is one", () => outside.posts.find(({ path }) => path === "/beat"));
-    await until("the heartbeat becomes a failure", () => outside.posts.find(({ path }) => path === "/beat/fail"));
+    await waitToSee("the heartbeat is one", () => outside.posts.find(({ path }) => path === "/beat"));
+    await waitToSee("the heartbeat becomes a failure", () => outside.posts.find(({ path }) => path === "/beat/fail"));
     hook.status = 200;
-    await until("the webhook was told", () => hook.posts[0]);
+    await waitToSee("the webhook was told", () => hook.posts[0]);
     nodes.lost.delete("web");
-    await until("the webhook was told of the end", () => hook.posts[1]);
+    await waitToSee("the webhook was told of the end", () => hook.posts[1]);
     nodes.close();
     await watchdog.close();
     [hook, outside].forEach((receiver) => {
@@ -265,7 +183,7 @@ test(
     const endpoints = [{ host: "127.0.0.1", port: server.port }];
     const isReached = async (credentials: TlsCredentials, news: string): Promise<boolean> => {
       const teller = new WatchdogTeller({ endpoints, credentials, write: () => news, log: silentLog });
-      const [reached] = await until("it was tried", () =>
+      const [reached] = await waitToSee("it was tried", () =>
         teller.listReached().length > 0 ? teller.listReached() : undefined,
       );
       await teller.close();

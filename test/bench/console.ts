@@ -20,6 +20,7 @@ import { type Certificate, LabAuthority } from "../lab/kubernetes/certificates.t
 import { type Bench } from "./bench.ts";
 import { ManyMachines } from "./console-cluster.ts";
 import { type FirstView, TimedList } from "./console-page.ts";
+import { readMebibytes } from "./processor-time.ts";
 import { type Figure, quantilesOf } from "./row.ts";
 
 const CLUSTER = "bench";
@@ -234,9 +235,4 @@ async function measureTabs(scene: Scene, server: ConsoleProcess): Promise<Figure
     { row, samples: { samples } },
     { row: ownRow, samples: { own } },
   ];
-}
-
-function readMebibytes(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon"): number {
-  const line = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(readFileSync(`/proc/${pid}/status`, "utf8"));
-  return round(Number(present(line?.[1], `${field} of ${pid}`)) / 1024);
 }

@@ -37,6 +37,7 @@ import { measureStorm } from "./storm.ts";
 import { measureSwitchovers } from "./switchover.ts";
 import { measureTakeovers } from "./takeover.ts";
 import { measureVaultStore } from "./vault-store.ts";
+import { measureWatchdog } from "./watchdog.ts";
 
 const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   "request-reply": measureRequestReply,
@@ -61,6 +62,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   "recovery-resume": measureRecoveryResume,
   "recovery-start": measureRecoveryStart,
   "vault-store": measureVaultStore,
+  watchdog: measureWatchdog,
   console: measureConsole,
   operator: measureOperator,
   cluster: measureCluster,

@@ -24,7 +24,7 @@ import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { type TlsFiles } from "../../src/protocol/assignment.ts";
 import { type Bench } from "./bench.ts";
 import { nodePairs, PlayedCluster, systemNamespace } from "./played-cluster.ts";
-import { readProcessorSeconds } from "./processor-time.ts";
+import { readMebibytes, readProcessorSeconds } from "./processor-time.ts";
 import { type Figure } from "./row.ts";
 
 const idleCount = 200;
@@ -427,9 +427,4 @@ async function findFreePort(): Promise<number> {
   server.close();
   await once(server, "close");
   return port;
-}
-
-function readMebibytes(pid: number, field: "VmRSS" | "VmHWM"): number {
-  const line = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(readFileSync(`/proc/${pid}/status`, "utf8"));
-  return round(Number(present(line?.[1], `${field} of ${pid}`)) / 1024);
 }

@@ -3,6 +3,7 @@
  * nothing else on the machine spoilt it.
  */
 import { readFileSync } from "node:fs";
+import { present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type HostName, type Lab } from "../lab/hosts.ts";
 
@@ -38,6 +39,12 @@ export function readProcessorSeconds(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+}
+
+/** Memory of a process as /proc/PID/status has it. `RssAnon` is without the files that it shares, such as Node's program. */
+export function readMebibytes(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon"): number {
+  const line = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(readFileSync(`/proc/${pid}/status`, "utf8"));
+  return round(Number(present(line?.[1], `${field} of ${pid}`)) / 1024);
 }
 
 function readAll(lab: Lab): Reading {

@@ -14,6 +14,7 @@ import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-r
 import { assert, present } from "../../src/lib/assert.ts";
 import {
   type CheckpointContract,
+  type Endpoint,
   type EngineReport,
   type FailoverTiming,
   type LinkCapacity,
@@ -51,6 +52,8 @@ export type ClusterOptions = {
   readonly traceDirectory?: string;
   /** Folder into which npm has installed the package, whose programs and shim are then used instead of the checkout's. */
   readonly installation?: string;
+  /** To which both agents report. */
+  readonly watchdogs?: readonly Endpoint[];
   /** Of the agents, and so of the engines. */
   readonly environment?: Readonly<Record<string, string>>;
 };
@@ -417,6 +420,7 @@ export class Cluster {
       ...(this.#options.withoutShim?.includes(host) === true ? {} : { shim: this.#shimPath() }),
       heartbeatPort,
       uplinks: this.#options.uplinks ?? [],
+      watchdogs: this.#options.watchdogs,
       cacheDirectory: join(this.lab.diskDirectory(host), "code-cache"),
       ...(this.#options.traceDirectory === undefined ? {} : { traceDirectory: this.#options.traceDirectory }),
     };

@@ -1,0 +1,182 @@
+/** docs/notices.md is what a real Alertmanager delivers. UPDATE=1 writes its examples anew; the change is for a reviewer to see. */
+import { expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { parse } from "yaml";
+import { monitoring } from "../../src/api/monitoring.ts";
+import { type ProbeStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
+import { parseWatchdogConfig } from "../../src/api/watchdog-config.ts";
+import { parseWatchdogNews } from "../../src/api/watchdog-news.ts";
+import { HARDWARE_CODES } from "../../src/decide/faults/hardware-faults.ts";
+import { writeSlowdown } from "../../src/decide/monitoring/slowdown-words.ts";
+import { buildServiceNews } from "../../src/decide/watchdog/service-news.ts";
+import { type Incident, startWatch, stepWatch, type WatchdogEvent } from "../../src/decide/watchdog/watch-state.ts";
+import { INCIDENT_CODES, type IncidentCode } from "../../src/decide/watchdog/watch-trouble.ts";
+import { present } from "../../src/lib/assert.ts";
+import { encodeTime } from "../../src/lib/encode-time.ts";
+import { deliverNotices } from "../../src/watchdog/delivery.ts";
+import { failingDisk } from "../fixtures/hardware-fault.ts";
+import { buildOpenFault, PlayedSites, SITE_OF } from "../fixtures/played-sites.ts";
+import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/real-alertmanager.ts";
+import { waitToSee, WebReceiver } from "../fixtures/web-receiver.ts";
+
+const PAGE = new URL("../../docs/notices.md", import.meta.url);
+const SOURCES = [...Object.keys(SITE_OF), "operator"];
+const FAILS_AT_MS = Date.parse("2026-01-31T10:42:07Z");
+
+const addAll = (set: Set<string>, ...members: string[]): void => {
+  members.forEach((member) => set.add(member));
+};
+
+/** The operator's news of a guest whose probe `db` is in this state. */
+function tellOfProbe(sites: PlayedSites, name: string, probe: Omit<ProbeStatus, "name">, slowdown?: Slowdown): void {
+  const spec = { monitoring: monitoring.parse({ probes: [{ name: "db", port: 5432 }] }) };
+  const status = {
+    guest: `shop-${name}`,
+    term: 1,
+    primary: { node: "node-a", vmi: { namespace: "shop", name } },
+    monitoring: { at: encodeTime(FAILS_AT_MS), probes: [{ name: "db", ...probe }], slowdown },
+  };
+  sites.operatorNews = { services: buildServiceNews([{ metadata: { namespace: "shop", name }, spec, status }], []) };
+}
+
+function buildSlowdown(): Slowdown {
+  const finding: Omit<Slowdown, "says"> = {
+    probe: "db",
+    since: encodeTime(FAILS_AT_MS),
+    latencyMs: 354,
+    healthyMs: 94,
+    causes: ["Disk"],
+    shares: [{ layer: "Disk", ms: 218, subject: "volume orders-data on node-a" }],
+    unexplainedMs: 42,
+    remedy: {
+      says: "A switchover moves orders to node-c, whose disk answers in 2 ms.",
+      command: "kubectl twinrun switchover orders -n shop",
+    },
+  };
+  return { ...finding, says: writeSlowdown("orders", finding, undefined) };
+}
+
+const failures: Readonly<Record<IncidentCode, (sites: PlayedSites) => unknown>> = {
+  NodeLost: ({ dead }) => dead.add("node-a"),
+  NodeUnseen: ({ unheard }) => unheard.add("node-c"),
+  SiteSilent: ({ dead }) => {
+    addAll(dead, "node-a", "node-b");
+  },
+  SiteUnseen: ({ unheard }) => {
+    addAll(unheard, "node-c", "node-d");
+  },
+  EverythingSilent: ({ dead }) => {
+    addAll(dead, ...SOURCES);
+  },
+  OperatorSilent: ({ dead }) => dead.add("operator"),
+  MonitoringSilent: ({ dead }) => dead.add("monitoring"),
+  GuestDown: ({ stopped }) => stopped.add("shop-orders"),
+  FailoverFrozen: (sites) => (sites.isQuorumSilent = true),
+  ComponentFailed: (sites) => (sites.faults = [buildOpenFault("node-c", "disk/data", "DiskFailed")]),
+  HardwareFailing: (sites) => (sites.hardwareFaults = [{ ...failingDisk, ...HARDWARE_CODES.DiskFailing }]),
+  HardwareDegraded: (sites) => {
+    sites.hardwareFaults = [{ ...failingDisk, part: "fan/FAN3", code: "FanFailed", ...HARDWARE_CODES.FanFailed }];
+  },
+  ServiceSlow: (sites) => {
+    tellOfProbe(sites, "orders", { state: "Slow" }, buildSlowdown());
+  },
+  ServiceFailing: (sites) => {
+    tellOfProbe(sites, "mail", {
+      state: "Failing",
+      trouble: "nothing listens on port 5432: start the service, or correct the port",
+    });
+  },
+};
+
+/** Plays a failure second by second, until people are to be told of it; with `mend`, until they are to be told of its end. */
+function play(fail: (sites: PlayedSites) => unknown, mend?: (sites: PlayedSites) => void): Incident {
+  const sites = new PlayedSites(["shop-mail", "shop-orders", "shop-web"]);
+  const settings = { sites: undefined, expects: ["operator", "monitoring"], hasOutside: false } as const;
+  let state = startWatch(FAILS_AT_MS - 10_000);
+  for (let second = -10; second < 900; second += 1) {
+    if (second === 0) {
+      fail(sites);
+    } else if (second === 600) {
+      mend?.(sites);
+    }
+    for (const event of listEvents(sites)) {
+      const step = stepWatch(state, event, settings, FAILS_AT_MS + second * 1_000);
+      state = step.state;
+      const effect = step.effects.find(({ tag }) => tag === (mend === undefined ? "opened" : "ended"));
+      if (effect !== undefined) {
+        return effect.incident;
+      }
+    }
+  }
+  throw new Error("nobody is told");
+}
+
+const listEvents = (sites: PlayedSites): WatchdogEvent[] => [
+  { tag: "timePassed" },
+  ...[...SOURCES, "monitoring"].flatMap((name): WatchdogEvent[] => {
+    const news = parseWatchdogNews(sites.tell(name) ?? "");
+    return news === undefined ? [] : [{ tag: "heard", source: name in SITE_OF ? `node/${name}` : name, news }];
+  }),
+];
+
+/** What the receiver of the page gets of these incidents, in their order. */
+async function deliverAll(page: string, rounds: readonly (readonly Incident[])[]): Promise<string[]> {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-notices-"));
+  const person = await WebReceiver.open();
+  const receiver = present(/^```yaml\n(.*?)^```/ms.exec(page)?.[1], "the page has a receiver");
+  const receivers = [parse(receiver.replace(/https:\S+/, person.url)) as object];
+  const alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers });
+  try {
+    await alertmanager.start();
+    const tls = { certPath: "/none", keyPath: "/none", caPath: "/none" };
+    const alertmanagers = [{ url: `http://127.0.0.1:${alertmanager.port}` }];
+    const config = parseWatchdogConfig({ listen: { host: "127.0.0.1" }, tls, alertmanagers }, "the test");
+    const notices: string[] = [];
+    for (const incidents of rounds) {
+      const notified = incidents.map((incident) => ({ incident, isTaken: false }));
+      expect((await deliverNotices(config, notified, Date.now())).problems).toEqual([]);
+      for (const incident of incidents) {
+        notices.push(await waitToSee(`${incident.code} is delivered`, () => findNotice(person, incident)));
+      }
+    }
+    return notices;
+  } finally {
+    await alertmanager.kill();
+    person.close();
+    rmSync(directory, { recursive: true });
+  }
+}
+
+type ChatMessage = { readonly attachments: readonly { readonly title: string; readonly text: string }[] };
+
+function findNotice({ posts }: WebReceiver, { code, endedAtMs }: Incident): string | undefined {
+  const status = endedAtMs === undefined ? "firing" : "resolved";
+  return posts
+    .flatMap(({ body }) => (JSON.parse(body) as ChatMessage).attachments)
+    .map(({ title, text }) => `${title}\n${text}`)
+    .find((notice) => notice.startsWith(`[${status}`) && notice.includes(`] Twinrun${code} `));
+}
+
+const wrap = (text: string): string => text.replaceAll(/(?=.{111})(.{1,110}) /g, "$1\n");
+
+(hasAlertmanager() ? test : test.skip)(
+  "the page of examples has the notice of every incident, as an Alertmanager delivers it",
+  async () => {
+    const page = readFileSync(PAGE, "utf8");
+    const over = play(failures.NodeLost, ({ dead }) => {
+      dead.clear();
+    });
+    const notices = await deliverAll(page, [INCIDENT_CODES.map((code) => play(failures[code])), [over]]);
+    const sections = [...INCIDENT_CODES, "The end of an incident"].map(
+      (heading, index) => `## ${heading}\n\n\`\`\`text\n${wrap(notices[index] ?? "")}\n\`\`\`\n`,
+    );
+    const written = page.slice(0, page.indexOf("\n## ") + 1) + sections.join("\n");
+    if (process.env["UPDATE"] === "1") {
+      writeFileSync(PAGE, written);
+    }
+    expect(readFileSync(PAGE, "utf8")).toBe(written);
+  },
+  300_000,
+);

@@ -1,0 +1,82 @@
+/** Real agents with a real guest report to a watchdog on the quorum's computer, which tells a webhook. */
+import { expect, test } from "@jest/globals";
+import { readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Alert } from "../../../src/decide/watchdog/alerts.ts";
+import { issueCertificate } from "../../../src/net/pki.ts";
+import { waitToSee } from "../../fixtures/web-receiver.ts";
+import { type Cluster, createCluster } from "../../lab/cluster.ts";
+import { waitForGuest } from "../../lab/guest-health.ts";
+import { addressOf, withLab } from "../../lab/hosts.ts";
+import { provideImage } from "../../lab/images.ts";
+import { placeGuest } from "../../lab/placement.ts";
+import { patienceMs } from "../guest-story.ts";
+
+const listen = { host: addressOf("q", "management"), port: 7700 };
+/** Longer than the watchdog needs to tell of anything that it has heard. */
+const QUIET_MS = 30_000;
+
+/** Returns what the webhook has got so far. */
+async function startWatchdog({ lab, tls }: Cluster): Promise<() => readonly Alert[]> {
+  const [configPath = "", noticesPath = ""] = ["watchdog.yaml", "notices"].map((name) =>
+    join(lab.diskDirectory("q"), name),
+  );
+  const config = {
+    listen,
+    stateDirectory: join(lab.diskDirectory("q"), "watchdog"),
+    tls: await issueCertificate(dirname(tls.q.caPath), { identity: { service: "watchdog", name: "third" } }),
+    sites: { office: ["host-a"], cellar: ["host-b"] },
+    webhook: { url: "http://127.0.0.1:8080" },
+  };
+  writeFileSync(configPath, JSON.stringify(config));
+  writeFileSync(noticesPath, "");
+  const webhook = `http.createServer(async (request, response) => {
+    fs.appendFileSync(process.argv[1], (await request.toArray()).join("") + "\\n");
+    response.end();
+  }).listen(8080, "127.0.0.1")`;
+  const watchdog = new URL("../../../src/main/watchdog.ts", import.meta.url).pathname;
+  lab.spawn("q", [process.execPath, "-e", webhook, noticesPath], { stdio: "ignore" });
+  lab.spawn("q", [process.execPath, watchdog, "--config", configPath], { stdio: "ignore" });
+  const readLines = (): string[] => readFileSync(noticesPath, "utf8").split("\n").slice(0, -1);
+  return () => readLines().flatMap((line) => JSON.parse(line) as Alert[]);
+}
+
+test(
+  "a switchover is told to nobody, and a host that loses power once, with what became of its guest, and once when it is back",
+  async () => {
+    await withLab({}, async (lab) => {
+      const image = await provideImage("busybox", () => undefined);
+      const guest = placeGuest(lab, { name: "orders", kind: "busybox", image, index: 0 }, "a");
+      const options = { guests: [guest], failover: { detectionTimeoutMs: 2_000 }, watchdogs: [listen] };
+      const cluster = await createCluster(lab, { ...options, firstPrimary: "a" });
+      cluster.start();
+      await waitForGuest(guest, patienceMs);
+      await cluster.waitUntilProtected(patienceMs);
+      const listNotices = await startWatchdog(cluster);
+      await sleep(QUIET_MS);
+      await cluster.switchOver("a", guest.name);
+      await cluster.waitFor("B has the guest", ([view]) => view?.primary === "b" && view.isProtected, patienceMs);
+      await sleep(QUIET_MS);
+      expect(listNotices()).toEqual([]);
+      await cluster.powerOff("b");
+      const lost = await waitToSee("the loss is told", () => listNotices()[0]);
+      expect(lost.annotations["summary"]).toMatch(/^Its guest runs on, without protection[.] host-b is lost/);
+      expect(lost.annotations["done"]).toContain("orders runs at host-a");
+      await sleep(QUIET_MS);
+      cluster.powerOn("b");
+      await cluster.waitUntilProtected(patienceMs);
+      await waitToSee("the end is told", () => listNotices()[1]);
+      await sleep(QUIET_MS);
+      const told = listNotices().map(({ labels, annotations }) => [
+        labels["incident"],
+        annotations["summary"]?.slice(0, 4),
+      ]);
+      expect(told).toEqual([
+        ["node/host-b", "Its "],
+        ["node/host-b", "Over"],
+      ]);
+    });
+  },
+  5 * patienceMs,
+);

@@ -1,0 +1,156 @@
+/**
+ * What a person is told when parts of an installation die, the parts that tell among them. Real programs wait the real times, so the
+ * stories run side by side.
+ */
+import { expect, test } from "@jest/globals";
+import { setTimeout as sleep } from "node:timers/promises";
+import { MARKED_SECRET, SITE_OF } from "../../fixtures/played-sites.ts";
+import { type ThirdPlace, type ThirdPlaceOptions, withThirdPlace } from "../../fixtures/third-place.ts";
+import { waitToSee } from "../../fixtures/web-receiver.ts";
+
+/** Longer than the watchdog needs to miss a node and to say so, and than it waits before it says everything again. */
+const QUIET_MS = 60_000;
+const EVERYBODY = [...Object.keys(SITE_OF), "operator"];
+
+type Story = Partial<ThirdPlaceOptions> & {
+  readonly happens: (place: ThirdPlace) => Promise<void>;
+  /** All that the person gets, from the beginning until a minute after the end. */
+  readonly notices: readonly string[];
+};
+
+const toldAndOver = (head: string): string[] => [`firing ${head}`, `resolved ${head}`];
+const NODE_LOST = toldAndOver("TwinrunNodeLost node/node-a");
+
+/** The members are added to the set until the person is told, and for a while after that. */
+async function failUntilTold(place: ThirdPlace, set: Set<string>, members: readonly string[]): Promise<string> {
+  members.forEach((member) => set.add(member));
+  const { summary } = await place.waitForNotice(1);
+  await sleep(QUIET_MS);
+  set.clear();
+  await place.waitForNotice(2);
+  return summary;
+}
+
+const loseNode = (guestsCount: number): Story => ({
+  guestsCount,
+  notices: NODE_LOST,
+  happens: async (place) => {
+    const summary = await failUntilTold(place, place.sites.dead, ["node-a"]);
+    expect(summary).toContain(`All ${guestsCount} guests run on, without protection. node-a is lost`);
+  },
+});
+
+const stories: Readonly<Record<string, Story>> = {
+  "a node with 10 guests is lost": loseNode(10),
+  "a node with 100 guests is lost": loseNode(100),
+  "a node is switched off in its maintenance": {
+    notices: [],
+    happens: async ({ sites }) => {
+      sites.inMaintenance.add("node-a");
+      await sleep(5_000);
+      sites.dead.add("node-a");
+      await sleep(QUIET_MS);
+      sites.dead.clear();
+      await sleep(5_000);
+      sites.inMaintenance.clear();
+    },
+  },
+  "a site is silent": {
+    notices: toldAndOver("TwinrunSiteSilent site/east"),
+    happens: async (place) => {
+      expect(await failUntilTold(place, place.sites.dead, ["node-a", "node-b"])).toContain("All 10 guests run on");
+    },
+  },
+  "the line between a site and the third place is cut": {
+    notices: toldAndOver("TwinrunSiteUnseen site/east"),
+    happens: async (place) => {
+      expect(await failUntilTold(place, place.sites.unheard, ["node-a", "node-b"])).toContain("No guest is affected");
+    },
+  },
+  "both sites are silent": {
+    notices: toldAndOver("TwinrunEverythingSilent everything"),
+    happens: async (place) => {
+      expect(await failUntilTold(place, place.sites.dead, EVERYBODY)).toContain("10 guests may be down");
+    },
+  },
+  "the third place is cut off: only the heartbeat service tells": {
+    notices: [],
+    happens: async ({ sites, outside }) => {
+      EVERYBODY.forEach((source) => sites.unheard.add(source));
+      outside.status = 503;
+      await sleep(2 * QUIET_MS);
+      sites.unheard.clear();
+      outside.status = 200;
+    },
+  },
+  "the operator is dead": {
+    notices: toldAndOver("TwinrunOperatorSilent operator"),
+    happens: async (place) => {
+      expect(await failUntilTold(place, place.sites.dead, ["operator"])).toContain("No guest is affected");
+    },
+  },
+  "Prometheus is dead": {
+    expectsMonitoring: true,
+    notices: toldAndOver("TwinrunMonitoringSilent monitoring"),
+    happens: async (place) => {
+      await sleep(QUIET_MS);
+      await place.prometheus.kill();
+      const killedAtMs = Date.now();
+      // An earlier notice would mean that the alert has never reached the watchdog.
+      expect((await place.waitForNotice(1)).atMs - killedAtMs).toBeGreaterThan(4.5 * 60_000);
+      await place.prometheus.start();
+      await place.waitForNotice(2);
+    },
+  },
+  "the Alertmanager is dead while a node is lost: the heartbeat fails, and the notice comes when it is back": {
+    notices: NODE_LOST,
+    happens: async (place) => {
+      const { alertmanager, sites, outside } = place;
+      await alertmanager.kill();
+      sites.dead.add("node-a");
+      await waitToSee("the heartbeat fails", () => outside.posts.find(({ path }) => path === "/beat/fail"), 300_000);
+      await alertmanager.start();
+      await place.waitForNotice(1);
+      await waitToSee("the heartbeat is well", () => outside.posts.at(-1)?.path === "/beat" || undefined);
+      sites.dead.clear();
+      await place.waitForNotice(2);
+    },
+  },
+  "the watchdog dies with an incident open: no false recovery, its heartbeat ends, and the next one tells of the end": {
+    notices: NODE_LOST,
+    happens: async (place) => {
+      const { watchdog, sites, outside } = place;
+      sites.dead.add("node-a");
+      await place.waitForNotice(1);
+      await watchdog.kill();
+      await waitToSee("the agents miss the watchdog", () => !place.listReached().slice(1).includes(true) || undefined);
+      const beatsCount = outside.posts.length;
+      // Alertmanager ends an alert without a far end by itself after five minutes.
+      await sleep(5.5 * 60_000);
+      expect([outside.posts.length, place.listNotices().length]).toEqual([beatsCount, 1]);
+      await watchdog.start();
+      sites.dead.clear();
+      await place.waitForNotice(2);
+    },
+  },
+};
+
+test(
+  "each failure is told once and its end once, and nothing secret leaves",
+  async () => {
+    const outcomes = await Promise.all(
+      Object.entries(stories).map(async ([name, { happens, guestsCount = 10, expectsMonitoring = false }]) => {
+        const told = await withThirdPlace({ guestsCount, expectsMonitoring }, async (place) => {
+          await happens(place);
+          await sleep(QUIET_MS);
+          expect(place.person.posts.filter(({ body }) => body.includes(MARKED_SECRET))).toEqual([]);
+          return place.listNotices().map(({ head }) => head);
+        }).catch((error: unknown) => String(error));
+        return [name, told] as const;
+      }),
+    );
+    const expected = Object.entries(stories).map(([name, { notices }]) => [name, notices] as const);
+    expect(Object.fromEntries(outcomes)).toEqual(Object.fromEntries(expected));
+  },
+  25 * 60_000,
+);
