@@ -1,7 +1,7 @@
 /** `slow`: how the services of guests answer, and why they are slow; `advise`: what to change of a guest for good. */
 import { adviseVm } from "../../decide/operations/advice-text.ts";
 import { buildServiceMap } from "../../decide/operations/service-map.ts";
-import { isProbed, listServices, summarizeService } from "../../decide/operations/service-summary.ts";
+import { isProbed, rankServices, summarizeService } from "../../decide/operations/service-summary.ts";
 import { encodeService, listServiceColumns } from "../../decide/operations/service-tables.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { encodeOutput } from "../../kube/object-text.ts";
@@ -58,7 +58,7 @@ export async function runSlow(session: Session): Promise<number> {
 
 function showServices(session: Session, { namespace, vms, style }: Asked): void {
   const { invocation, terminal } = session;
-  const services = listServices(vms, style.nowMs);
+  const services = rankServices(vms, style.nowMs);
   if (printForPrograms(session, { services: services.map(encodeService) })) {
     return;
   }

@@ -216,8 +216,8 @@ function adviseFewerVcpus({ guest, all }: Evidence): AdviceStep | undefined {
 }
 
 /**
- * The first rule that finds something is the step to take. More processors do not help a guest that may not use those it has, and what
- * costs no protection comes before what does.
+ * The first rule that finds something is the step to take. More processors do not help a guest that may not use those it has,
+ * and what costs no protection comes before what does.
  */
 export const ADVICE_RULES: readonly ((evidence: Evidence) => AdviceStep | undefined)[] = [
   adviseHigherLimit,

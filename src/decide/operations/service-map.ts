@@ -94,8 +94,8 @@ export type MapRow = {
 };
 
 /**
- * The map as trees, in which each edge stands once. They begin at `top`, or else at whatever nothing depends on, and then at the worst
- * node of each cycle that is left.
+ * The map as trees, in which each edge stands once. They begin at `top`, or else at whatever nothing depends on, and then at
+ * the worst node of each cycle that is left.
  */
 export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
   const rows: MapRow[] = [];

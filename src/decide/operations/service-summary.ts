@@ -75,7 +75,7 @@ function describeFindings(vm: ShownVm): ServiceSummary {
 export type ShownService = { readonly vm: ShownVm; readonly summary: ServiceSummary };
 
 /** The guests with probes, the worst first, and among equals by namespace and name. */
-export function listServices(vms: readonly ShownVm[], nowMs: number): readonly ShownService[] {
+export function rankServices(vms: readonly ShownVm[], nowMs: number): readonly ShownService[] {
   const key = ({ vm: { metadata }, summary }: ShownService): string =>
     `${rankService(summary)} ${metadata.namespace ?? ""}\n${metadata.name}`;
   return vms

@@ -2,7 +2,7 @@
 import { type ReactNode, useMemo, useState } from "react";
 import { splitMap } from "../../decide/operations/map-layout.ts";
 import { buildServiceMap, listMapRows, type ServiceMap } from "../../decide/operations/service-map.ts";
-import { listServices, type ShownService, summarizeServices } from "../../decide/operations/service-summary.ts";
+import { rankServices, type ShownService, summarizeServices } from "../../decide/operations/service-summary.ts";
 import { dependencyColumns, listServiceColumns } from "../../decide/operations/service-tables.ts";
 import { PageLink, useMachines, useNow } from "../live.tsx";
 import { Button } from "../parts/button.tsx";
@@ -21,7 +21,7 @@ export function ServicesPage(): ReactNode {
   const nowMs = useNow();
   const { feed } = useMachines();
   const [showsAll, setShowsAll] = useState(false);
-  const services = useMemo(() => listServices(feed.objects, nowMs), [feed.objects, nowMs]);
+  const services = useMemo(() => rankServices(feed.objects, nowMs), [feed.objects, nowMs]);
   const map = useMemo(() => buildServiceMap(feed.objects, { nowMs, isComplete: true }), [feed.objects, nowMs]);
   const parts = useMemo(() => splitMap(map), [map]);
   const cut = <T,>(all: readonly T[], max: number): readonly T[] => (showsAll ? all : all.slice(0, max));
