@@ -29,24 +29,27 @@ export class Prometheus {
     this.#stop = stop;
   }
 
-  /** Rules fire as soon as they hold, whatever they say of waiting. */
+  /** Rules fire as soon as they hold, whatever they say of waiting. An Alertmanager on loopback is told of them every second. */
   static async start(
     monitors: readonly ChartObject[],
     pods: readonly ScrapedPod[],
     rules: readonly AlertRule[],
+    alertmanagerPort?: number,
   ): Promise<Prometheus> {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-prometheus-"));
     const servers = await Promise.all(pods.map(({ text }) => serve(text)));
     const jobs = pods.map((pod, index) => encodeJob(monitors, pod, (servers[index]?.address() as AddressInfo).port));
     writeFileSync(join(directory, "rules.yaml"), encodeRules(rules.map((rule) => ({ ...rule, for: "0s" }))));
     const global = { scrape_interval: "1s", evaluation_interval: "1s" };
+    const alertmanagers =
+      alertmanagerPort === undefined ? [] : [{ static_configs: [{ targets: [`127.0.0.1:${alertmanagerPort}`] }] }];
     writeFileSync(
       join(directory, "prometheus.yaml"),
-      stringify({ global, rule_files: ["rules.yaml"], scrape_configs: jobs }),
+      stringify({ global, rule_files: ["rules.yaml"], scrape_configs: jobs, alerting: { alertmanagers } }),
     );
     const address = `127.0.0.1:${await findFreePort()}`;
     const args = ["--config.file=prometheus.yaml", "--storage.tsdb.path=data", `--web.listen-address=${address}`];
-    const child = spawn("prometheus", args, { cwd: directory, stdio: "ignore" });
+    const child = spawn("prometheus", [...args, "--rules.alert.resend-delay=1s"], { cwd: directory, stdio: "ignore" });
     const ended = new Promise<void>((resolve) => {
       child.once("close", () => {
         resolve();
@@ -77,6 +80,14 @@ export class Prometheus {
       .flatMap(({ rules }) => rules)
       .filter(({ health }) => health !== "ok")
       .map(({ name, health, lastError }) => `${name}: ${lastError ?? health}`);
+  }
+
+  /** How many series the expression has now; undefined while Prometheus does not answer, or if it refuses the expression. */
+  async countSeries(expression: string): Promise<number | undefined> {
+    const data = await this.#read<{ readonly result: readonly unknown[] }>(
+      `query?query=${encodeURIComponent(expression)}`,
+    );
+    return data?.result.length;
   }
 
   stop(): Promise<void> {

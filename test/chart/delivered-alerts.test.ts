@@ -1,0 +1,150 @@
+/** The whole way to a person: the figures of agent and operator, the chart's PodMonitors and rules, Prometheus, Alertmanager. */
+import { afterAll, describe, expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
+import { stepFaults } from "../../src/decide/faults/fault-log.ts";
+import { ProbeMetrics } from "../../src/operator/monitoring/probe-metrics.ts";
+import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
+import { until } from "../fixtures/agent-host.ts";
+import { buildNode, buildPod } from "../fixtures/doctor-facts.ts";
+import { buildReport } from "../fixtures/engine-report.ts";
+import { buildPairOn } from "../fixtures/pairs-on.ts";
+import { buildAnswer, buildProbedRound, slowedByDisk, timedOutAnswer } from "../fixtures/probed-round.ts";
+import { hasAlertmanager, planAlertmanager } from "../fixtures/real-alertmanager.ts";
+import { WebReceiver } from "../fixtures/web-receiver.ts";
+import { findRemedy } from "../lab/kubernetes/programs.ts";
+import { readRules } from "./alert-rules.ts";
+import { type ChartObject, chartPath, renderChart } from "./chart.ts";
+import { type FiringAlert, Prometheus, type ScrapedPod } from "./scrape.ts";
+
+const remedy = hasAlertmanager() ? findRemedy(["helm"]) : "there is no prometheus-alertmanager (make for-unit)";
+if (remedy !== undefined) {
+  process.stderr.write(`SKIPPED in delivered-alerts.test.ts: ${remedy}\n`);
+}
+
+const WAIT_MS = 300_000;
+const names = ["orders", ...Array.from({ length: 9 }, (_, index) => `guest-${index}`)];
+const guestOf = (name: string): string => `${name}-0a1b2c3d`;
+
+/** node-b runs ten guests. The service of the first is slow, whatever else has happened. */
+function writeOperator(lost: readonly string[]): ScrapedPod {
+  const nodes = ["node-a", "node-b"];
+  const metrics = new OperatorMetrics();
+  metrics.setLeader(true);
+  const protectedVms = names.map((name) => {
+    const primary = lost.includes("node-b") ? undefined : { node: "node-b", vmi: { namespace: "shop", name } };
+    return { metadata: { namespace: "shop", name }, status: { guest: guestOf(name), term: 3, primary } };
+  });
+  const own = metrics.write({
+    waitingCount: 0,
+    failingCount: 0,
+    drPolicies: [],
+    protectedVms,
+    pairs: names.map((name) => buildPairOn(name, { runsOn: "node-b" })),
+    nodes: nodes.map((node) => buildNode(node, lost.includes(node) ? { ready: "Unknown" } : {})),
+    agents: nodes.map((node) => buildPod("agent", node)),
+  });
+  const probes = new ProbeMetrics();
+  probes.note(buildProbedRound([buildAnswer(354), timedOutAnswer]), slowedByDisk);
+  return { component: "operator", node: "node-c", text: own + probes.write() };
+}
+
+function writeAgent(isPeerLost: boolean): ScrapedPod {
+  const metrics = new AgentMetrics("node-b");
+  const seen = { tag: "faulted", node: "node-a", component: "host", code: "HostSilent", message: "silent" } as const;
+  const faults = isPeerLost ? stepFaults([], seen, 0).records : [];
+  const inSync = { type: "InSync", status: isPeerLost ? "False" : "True", reason: "Protected", message: "" } as const;
+  const guests = names.map(guestOf).map((guest) => ({ guest, enginePid: null, faults }));
+  for (const { guest } of guests) {
+    metrics.reported(guest, buildReport({ role: "primary", conditions: [inSync] }));
+  }
+  const text = metrics.write({ guests, recoveries: [], links: [], uplinks: [] });
+  return { component: "agent", node: "node-b", text };
+}
+
+const cleanups: (() => Promise<void>)[] = [];
+afterAll(() => Promise.all(cleanups.map((cleanup) => cleanup())));
+
+let monitors: readonly ChartObject[] | undefined;
+const listSummaries = (alerts: readonly FiringAlert[]): readonly string[] =>
+  alerts.map(({ annotations }) => annotations["summary"] ?? "").sort();
+
+/** Waits until Prometheus fires exactly `expected`, and resolves with what Alertmanager then has delivered. */
+async function deliver(pods: readonly ScrapedPod[], expected: readonly string[]) {
+  monitors ??= renderChart({}, "--api-versions", "monitoring.coreos.com/v1").filter(
+    ({ kind }) => kind === "PodMonitor",
+  );
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-delivered-"));
+  const person = await WebReceiver.open();
+  const alertmanager = await planAlertmanager(directory, {
+    route: { receiver: "person", group_by: ["..."], group_wait: "1s" },
+    receivers: [{ name: "person", webhook_configs: [{ url: person.url, send_resolved: false }] }],
+  });
+  const prometheus = await Prometheus.start(monitors, pods, readRules(), alertmanager.port);
+  cleanups.push(async () => {
+    await Promise.all([prometheus.stop(), alertmanager.kill()]);
+    person.close();
+    rmSync(directory, { recursive: true });
+  });
+  // Until every pod is scraped other alerts fire, because the rules do not wait here. So Alertmanager starts later.
+  await until(`only ${expected.join(" ")} fires`, async () => {
+    const isScraped =
+      (await prometheus.countSeries(
+        "count_over_time(twinrun_operator_leader[1m]) > 2 or count_over_time(twinrun_agent_info[1m]) > 2",
+      )) === pods.length;
+    return isScraped && listSummaries((await prometheus.listAlerts()) ?? []).join() === expected.join()
+      ? true
+      : undefined;
+  });
+  await alertmanager.start();
+  await until("the person is told", () => person.posts[expected.length - 1]);
+  const told = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
+  return { prometheus, told: listSummaries(told) };
+}
+
+(remedy === undefined ? describe : describe.skip)("a person is told", () => {
+  test.concurrent(
+    "once of a lost node with ten guests, and of that node",
+    async () => {
+      const expected = ["node-a is lost. Guests with a side there: 10."];
+      expect((await deliver([writeOperator(["node-a"]), writeAgent(true)], expected)).told).toEqual(expected);
+    },
+    WAIT_MS,
+  );
+
+  test.concurrent(
+    "of both nodes and their guests when no agent is left",
+    async () => {
+      const expected = [
+        ...names.map((name) => `No node runs guest ${guestOf(name)}. It ran on node-b last.`),
+        ...["node-a", "node-b"].map((node) => `${node} is lost. Guests with a side there: 10.`),
+      ].sort();
+      expect((await deliver([writeOperator(["node-a", "node-b"])], expected)).told).toEqual(expected);
+    },
+    WAIT_MS,
+  );
+
+  test.concurrent(
+    "of a slow service and its cause, and the dashboard's panels of probes have figures",
+    async () => {
+      const expected = [
+        "shop/orders is slow: 354ms instead of 94ms. 218ms of it are due to volume orders-data on node-a.",
+      ];
+      const { prometheus, told } = await deliver([writeOperator([]), writeAgent(false)], expected);
+      expect(told).toEqual(expected);
+      const { panels } = JSON.parse(readFileSync(join(chartPath, "files/dashboard.json"), "utf8")) as {
+        readonly panels: readonly { readonly targets: readonly { readonly expr: string }[] }[];
+      };
+      const queries = panels
+        .flatMap(({ targets }) => targets)
+        .filter(({ expr }) => /twinrun_(probe|slowdown)/.test(expr));
+      const counts = await Promise.all(
+        queries.map(({ expr }) => prometheus.countSeries(expr.replace("$guest", "orders-.*"))),
+      );
+      expect(counts).toEqual([1, 1, 2, 1, 2]);
+    },
+    WAIT_MS,
+  );
+});

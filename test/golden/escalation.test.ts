@@ -1,0 +1,55 @@
+/** The route of docs/watchdog.md that tells a second receiver of what nobody has acknowledged, in a real Alertmanager. */
+import { expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { parse } from "yaml";
+import { type Alert } from "../../src/decide/watchdog/alerts.ts";
+import { deliverNotices, silence } from "../../src/watchdog/delivery.ts";
+import { until } from "../fixtures/agent-host.ts";
+import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/real-alertmanager.ts";
+import { WebReceiver } from "../fixtures/web-receiver.ts";
+
+const page = readFileSync(join(import.meta.dirname, "../../docs/watchdog.md"), "utf8");
+
+function openIncident(subject: string, severity: "warning" | "critical") {
+  const notice = { users: "", failed: subject, done: "", remedy: "", details: [] };
+  const incident = { subject, code: "NodeLost", severity, labels: {}, notice, startedAtMs: Date.now() } as const;
+  return { incident, isTaken: false };
+}
+
+(hasAlertmanager() ? test : test.skip)(
+  "only a critical incident that nobody has acknowledged reaches the second receiver",
+  async () => {
+    const directory = mkdtempSync(join(tmpdir(), "twinrun-escalation-"));
+    const person = await WebReceiver.open();
+    const escalation = parse(/^# escalation\n(.*?)^```/ms.exec(page)?.[1] ?? "") as object;
+    const alertmanager = await planAlertmanager(directory, {
+      route: { ...STRICT_ROUTE, routes: [{ ...escalation, group_wait: "2s" }, { receiver: "person" }] },
+      receivers: ["person", "second"].map((name) => ({ name, webhook_configs: [{ url: `${person.url}/${name}` }] })),
+    });
+    try {
+      await alertmanager.start();
+      const config = { alertmanagers: [{ url: `http://127.0.0.1:${alertmanager.port}` }], details: false };
+      await silence(config, "node/answered", { by: "test", forMs: 3_600_000 });
+      await deliverNotices(
+        config,
+        [openIncident("node/answered", "critical"), openIncident("node/mild", "warning")],
+        Date.now(),
+      );
+      await until("the first receiver is told", () => person.posts[0]);
+      await deliverNotices(config, [openIncident("node/grave", "critical")], Date.now());
+      await until("the second receiver is told", () => person.posts[2]);
+      const told = person.posts.map(({ path, body }) => {
+        const { alerts } = JSON.parse(body) as { readonly alerts: readonly Alert[] };
+        return `${path} ${alerts.map(({ labels }) => labels["incident"]).join()}`;
+      });
+      expect(told.sort()).toEqual(["/person node/grave", "/person node/mild", "/second node/grave"]);
+    } finally {
+      await alertmanager.kill();
+      person.close();
+      rmSync(directory, { recursive: true });
+    }
+  },
+  180_000,
+);
