@@ -60,40 +60,50 @@ export function listAudiences(protectedVms: readonly MonitoredVm[]): ToldAudienc
 
 const hasProbes = ({ spec }: ServingGuest): boolean => (spec.probes ?? []).length > 0;
 
-/** Undefined for a guest that was never started, has shut itself down, or is being deleted. */
-function readServing(protectedVm: MonitoredVm, ended: ReadonlySet<string>): ServingGuest | undefined {
-  const { metadata, spec, status = {} } = protectedVm;
-  const { guest, term, primary } = status;
-  const reason = findReadyReason(status);
-  if (
-    guest === undefined ||
-    term === undefined ||
-    reason === "Deleting" ||
-    (primary === undefined && ended.has(guest))
-  ) {
+function readServing(
+  { metadata, spec, status = {} }: MonitoredVm,
+  ended: ReadonlySet<string>,
+): ServingGuest | undefined {
+  const { guest } = status;
+  if (guest === undefined || !isMeantToRun(status, ended.has(guest))) {
     return undefined;
   }
   const { monitoring = {} } = spec;
-  const findings = readFindings(monitoring, status);
-  const state = primary === undefined || reason === "NotRunning" ? "Down" : findings.state;
-  return { ...findings, namespace: metadata.namespace ?? "", name: metadata.name, guest, spec: monitoring, state };
+  const { namespace = "", name } = metadata;
+  const probe = findWorstProbe(monitoring, status);
+  const slowdown = findLasting(status);
+  return { namespace, name, guest, spec: monitoring, probe, slowdown, state: judgeServing(status, probe, slowdown) };
 }
+
+/** False for a guest that was never started, has shut itself down, or is being deleted. */
+const isMeantToRun = (status: ProtectedVmStatus, hasEnded: boolean): boolean =>
+  status.term !== undefined && findReadyReason(status) !== "Deleting" && !(status.primary === undefined && hasEnded);
 
 const findReadyReason = ({ conditions }: ProtectedVmStatus): string | undefined =>
   conditions?.find(({ type }) => type === "Ready")?.reason;
 
+const findLasting = ({ monitoring }: ProtectedVmStatus): Slowdown | undefined =>
+  monitoring?.slowdown?.until === undefined ? monitoring?.slowdown : undefined;
+
 /** The worst probe decides, as for the condition ObjectiveMet. */
-function readFindings(
+function findWorstProbe(
   { probes: wanted = [] }: MonitoringSpec,
   { monitoring }: ProtectedVmStatus,
-): Pick<ServingGuest, "state" | "probe" | "slowdown"> {
+): ProbeStatus | undefined {
   const probes = monitoring?.probes.filter(({ name }) => wanted.some((each) => each.name === name)) ?? [];
-  const [probe] = ["Failing", "Slow", "Unknown", "Met"].flatMap((state) =>
-    probes.filter((each) => each.state === state),
-  );
-  const slowdown = monitoring?.slowdown?.until === undefined ? monitoring?.slowdown : undefined;
-  const { state = "Unknown" } = probe ?? {};
-  return { state: state === "Met" && slowdown !== undefined ? "Slowed" : state, probe, slowdown };
+  return ["Failing", "Slow", "Unknown", "Met"].flatMap((state) => probes.filter((each) => each.state === state))[0];
+}
+
+function judgeServing(
+  status: ProtectedVmStatus,
+  probe: ProbeStatus | undefined,
+  slowdown: Slowdown | undefined,
+): ServingGuest["state"] {
+  if (status.primary === undefined || findReadyReason(status) === "NotRunning") {
+    return "Down";
+  }
+  const state = probe?.state ?? "Unknown";
+  return state === "Met" && slowdown !== undefined ? "Slowed" : state;
 }
 
 /** Follows the blame along `dependsOn`. Guests that blame one another in a circle all come to the first of them by name. */
