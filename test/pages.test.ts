@@ -163,8 +163,10 @@ function hasField(schema: Schema | undefined, [name, ...rest]: readonly string[]
   return name === undefined || (name in fields && hasField(fields[name], rest));
 }
 
-/** Fields of KubeVirt, which this repository does not know. */
-const FOREIGN_FIELDS = ["memory.hugepages"];
+/** The names of OpenTelemetry that the operator exports. */
+const OTLP_NAMES = read("src/operator/monitoring/otlp-names.ts").text.match(/(?<=")\w+(?:[.]\w+)+(?=")/g) ?? [];
+/** Fields of KubeVirt, which this repository does not know, and other names that look like fields. */
+const FOREIGN_FIELDS = ["memory.hugepages", ...OTLP_NAMES];
 
 /** Pieces such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a field of a custom resource, or a value of the chart. */
 function isUnknownField(piece: string): boolean {

@@ -94,7 +94,6 @@ const watchdogConfig = object("an object", {
 });
 
 export type WatchdogConfig = z.output<typeof watchdogConfig>;
-export type NoticeTarget = z.output<typeof target>;
 
 /** Throws an InputFailure that names every mistake. */
 export function parseWatchdogConfig(value: unknown, subject: string): WatchdogConfig {

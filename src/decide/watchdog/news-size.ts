@@ -1,4 +1,4 @@
-/** Fits news into one message. The limit cannot be raised, because a watchdog of an earlier release refuses a longer message whole. */
+/** Fits news into one message. The limit cannot be raised, because an older watchdog refuses a longer message whole. */
 import { type ToldAudience, type ToldServices } from "../../api/watchdog-news.ts";
 
 /** Counts at least as many bytes as the text has in UTF-8. */
