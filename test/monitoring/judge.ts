@@ -2,7 +2,7 @@
 import { type Slowdown } from "../../src/api/monitoring-status.ts";
 import { gradeSlowness, sumOf, trimmedMeanOf } from "../../src/decide/monitoring/request-window.ts";
 import { BLINDS } from "./blindness.ts";
-import { type Machine, type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
+import { type GuestRound, type Machine, type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
 import { collectRounds, type ReplayedRound, replayRounds } from "./replay.ts";
 
 /** `unseen`: no slowdown was declared. Where `unknown` is expected, a slowdown without a cause is `right`. */
@@ -14,6 +14,8 @@ export type JudgedRun = Pick<Mark, "cause" | "strength" | "expected"> & {
   readonly healthyMs: number;
   readonly injectedMs: number;
   readonly isFelt: boolean;
+  /** Whether the probe's answered requests were as much slower. They are fewer than the users', and may have had more luck. */
+  readonly isFeltByProbe: boolean;
   /** The finding when the cause is taken away. */
   readonly slowdown: Slowdown | undefined;
   readonly outcome: Outcome;
@@ -60,10 +62,17 @@ function cutRun(rounds: readonly RecordedRound[], { healthy, over }: Run): reado
   return rounds.slice(Math.max(0, firstAt)).filter(({ atMs }) => atMs <= over.atMs + LATE_MS);
 }
 
-function averageUsers(rounds: readonly RecordedRound[], from: Mark, to: Mark): number {
+const listUsers = ({ usersMs }: GuestRound): readonly number[] => usersMs;
+const listProbes = ({ probed }: GuestRound): readonly number[] =>
+  Object.values(probed.probes).flatMap((samples) =>
+    samples.flatMap(({ ms, failure }) => (failure === undefined ? [ms] : [])),
+  );
+
+function average(rounds: readonly RecordedRound[], from: Mark, to: Mark, list = listUsers): number {
   const times = rounds
     .filter(({ atMs }) => atMs > from.atMs + SETTLE_MS && atMs <= to.atMs)
-    .flatMap(({ guests }) => guests[from.guest]?.usersMs ?? []);
+    .flatMap(({ guests }) => guests[from.guest] ?? [])
+    .flatMap(list);
   return times.length === 0 ? Infinity : trimmedMeanOf(times);
 }
 
@@ -86,8 +95,8 @@ function judgeRun({ head }: Recording, rounds: readonly RecordedRound[], run: Ru
     replayed.flatMap((round) => (round.guest === guest ? (round.status.slowdown ?? []) : []));
   const findings = listFindings(replayRounds(collected));
   const blind = expected === "unknown" ? [] : listFindings(replayRounds(collected, BLINDS[expected]));
-  const healthyMs = averageUsers(rounds, run.healthy, run.injected);
-  const injectedMs = averageUsers(rounds, run.injected, run.over);
+  const healthyMs = average(rounds, run.healthy, run.injected);
+  const injectedMs = average(rounds, run.injected, run.over);
   return {
     machine: head.machine,
     cause,
@@ -96,6 +105,11 @@ function judgeRun({ head }: Recording, rounds: readonly RecordedRound[], run: Ru
     healthyMs,
     injectedMs,
     isFelt: gradeSlowness(injectedMs, healthyMs) >= 1,
+    isFeltByProbe:
+      gradeSlowness(
+        average(rounds, run.injected, run.over, listProbes),
+        average(rounds, run.healthy, run.injected, listProbes),
+      ) >= 1,
     slowdown: findings.at(-1),
     outcome: judgeFinding(findings.at(-1), expected),
     firstOutcome: judgeFinding(findings[0], expected),

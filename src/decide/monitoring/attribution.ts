@@ -9,7 +9,7 @@ import { chargeCheckpoints, pagesFactorOf } from "./checkpoint-time.ts";
 import { chargeDisks, insideMsOf, usualDiskMsOf } from "./disk-time.ts";
 import { type LayerCosts } from "./layer-costs.ts";
 import { chargeEngineWait, chargeQemuWait, isBusyByItself, starvedMsOf, stretchOf } from "./processor-time.ts";
-import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
+import { type Claims, type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 
 export type LayerShare = TimePart & { readonly layer: Layer };
 
@@ -32,9 +32,11 @@ function chargeComputing(comparison: Comparison): readonly TimePart[] {
   if (usual.vcpus === undefined) {
     return [];
   }
-  // A request that sleeps does not compute: it cannot have had more processor time than the guest had for each probe.
+  // A request that sleeps does not compute: it cannot have had more processor time than the guest had for each probe. Without a
+  // healthy window all sleep is in the one window, so a request gets only its share among those of all clients.
+  const perMs = usual === now ? usual.requestsPerMs : usual.probesPerMs;
   const leftMs = growthOf(insideMsOf(usual), usualDiskMsOf(usual));
-  const runMs = Math.min(leftMs / stretchOf(usual.vcpus), usual.vcpus.run / usual.probesPerMs);
+  const runMs = Math.min(leftMs / stretchOf(usual.vcpus), usual.vcpus.run / perMs);
   return chargeQemuWait(comparison, runMs * growthOf(stretchOf(now.vcpus), stretchOf(before.vcpus)));
 }
 
@@ -45,7 +47,7 @@ function listPossible(comparison: Comparison): readonly TimePart[] {
   return [
     // However little a request computes, it waits for the next period if it finds the limit used up.
     { layer: "ProcessorLimit", ms: now.roundTripsCount * throttled * LIMIT_PERIOD_MS },
-    // A starved engine notices an answer late, and an engine of an earlier release counts the hold only from then on.
+    // A starved engine notices an answer late, and with the shim of an earlier release the hold counts only from then on.
     chargeEngineWait(comparison, "primary", now.roundTripsCount * starvedMsOf(comparison, "primary")),
   ];
 }
@@ -77,7 +79,7 @@ function chooseCauses([first, second]: readonly LayerShare[], extraMs: number): 
 }
 
 /** `dependency` is the time that a dependency has lost, if one slowed first. */
-export function attributeSlowdown(comparison: Comparison, dependency: readonly TimePart[]): Attribution {
+export function attributeSlowdown(comparison: Comparison, dependency: Claims): Attribution {
   const { now, before } = comparison;
   const extraMs = growthOf(now.latencyMs, before.latencyMs);
   const disks = chargeDisks(comparison);
@@ -88,8 +90,8 @@ export function attributeSlowdown(comparison: Comparison, dependency: readonly T
       ...chargeCheckpoints(comparison),
     ],
     [...disks.likely, ...chargeComputing(comparison)],
-    dependency,
-    [...disks.further, ...listPossible(comparison)],
+    dependency.likely,
+ [...disks.further, ...dependency.further, ...listPossible(comparison)],
   ];
   const parts = claims.reduce((taken, claim) => [...taken, ...fitParts(claim, extraMs - totalMsOf(taken))], []);
   const named = parts.filter(({ layer }) => layer !== undefined);

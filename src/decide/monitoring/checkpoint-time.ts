@@ -30,6 +30,7 @@ function splitPause(comparison: Comparison, { now, before }: Checkpoints): reado
   const memoryMs = comparison.usual === comparison.now ? now.copyMs : before.pauseMs * (pagesFactorOf(comparison) - 1);
   return shareOut(growthOf(now.pauseMs, before.pauseMs), [
     ...fitParts([...chargeQemuWait(comparison, before.stopMs * (slowing - 1)), ...drains], stopMs),
+    ...chargeQemuWait(comparison, Math.min(growthOf(now.saveMs, before.saveMs), before.saveMs * (slowing - 1))),
     chargeEngineWait(comparison, "primary", starvedMsOf(comparison, "primary")),
     { layer: "GuestMemory", ms: memoryMs },
   ]);

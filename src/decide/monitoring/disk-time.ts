@@ -3,7 +3,7 @@ import { type LayerCosts } from "./layer-costs.ts";
 import { chargeEngineWait, chargeQemuWait, slowingOf } from "./processor-time.ts";
 import { sumOf } from "./request-window.ts";
 import { chargeLink } from "./standby-time.ts";
-import { type Comparison, growthOf, scaleParts, shareOut, type TimePart, totalMsOf } from "./time-parts.ts";
+import { type Claims, type Comparison, growthOf, scaleParts, shareOut, type TimePart, totalMsOf } from "./time-parts.ts";
 
 /** What is left of a request without the ways to the client and the hold. */
 export const insideMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>
@@ -79,7 +79,7 @@ const CLEARLY_SLOWER = 3;
  * How often a request goes to a disk does not change with how long that takes, so it is taken from the usual window. `further` is
  * what a disk that is clearly slower may cost beyond that.
  */
-export function chargeDisks(comparison: Comparison): Readonly<Record<"likely" | "further", readonly TimePart[]>> {
+export function chargeDisks(comparison: Comparison): Claims {
   const { likely, most } = spansOf(comparison.usual);
   const disks = [...splitDiskRequests(comparison)].map(([disk, parts]) => {
     const { ms = 0, perMs = 0 } = comparison.usual.primary.disks?.get(disk) ?? {};

@@ -50,6 +50,10 @@ export function learnRound(healthy: HealthyWindow | undefined, round: ProbeRound
   if (healthy === undefined) {
     return startHealthy(round, round.isProtected, 1);
   }
+  // A window that a new leader has from the status gets its figures from the first round.
+  if (healthy.probesPerMs === 0) {
+    return startHealthy({ ...round, latencyMs: healthy.latencyMs }, round.isProtected, healthy.roundsCount);
+  }
   // A guest without a standby answers sooner than it will when it has one again.
   if (healthy.isProtected && !round.isProtected) {
     return healthy;
@@ -81,7 +85,7 @@ function blendRound(healthy: HealthyWindow, round: ProbeRound): HealthyWindow {
     latencyMs: healthy.latencyMs + deviationMs / roundsCount,
     variance: scatter(healthy.variance, deviationMs ** 2),
     roundTripsCount: blend(healthy.roundTripsCount, round.roundTripsCount),
-    probesPerMs: healthy.probesPerMs === 0 ? round.probesPerMs : blend(healthy.probesPerMs, round.probesPerMs),
+    probesPerMs: blend(healthy.probesPerMs, round.probesPerMs),
     rates: isHiccup ? healthy.rates : blendRates(healthy.rates, round.rates, 1 / roundsCount),
   };
 }

@@ -13,6 +13,9 @@ export type CheckpointCosts = {
   readonly pauseMs: number;
   readonly stopMs: number;
   readonly copyMs: number;
+  /** The part of the pause in which QEMU's main thread writes the state of the devices. */
+  readonly saveMs: number;
+  /** From the end of the pause to the standby's word. */
   readonly acknowledgeMs: number | undefined;
   readonly pagesCount: number;
   /** The part of the time in which the engine stopped the guest in order to slow it down. */
@@ -81,6 +84,8 @@ function sideOf(rates: LayerRates, role: SideRole): SideCosts {
 function checkpointOf(rates: LayerRates): CheckpointCosts | undefined {
   const perMs = rates.get("primary/checkpoints");
   const phaseMs = (phase: string): number => meanMsOf(rates, `primary/phase/${phase}`) ?? 0;
+  // The engine counts the acknowledgement from the end of its copy, when QEMU has yet to write the state of the devices.
+  const sinceCopyMs = meanMsOf(rates, "primary/phase/acknowledge");
   return perMs === undefined
     ? undefined
     : {
@@ -88,7 +93,8 @@ function checkpointOf(rates: LayerRates): CheckpointCosts | undefined {
         pauseMs: phaseMs("pause"),
         stopMs: phaseMs("stop"),
         copyMs: phaseMs("scan") + phaseMs("copy"),
-        acknowledgeMs: meanMsOf(rates, "primary/phase/acknowledge"),
+        saveMs: phaseMs("deviceState"),
+        acknowledgeMs: sinceCopyMs === undefined ? undefined : Math.max(0, sinceCopyMs - phaseMs("deviceState")),
         pagesCount: divide(rates.get("primary/pages") ?? 0, perMs),
         braked: rates.get("primary/phase/hold/ms") ?? 0,
       };
@@ -125,7 +131,7 @@ export function idealCostsOf(now: LayerCosts): LayerCosts {
     pressure: 0,
     resyncsCount: 0,
   });
-  const instant = { pauseMs: 0, stopMs: 0, copyMs: 0, acknowledgeMs: 0, braked: 0 };
+  const instant = { pauseMs: 0, stopMs: 0, copyMs: 0, saveMs: 0, acknowledgeMs: 0, braked: 0 };
   return {
     ...now,
     latencyMs: 0,

@@ -16,7 +16,7 @@ export type SideReading = {
 
 /** Totals that lie further apart describe another time than the requests of a round do. */
 const SPAN_MS_MAX = 6 * ROUND_MS;
-const PHASES = ["hold", "pause", "stop", "scan", "copy", "acknowledge"];
+const PHASES = ["hold", "pause", "stop", "scan", "copy", "deviceState", "acknowledge"];
 
 type Note = (name: string, value: number | undefined) => void;
 

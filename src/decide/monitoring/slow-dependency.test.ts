@@ -45,8 +45,14 @@ test("a dependency that slowed later, or much less, is not the cause", () => {
   later.live(60, { orders: WAITING });
   later.live(60, { orders: WAITING, ledger: SLOW_DISK });
   const less = connect({ orders: "ledger", ledger: undefined });
-  less.live(60, { orders: WAITING, ledger: { latencyMs: 100, diskMs: 23 } });
+  less.live(60, { orders: WAITING, ledger: { latencyMs: 85, diskMs: 18 } });
   expect([later, less].map(({ guest }) => guest("orders").slowdown.causes)).toEqual([[], []]);
+});
+
+test("a dependency that has clearly slowed may be felt twice", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: { latencyMs: 640 }, ledger: SLOW_DISK });
+  expect(guest("orders").slowdown).toMatchObject({ causes: ["Dependency"], unexplainedMs: 120 });
 });
 
 test("a dependency that has always missed its objective has not slowed", () => {

@@ -13,7 +13,7 @@ import { findSlowDependency, type SlowDependency, writeChain } from "./slow-depe
 import { chooseRemedy } from "./slowdown-remedy.ts";
 import { nameSubject, writeSlowdown } from "./slowdown-words.ts";
 import { isSlowRound } from "./slowness.ts";
-import { type Comparison, type TimePart } from "./time-parts.ts";
+import { type Claims, type Comparison } from "./time-parts.ts";
 import { toTenths } from "./track-status.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
@@ -102,13 +102,13 @@ function listShares(
 const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
 
 /** A dependency that is slowed by the guest's own node or link adds to that layer's share: there is one thing to mend. */
-function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
-  if (dependency === undefined) {
-    return [];
-  }
+function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): Claims {
+ if (dependency === undefined) { return { likely: [], further: [] }; }
   const { layer = "Dependency", extraMs: ms, cause } = dependency;
   const isShared = SHARED_LAYERS.includes(layer) && nameSubject({ layer, ms }, round) === cause;
-  return [{ layer: isShared ? layer : "Dependency", ms }];
+  const likely = [{ layer: isShared ? layer : "Dependency", ms }] as const;
+  // A request may wait behind another one that waits for the dependency, and so feels it twice.
+  return { likely, further: dependency.isClear === true && !isShared ? likely : [] };
 }
 
 function explain(

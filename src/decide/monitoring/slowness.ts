@@ -4,7 +4,7 @@ import { gradeSlowness, medianOf, poolRequests, type ProbeRound, trimmedMeanOf }
 
 /** One stall can touch two rounds, but holds up only one request of a probe. */
 const ROUNDS_MIN = 2;
-const SLOW_REQUESTS_MIN = 4;
+const SLOW_REQUESTS_MIN = 3;
 /** So many rounds tell that requests are slow even if only some of them are. */
 const PATIENT_ROUNDS = 6;
 /** In standard errors. There are 17,280 rounds in a day, and latencies have longer tails than a normal distribution. */

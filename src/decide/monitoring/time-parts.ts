@@ -13,6 +13,9 @@ export type TimePart = {
   readonly disk?: string;
 };
 
+/** What a layer is estimated to cost, and what more it may cost if nothing else explains that. */
+export type Claims = Readonly<Record<"likely" | "further", readonly TimePart[]>>;
+
 export type Comparison = {
   readonly before: LayerCosts;
   readonly now: LayerCosts;
