@@ -30,8 +30,8 @@ export type Calm = {
   /** The time for which each probe was watched, added up. */
   readonly probeHours: number;
   readonly hours: number;
-  /** What would have been an event. */
-  readonly alarms: readonly string[];
+  /** What would have been an event, and what it blames. */
+  readonly alarms: readonly { readonly says: string; readonly cause: string }[];
 };
 
 export type Judgement = { readonly runs: readonly JudgedRun[]; readonly calms: readonly Calm[] };
@@ -122,9 +122,9 @@ function judgeCalm({ head }: Recording, rounds: readonly RecordedRound[]): Calm 
   const alarms = replayRounds(collectRounds(head.guests, rounds)).flatMap(({ effects }) =>
     effects.flatMap((effect) => {
       if (effect.tag === "slowdownBegan") {
-        return [effect.slowdown.says];
+        return [{ says: effect.slowdown.says, cause: effect.slowdown.causes[0] ?? "unknown" }];
       }
-      return effect.tag === "probeFailed" ? [effect.says] : [];
+      return effect.tag === "probeFailed" ? [{ says: effect.says, cause: "failing" }] : [];
     }),
   );
   const probesCount = sumOf(head.guests.map(({ spec }) => spec.probes?.length ?? 0));

@@ -46,10 +46,11 @@ function writeAsides(runs: readonly JudgedRun[]): readonly string[] {
 function writeCalms(calms: readonly Calm[]): readonly string[] {
   return MACHINES.flatMap((machine) => {
     const own = calms.filter((calm) => calm.machine === machine);
-    const alarmsCount = sumOf(own.map(({ alarms }) => alarms.length));
+    const alarms = own.flatMap((calm) => calm.alarms);
+    const causes = [...Map.groupBy(alarms, ({ cause }) => cause)].map(([cause, { length }]) => `; ${cause} ${length}`);
     const hours = (unit: "hours" | "probeHours"): string => sumOf(own.map((calm) => calm[unit])).toFixed(2);
     const time = `${hours("hours")} h without a cause, ${hours("probeHours")} h of all probes together`;
-    return own.length === 0 ? [] : [`false alarms, ${machine}: ${alarmsCount} in ${time}`];
+    return own.length === 0 ? [] : [`false alarms, ${machine}: ${alarms.length} in ${time}${causes.join("")}`];
   });
 }
 
@@ -77,7 +78,7 @@ export function writeScores({ runs, calms }: Judgement): readonly string[] {
   const byCause = runs.toSorted((one, other) => one.cause.localeCompare(other.cause, "en"));
   const sums = [...groupRows(runs, ({ machine }) => [machine]), ...groupRows(runs, () => ["all"])];
   const parts = [
-    [...missed.flatMap(writeRun), ...calms.flatMap(({ alarms }) => alarms.map((says) => `false alarm: ${says}`))],
+    [...missed.flatMap(writeRun), ...calms.flatMap(({ alarms }) => alarms.map(({ says }) => `false alarm: ${says}`))],
     ...(runs.length === 0
       ? []
       : [

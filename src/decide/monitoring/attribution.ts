@@ -91,7 +91,7 @@ export function attributeSlowdown(comparison: Comparison, dependency: Claims): A
     ],
     [...disks.likely, ...chargeComputing(comparison)],
     dependency.likely,
- [...disks.further, ...dependency.further, ...listPossible(comparison)],
+    [...disks.further, ...dependency.further, ...listPossible(comparison)],
   ];
   const parts = claims.reduce((taken, claim) => [...taken, ...fitParts(claim, extraMs - totalMsOf(taken))], []);
   const named = parts.filter(({ layer }) => layer !== undefined);

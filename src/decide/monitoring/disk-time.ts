@@ -3,7 +3,15 @@ import { type LayerCosts } from "./layer-costs.ts";
 import { chargeEngineWait, chargeQemuWait, slowingOf } from "./processor-time.ts";
 import { sumOf } from "./request-window.ts";
 import { chargeLink } from "./standby-time.ts";
-import { type Claims, type Comparison, growthOf, scaleParts, shareOut, type TimePart, totalMsOf } from "./time-parts.ts";
+import {
+  type Claims,
+  type Comparison,
+  growthOf,
+  scaleParts,
+  shareOut,
+  type TimePart,
+  totalMsOf,
+} from "./time-parts.ts";
 
 /** What is left of a request without the ways to the client and the hold. */
 export const insideMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>

@@ -47,7 +47,14 @@ function followSlowdown(name: string, slowdown: Slowdown, own: string): SlowDepe
   const subject = shares.find(({ layer }) => layer === causes[0])?.subject;
   // The way from the prober to the dependency is not the way from the guest.
   const clientsMs = shares.find(({ layer }) => layer === "ClientLink")?.ms ?? 0;
-  const found = { chain: [name], extraMs: latencyMs - healthyMs - clientsMs, cause: subject, layer: causes[0], isClear: causes.length > 0 && latencyMs - clientsMs >= 2 * healthyMs, remedy };
+  const found = {
+    chain: [name],
+    extraMs: latencyMs - healthyMs - clientsMs,
+    cause: subject,
+    layer: causes[0],
+    isClear: causes.length > 0 && latencyMs - clientsMs >= 2 * healthyMs,
+    remedy,
+  };
   if (causes[0] !== "Dependency" || subject === undefined) {
     return found;
   }

@@ -103,7 +103,9 @@ const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Re
 
 /** A dependency that is slowed by the guest's own node or link adds to that layer's share: there is one thing to mend. */
 function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): Claims {
- if (dependency === undefined) { return { likely: [], further: [] }; }
+  if (dependency === undefined) {
+    return { likely: [], further: [] };
+  }
   const { layer = "Dependency", extraMs: ms, cause } = dependency;
   const isShared = SHARED_LAYERS.includes(layer) && nameSubject({ layer, ms }, round) === cause;
   const likely = [{ layer: isShared ? layer : "Dependency", ms }] as const;
