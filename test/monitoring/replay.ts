@@ -1,4 +1,4 @@
-/** Gives recorded rounds to the real monitor as the operator would: one in ROUND_MS, with the dependencies' findings of the round before. */
+/** Gives recorded rounds to the real monitor as the operator would: one in ROUND_MS, with the last findings of dependencies. */
 import { type MonitoringStatus } from "../../src/api/monitoring-status.ts";
 import { type ProbeSample } from "../../src/api/prober-protocol.ts";
 import { type MonitorEffect, resumeMonitor, stepMonitor } from "../../src/decide/monitoring/guest-monitor.ts";

@@ -35,10 +35,11 @@ function groupRows(runs: readonly JudgedRun[], namesOf: (run: JudgedRun) => read
 
 function writeAsides(runs: readonly JudgedRun[]): readonly string[] {
   const count = (isOne: (run: JudgedRun) => boolean): number => runs.filter(isOne).length;
+  const felt = (isOne: (run: JudgedRun) => boolean): number => count((run) => run.isFelt && isOne(run));
   return [
-    `right, but with a second cause beside it: ${count((run) => run.isFelt && run.outcome === "right" && run.slowdown?.causes.length === 2)}`,
-    `unseen, and the probe itself was not 15 ms and 40 % slower: ${count((run) => run.isFelt && run.outcome === "unseen" && !run.isFeltByProbe)}`,
-    `wrong in the first finding, which the event carries: ${count((run) => run.isFelt && run.firstOutcome === "wrong")}`,
+    `right, but with a second cause beside it: ${felt((run) => run.outcome === "right" && run.slowdown?.causes.length === 2)}`,
+    `unseen, and the probe itself was not 15 ms and 40 % slower: ${felt((run) => run.outcome === "unseen" && !run.isFeltByProbe)}`,
+    `wrong in the first finding, which the event carries: ${felt((run) => run.firstOutcome === "wrong")}`,
     `wrong in runs that users did not feel, which do not count: ${count((run) => !run.isFelt && run.outcome === "wrong")}`,
   ];
 }

@@ -9,7 +9,7 @@ const NEAR_MS = 60_000;
 const NAMED_MAX = 4;
 
 /** Such as `10:42 UTC`. */
-export const writeClock = (timeMs: number): string => `${new Date(timeMs).toISOString().slice(11, 16)} UTC`;
+export const writeUtcMinute = (timeMs: number): string => `${new Date(timeMs).toISOString().slice(11, 16)} UTC`;
 
 function compareNodes(before: MeasuredSide | undefined, now: MeasuredSide | undefined): readonly string[] {
   if (before === undefined || before.node.node !== now?.node.node) {
@@ -57,6 +57,6 @@ export function nameChanges(named: readonly string[], noted: readonly NotedChang
   const near = noted
     .filter(({ atMs }) => Math.abs(atMs - sinceMs) <= NEAR_MS)
     .toSorted((one, other) => Math.abs(one.atMs - sinceMs) - Math.abs(other.atMs - sinceMs))
-    .map(({ atMs, says }) => `At ${writeClock(atMs)} ${says}`.slice(0, 256));
+    .map(({ atMs, says }) => `At ${writeUtcMinute(atMs)} ${says}`.slice(0, 256));
   return [...new Set([...named, ...near])].slice(0, NAMED_MAX);
 }

@@ -92,7 +92,7 @@ function askService(name: string, track: ProbeTrack | undefined, sinceMs: number
   return { chain: [`Service ${name}`], extraMs, cause: undefined, remedy: undefined };
 }
 
-/** Two guests that are slow together may have one cause below both. That is ruled out only where the guest's own layer is measured. */
+/** Two guests that are slow together may have one cause below both. Only a layer that is measured can be ruled out. */
 const mayBeSibling = ({ layer }: SlowDependency, unmeasured: readonly Layer[]): boolean =>
   layer === undefined ? unmeasured.length > 0 : unmeasured.includes(layer);
 

@@ -3,7 +3,7 @@ import { type Layer, type Slowdown } from "../../api/monitoring-status.ts";
 import { type LayerShare } from "./attribution.ts";
 import { type SideRole } from "./layer-rates.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
-import { writeClock } from "./recent-changes.ts";
+import { writeUtcMinute } from "./recent-changes.ts";
 import { entryOf } from "./slow-dependency.ts";
 
 export const nodeNameOf = (round: MonitoringRound, role: SideRole): string =>
@@ -81,7 +81,7 @@ export function writeSlowdown(
   objective: { readonly latencyMs: number; readonly isOccasional: boolean } | undefined,
 ): string {
   const { since, latencyMs, healthyMs, changes = [] } = finding;
-  const opening = `${name} is slow since ${writeClock(Date.parse(since))}:`;
+  const opening = `${name} is slow since ${writeUtcMinute(Date.parse(since))}:`;
   const against =
     healthyMs === undefined
       ? objective === undefined

@@ -9,8 +9,7 @@ function countResyncs({ primary, standby }: LayerCosts): number | undefined {
 }
 
 /** Whether a whole copy that did not run before ran for at least half of the window. */
-export const isResyncing = ({ now, before }: Comparison): boolean =>
-  growthOf(countResyncs(now), countResyncs(before)) >= 0.5;
+const isResyncing = ({ now, before }: Comparison): boolean => growthOf(countResyncs(now), countResyncs(before)) >= 0.5;
 
 /** A whole copy takes what the link gives, so a link that is full during one is full of it. */
 function layerOfLink(comparison: Comparison): Layer | undefined {
