@@ -5,7 +5,6 @@
  * barely and the strong one clearly, and the shop stays in sync.
  */
 import { randomUUID } from "node:crypto";
-import { getPriority } from "node:os";
 import { type Layer } from "../../../src/api/monitoring-status.ts";
 import { type FaultyDisk } from "../../lab/faulty-disk.ts";
 import { type Lab } from "../../lab/hosts.ts";
@@ -46,10 +45,10 @@ export const CAUSES: readonly Cause[] = [
     name: "own-limit",
     expected: "ProcessorLimit",
     amounts: { weak: 0.18, middle: 0.11, strong: 0.06 },
-    inject: ({ group }, cores) => {
-      group.limit(cores);
+    inject: ({ groups }, cores) => {
+      groups.qemu.limit(cores);
       return () => {
-        group.limit(undefined);
+        groups.qemu.limit(undefined);
       };
     },
   },
@@ -65,7 +64,7 @@ export const CAUSES: readonly Cause[] = [
     // the guest writes more than the volume takes: here a journal.
     name: "standby-disk",
     expected: "StandbyDisk",
-    amounts: { weak: 3, middle: 2.4, strong: 1.8 },
+    amounts: { weak: 2.8, middle: 2, strong: 1.4 },
     prepare: (shop) => actUntil(shop, "journal", "rest"),
     inject: async ({ disks }, mibPerSecond) => {
       await disks.shopStandby.narrow(mibPerSecond);
@@ -99,12 +98,15 @@ export const CAUSES: readonly Cause[] = [
     inject: ({ lab }, mibPerSecond) => narrowReplication(lab, mibPerSecond),
   },
   {
-    // So many loops of the engine's own priority run on the one processor that the engine may use.
+    // The engine may use so many processors, as in an agent's pod with a limit. Loops beside it would slow down the whole node.
     name: "engine",
     expected: "Engine",
-    amounts: { weak: 1, middle: 3, strong: 7 },
-    prepare: ({ pids }) => confine(pids.engine),
-    inject: ({ lab, pids }, loopsCount) => compete(lab, loopsCount, getPriority(pids.engine)),
+    amounts: { weak: 0.055, middle: 0.04, strong: 0.027 },
+    inject: ({ groups, pids }, cores) => {
+      const release = groups.engine.admit(pids.engine);
+      groups.engine.limit(cores);
+      return release;
+    },
   },
   {
     // The guest rewrites so many MiB over and over, at its lowest priority, so that requests do not wait for its processor.
@@ -133,7 +135,7 @@ export const CAUSES: readonly Cause[] = [
     // otherwise. The copy lasts until the line is taken away.
     name: "resync",
     expected: "Resync",
-    amounts: { weak: 40, middle: 90, strong: 200 },
+    amounts: { weak: 30, middle: 60, strong: 130 },
     prepare: ({ lab }, bufferMs) => shareReplicationLine(lab, bufferMs),
     inject: ({ cluster, ledger }) => {
       cluster.reassign(ledger.name, { checkpoint: {}, fullResync: randomUUID() });

@@ -35,9 +35,9 @@ const RECOVERED_FACTOR = 1.4;
 export async function recordInjections(plan: InjectionPlan): Promise<void> {
   const { path, machine, say } = plan;
   const image = await provideImage("busybox", say);
-  const group = new LimitedGroup();
-  await withLab({ say, controlGroups: [group.name] }, async (lab) => {
-    const shop = await openShop(lab, image, group);
+  const groups = { qemu: new LimitedGroup("qemu"), engine: new LimitedGroup("engine") };
+  await withLab({ say, controlGroups: [groups.qemu.name, groups.engine.name] }, async (lab) => {
+    const shop = await openShop(lab, image, groups);
     if (machine === "busy") {
       startBusyNeighbours(lab);
     }

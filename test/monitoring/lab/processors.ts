@@ -29,9 +29,9 @@ export function confine(pid: number): () => void {
   };
 }
 
-/** Starts endless loops on the processor of {@link confine}; `niceness` below 0 makes each weigh more. Returns what ends them. */
-export function compete(lab: Lab, loopsCount: number, niceness = 0): () => void {
-  const command = ["nice", "-n", String(niceness), "taskset", "--cpu-list", findContested(), "sh", "-c", LOOP];
+/** Starts endless loops on the processor of {@link confine}. Returns what ends them. */
+export function compete(lab: Lab, loopsCount: number): () => void {
+  const command = ["taskset", "--cpu-list", findContested(), "sh", "-c", LOOP];
   const loops = Array.from({ length: loopsCount }, () => startWork(lab, command));
   return () => {
     loops.forEach((loop) => loop.kill("SIGKILL"));
@@ -55,22 +55,25 @@ export class LimitedGroup {
   readonly #isVersion1 = existsSync("/sys/fs/cgroup/cpu/cpu.cfs_quota_us");
   readonly #path: string;
 
-  constructor() {
+  constructor(purpose: string) {
     const line = this.#isVersion1 ? /^\d+:(?:[^:\n]*,)?cpu(?:,[^:\n]*)?:(.*)$/m : /^0::(.*)$/m;
     const own = present(line.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1], "a control group for processors");
-    this.name = join(own, `twinrun-recorder-${process.pid}`);
+    this.name = join(own, `twinrun-recorder-${process.pid}-${purpose}`);
     this.#path = join(this.#isVersion1 ? "/sys/fs/cgroup/cpu" : "/sys/fs/cgroup", this.name);
   }
 
-  /** Makes the group, without a limit, and moves the process into it. */
-  admit(pid: number): void {
-    mkdirSync(this.#path);
-    if (!this.#isVersion1) {
+  /** Moves the process into the group, until the returned function is called. */
+  admit(pid: number): () => void {
+    const isNew = mkdirSync(this.#path, { recursive: true }) !== undefined;
+    if (isNew && !this.#isVersion1) {
       // The parent has processes of its own, and version 2 gives a controller to the children of such only if they are threaded.
       writeFileSync(join(this.#path, "cgroup.type"), "threaded");
       writeFileSync(join(this.#path, "../cgroup.subtree_control"), "+cpu");
     }
     writeFileSync(join(this.#path, "cgroup.procs"), String(pid));
+    return () => {
+      writeFileSync(join(this.#path, "../cgroup.procs"), String(pid));
+    };
   }
 
   /** Allows so many processors; undefined takes the limit away. */

@@ -29,11 +29,11 @@ export type Shop = {
   readonly disks: Readonly<Record<"shop" | "shopStandby" | "ledger", FaultyDisk>>;
   /** The processes that run the shop. */
   readonly pids: { readonly qemu: number; readonly engine: number };
-  /** The control group of the shop's QEMU. */
-  readonly group: LimitedGroup;
+  /** Control groups for these processes. QEMU is in its group all the time. */
+  readonly groups: Readonly<Record<"qemu" | "engine", LimitedGroup>>;
 };
 
-export async function openShop(lab: Lab, image: GuestImage, group: LimitedGroup): Promise<Shop> {
+export async function openShop(lab: Lab, image: GuestImage, groups: Shop["groups"]): Promise<Shop> {
   const shopStandby = await mountStandbyVolume(lab, "shop");
   const options = { directDisk: true, memoryMiB: 192 };
   const shop = placeGuest(lab, { name: "shop", kind: "busybox", image, index: 0, options }, "a");
@@ -51,8 +51,8 @@ export async function openShop(lab: Lab, image: GuestImage, group: LimitedGroup)
   await shopStandby.narrow(STANDBY_MIB_PER_SECOND);
   const side = present((await cluster.readGuest(shop.name)).sides.a, "the shop on host A");
   const pids = { qemu: present(side.qemu, "its QEMU").pid, engine: present(side.enginePid, "its engine") };
-  group.admit(pids.qemu);
-  return { lab, cluster, guests, shop, ledger, disks, pids, group };
+  groups.qemu.admit(pids.qemu);
+  return { lab, cluster, guests, shop, ledger, disks, pids, groups };
 }
 
 function monitor(placed: PlacedGuest, dependsOn: readonly { protectedVm: string }[] | undefined): MonitoredGuest {
