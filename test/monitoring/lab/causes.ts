@@ -45,12 +45,7 @@ export const CAUSES: readonly Cause[] = [
     name: "own-limit",
     expected: "ProcessorLimit",
     amounts: { weak: 0.18, middle: 0.11, strong: 0.06 },
-    inject: ({ groups }, cores) => {
-      groups.qemu.limit(cores);
-      return () => {
-        groups.qemu.limit(undefined);
-      };
-    },
+    inject: limitQemu,
   },
   {
     // The shop's volume takes so many requests a second, and somebody else wants them all.
@@ -66,29 +61,15 @@ export const CAUSES: readonly Cause[] = [
     expected: "StandbyDisk",
     amounts: { weak: 2.8, middle: 2, strong: 1.4 },
     prepare: (shop) => actUntil(shop, "journal", "rest"),
-    inject: async ({ disks }, mibPerSecond) => {
-      await disks.shopStandby.narrow(mibPerSecond);
-      return () => disks.shopStandby.narrow(STANDBY_MIB_PER_SECOND);
-    },
+    inject: narrowStandbyDisk,
   },
   {
     // An upload with a buffer of so many bytes fills the line from the clients to the node.
     name: "client-link",
     expected: "ClientLink",
     amounts: { weak: 20_000, middle: 50_000, strong: 130_000 },
-    prepare: ({ lab }) => {
-      lab.narrowLink("guest", CLIENT_LINE);
-      return () => {
-        lab.widenLink("guest");
-      };
-    },
-    inject: ({ lab }, bufferBytes) => {
-      const program = new URL("upload.ts", import.meta.url).pathname;
-      const upload = lab.spawn("c", [process.execPath, program, NODE_ADDRESS, String(bufferBytes)], {
-        stdio: "ignore",
-      });
-      return () => void upload.kill("SIGKILL");
-    },
+    prepare: narrowClientLine,
+    inject: startUpload,
   },
   {
     // The replication links carry so many MiB a second.
@@ -102,11 +83,7 @@ export const CAUSES: readonly Cause[] = [
     name: "engine",
     expected: "Engine",
     amounts: { weak: 0.055, middle: 0.04, strong: 0.027 },
-    inject: ({ groups, pids }, cores) => {
-      const release = groups.engine.admit(pids.engine);
-      groups.engine.limit(cores);
-      return release;
-    },
+    inject: limitEngine,
   },
   {
     // The guest rewrites so many MiB over and over, at its lowest priority, so that requests do not wait for its processor.
@@ -137,10 +114,7 @@ export const CAUSES: readonly Cause[] = [
     expected: "Resync",
     amounts: { weak: 30, middle: 60, strong: 130 },
     prepare: ({ lab }, bufferMs) => shareReplicationLine(lab, bufferMs),
-    inject: ({ cluster, ledger }) => {
-      cluster.reassign(ledger.name, { checkpoint: {}, fullResync: randomUUID() });
-      return () => undefined;
-    },
+    inject: startResync,
   },
   {
     // The application sleeps for so many milliseconds in each request, which nothing outside of the guest can see.
@@ -150,6 +124,44 @@ export const CAUSES: readonly Cause[] = [
     inject: (shop, ms) => actUntil(shop, `dawdle ${ms * 1_000}`, "dawdle"),
   },
 ];
+
+function limitQemu({ groups }: Shop, cores: number): Undo {
+  groups.qemu.limit(cores);
+  return () => {
+    groups.qemu.limit(undefined);
+  };
+}
+
+async function narrowStandbyDisk({ disks }: Shop, mibPerSecond: number): Promise<Undo> {
+  await disks.shopStandby.narrow(mibPerSecond);
+  return () => disks.shopStandby.narrow(STANDBY_MIB_PER_SECOND);
+}
+
+function narrowClientLine({ lab }: Shop): Undo {
+  lab.narrowLink("guest", CLIENT_LINE);
+  return () => {
+    lab.widenLink("guest");
+  };
+}
+
+function startUpload({ lab }: Shop, bufferBytes: number): Undo {
+  const program = new URL("upload.ts", import.meta.url).pathname;
+  const upload = lab.spawn("c", [process.execPath, program, NODE_ADDRESS, String(bufferBytes)], {
+    stdio: "ignore",
+  });
+  return () => void upload.kill("SIGKILL");
+}
+
+function limitEngine({ groups, pids }: Shop, cores: number): Undo {
+  const release = groups.engine.admit(pids.engine);
+  groups.engine.limit(cores);
+  return release;
+}
+
+function startResync({ cluster, ledger }: Shop): Undo {
+  cluster.reassign(ledger.name, { checkpoint: {}, fullResync: randomUUID() });
+  return () => undefined;
+}
 
 async function actUntil({ lab, shop }: Shop, act: string, endingAct: string): Promise<Undo> {
   await orderAct(lab, shop, act);
