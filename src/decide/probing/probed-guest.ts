@@ -60,16 +60,12 @@ export type ProbedFacts = {
 export const hasProbes = ({ spec }: Pick<ProbedVm, "spec">): boolean => (spec.monitoring?.probes?.length ?? 0) > 0;
 
 export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
-  const { protectedVm } = facts;
-  const { metadata, spec, status = {} } = protectedVm;
+  const { metadata, spec, status = {} } = facts.protectedVm;
   const { namespace = "", name, uid = "" } = metadata;
   const sides = listSides(facts);
   const [primary, standby] = [status.primary, status.standby].map((role) =>
     sides.find(({ node }) => node === role?.node),
   );
-  const instances = [primary, ...sides].flatMap((side) => side?.vmi ?? []);
-  const given = findNetwork(protectedVm, instances[0]);
-  const target = given && findTarget(facts, given, { running: primary?.vmi, instances });
   return {
     namespace,
     name,
@@ -78,11 +74,26 @@ export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
     mode: spec.mode,
     spec: spec.monitoring ?? {},
     nodes: sides.map(({ node }) => node),
-    network: given && encodeNetwork(protectedVm, given),
-    tolerations: readObjects(instances[0]?.spec, "tolerations"),
     primary: primary && encodeProbedSide(primary),
     standby: standby && encodeProbedSide(standby),
     isInSync: isTrue(status.conditions, "InSync"),
+    ...viewReach(facts, primary, sides),
+  };
+}
+
+/** How probers reach the guest, by its instances; the one that runs it is believed first. */
+function viewReach(
+  facts: ProbedFacts,
+  primary: Side | undefined,
+  sides: readonly Side[],
+): Pick<ProbedGuest, "network" | "tolerations" | "target" | "trouble"> {
+  const { protectedVm } = facts;
+  const instances = [primary, ...sides].flatMap((side) => side?.vmi ?? []);
+  const given = findNetwork(protectedVm, instances[0]);
+  const target = given && findTarget(facts, given, { running: primary?.vmi, instances });
+  return {
+    network: given && encodeNetwork(protectedVm, given),
+    tolerations: readObjects(instances[0]?.spec, "tolerations"),
     target: instances.length === 0 ? facts.known : target,
     trouble: explainRest(protectedVm, primary) ?? explainTarget(protectedVm, given, target),
   };

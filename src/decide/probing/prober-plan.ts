@@ -105,14 +105,16 @@ function explainAbsence({ name, node }: WantedProber, { tries, findNode }: Probe
     : `the prober on ${node} cannot be made; let the quota and the policies of the namespace admit it: ${refusal}`;
 }
 
+const sayReplaced = (node: string, ofNode: string | undefined): string =>
+  `the prober on ${node} is being replaced${ofNode === undefined ? "" : `, and its node ${ofNode}`}`;
+
 function explainPod(wanted: WantedProber, pod: ProberPod, { findNode }: ProberFacts): string | undefined {
   const { node, attachment } = wanted;
   if (isGoing(pod) || pod.recipe !== wanted.recipe) {
-    const ofNode = explainNode(findNode(node));
-    return `the prober on ${node} is being replaced${ofNode === undefined ? "" : `, and its node ${ofNode}`}`;
+    return sayReplaced(node, explainNode(findNode(node)));
   }
   if (pod.host === undefined) {
-    return pod.error && `the prober on ${node} does not run; ${sayLook(wanted)}: ${pod.error}`;
+    return pod.error === undefined ? undefined : `the prober on ${node} does not run; ${sayLook(wanted)}: ${pod.error}`;
   }
   return attachment !== undefined && pod.addresses !== undefined && pod.addresses[attachment] === undefined
     ? `the prober gets no address in network ${attachment}: put a NetworkAttachmentDefinition of the same network ` +

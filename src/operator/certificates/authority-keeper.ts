@@ -252,7 +252,7 @@ export class AuthorityKeeper {
   }
 
   async #keepLeaf(leaf: LeafSecret, authority: Authority): Promise<SecretObject> {
-    const { nowMs, timing, log } = this.#options;
+    const { nowMs, log } = this.#options;
     const { namespace = this.#options.namespace } = leaf;
     const secret = (await this.#readSecret(leaf.secret, namespace)) ?? noSecret;
     if (isOfCertManager(secret)) {
@@ -271,10 +271,15 @@ export class AuthorityKeeper {
       return secret;
     }
     log.info({ namespace, secret: leaf.secret, action }, "a certificate is renewed");
-    const { identity, hosts = [] } = leaf;
-    const seconds = Math.round((leaf.lifeMs ?? timing.leafMs) / 1_000);
-    const made = action === "issue" ? await makeCertificate(authority.current, { identity, hosts, seconds }) : pair;
+    const made = action === "issue" ? await this.#issue(leaf, authority) : pair;
     return this.#cluster.apply(encodeLeaf(leaf, { ...made, bundle, namespace }), fieldManager);
+  }
+
+  #issue(
+    { identity, hosts = [], lifeMs = this.#options.timing.leafMs }: LeafSecret,
+    { current }: Authority,
+  ): Promise<PemPair> {
+    return makeCertificate(current, { identity, hosts, seconds: Math.round(lifeMs / 1_000) });
   }
 
   #readSecret(name: string, namespace = this.#options.namespace): Promise<SecretObject | undefined> {
