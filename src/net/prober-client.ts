@@ -40,7 +40,7 @@ export class KeptClient {
     this.#options = options;
     const { endpoint: target, credentials, expected, timeoutMs = TIMEOUT_MS } = options;
     this.#agent.createConnection = (_request, done?: (error: Error | null, socket: Duplex) => void) => {
-      const fail = done as ((error: unknown) => void) | undefined;
+      const fail = done as (error: unknown) => void;
       const { signal } = this.#closing;
       connectSecurely({ target, credentials, expected, timeoutMs, signal }).then(
         ({ socket }) => done?.(null, socket),

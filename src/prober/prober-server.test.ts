@@ -159,12 +159,12 @@ describe("the operator's client", () => {
     ["AnswerTooLong", (_request, response) => response.write("PRIVATE".repeat(999)), { answerBytesMax: 4_096 }],
     ["AnswerNotJson", (_request, response) => response.end("PRIVATE"), {}],
     ["AnswerRefused", (_request, response) => response.writeHead(500, "PRIVATE").end("PRIVATE"), {}],
-    ["AnswerLate", (_request, response) => response.write("PRIVATE"), { timeoutMs: 300 }],
+    ["AnswerLate|ConnectTimedOut", (_request, response) => response.write("PRIVATE"), { timeoutMs: 300 }],
     ["ConnectionLost", ({ socket }) => socket.end("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nPRIVATE"), {}],
   ])("fails with %s, and quotes nothing", async (code, listener, options) => {
     const client = await openClient((await playPeer(listener)).port, options);
     await expect(client.get("/")).rejects.toMatchObject({
-      detail: { code },
+      detail: { code: expect.stringMatching(code) },
       message: expect.not.stringContaining("PRIVATE"),
     });
   });

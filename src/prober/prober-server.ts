@@ -43,7 +43,7 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
   };
   const settings = { requestCert: true, rejectUnauthorized: true, handshakeTimeout: TIMEOUT_MS };
   const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
-    // Node still parses a request that came with the handshake of a connection that was closed for its certificate.
+    // An order may come in one packet with the handshake of a connection that has been closed for its certificate.
     if (request.socket.destroyed) {
       return;
     }

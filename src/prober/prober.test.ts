@@ -119,7 +119,7 @@ describe("orders", () => {
   test("probing stops without orders, and begins again with the next one", async () => {
     const { port, sockets } = await serveEcho();
     const [prober, order] = [openProber({ timing: { orderLastsMs: 200 } }), orderProbe(port, line)];
-    await until("the prober has connected", () => prober.round(order) && sockets[0]);
+    await until("the prober has connected", () => prober.round(order).targets[0]?.samples[0]);
     await until("all is closed", () => sockets.every(({ destroyed }) => destroyed) || undefined);
     const sample = await until("there is a sample", () => prober.round(order).targets[0]?.samples[0]);
     expect(outline(sample)).toBe("connect processing transfer, 2");

@@ -5,7 +5,7 @@ import { type Log, silentLog } from "../telemetry/log.ts";
 import { decideAddressRefusal } from "./address-guard.ts";
 import { OwnSchedule } from "./own-schedule.ts";
 import { PathTarget } from "./path-target.ts";
-import { ProbeTarget, type ProbeTiming } from "./probe-target.ts";
+import { RunningProbe, type ProbeTiming } from "./running-probe.ts";
 import { SecretFiles } from "./secret-files.ts";
 import { Timetable } from "./timetable.ts";
 
@@ -42,7 +42,7 @@ export class Prober {
   readonly #timetable: Timetable;
   readonly #secrets: SecretFiles;
   readonly #own = new OwnSchedule();
-  readonly #targets = new Map<string, Running<ProbeTarget>>();
+  readonly #targets = new Map<string, Running<RunningProbe>>();
   readonly #paths = new Map<string, Running<PathTarget>>();
   #order: ProbeOrder | undefined;
   #expiry: NodeJS.Timeout | undefined;
@@ -99,9 +99,9 @@ export class Prober {
     this.#secrets.keepOnly(new Set([...this.#targets.values()].map(({ target }) => target.secretName)));
   }
 
-  #startTarget(address: string, probe: ProbeSpec): Omit<Running<ProbeTarget>, "key"> {
+  #startTarget(address: string, probe: ProbeSpec): Omit<Running<RunningProbe>, "key"> {
     const refusal = this.#decideRefusal(address);
-    const target = new ProbeTarget({ address, probe, refusal, secrets: this.#secrets, timing: this.#timing });
+    const target = new RunningProbe({ address, probe, refusal, secrets: this.#secrets, timing: this.#timing });
     return { target, leave: this.#timetable.add(target, address) };
   }
 

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { createServer, type Socket } from "node:net";
-import { createServer as createTlsServer, type TLSSocket } from "node:tls";
+import { createServer as createTlsServer } from "node:tls";
 import { beforeAll, describe, expect, test } from "@jest/globals";
 import { issueShared, until } from "../../test/fixtures/agent-host.ts";
 import { createTalker, playPostgres, POSTGRES_READY } from "../../test/fixtures/played-services.ts";
@@ -24,6 +24,7 @@ async function outlineProbe(port: number, probe: object, count = 2): Promise<str
   return (await startProbing(port, probe).take(count)).map(outline);
 }
 
+const serverNameOf = (socket: Socket): string => String(Reflect.get(socket, "servername"));
 const answerWith = (answer: string | Buffer) => serveAsGuest(createTalker((socket) => socket.write(answer)));
 
 function flood(socket: Socket, beginning: string | Buffer, filler: string | Buffer): void {
@@ -73,7 +74,7 @@ describe("tcp and tls", () => {
 
   test("a line goes over TLS, to the server of that name", async () => {
     const server = createTlsServer(certificate, (socket) => {
-      socket.on("error", () => undefined).on("data", () => socket.write(`${String(socket.servername)}\n`));
+      socket.on("error", () => undefined).on("data", () => socket.write(`${serverNameOf(socket)}\n`));
     });
     const tls = { serverName: "shop.example", send: "who", expect: "shop.example" };
     expect(await outlineProbe((await serveAsGuest(server)).port, { tls })).toEqual([
@@ -104,7 +105,7 @@ describe("http and https", () => {
 
   test("over TLS a new connection has three round trips", async () => {
     const server = createHttpsServer({ ...certificate, keepAliveTimeout: 0 }, ({ socket }, response) => {
-      response.statusCode = (socket as TLSSocket).servername === "shop.example" ? 200 : 421;
+      response.statusCode = serverNameOf(socket) === "shop.example" ? 200 : 421;
       response.end("x".repeat(100_000));
     });
     const { port } = await serveAsGuest(server);
@@ -276,7 +277,7 @@ describe("a hostile guest", () => {
     ["another protocol than Redis", { redis: {} }, "", filler, "is not that of Redis"],
     ["an error of its own making", { redis: {} }, "-PRIVATE words\r\n", filler, "PING fails (ERR)"],
     ["another protocol than PostgreSQL", postgres, "", filler, "is not that of PostgreSQL"],
-  ])("%s is a wrong answer that quotes nothing", async (_name, probe, beginning, rest, says) => {
+  ])("%s is a wrong answer that quotes nothing", async (...[, probe, beginning, rest, says]) => {
     const talker = createTalker((socket) => {
       flood(socket, beginning, rest);
     });

@@ -19,6 +19,7 @@ import { measureConsole } from "./console.ts";
 import { measureCopiedMemory } from "./copied-memory.ts";
 import { measureDatabase } from "./database.ts";
 import { measureFirstCopy } from "./first-copy.ts";
+import { measureMonitoring } from "./monitoring.ts";
 import { measureNeighbour } from "./neighbour.ts";
 import { measureOperator } from "./operator.ts";
 import { measureProcessor } from "./processor.ts";
@@ -63,6 +64,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   "recovery-start": measureRecoveryStart,
   "vault-store": measureVaultStore,
   watchdog: measureWatchdog,
+  monitoring: measureMonitoring,
   console: measureConsole,
   operator: measureOperator,
   cluster: measureCluster,

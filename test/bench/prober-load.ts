@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,18 +17,9 @@ import { KeptClient } from "../../src/net/prober-client.ts";
 import { TlsCredentials } from "../../src/net/tls.ts";
 import { encodePostgresMessage } from "../../src/prober/postgres-messages.ts";
 import { createTalker, listenAsGuest, playPostgres, POSTGRES_READY } from "../fixtures/played-services.ts";
+import { MONITORED_COUNT, type ProberCost } from "./monitoring-cost.ts";
+import { readMebibytes, readThreadsMs } from "./processor-time.ts";
 
-export type ProberCost = {
-  readonly protocol: string;
-  /** Of one core. */
-  readonly percent: number;
-  readonly residentMebibytes: number;
-  /** Without the pages of files, such as Node's own program. */
-  readonly anonymousMebibytes: number;
-  readonly samplesCount: number;
-};
-
-const guestsCount = 50;
 const page = `HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 1024\r\n\r\n${"x".repeat(1024)}`;
 const rows = ["T", "D", "C"].map((type) => encodePostgresMessage(type, Buffer.alloc(16)));
 const result = Buffer.concat([...rows, POSTGRES_READY]);
@@ -51,22 +42,12 @@ function answerLater(socket: Socket, answer: Buffer | string): void {
   setTimeout(() => socket.write(answer), 2 + Math.random() * 48);
 }
 
-function readProcessorMs(pid: number): number {
-  const threads = readdirSync(`/proc/${pid}/task`).map((id) =>
-    readFileSync(`/proc/${pid}/task/${id}/schedstat`, "utf8"),
-  );
-  return threads.reduce((sum, line) => sum + Number.parseInt(line) / 1e6, 0);
-}
-
-function readMebibytes(pid: number, field: string): number {
-  return Number(new RegExp(`${field}:\\s+(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) / 1024;
-}
-
 async function startProber(port: number, name: string): Promise<number> {
   const { certPath, keyPath, caPath } = await issueCertificate(directory, { identity: { service: "prober", name } });
   const flags = ["--listen", `127.0.0.1:${port}`, "--cert", certPath, "--key", keyPath, "--ca", caPath];
   const program = join(import.meta.dirname, "../../src/main/prober.ts");
-  const child = spawn(process.execPath, [program, ...flags, "--credentials", directory], {
+  // Node gets the flag that it has in the pod of a prober.
+  const child = spawn(process.execPath, ["--max-semi-space-size=1", program, ...flags, "--credentials", directory], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   children.push(child);
@@ -85,7 +66,7 @@ async function measure(
   const service = await listenAsGuest(talker, "0.0.0.0");
   const pid = await startProber(port, protocol.name);
   const probe = { name: "probe", port: service.port, ...protocol.probe };
-  const targets = Array.from({ length: guestsCount }, (_, at) => ({
+  const targets = Array.from({ length: MONITORED_COUNT }, (_, at) => ({
     id: `guest-${at}`,
     address: `10.99.0.${at + 1}`,
     probe,
@@ -107,13 +88,13 @@ async function measure(
   };
   await client.post("/round", order);
   await askFor(warmMs);
-  const [fromMs, usedMs] = [performance.now(), readProcessorMs(pid)];
+  const [fromMs, usedMs] = [performance.now(), readThreadsMs(pid)];
   const samplesCount = await askFor(measureMs);
   const elapsedMs = performance.now() - fromMs;
-  assert(samplesCount > (0.8 * guestsCount * elapsedMs) / 1000, `only ${samplesCount} requests were made`);
+  assert(samplesCount > (0.8 * MONITORED_COUNT * elapsedMs) / 1000, `only ${samplesCount} requests were made`);
   return {
     protocol: protocol.name,
-    percent: (100 * (readProcessorMs(pid) - usedMs)) / elapsedMs,
+    percent: (100 * (readThreadsMs(pid) - usedMs)) / elapsedMs,
     residentMebibytes: readMebibytes(pid, "VmRSS"),
     anonymousMebibytes: readMebibytes(pid, "RssAnon"),
     samplesCount,

@@ -2,7 +2,7 @@
  * Where the machine's processor time went while something was measured: the profile that explains a figure, and the proof that
  * nothing else on the machine spoilt it.
  */
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type HostName, type Lab } from "../lab/hosts.ts";
@@ -45,6 +45,13 @@ export function readProcessorSeconds(pid: number): number {
 export function readMebibytes(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon"): number {
   const line = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(readFileSync(`/proc/${pid}/status`, "utf8"));
   return round(Number(present(line?.[1], `${field} of ${pid}`)) / 1024);
+}
+
+/** The processor time of the threads that a process has now, to the microsecond instead of the tick. */
+export function readThreadsMs(pid: number): number {
+  const read = (thread: string): number =>
+    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8"));
+  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + read(thread) / 1e6, 0);
 }
 
 function readAll(lab: Lab): Reading {

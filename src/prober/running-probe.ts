@@ -40,7 +40,7 @@ type RefusedLogin = {
   readonly untilMs: number;
 };
 
-export class ProbeTarget {
+export class RunningProbe {
   readonly #options: TargetOptions;
   readonly #dialogue: Dialogue;
   #samples: Measured[] = [];

@@ -1,0 +1,91 @@
+/** What it costs to monitor 50 guests with one probe each: in the prober, in agents and engines, and in the operator. */
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
+import { assert, present } from "../../src/lib/assert.ts";
+import { readAgentFigures } from "../lab/agent-client.ts";
+import { round } from "../lab/clients/figures.ts";
+import { withLab } from "../lab/hosts.ts";
+import { pairHosts } from "../lab/placement.ts";
+import { type Bench } from "./bench.ts";
+import { MONITORED_COUNT, type ProberCost, type RoundCost } from "./monitoring-cost.ts";
+import { readThreadsMs } from "./processor-time.ts";
+import { type Figure, median } from "./row.ts";
+
+const percentMax = 1;
+const turnsCount = 20;
+const questionsInTurn = 10;
+const questionPauseMs = 200;
+
+export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
+  const answers = await measureEngines(bench);
+  bench.say("the engines are measured; probers and rounds follow");
+  const durations = [bench.durationMs(120), bench.durationMs(60)];
+  const probers = await runLoad<ProberCost[]>(["unshare", "--net"], "prober-load.ts", durations);
+  const rounds = await runLoad<RoundCost[]>([], "round-load.ts", [bench.count(12)]);
+  const toPercent = (roundMs: readonly number[]): number =>
+    (100 * roundMs.reduce((sum, ms) => sum + ms)) / roundMs.length / ROUND_MS;
+  const parts = {
+    "both agents' answers": toPercent(rounds.map(({ agentsMs }) => agentsMs)),
+    "the engines' and QEMUs' answers, at most": toPercent([MONITORED_COUNT * median(answers)]),
+    "the operator's parsing and judging": toPercent(rounds.map(({ operatorMs }) => operatorMs)),
+  };
+  const http = present(probers[0], "the cost of HTTP probes");
+  const sum = Object.values(parts).reduce((total, percent) => total + percent, http.percent);
+  return [
+    ...probers.map((cost) => describe(`prober, ${cost.protocol}`, cost.percent, { cost })),
+    describe("prober, resident memory", Math.max(...probers.map((cost) => cost.residentMebibytes)), { probers }, "MiB"),
+    ...Object.entries(parts).map(([name, percent]) => describe(name, percent, { rounds, answers })),
+    describe("all together, with HTTP probes", sum, parts),
+  ];
+}
+
+function describe(name: string, value: number, samples: Figure["samples"], unit = "% of a core"): Figure {
+  const judged =
+    unit === "MiB" ? { target: "none", met: true } : { target: `≤ ${percentMax}`, met: value <= percentMax };
+  return {
+    row: { name: `monitoring of ${MONITORED_COUNT} guests: ${name}`, unit, p50: round(value), ...judged },
+    samples,
+  };
+}
+
+/** A process of its own has only the processor time, and only the compiled code, of what is measured. */
+async function runLoad<T>(wrapper: readonly string[], script: string, args: readonly number[]): Promise<T> {
+  const [program, ...rest] = [...wrapper, process.execPath, join(import.meta.dirname, script)];
+  return JSON.parse((await promisify(execFile)(program, [...rest, ...args.map(String)])).stdout) as T;
+}
+
+/**
+ * The milliseconds that one round adds to both engines and QEMUs of an idle guest, from turns with questions and without. It is an
+ * upper bound: each question here makes an engine ask QEMU about its disks, which it does once in a real round in any case.
+ */
+function measureEngines(bench: Bench): Promise<number[]> {
+  return withLab({ say: bench.say }, async (lab) => {
+    const guest = bench.place(lab, "busybox", "probed");
+    const cluster = await bench.protect(lab, [guest]);
+    const { sides } = await cluster.readGuest(guest.name);
+    const enginePids = pairHosts.map((host) => present(sides[host]?.enginePid, `the engine on host ${host}`));
+    const readSides = async (): Promise<{ mainLoopsMs: number }> => {
+      const asked = await Promise.all(pairHosts.map((host) => readAgentFigures(lab.runDirectory(host), [guest.name])));
+      const loops = asked.flatMap((figures) => figures?.guests[0]?.mainLoop?.runMs ?? []);
+      assert(loops.length === pairHosts.length, "an agent has no figures of its QEMU");
+      return { mainLoopsMs: loops.reduce((sum, ms) => sum + ms) };
+    };
+    const readUsedMs = async (): Promise<number> =>
+      enginePids.reduce((sum, pid) => sum + readThreadsMs(pid), (await readSides()).mainLoopsMs);
+    const runTurn = async (isAsking: boolean): Promise<number> => {
+      const beforeMs = await readUsedMs();
+      for (let count = 0; count < questionsInTurn; count += 1) {
+        await Promise.all([sleep(questionPauseMs), isAsking && readSides()]);
+      }
+      return (await readUsedMs()) - beforeMs;
+    };
+    const added: number[] = [];
+    for (let count = bench.count(turnsCount); count > 0; count -= 1) {
+      added.push(((await runTurn(true)) - (await runTurn(false))) / questionsInTurn);
+    }
+    return added;
+  });
+}

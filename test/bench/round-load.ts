@@ -1,0 +1,145 @@
+/**
+ * `node round-load.ts COUNT`: prints as JSON the processor time of COUNT rounds of monitoring, without their transport.
+ *
+ * The agents' code reads real files of /proc and of control groups, those of this process for every guest. Engines and prober are
+ * played. Ten minutes of rounds come first, without pauses; the measured ones have their real pauses, so caches are cold.
+ */
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { LayerFigures, type MeasuredGuest } from "../../src/agent/figures/layer-figures.ts";
+import { splitStat } from "../../src/agent/linux-process.ts";
+import { monitoring } from "../../src/api/monitoring.ts";
+import { parseNodeFigures } from "../../src/api/node-figures.ts";
+import { parseProbeOrder, parseProbeResults } from "../../src/api/prober-protocol.ts";
+import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
+import { keepOrdered } from "../../src/decide/probing/guest-round.ts";
+import { type ProbedGuest, type ProbedVm } from "../../src/decide/probing/probed-guest.ts";
+import { nameProbeTarget, type ReadyProber } from "../../src/decide/probing/round-plan.ts";
+import { assert } from "../../src/lib/assert.ts";
+import { GuestFindings } from "../../src/operator/monitoring/guest-findings.ts";
+import { ProbeMetrics } from "../../src/operator/monitoring/probe-metrics.ts";
+import { type EngineTotals } from "../../src/protocol/engine-totals.ts";
+import { buildReport } from "../fixtures/engine-report.ts";
+import { buildAssignment } from "../fixtures/guest-assignment.ts";
+import { MONITORED_COUNT, type RoundCost } from "./monitoring-cost.ts";
+
+const warmCount = 120;
+const path = "10.99.0.101";
+const spec = monitoring.parse({ probes: [{ name: "shop", port: 80, http: {}, objective: { latencyMs: 150 } }] });
+const guests = Array.from({ length: MONITORED_COUNT }, (_, at): ProbedGuest => {
+  const name = `guest-${at}`;
+  const [primary, standby] = ["a", "b"].map((node) => ({ node, claims: { root: `${name}-${node}` } }));
+  const unused = { nodes: [], network: undefined, tolerations: [], target: undefined, trouble: undefined };
+  return {
+    ...unused,
+    namespace: "shop",
+    name,
+    uid: name,
+    guest: name,
+    mode: "FaultTolerant",
+    spec,
+    primary,
+    standby,
+    isInSync: true,
+  };
+});
+const names = guests.map(({ name }) => name);
+const order = parseProbeOrder({
+  targets: guests.map((guest) => ({
+    id: nameProbeTarget(guest, "shop"),
+    address: "10.99.0.1",
+    probe: spec.probes?.[0],
+  })),
+  paths: [path],
+});
+const vantage = { prober: { node: "b", name: "prober-b" } as ReadyProber, path };
+const findings = new GuestFindings(new ProbeMetrics());
+findings.follow(guests.map(({ namespace, name, uid }) => ({ metadata: { namespace, name, uid } }) as ProbedVm));
+
+const { pid } = process;
+const qemu = { pid, startTime: splitStat(readFileSync("/proc/self/stat", "utf8"))[19] ?? "", vcpuThreads: [pid] };
+const phaseNames = ["hold", "pause", "stop", "mark", "deviceState", "scan", "copy", "resume", "ship", "acknowledge"];
+
+function writeTotals(role: string, index: number): string {
+  const count = 100 * (index + 1);
+  const total = { count, ms: count * Math.PI };
+  const phases = Object.fromEntries(phaseNames.map((name) => [name, total]));
+  const checkpoints = { count, dirtyPagesCount: 90 * count, sentBytes: 40_000 * count, phases };
+  const running = role === "primary" ? { hold: total, packetsCount: count, checkpoints } : {};
+  return JSON.stringify({
+    instance: "first",
+    qemu,
+    disks: [{ id: "root", ...total }],
+    ...running,
+  } satisfies EngineTotals);
+}
+
+/** Returns what makes the text of the node's answer in a round from the text that each of its engines sends. */
+function playAgent(node: string, role: "primary" | "standby"): (totals: string, atMs: number) => Promise<string> {
+  let sent = writeTotals(role, 0);
+  const playGuest = (): MeasuredGuest => {
+    const engineView = { pid, report: buildReport({ role }), totals: JSON.parse(sent) as EngineTotals };
+    const refreshTotals = (): Promise<void> => {
+      engineView.totals = JSON.parse(sent) as EngineTotals;
+      return Promise.resolve();
+    };
+    return { assignment: buildAssignment(), engineView, refreshTotals };
+  };
+  const layers = new LayerFigures({
+    node,
+    guests: new Map(names.map((name) => [name, playGuest()])),
+    readRttMs: () => 0.2,
+  });
+  return async (totals, atMs) => {
+    sent = totals;
+    return JSON.stringify({ ...(await layers.read(names)), atMs });
+  };
+}
+
+function writeSamples(): string {
+  const samples = [4_500, 3_500, 2_500, 1_500, 500].map((ageMs) => {
+    const ms = Math.round(20_000 + 5_000 * Math.random()) / 1_000;
+    return { ageMs, ms, phases: { processing: ms, transfer: 0 }, roundTripsCount: 1 };
+  });
+  const paths = [{ address: path, roundTripsMs: [0.3, 0.3, 0.3, 0.3, 0.3] }];
+  const own = { waitMs: 1, runMs: 30, sinceMs: ROUND_MS };
+  return JSON.stringify({ targets: order.targets.map(({ id }) => ({ id, samples })), paths, own });
+}
+
+function judge(samples: string, figures: readonly string[], atMs: number): void {
+  const answer = { atMs, results: parseProbeResults(keepOrdered(JSON.parse(samples), order), "the samples") };
+  const [primary, standby] = figures.map((text) => parseNodeFigures(JSON.parse(text), "the figures"));
+  assert(primary?.guests[0]?.vcpus !== undefined, "the agent has not read the kernel's files");
+  const findService = (): { trouble: string } => ({ trouble: "there is none" });
+  for (const guest of guests) {
+    findings.step({ guest, vantage, answer, primary, standby, dependencies: {}, findService }, spec);
+  }
+}
+
+/** Of all threads, so that of the garbage collector counts. */
+function readUsedMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1_000;
+}
+
+const [askPrimary, askStandby] = [playAgent("a", "primary"), playAgent("b", "standby")];
+const startedAtMs = Date.now();
+const costs: RoundCost[] = [];
+for (let index = 0; index < warmCount + Number(process.argv[2]); index += 1) {
+  const pauseMs = index < warmCount ? 0 : ROUND_MS / 2;
+  const [samples, ofPrimary, ofStandby] = [
+    writeSamples(),
+    writeTotals("primary", index),
+    writeTotals("standby", index),
+  ];
+  const fromMs = readUsedMs();
+  const figures = [await askPrimary(ofPrimary, index * ROUND_MS), await askStandby(ofStandby, index * ROUND_MS)];
+  await sleep(pauseMs);
+  const answeredMs = readUsedMs();
+  judge(samples, figures, startedAtMs + index * ROUND_MS);
+  await sleep(pauseMs);
+  costs.push({ agentsMs: answeredMs - fromMs, operatorMs: readUsedMs() - answeredMs });
+}
+const state = findings.readNewest("shop", "guest-0")?.probes[0]?.state;
+assert(state === "Met", `the played guest is ${state}`);
+process.stdout.write(JSON.stringify(costs.slice(warmCount + 1)));

@@ -1,0 +1,174 @@
+/** Tenants can read the key of their prober, and Twinrun's authority has signed it. No server may do anything for that key. */
+import { globSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { LocalEndpoint, type NodeControl } from "../../src/agent/local-endpoint.ts";
+import { NodeHeartbeats } from "../../src/agent/node-heartbeat.ts";
+import { present } from "../../src/lib/assert.ts";
+import { openFiguresEndpoint } from "../../src/net/figures-endpoint.ts";
+import { type PeerService } from "../../src/net/peer-identity.ts";
+import { PeerListener } from "../../src/net/peer-links.ts";
+import { KeptClient } from "../../src/net/prober-client.ts";
+import { connectSecurely } from "../../src/net/secure-connect.ts";
+import { mayReadFigures, TlsCredentials } from "../../src/net/tls.ts";
+import { OperatorEndpoint } from "../../src/operator/operator-endpoint.ts";
+import { FileStore } from "../../src/quorum/file-store.ts";
+import { QuorumServer } from "../../src/quorum/quorum-server.ts";
+import { type Log, silentLog } from "../../src/telemetry/log.ts";
+import { type VaultHost, VaultServer } from "../../src/vault/vault-server.ts";
+import { openWatchdogServer } from "../../src/watchdog/watchdog-server.ts";
+import { issueShared, until } from "../fixtures/agent-host.ts";
+import { findFreePort } from "../fixtures/free-port.ts";
+import { buildAssignment } from "../fixtures/guest-assignment.ts";
+
+/** A tenant may choose the name of a namespace, so everybody here has the same name as the prober. */
+const NAME = "twin";
+const host = "127.0.0.1";
+const listen = { host, port: 0 };
+const links = [{ name: "direct", localHost: host, peerHost: host }];
+const opened = new Map<PeerService, TlsCredentials>();
+const of = (service: PeerService): TlsCredentials => present(opened.get(service), service);
+const endings: (() => unknown)[] = [];
+
+beforeAll(async () => {
+  for (const service of ["prober", "node", "operator", "monitor"] as const) {
+    opened.set(service, await TlsCredentials.open(await issueShared(NAME, service)));
+  }
+});
+afterAll(async () => {
+  for (const end of endings.reverse()) {
+    await end();
+  }
+  for (const credentials of opened.values()) {
+    credentials.close();
+  }
+});
+
+function keep<T extends { close(): unknown }>(server: T): T {
+  endings.push(() => server.close());
+  return server;
+}
+
+test.each<[string, (log: Log) => Promise<number>]>([
+  [
+    "the quorum",
+    async (log) => {
+      const directory = mkdtempSync(join(tmpdir(), "twinrun-quorum-"));
+      endings.push(() => {
+        rmSync(directory, { recursive: true });
+      });
+      const store = keep(await FileStore.open(directory));
+      return keep(await QuorumServer.open({ hosts: [host], port: 0, credentials: of("node"), store, log })).port;
+    },
+  ],
+  [
+    "a vault",
+    async (log) => keep(await VaultServer.open({ listen, credentials: of("node"), host: {} as VaultHost, log })).port,
+  ],
+  [
+    "an engine",
+    async (log) => {
+      const port = await findFreePort();
+      const refuse = (): never => {
+        throw new Error("the prober was let in");
+      };
+      const onProblem = (_link: unknown, error: Error): void => {
+        log.warn({}, error.message);
+      };
+      const options = { links, port, credentials: of("node"), peerNode: NAME, onProblem };
+      keep(await PeerListener.open({ ...options, createDecoder: refuse, onConnected: refuse }));
+      return port;
+    },
+  ],
+  [
+    "an agent that listens for heartbeats",
+    async (log) => {
+      const port = await findFreePort();
+      const heartbeats = keep(new NodeHeartbeats({ node: "zenith", port, credentials: of("node"), log }));
+      heartbeats.setPeers([buildAssignment({ peerNode: NAME, links })]);
+      return port;
+    },
+  ],
+])("%s turns a prober away", async (_name, open) => {
+  const lines: string[] = [];
+  const note = (fields: { error?: Error }, message: string): void => void lines.push(fields.error?.message ?? message);
+  const target = { host, port: await open({ ...silentLog, warn: note, debug: note }) };
+  const options = { target, credentials: of("prober"), expected: { service: "node" }, timeoutMs: 20_000 } as const;
+  const { socket } = await until("it listens", () => connectSecurely(options).catch(() => undefined));
+  socket.resume();
+  await until("it closes the connection", () => socket.destroyed || undefined);
+  expect(lines.join("\n")).toContain(`the peer shows twinrun://prober/${NAME}`);
+});
+
+/** The status of the answer, or "closed". */
+async function askAs(service: PeerService, port: number, path: string, body?: object): Promise<number | "closed"> {
+  const options = { endpoint: { host, port }, credentials: of(service), timeoutMs: 20_000 };
+  const client = keep(new KeptClient({ ...options, expected: { service: "node" } }));
+  return (body === undefined ? client.get(path) : client.post(path, body)).then(
+    () => 200,
+    (error: unknown) => {
+      const { detail } = error as { detail: { code: string; status?: number } };
+      expect(["ConnectionLost", "AnswerRefused"]).toContain(detail.code);
+      return detail.status ?? "closed";
+    },
+  );
+}
+
+test("a prober gets no figures of an agent, the operator or any other process, as a monitor does", async () => {
+  const credentials = of("node");
+  const facts = { isReady: true, writeMetrics: () => "0", readStatus: () => 0, readFigures: () => Promise.resolve(0) };
+  const agent = await keep(new LocalEndpoint(facts as unknown as NodeControl, silentLog)).listenSecurely(
+    listen,
+    credentials,
+  );
+  const operator = await keep(new OperatorEndpoint(facts, silentLog)).listenForMetrics(listen, credentials.material(), {
+    isReader: (socket) => mayReadFigures(socket, credentials.identity),
+    renewed: () => undefined,
+  });
+  const other = keep(await openFiguresEndpoint(listen, credentials, facts.writeMetrics)).port;
+  const routes = [
+    [agent, "/figures"],
+    [agent, "/status"],
+    [agent, "/metrics"],
+    [operator, "/metrics"],
+    [other, "/metrics"],
+  ] as const;
+  const askAll = (service: PeerService) => Promise.all(routes.map(([port, path]) => askAs(service, port, path)));
+  expect(await askAll("monitor")).toEqual(routes.map(() => 200));
+  expect(await askAll("prober")).toEqual(routes.map(() => "closed"));
+});
+
+test("a prober can tell the watchdog nothing", async () => {
+  const watchdog = { heard: () => undefined, heardMonitoring: () => undefined };
+  const { port } = keep(await openWatchdogServer({ listen, credentials: of("node"), watchdog, log: silentLog }));
+  const asked = [
+    askAs("monitor", port, "/monitoring", {}),
+    askAs("prober", port, "/monitoring", {}),
+    askAs("prober", port, "/news", {}),
+  ];
+  expect(await Promise.all(asked)).toEqual([204, 403, 403]);
+});
+
+test("no further server takes client certificates without being tried with a prober's", () => {
+  const cwd = join(import.meta.dirname, "../../src");
+  const servers = globSync("**/*.ts", { cwd }).filter(
+    (path) =>
+      !path.endsWith(".test.ts") && /requestCert|SecureListener[.]open/.test(readFileSync(join(cwd, path), "utf8")),
+  );
+  expect(servers.sort()).toEqual([
+    "agent/local-endpoint.ts",
+    "agent/node-heartbeat.ts",
+    "net/figures-endpoint.ts",
+    "net/peer-links.ts",
+    "net/secure-listener.ts",
+    "operator/operator-endpoint.ts",
+    // It trusts the authority of the API server's proxy, and not Twinrun's.
+    "operator/streams/stream-server.ts",
+    // Its own test tries every kind of certificate.
+    "prober/prober-server.ts",
+    "quorum/quorum-server.ts",
+    "vault/vault-server.ts",
+    "watchdog/watchdog-server.ts",
+  ]);
+});
