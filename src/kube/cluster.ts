@@ -20,6 +20,7 @@ import {
   pathOfObject,
   type ResourceKind,
 } from "./kube-object.ts";
+import { encodeRequestBody } from "./request-body.ts";
 
 export type ListScope = {
   /** If no namespace is given, all namespaces are meant. */
@@ -348,7 +349,6 @@ export class Cluster {
   ): Promise<T> {
     const path = pathOfObject(await this.#refOf(intent), options.subresource);
     const query = { ...queryOf(options), force: options.force ?? true };
-    // JSON is YAML.
     const contentType = "application/apply-patch+yaml";
     return this.#send<T>({ method: "PATCH", path, query, body: intent, contentType }, options);
   }
@@ -404,7 +404,7 @@ export class Cluster {
   #sendText({ body, ...request }: Call, { signal, timeoutMs }: CallOptions): Promise<string> {
     return this.#connection.send({
       ...request,
-      body: body === undefined ? undefined : JSON.stringify(body),
+      body: body === undefined ? undefined : encodeRequestBody(body),
       timeoutMs: timeoutMs ?? callTimeoutMs,
       signal,
     });
