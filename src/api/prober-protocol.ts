@@ -42,12 +42,15 @@ export const PROBE_FAILURES = [
   "NoCredentials",
 ] as const;
 
+/** A tenant can answer in a prober's place, and absurd times would spoil the export by OTLP that all tenants share. */
+const durationMs = measure().max(1e9, "a number from 0 to 1000000000");
+
 const probeSample = struct({
   /** How long before the answer the request ended. */
-  ageMs: measure(),
+  ageMs: durationMs,
   /** How long the request took, or how long it was waited for. */
-  ms: measure(),
-  phases: z.partialRecord(oneOf(PROBE_PHASES), measure()),
+  ms: durationMs,
+  phases: z.partialRecord(oneOf(PROBE_PHASES), durationMs),
   /** How often the prober had to wait for the guest before it could go on. */
   roundTripsCount: counter(),
   /** Absent if the answer was right. The message has the remedy, and nothing that the guest said but a status or an error code. */
@@ -62,7 +65,7 @@ export const SAMPLES_MAX = 64;
 const probeResults = struct({
   targets: z.array(struct({ id: text(400), samples: z.array(probeSample).max(SAMPLES_MAX) })).max(TARGETS_MAX),
   /** The round trips that were answered, in milliseconds. */
-  paths: z.array(struct({ address, roundTripsMs: z.array(measure()).max(SAMPLES_MAX) })).max(TARGETS_MAX),
+  paths: z.array(struct({ address, roundTripsMs: z.array(durationMs).max(SAMPLES_MAX) })).max(TARGETS_MAX),
   /** How long the prober was ready but without a processor since the last answer, and how long ago that answer was. */
   own: struct({ waitMs: measure(), runMs: measure(), sinceMs: measure() }).optional(),
 });
