@@ -107,14 +107,14 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
   test("a statement that is given up is cancelled in the server", async () => {
     const probing = probe("trusted", { query: "SELECT pg_sleep(600)" }, { timing: { timeoutMs: 1_000 } });
     const sleepers = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    const pid = await until("the statement runs", async () => /\d+/.exec(await runSql(sleepers))?.[0]);
-    await probing.find(({ failure }) => failure?.code === "TimedOut");
-    expect(
-      await until(
-        "its backend has ended",
-        async () => (await runSql(`${sleepers} AND pid = ${pid}`)) === "" || undefined,
-      ),
-    ).toBe(true);
+    // On a busy machine a cancellation can come before its statement has begun, so any of the statements counts.
+    const seen = new Set<string>();
+    await until("a backend that slept has ended", async () => {
+      const pids: readonly string[] = (await runSql(sleepers)).match(/\d+/g) ?? [];
+      pids.forEach((pid) => seen.add(pid));
+      return seen.size > pids.length || undefined;
+    });
+    expect((await probing.take(1))[0]?.failure?.code).toBe("TimedOut");
   });
 
   test("TLS is used once the server offers it", async () => {

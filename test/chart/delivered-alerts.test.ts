@@ -7,13 +7,12 @@ import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
 import { stepFaults } from "../../src/decide/faults/fault-log.ts";
 import { ProbeMetrics } from "../../src/operator/monitoring/probe-metrics.ts";
 import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
-import { until } from "../fixtures/agent-host.ts";
 import { buildNode, buildPod } from "../fixtures/doctor-facts.ts";
 import { buildReport } from "../fixtures/engine-report.ts";
 import { buildPairOn } from "../fixtures/pairs-on.ts";
 import { buildAnswer, buildProbedRound, slowedByDisk, timedOutAnswer } from "../fixtures/probed-round.ts";
 import { hasAlertmanager, planAlertmanager } from "../fixtures/real-alertmanager.ts";
-import { WebReceiver } from "../fixtures/web-receiver.ts";
+import { waitToSee, WebReceiver } from "../fixtures/web-receiver.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { readRules } from "./alert-rules.ts";
 import { type ChartObject, chartPath, renderChart } from "./chart.ts";
@@ -71,8 +70,10 @@ let monitors: readonly ChartObject[] | undefined;
 const listSummaries = (alerts: readonly FiringAlert[]): readonly string[] =>
   alerts.map(({ annotations }) => annotations["summary"] ?? "").sort();
 
+type Delivery = { readonly prometheus: Prometheus; readonly told: readonly string[] };
+
 /** Waits until Prometheus fires exactly `expected`, and resolves with what Alertmanager then has delivered. */
-async function deliver(pods: readonly ScrapedPod[], expected: readonly string[]) {
+async function deliver(pods: readonly ScrapedPod[], expected: readonly string[]): Promise<Delivery> {
   monitors ??= renderChart({}, "--api-versions", "monitoring.coreos.com/v1").filter(
     ({ kind }) => kind === "PodMonitor",
   );
@@ -89,7 +90,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
     rmSync(directory, { recursive: true });
   });
   // Until every pod is scraped other alerts fire, because the rules do not wait here. So Alertmanager starts later.
-  await until(`only ${expected.join(" ")} fires`, async () => {
+  await waitToSee(`only ${expected.join(" ")} fires`, async () => {
     const isScraped =
       (await prometheus.countSeries(
         "count_over_time(twinrun_operator_leader[1m]) > 2 or count_over_time(twinrun_agent_info[1m]) > 2",
@@ -99,9 +100,13 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
       : undefined;
   });
   await alertmanager.start();
-  await until("the person is told", () => person.posts[expected.length - 1]);
+  await waitToSee("the person is told", () => person.posts[expected.length - 1]);
   const told = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
-  return { prometheus, told: listSummaries(told) };
+  const delivery = { prometheus, told: listSummaries(told) };
+  // On a busy machine a scrape can miss its one second. Other alerts rightly fire then, so the story is played again.
+  const isDisturbed =
+    delivery.told.join() !== expected.join() && (await prometheus.countSeries("min_over_time(up[10m]) == 0")) !== 0;
+  return isDisturbed ? deliver(pods, expected) : delivery;
 }
 
 (remedy === undefined ? describe : describe.skip)("a person is told", () => {
@@ -141,7 +146,12 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
         .flatMap(({ targets }) => targets)
         .filter(({ expr }) => /twinrun_(probe|slowdown)/.test(expr));
       const counts = await Promise.all(
-        queries.map(({ expr }) => prometheus.countSeries(expr.replace("$guest", "orders-.*"))),
+        queries.map(({ expr }) =>
+          waitToSee(`${expr} has figures`, async () => {
+            const count = await prometheus.countSeries(expr.replace("$guest", "orders-.*"));
+            return count === 0 ? undefined : count;
+          }),
+        ),
       );
       expect(counts).toEqual([1, 1, 2, 1, 2]);
     },

@@ -6,9 +6,8 @@ import { join } from "node:path";
 import { parse } from "yaml";
 import { type Alert } from "../../src/decide/watchdog/alerts.ts";
 import { deliverNotices, silence } from "../../src/watchdog/delivery.ts";
-import { until } from "../fixtures/agent-host.ts";
 import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/real-alertmanager.ts";
-import { WebReceiver } from "../fixtures/web-receiver.ts";
+import { waitToSee, WebReceiver } from "../fixtures/web-receiver.ts";
 
 const page = readFileSync(join(import.meta.dirname, "../../docs/watchdog.md"), "utf8");
 
@@ -37,9 +36,9 @@ function openIncident(subject: string, severity: "warning" | "critical") {
         [openIncident("node/answered", "critical"), openIncident("node/mild", "warning")],
         Date.now(),
       );
-      await until("the first receiver is told", () => person.posts[0]);
+      await waitToSee("the first receiver is told", () => person.posts[0]);
       await deliverNotices(config, [openIncident("node/grave", "critical")], Date.now());
-      await until("the second receiver is told", () => person.posts[2]);
+      await waitToSee("the second receiver is told", () => person.posts[2]);
       const told = person.posts.map(({ path, body }) => {
         const { alerts } = JSON.parse(body) as { readonly alerts: readonly Alert[] };
         return `${path} ${alerts.map(({ labels }) => labels["incident"]).join()}`;

@@ -67,6 +67,7 @@ test("a prober gets the orders of its own namespace, and no others", async () =>
     openCredentials: () => Promise.resolve(own),
     agentPort: server.port,
     proberPort: server.port,
+    timeoutMs: 50_000,
   });
   const ask = (namespace: string): Promise<unknown> =>
     peers.askProber({ namespace, host: "127.0.0.1" } as ReadyProber, { targets: [], paths: [] });

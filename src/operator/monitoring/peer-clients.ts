@@ -13,6 +13,8 @@ export type PeerClientsOptions = {
   readonly agentPort: number;
   /** Only tests have probers on another port than PROBER_PORT. */
   readonly proberPort?: number | undefined;
+  /** Only tests wait longer for an answer than TIMEOUT_MS. */
+  readonly timeoutMs?: number | undefined;
 };
 
 /** Less than a round, so that a dead node delays no next round. */
@@ -64,11 +66,12 @@ export class PeerClients implements MonitoringPeers {
 
   async #open(peer: Omit<KeptClientOptions, "credentials">): Promise<KeptClient> {
     const key = JSON.stringify(peer);
-    const credentials = await firstWithin(TIMEOUT_MS, [this.#options.openCredentials()]);
+    const { timeoutMs = TIMEOUT_MS } = this.#options;
+    const credentials = await firstWithin(timeoutMs, [this.#options.openCredentials()]);
     if (credentials === undefined) {
       throw new Failure({ code: "CertificateMissing" }, "the operator has no certificate yet");
     }
-    const client = this.#clients.get(key) ?? new KeptClient({ ...peer, credentials, timeoutMs: TIMEOUT_MS });
+    const client = this.#clients.get(key) ?? new KeptClient({ ...peer, credentials, timeoutMs });
     this.#clients.set(key, client);
     this.#used.add(key);
     return client;
