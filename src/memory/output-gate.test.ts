@@ -92,6 +92,12 @@ describe("modes", () => {
     expect(shim.gate.sentPackets).toBeUndefined();
   });
 
+  test("sent packets are unknown once the shim is closed, because its memory is unmapped", async () => {
+    await send(0, 1);
+    shim.close();
+    expect(shim.gate.sentPackets).toBeUndefined();
+  });
+
   test("held keeps packets until their epoch is released, in order and once", async () => {
     shim.gate.setMode("held");
     await send(0, 3);

@@ -127,9 +127,12 @@ export class OutputGate {
 
   /**
    * Packets that the guest has sent since QEMU started, held or not. An older shim counts only those that it holds, so with that shim
-   * the number is undefined while packets pass.
+   * the number is undefined while packets pass. It is also undefined once the gate is closed.
    */
   get sentPackets(): number | undefined {
+    if (this.#closed) {
+      return undefined; // The shared memory is unmapped by now, and reading it would crash this process.
+    }
     const counted = Number(Atomics.load(this.#packetsSent, 0));
     if (counted > 0) {
       return counted;
