@@ -3,7 +3,6 @@
  * ask it for its disks and meet it in a directory of its pod, reports in the pair's status.
  */
 import { expect, test } from "@jest/globals";
-import { readAgentFigures } from "../lab/agent-client.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -41,8 +40,7 @@ if (remedy !== undefined) {
         const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
         const hear = (): Promise<void> => waitForReplies(witnesses, 20, patienceMs / 4);
         await hear();
-        await expectFigures(lab, guest, "a");
-        const waited = await readAgentFigures(lab.runDirectory("b"), [guest.name]);
+        const waited = (await expectFigures(lab, guest, "a")).standby;
 
         // The primary's QEMU dies while the API server is away; the pod that takes its place comes when it is back.
         await cluster.closeApi();
@@ -57,7 +55,7 @@ if (remedy !== undefined) {
           lastTakeover: { cause: "the primary's QEMU died", term: 2 },
         });
         expect(cluster.podOf("a").pid).not.toBe(killed.pid);
-        expect((await expectFigures(lab, guest, "b")).instance).not.toBe(waited?.guests[0]?.instance);
+        expect((await expectFigures(lab, guest, "b")).primary.instance).not.toBe(waited.instance);
 
         // A planned change of sides, as the operator wishes it.
         await cluster.patchPair({ spec: { roles: { term: 3, primary: "host-a" } } });

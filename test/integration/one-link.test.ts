@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { type LinkFigures } from "../../src/protocol/assignment.ts";
 import { type Story, patienceMs, tellToClients } from "./guest-story.ts";
-import { expectBalloonFigures, expectFigures } from "./side-figures.ts";
+import { expectBalloonFigures, expectFigures, expectRoundTrips } from "./side-figures.ts";
 
 const links = ["replication1", "replication2"] as const;
 /** Heartbeats have gone and come back. */
@@ -18,6 +18,7 @@ test(
       const sinceMs = Date.now();
       await expectBalloonFigures(story);
       await expectFigures(lab, guest, "a");
+      await expectRoundTrips(story);
       for (const network of links) {
         await loseLink(story, network);
         lab.restoreLink(network);

@@ -6,19 +6,19 @@ import { present } from "../../src/lib/assert.ts";
 import { parsePrometheusText } from "../fixtures/prometheus-text.ts";
 import { readAgentFigures, readAgentMetrics } from "../lab/agent-client.ts";
 import { type Lab } from "../lab/hosts.ts";
-import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
+import { otherHost, type PairHost, pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import { type Story, withMonitor } from "./guest-story.ts";
 
 const PATIENCE_MS = 60_000;
 const number = expect.any(Number);
 const schedule = { runMs: number, waitMs: number };
 
-/** Returns the figures of the primary. */
-export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairHost): Promise<SideFigures> {
+type BothSides = { readonly primary: SideFigures; readonly standby: SideFigures };
+
+export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairHost): Promise<BothSides> {
   const waitFor = (host: PairHost, holds: (side: SideFigures) => boolean): Promise<Answer> =>
     waitForFigures(lab.runDirectory(host), guest.name, holds);
-  const isMeasured = ({ links = [], disks }: SideFigures): boolean =>
-    disks !== undefined && links.every(({ rttMs }) => rttMs !== undefined);
+  const isMeasured = ({ disks = [] }: SideFigures): boolean => disks.length > 0;
   const shared = {
     vcpus: { count: number, ...schedule },
     mainLoop: schedule,
@@ -30,7 +30,8 @@ export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairH
 
   const first = await waitFor(primary, isMeasured);
   expect(first.node).toMatchObject({ runningCount: 1, resyncs: { count: 0 } });
-  expect(first.node.resyncs?.sentBytes).toBeGreaterThan(2 ** 20);
+  // The first copy may be made before the guest has written much to its memory.
+  expect(first.node.resyncs?.sentBytes).toBeGreaterThan(0);
   expect(first.side).toMatchObject({ role: "primary", state: "protected", ...shared });
   expect(first.side.links?.filter(({ carriesData }) => carriesData)).toHaveLength(1);
   const before = listGrowing(first.side);
@@ -47,7 +48,16 @@ export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairH
   const families = parsePrometheusText((await readAgentMetrics(lab.runDirectory(primary))) ?? "");
   expect(families.get("twinrun_guest_vcpu_seconds_total")?.samples).toHaveLength(2);
   expect(families.get("twinrun_guest_disk_requests_total")?.samples).toHaveLength(shared.disks.length);
-  return later.side;
+  return { primary: later.side, standby: standby.side };
+}
+
+/** Only agents that exchange heartbeats know round trips, and those of a PodCluster exchange none. */
+export async function expectRoundTrips({ lab, guest }: Story): Promise<void> {
+  const isMeasured = ({ links = [] }: SideFigures): boolean => links.every(({ rttMs }) => rttMs !== undefined);
+  for (const host of pairHosts) {
+    const { side } = await waitForFigures(lab.runDirectory(host), guest.name, isMeasured);
+    expect(side.links).toHaveLength(2);
+  }
 }
 
 /** Gives the balloon of a guest on A a polling period, as libvirt does. Call it before anything else asks for figures. */
