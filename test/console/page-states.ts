@@ -328,7 +328,6 @@ const recoveryStates = {
   "recover-question": {
     path: "recover?guest=shop/till&verb=move",
     act: async (page) => {
-      await awaitNodeChoice(page);
       await fill(page, "Reason", "new switches");
       await pressing("Check", "Move shop/till")(page);
     },

@@ -8,7 +8,7 @@ import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
 import { ANSWER_REFUSED, awaitNoDialog, findOne } from "./console-browser.ts";
-import { awaitNodeChoice, chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
+import { chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, condition, playWatchdog } from "./sample-installation.ts";
@@ -171,7 +171,6 @@ describePages("tasks in the console", (browser) => {
       spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
     });
     await page.goto(new URL("/plant-hamburg/recover?guest=plant/historian&verb=move", page.url()).href);
-    await awaitNodeChoice(page);
     await fill(page, "Reason", "hamburg is back");
     await fill(page, "Name here", "historian-2");
     await press(page, "Check");

@@ -111,7 +111,7 @@ function adviseAnotherNode({ guest, recent }: Evidence): AdviceStep | undefined 
       standby === undefined
         ? "Name nodes with less work in spec.placement."
         : `Switch over to ${standby}. If that node is as busy, name nodes with less work in spec.placement.`,
-    command: standby && `kubectl twinrun switchover ${name} --to ${standby} -n ${namespace}`,
+    command: standby === undefined ? undefined : `kubectl twinrun switchover ${name} --to ${standby} -n ${namespace}`,
   };
 }
 

@@ -62,11 +62,12 @@ export function buildServiceMap(vms: readonly ShownVm[], sight: MapSight): Servi
 /** Each dependency once, as the guest's own status tells of it. */
 function listDependencies(vm: ShownVm, { nowMs, isComplete }: MapSight): readonly MapNode[] {
   const { namespace } = nameVm(vm);
+  const told = vm.status?.monitoring?.dependencies ?? [];
   const isStale = hasStaleProbes(vm, nowMs);
   const nodes = (vm.spec?.monitoring?.dependsOn ?? []).map(({ protectedVm, service = "" }): MapNode => {
     const kind = protectedVm === undefined ? "Service" : "ProtectedVM";
     const named = { kind, namespace, name: protectedVm ?? service } as const;
-    const found = vm.status?.monitoring?.dependencies?.find((each) => each.kind === kind && each.name === named.name);
+    const found = told.find((each) => each.kind === kind && each.name === named.name);
     const summary =
       kind === "ProtectedVM" && isComplete
         ? describeService("Missing", `There is no ProtectedVM ${named.name} in namespace ${namespace}.`)
@@ -79,7 +80,7 @@ function listDependencies(vm: ShownVm, { nowMs, isComplete }: MapSight): readonl
 const describeDependency = (found: DependencyStatus | undefined, isStale: boolean): ServiceSummary =>
   isStale
     ? describeService("Stale")
-    : describeService(found?.state ?? "Unknown", found?.trouble && toSentence(found.trouble));
+    : describeService(found?.state ?? "Unknown", found?.trouble === undefined ? "" : toSentence(found.trouble));
 
 export const nameMapNode = ({ kind, name }: Named): string => (kind === "Service" ? `service/${name}` : name);
 
