@@ -20,6 +20,7 @@ import { measureCopiedMemory } from "./copied-memory.ts";
 import { measureDatabase } from "./database.ts";
 import { measureFirstCopy } from "./first-copy.ts";
 import { measureMonitoring } from "./monitoring.ts";
+import { measureMonitoringTurns } from "./monitoring-turns.ts";
 import { measureNeighbour } from "./neighbour.ts";
 import { measureOperator } from "./operator.ts";
 import { measureProcessor } from "./processor.ts";
@@ -65,6 +66,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   "vault-store": measureVaultStore,
   watchdog: measureWatchdog,
   monitoring: measureMonitoring,
+  "monitoring-turns": measureMonitoringTurns,
   console: measureConsole,
   operator: measureOperator,
   cluster: measureCluster,

@@ -1,6 +1,6 @@
 /**
  * What recovery points cost a protected guest: requests, processor time of its host, and the time of a takeover; see
- * recovery-turns.ts.
+ * turns.ts.
  *
  * The guest is the small one. Whenever points are turned on its disk is compared with the vault, so only a small disk allows many
  * turns. Each of its requests waits for a synced write, and a database's own background work does not blur the figures.
@@ -15,19 +15,10 @@ import { withLab } from "../lab/hosts.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts } from "../lab/load.ts";
 import { type Bench } from "./bench.ts";
 import { countProcessorTime } from "./processor-time.ts";
-import {
-  compareTurns,
-  describeAdded,
-  idleSenders,
-  listTurns,
-  meanOf,
-  switchPoints,
-  type Turn,
-  type TurnSamples,
-} from "./recovery-turns.ts";
+import { describeAdded, idleSenders, switchPoints } from "./recovery-turns.ts";
 import { type Figure } from "./row.ts";
-import { type Interval, readClientSamples } from "./samples.ts";
 import { processDeath, strikeOnce, takenGuestName } from "./takeover.ts";
+import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
 
 const measuredSeconds = 140;
 /** Two turns with points follow one another, and with the shortest objective there is a point in them. */
@@ -44,7 +35,7 @@ export function measureRecoveryCost(bench: Bench): Promise<Figure[]> {
     const samplesPath = join(lab.logDirectory, "turns.samples");
     const client = startClient(lab, "counted", { host: guest.address, samplesPath });
     await sleep(warmUpMs);
-    const turns: (Interval & { readonly turn: Turn })[] = [];
+    const turns: TakenTurn[] = [];
     const shares: TurnSamples = { with: [], without: [] };
     for (const turn of listTurns(bench.durationMs(measuredSeconds))) {
       await switchPoints(cluster, guest.name, turn === "with" ? order : undefined);
@@ -57,14 +48,8 @@ export function measureRecoveryCost(bench: Bench): Promise<Figure[]> {
     }
     const { faults } = await client.stop();
     assert(faults.length === 0 && (await cluster.readGuest(guest.name)).primary === "a", "the guest had a fault");
-    const replies = readClientSamples(samplesPath);
-    const rates: TurnSamples = { with: [], without: [] };
-    for (const { turn, fromMs, toMs } of turns) {
-      const { length } = replies.filter(({ atMs }) => atMs >= fromMs && atMs < toMs);
-      rates[turn].push(round((1000 * length) / (toMs - fromMs)));
-    }
     return [
-      describeLoss(rates),
+      describeLoss(countRates(samplesPath, turns)),
       describeAdded("processor time of the running host, without QEMU", "% of a core", shares),
     ];
   });

@@ -1,29 +1,14 @@
-/**
- * Measurements with and without recovery points in turns on one guest. Neighbouring turns are compared, so that a machine that gets
- * slower or faster affects both alike.
- */
+/** Switches recovery points on and off for measurements in turns (turns.ts), and says what they add. */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { round } from "../lab/clients/figures.ts";
 import { type Cluster } from "../lab/cluster.ts";
 import { orderPoints, type PointOrder } from "../lab/far-vault.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { otherHost, pairHosts } from "../lab/placement.ts";
 import { type Figure, quantilesOf } from "./row.ts";
-
-export type Turn = "with" | "without";
-/** The values at one index are those of neighbouring turns. */
-export type TurnSamples = Readonly<Record<Turn, number[]>>;
+import { compareTurns, type TurnSamples } from "./turns.ts";
 
 const patienceMs = 600_000;
-
-/** With, without, without, with, and so on, until the time is over at the end of such a round. */
-export function* listTurns(durationMs: number): Generator<Turn> {
-  const endMs = Date.now() + durationMs;
-  do {
-    yield* ["with", "without", "without", "with"] as const;
-  } while (Date.now() < endMs);
-}
 
 /** Resolves when the guest is protected and its standby sends the points, or without an order when no side records writes. */
 export async function switchPoints(cluster: Cluster, guest: string, order: PointOrder | undefined): Promise<void> {
@@ -70,17 +55,6 @@ function readCommandLine(pid: number): string {
   } catch {
     return ""; // It ended while we looked.
   }
-}
-
-export const meanOf = (values: readonly number[]): number =>
-  values.reduce((sum, value) => sum + value, 0) / values.length;
-
-/** The mean difference of neighbouring turns, and twice its standard error as the noise. */
-export function compareTurns(samples: TurnSamples): { readonly added: number; readonly noise: number } {
-  const differences = samples.with.map((value, index) => value - (samples.without[index] ?? NaN));
-  const added = meanOf(differences);
-  const squaredError = meanOf(differences.map((value) => (value - added) ** 2)) / (differences.length - 1);
-  return { added: round(added), noise: round(2 * Math.sqrt(squaredError)) };
 }
 
 /** A figure whose target is that points add no more than the noise. */

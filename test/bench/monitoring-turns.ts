@@ -1,0 +1,52 @@
+/** Whether a protected guest serves fewer requests while its agents are asked for the figures of its layers; see turns.ts. */
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { assert } from "../../src/lib/assert.ts";
+import { readAgentFigures } from "../lab/agent-client.ts";
+import { startClient } from "../lab/clients/client-process.ts";
+import { round } from "../lab/clients/figures.ts";
+import { withLab } from "../lab/hosts.ts";
+import { pairHosts } from "../lab/placement.ts";
+import { type Bench } from "./bench.ts";
+import { type Figure } from "./row.ts";
+import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
+
+const measuredSeconds = 80;
+/** The agents are asked once in a turn, which is five times as often as the operator asks. */
+const turnMs = 1_000;
+const warmUpMs = 4_000;
+
+export function measureMonitoringTurns(bench: Bench): Promise<Figure[]> {
+  return withLab({ say: bench.say }, async (lab) => {
+    const guest = bench.place(lab, "busybox", "probed");
+    await bench.protect(lab, [guest]);
+    const ask = async (): Promise<void> => {
+      const answers = await Promise.all(
+        pairHosts.map((host) => readAgentFigures(lab.runDirectory(host), [guest.name])),
+      );
+      assert(
+        answers.every((answer) => answer?.guests.length === 1),
+        "both agents have figures of the guest",
+      );
+    };
+    const samplesPath = join(lab.logDirectory, "turns.samples");
+    const client = startClient(lab, "counted", { host: guest.address, samplesPath });
+    await Promise.all([sleep(warmUpMs), ask()]);
+    const turns: TakenTurn[] = [];
+    for (const turn of listTurns(bench.durationMs(measuredSeconds))) {
+      const fromMs = Date.now();
+      await Promise.all([sleep(turnMs), turn === "with" && ask()]);
+      turns.push({ turn, fromMs, toMs: Date.now() });
+    }
+    assert((await client.stop()).faults.length === 0, "the client saw no fault");
+    return [describe(countRates(samplesPath, turns))];
+  });
+}
+
+function describe(rates: TurnSamples): Figure {
+  const { added, noise } = compareTurns(rates);
+  const percentOf = (rate: number): number => round((100 * rate) / meanOf(rates.without));
+  const name = "monitoring: requests with a synced write that a protected guest loses to the figures";
+  const target = `≤ the noise of ${percentOf(noise)}`;
+  return { row: { name, unit: "%", p50: percentOf(-added), target, met: -added <= noise }, samples: rates };
+}
