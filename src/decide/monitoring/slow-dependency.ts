@@ -55,11 +55,13 @@ function followSlowdown(name: string, slowdown: Slowdown, own: string): SlowDepe
     isClear: causes.length > 0 && latencyMs - clientsMs >= 2 * healthyMs,
     remedy,
   };
-  if (causes[0] !== "Dependency" || subject === undefined) {
-    return found;
-  }
+  return causes[0] === "Dependency" && subject !== undefined ? followChain(found, subject, own) : found;
+}
+
+/** `subject` is what the dependency says of its own dependencies. */
+function followChain(found: SlowDependency, subject: string, own: string): SlowDependency | undefined {
   const [names = "", ...cause] = subject.split(": ");
-  const chain = [name, ...names.split(ARROW)];
+  const chain = [...found.chain, ...names.split(ARROW)];
   if (!chain.includes(own)) {
     return { ...found, chain, cause: cause.length === 0 ? undefined : cause.join(": ") };
   }

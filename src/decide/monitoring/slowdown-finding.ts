@@ -41,11 +41,15 @@ function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): Request
   return joinRounds(rounds.length > 2 && (rounds[0]?.fromMs ?? 0) <= sinceMs ? rounds.slice(1) : rounds);
 }
 
+/** A missed objective began with the first late request that still counts. */
+const onsetOf = ({ slowSinceMs, late }: ProbeTrack): number =>
+  slowSinceMs ?? late.rounds.find(({ badCount }) => badCount > 0)?.atMs ?? Infinity;
+
 /** Undefined while the newest round is not slow: a slowdown that fades keeps the finding that it had. */
 function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
-  const { recent, healthy, slowSinceMs, late } = slow.track;
+  const { recent, healthy, slowSinceMs } = slow.track;
   const usual = slowSinceMs === undefined ? undefined : healthy;
-  const sinceMs = slowSinceMs ?? late.rounds.find(({ badCount }) => badCount > 0)?.atMs ?? Infinity;
+  const sinceMs = onsetOf(slow.track);
   const limitMs = slow.probe.objective?.latencyMs ?? Infinity;
   const isSlow = (round: ProbeRound): boolean =>
     usual === undefined ? round.requestsMs.some((ms) => ms > limitMs) : isSlowRound(round, usual);

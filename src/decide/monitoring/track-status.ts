@@ -48,20 +48,26 @@ export function describeTrack(
   return { ...measured, state: isSlow ? "Slow" : "Met" };
 }
 
+function resumeSlowness(probe: ProbeStatus, lasting: Slowdown | undefined): Pick<ProbeTrack, "slowSinceMs" | "late"> {
+  const own = lasting?.probe === probe.name ? lasting : undefined;
+  const wasSlower = own?.healthyMs !== undefined || isSlower(probe);
+  return {
+    slowSinceMs: lasting !== undefined && wasSlower ? Date.parse(lasting.since) : undefined,
+    late: { rounds: [], isBroken: probe.state === "Slow" || (own !== undefined && !wasSlower) },
+  };
+}
+
 /** The status has the healthy latency, but not the figures of the layers that went with it. */
 export function resumeTrack(probe: ProbeStatus, lasting: Slowdown | undefined, atMs: number): ProbeTrack {
   const { healthyMs, roundTripsCount = 1, state } = probe;
-  const own = lasting?.probe === probe.name ? lasting : undefined;
   const usual = { latencyMs: healthyMs ?? 0, roundTripsCount, probesPerMs: 0, rates: new Map<string, number>() };
-  const wasSlower = own?.healthyMs !== undefined || isSlower(probe);
   return {
     ...freshTrack,
+    ...resumeSlowness(probe, lasting),
     healthy: healthyMs === undefined ? undefined : startHealthy(usual, true, HEALTHY_ROUNDS_MIN),
-    slowSinceMs: lasting !== undefined && wasSlower ? Date.parse(lasting.since) : undefined,
-    late: { rounds: [], isBroken: state === "Slow" || (own !== undefined && !wasSlower) },
     failed: { rounds: [], isBroken: state === "Failing" },
-    ...(state === "Failing" ? { lastFailure: probe.trouble } : {}),
-    ...(state === "Unknown" && own === undefined ? {} : { measuredAtMs: atMs }),
+    lastFailure: state === "Failing" ? probe.trouble : undefined,
+    measuredAtMs: state === "Unknown" && lasting?.probe !== probe.name ? undefined : atMs,
   };
 }
 
