@@ -154,7 +154,7 @@ lab-mend-link: ## Mend the same link
 lab-frail-disks: ## Put new volumes on disks that can be made to fail
 	@$(LAB) frail-disks
 
-lab-fail-disk: ## Give the newest volume of NODE=node-a TROUBLE=write, read, slow, hang or full
+lab-fail-disk: ## Give the newest volume of NODE=node-a TROUBLE=write, read, slow, crowded, hang or full
 	@$(LAB) fail-disk $(NODE) $(TROUBLE)
 
 lab-mend-disk: ## Mend the newest volume of NODE=node-a

@@ -44,7 +44,8 @@ export class ClusterDemo {
   readonly narrator: Narrator;
   readonly shell: Shell;
   readonly cluster: Installation;
-  readonly #client: LabClient;
+  /** The computer of the guests' clients. */
+  readonly client: LabClient;
   readonly #incidents: Incident[] = [];
   readonly #rows: Row[] = [];
   #witnesses: Witness[] = [];
@@ -54,7 +55,7 @@ export class ClusterDemo {
     this.narrator = narrator;
     this.shell = shell;
     this.cluster = new Installation(kubeconfigPath);
-    this.#client = new LabClient(clientNamespace);
+    this.client = new LabClient(clientNamespace);
   }
 
   /** Objects as a person would keep them in a file, applied from there. */
@@ -89,7 +90,7 @@ export class ClusterDemo {
       this.narrator.say(`PostgreSQL does not answer yet, after ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
     }, bootTellMs);
     try {
-      await waitForPostgres(this.#client, address, bootMsMax);
+      await waitForPostgres(this.client, address, bootMsMax);
     } finally {
       clearInterval(ticker);
     }
@@ -100,12 +101,12 @@ export class ClusterDemo {
     const base = { host: address, connectionsCount: 4, thinkMs: 50, stallMs, firstConnection: 2000 };
     // It reads them when PostgreSQL is there again.
     const options = { ...base, connectTimeoutMs: bootMsMax };
-    return startClient(this.#client, "ledger", options);
+    return startClient(this.client, "ledger", options);
   }
 
   /** Connections are opened once and never again. */
   async startClients(pgbenchSeconds: number): Promise<void> {
-    const client = this.#client;
+    const client = this.client;
     const base = { host: address, connectionsCount: 4, thinkMs: 100, stallMs };
     const redis = { ...base, mode: "increment" as const, session: `witness-${Date.now()}` };
     this.#witnesses = [

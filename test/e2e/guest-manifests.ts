@@ -23,6 +23,10 @@ export type ManifestWish = {
   readonly isVerbose?: boolean;
   readonly group?: string;
   readonly order?: number;
+  /** One more argument for the kernel, by which the small guest gets a role; its init.sh lists them. */
+  readonly role?: string;
+  /** `spec.monitoring` */
+  readonly monitoring?: object;
 };
 
 /** As most KubeVirt guests in examples are. */
@@ -33,7 +37,8 @@ const podVolumes = [
 ];
 
 export function buildProtectedGuest(wish: ManifestWish): KubeObject {
-  return buildProtectedVm(wish, { virtualMachineTemplate: { spec: buildMachineSpec(wish) } });
+  const monitoring = wish.monitoring === undefined ? {} : { monitoring: wish.monitoring };
+  return buildProtectedVm(wish, { ...monitoring, virtualMachineTemplate: { spec: buildMachineSpec(wish) } });
 }
 
 function buildProtectedVm(
@@ -82,10 +87,15 @@ export function buildMachine(wish: Omit<ManifestWish, "placement">): KubeObject 
 
 const storage = { first: { storageClassName: "lab-local" }, second: { storageClassName: "lab-local" } };
 
-function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
-  const { name, kind, address, graceSeconds = 0, disks = "volume", isVerbose = false, volumeMode } = wish;
-  const volumes = disks === "pod" ? podVolumes : [{ name: "disk", dataVolume: { name: `${name}-disk` } }];
+function writeKernelArguments({ kind, address, isVerbose = false, role }: Omit<ManifestWish, "placement">): string {
   const root = kind === "debian" ? "root=/dev/vda rw fsck.mode=skip net.ifnames=1" : "rdinit=/init";
+  const more = role === undefined ? "" : ` ${role}`;
+  return `console=ttyS0 ${isVerbose ? "" : "quiet "}${kernelOptions} ${root} twinrun.ip=${address}/24${more}`;
+}
+
+function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
+  const { name, kind, graceSeconds = 0, disks = "volume", volumeMode } = wish;
+  const volumes = disks === "pod" ? podVolumes : [{ name: "disk", dataVolume: { name: `${name}-disk` } }];
   const source = kind === "debian" ? { http: { url: "lab://debian" } } : { blank: {} };
   const request = { requests: { storage: String(defaultDiskBytes[kind]) } };
   return {
@@ -105,7 +115,7 @@ function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
           firmware: {
             kernelBoot: {
               container: { image: kernelImageOf(kind), ...kernelPaths },
-              kernelArgs: `console=ttyS0 ${isVerbose ? "" : "quiet "}${kernelOptions} ${root} twinrun.ip=${address}/24`,
+              kernelArgs: writeKernelArguments(wish),
             },
           },
           devices: {

@@ -5,12 +5,14 @@ import { type BurnOptions } from "./burn.ts";
 import { type ClientMessage } from "./client-contract.ts";
 import { type ConversationProgress, type ConversationResult } from "./conversation.ts";
 import { type CountedOptions } from "./counted.ts";
+import { type CustomerOptions } from "./customer.ts";
 import { type LedgerOptions } from "./ledger.ts";
 import { type RedisOptions } from "./redis.ts";
 
 export type ClientOptions = {
   readonly burn: BurnOptions;
   readonly counted: CountedOptions;
+  readonly customer: CustomerOptions;
   readonly ledger: LedgerOptions;
   readonly redis: RedisOptions;
 };

@@ -11,6 +11,7 @@
  * Without a journal: a disk that fails for a while makes single requests fail, and not the whole file system read-only, which no
  * program in a pod could mend.
  */
+import { type ChildProcess, spawn } from "node:child_process";
 import { truncateSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../../src/lib/assert.ts";
@@ -23,14 +24,17 @@ type FaultyVolume = { readonly node: string; readonly path: string; readonly dis
 /** Of what is claimed: there is room for the file system, and for others who take it. */
 const ROOM = 2;
 const RELEASE_MS = 30_000;
+const SLOW_REQUESTS_PER_SECOND = 4;
 
 /** What can be the matter with one. */
-export const volumeTroubles = ["write", "read", "slow", "hang", "full"] as const;
+export const volumeTroubles = ["write", "read", "slow", "crowded", "hang", "full"] as const;
 export type VolumeTrouble = (typeof volumeTroubles)[number];
 
 export class FaultyVolumes {
   readonly #nodeOf: (name: string) => LabNode;
   readonly #volumes: FaultyVolume[] = [];
+  /** The programs that keep crowded disks busy. */
+  readonly #readers = new Map<FaultyDisk, ChildProcess>();
 
   constructor(nodeOf: (name: string) => LabNode) {
     this.#nodeOf = nodeOf;
@@ -77,7 +81,10 @@ export class FaultyVolumes {
         runCommand(["dd", `of=${volume.disk.path}`, "oflag=nocache", "conv=notrunc", "count=0", "status=none"]);
         break;
       case "slow":
-        await volume.disk.slowDown(4);
+        await volume.disk.slowDown(SLOW_REQUESTS_PER_SECOND);
+        break;
+      case "crowded":
+        await this.#crowd(volume.disk);
         break;
       case "hang":
         volume.disk.freeze();
@@ -91,7 +98,7 @@ export class FaultyVolumes {
   /** All volumes of a node are as good as new; what was written is there. */
   async mend(node: string): Promise<void> {
     for (const { disk, path } of this.#volumes.filter((volume) => volume.node === node)) {
-      await mendDisk(disk);
+      await this.#mendDisk(disk);
       if (this.#nodeOf(node).initPid !== undefined) {
         await this.#nodeOf(node).execute(["sh", "-c", `rm -f ${path}/ballast-*`]);
       }
@@ -100,7 +107,7 @@ export class FaultyVolumes {
 
   /** Before the nodes go: nothing is held up by them any more. */
   async mendDisks(): Promise<void> {
-    await Promise.all(this.#volumes.map(({ disk }) => mendDisk(disk)));
+    await Promise.all(this.#volumes.map(({ disk }) => this.#mendDisk(disk)));
   }
 
   /** The nodes are gone. */
@@ -119,16 +126,27 @@ export class FaultyVolumes {
     }
   }
 
+  /** A slow disk answers rare requests at once. Behind a reader that takes all that the disk can do, each request waits. */
+  async #crowd(disk: FaultyDisk): Promise<void> {
+    await disk.slowDown(SLOW_REQUESTS_PER_SECOND);
+    if (!this.#readers.has(disk)) {
+      const reader = ["dd", `if=${disk.path}`, "of=/dev/null", "bs=4096", "iflag=direct"];
+      this.#readers.set(disk, spawn("setpriv", ["--pdeathsig", "KILL", ...reader], { stdio: "ignore" }));
+    }
+  }
+
+  async #mendDisk(disk: FaultyDisk): Promise<void> {
+    this.#readers.get(disk)?.kill("SIGKILL");
+    this.#readers.delete(disk);
+    disk.resume();
+    await disk.repair();
+    await disk.slowDown(0);
+  }
+
   /** Somebody else takes all the room there is. */
   async #fill({ node, path }: FaultyVolume): Promise<void> {
     // By single blocks of the file system in the end; what does not end well here has done what it should.
     const writes = ["64k", "4k"].map((size) => `dd if=/dev/zero of=${path}/ballast-${size} bs=${size} conv=fsync`);
     await this.#nodeOf(node).execute(["sh", "-c", `${writes.join("; ")}; true`]);
   }
-}
-
-async function mendDisk(disk: FaultyDisk): Promise<void> {
-  disk.resume();
-  await disk.repair();
-  await disk.slowDown(0);
 }

@@ -2,9 +2,10 @@
 # PID 1 of the small guest. Reads its addresses from the kernel command line (twinrun.ip=ADDRESS/BITS for eth0,
 # twinrun.ip1= for eth1 and so on), starts the services and says "twinrun: guest ready" on the serial line. With
 # twinrun.reread=DISK it reads that disk all the time. With twinrun.knock the boot stops half-way, before there are disks, until
-# somebody connects to port 7500. With twinrun.database=ADDRESS it is a web shop on port 80 (serve-web-shop).
+# somebody connects to port 7500. With twinrun.ledger it is a database: serve-synced for any number of connections on port 7700.
+# With twinrun.database=ADDRESS it is a web shop on port 80 (serve-web-shop) that stores its orders in such a database.
 #
-# One port per connection, because busybox has no server that takes several: nc -l takes one, then the loop listens again.
+# Otherwise one port per connection: nc -l takes one, then the loop listens again.
 #   7000+i  synced lines (serve-synced), 16 of them     7200+i  echo from memory, 16 of them
 #   7100    counting work (serve-burn), 4 of them        7300    sectors of a disk (serve-sectors), 2 of them
 #   7400    what a guest does to itself (serve-acts)  7600+i  orders of a shop (serve-orders), 8 of them, once it is opened
@@ -31,9 +32,11 @@ reread() { # reread DISK
 dmesg -n 1
 ip link set lo up
 rereads=
+is_ledger=
 for argument in $(cat /proc/cmdline); do
   case $argument in
     twinrun.reread=*) rereads=${argument#*=} ;;
+    twinrun.ledger) is_ledger=yes ;;
     twinrun.database=*) nc -ll -p 80 -e /bin/serve-web-shop.sh "${argument#*=}" & ;;
     twinrun.ip=*) ip link set eth0 up; ip address add "${argument#*=}" dev eth0 ;;
     twinrun.ip[1-9]=*)
@@ -46,6 +49,7 @@ for argument in $(cat /proc/cmdline); do
 done
 sed 1,/virtio_net/d /modules/order | load
 [ -n "$rereads" ] && reread "$rereads" &
+[ -n "$is_ledger" ] && nc -ll -p 7700 -e /bin/serve-synced.sh 0 &
 
 listen() { # listen PORT PROGRAM [ARGUMENT]: one connection after the other, for ever
   while :; do

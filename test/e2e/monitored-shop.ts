@@ -1,0 +1,168 @@
+/**
+ * A web shop and its database, two small guests with probes, and a customer outside: what the demo's chapter and the long story of
+ * monitoring have in common. Each order of the shop is a synced write of the database.
+ */
+import { type Slowdown } from "../../src/api/monitoring-status.ts";
+import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { assert, present } from "../../src/lib/assert.ts";
+import { type Check } from "../demo/checks.ts";
+import { type ClientLab, startClient } from "../lab/clients/client-process.ts";
+import { buildProtectedGuest } from "./guest-manifests.ts";
+import { type Installation, isReady, podAttachment } from "./platform.ts";
+
+export const shop = "shop";
+export const database = "database";
+const addresses = { shop: "10.77.0.61", database: "10.77.0.62" };
+
+/** Far above what an emulated guest takes on a busy machine, and below what a crowded disk takes. */
+export const OBJECTIVE_MS = 700;
+const objective = { latencyMs: OBJECTIVE_MS, percent: 80 };
+const network = { attachment: podAttachment };
+/** A machine that stands still for a second must not move a guest, because a move begins the measuring anew. */
+const detectionTimeoutMs = 10_000;
+const WAIT_MS_MAX = 300_000;
+const ORDERS_COUNT = 15;
+
+export const buildDatabase = (): KubeObject =>
+  buildProtectedGuest({
+    name: database,
+    kind: "busybox",
+    role: "twinrun.ledger",
+    address: addresses.database,
+    placement: { nodes: ["node-a", "node-b"] },
+    detectionTimeoutMs,
+    monitoring: { network, probes: [{ name: "write", port: 7700, tcp: { send: "0", expect: "0 " }, objective }] },
+  });
+
+/** It keeps off the node that runs the database, whose newest volume so stays the database's. */
+export const buildShop = (databaseNode: string): KubeObject =>
+  buildProtectedGuest({
+    name: shop,
+    kind: "busybox",
+    role: `twinrun.database=${addresses.database}`,
+    address: addresses.shop,
+    placement: { nodes: ["node-c", "node-b", "node-a"].filter((node) => node !== databaseNode) },
+    detectionTimeoutMs,
+    monitoring: {
+      network,
+      probes: [{ name: "order", port: 80, http: { path: "/order", expectStatus: 200 }, objective }],
+      dependsOn: [{ protectedVm: database }],
+    },
+  });
+
+/** The reason of the condition ObjectiveMet; undefined without that condition. */
+export const objectiveOf = ({ status }: ProtectedVm): string | undefined =>
+  status?.conditions?.find(({ type }) => type === "ObjectiveMet")?.reason;
+
+export function lastingSlowdownOf({ status }: ProtectedVm): Slowdown | undefined {
+  const slowdown = status?.monitoring?.slowdown;
+  return slowdown?.until === undefined ? slowdown : undefined;
+}
+
+/** Protected, in time, and with a healthy window against which a slowdown can be measured. */
+const isWell = (vm: ProtectedVm): boolean =>
+  isReady(vm) &&
+  objectiveOf(vm) === "Met" &&
+  lastingSlowdownOf(vm) === undefined &&
+  vm.status?.monitoring?.probes[0]?.healthyMs !== undefined;
+
+/** Where the database runs. */
+export type DatabasePlace = { readonly node: string; readonly volume: string };
+/** The slowdowns of both guests. */
+export type Findings = { readonly database: Slowdown; readonly shop: Slowdown };
+/** The median time of an order in milliseconds: before the disk is slow, while it is, and after the remedy. */
+export type OrderTimes = { readonly beforeMs: number; readonly duringMs: number; readonly afterMs: number };
+
+type Instance = KubeObject & {
+  readonly spec: { readonly volumes: readonly Readonly<Record<string, { name?: string; claimName?: string }>>[] };
+};
+
+export class MonitoredShop {
+  readonly #cluster: Installation;
+  readonly #client: ClientLab;
+
+  constructor(cluster: Installation, client: ClientLab) {
+    this.#cluster = cluster;
+    this.#client = client;
+  }
+
+  /** Waits until the database is protected. The volume is read from its instance, and not from what monitoring says. */
+  async findDatabase(): Promise<DatabasePlace> {
+    const { status } = await this.#cluster.waitUntilReady(database, WAIT_MS_MAX);
+    const { node, vmi } = present(status?.primary, "the database has a primary");
+    const kind = kindOf("kubevirt.io/v1", "VirtualMachineInstance");
+    const [disk = {}] = (await this.#cluster.cluster.read<Instance>({ kind, ...vmi }))?.spec.volumes ?? [];
+    const volume = disk["persistentVolumeClaim"]?.claimName ?? disk["dataVolume"]?.name;
+    return { node, volume: present(volume, "the database has a volume") };
+  }
+
+  async waitUntilWell(): Promise<void> {
+    await this.#waitForBoth(isWell);
+  }
+
+  async waitUntilInTime(): Promise<void> {
+    await this.#waitForBoth((vm) => objectiveOf(vm) === "Met");
+  }
+
+  /** Resolves when both guests miss their objectives, whatever cause they name. */
+  async waitUntilSlow(): Promise<Findings> {
+    const [ofDatabase, ofShop] = await this.#waitForBoth(
+      (vm) => objectiveOf(vm) === "Slow" && lastingSlowdownOf(vm) !== undefined,
+    );
+    return {
+      database: present(lastingSlowdownOf(ofDatabase), "the database is slow"),
+      shop: present(lastingSlowdownOf(ofShop), "the shop is slow"),
+    };
+  }
+
+  /** The median time of a customer's orders, in milliseconds. Throws if an order is not stored. */
+  async measureOrders(): Promise<number> {
+    const options = { host: addresses.shop, requestsMax: ORDERS_COUNT, thinkMs: 500 };
+    const { faults, latency } = await startClient(this.#client, "customer", options).result;
+    assert(faults.length === 0, `every order is stored: ${JSON.stringify(faults)}`);
+    return Math.round(latency.p50Ms);
+  }
+
+  #waitForBoth(holds: (vm: ProtectedVm) => boolean): Promise<readonly [ProtectedVm, ProtectedVm]> {
+    const waitFor = (name: string): Promise<ProtectedVm> => this.#cluster.waitForProtectedVm(name, holds, WAIT_MS_MAX);
+    return Promise.all([waitFor(database), waitFor(shop)]);
+  }
+}
+
+/** What has to be said while the database's disk is slow. */
+export function checkFindings(found: Findings, { node, volume }: DatabasePlace): readonly Check[] {
+  const subject = `volume ${volume} on ${node}`;
+  const command = found.database.remedy?.command;
+  return [
+    {
+      what: `the database's slowdown is put down to ${subject} alone`,
+      isMet: found.database.causes.join() === "Disk" && found.database.says.includes(`disk requests of ${subject}`),
+      seen: found.database.says,
+    },
+    {
+      what: "the shop's slowdown is put down to the database, and to that volume",
+      isMet:
+        found.shop.causes.join() === "Dependency" &&
+        found.shop.says.includes(`waits for ${database}, which is slowed by ${subject}`),
+      seen: found.shop.says,
+    },
+    {
+      what: "both guests offer a switchover of the database",
+      isMet: command?.includes(`switchover ${database}`) === true && found.shop.remedy?.command === command,
+      seen: JSON.stringify([found.database.remedy, found.shop.remedy]),
+    },
+  ];
+}
+
+export function checkOrders({ beforeMs, duringMs, afterMs }: OrderTimes): readonly Check[] {
+  const seen = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the remedy`;
+  return [
+    { what: "the customer feels the slow disk", isMet: duringMs > Math.max(OBJECTIVE_MS, 2 * beforeMs), seen },
+    {
+      what: "the remedy takes two thirds of the extra time away, and an order meets the objective again",
+      isMet: afterMs < Math.min(OBJECTIVE_MS, beforeMs + (duringMs - beforeMs) / 3),
+      seen,
+    },
+  ];
+}
