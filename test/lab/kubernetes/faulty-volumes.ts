@@ -24,7 +24,8 @@ type FaultyVolume = { readonly node: string; readonly path: string; readonly dis
 /** Of what is claimed: there is room for the file system, and for others who take it. */
 const ROOM = 2;
 const RELEASE_MS = 30_000;
-const SLOW_REQUESTS_PER_SECOND = 4;
+/** A synced write then takes one to two seconds. At four a second it takes five, and probes give up. */
+const CROWDED_REQUESTS_PER_SECOND = 12;
 
 /** What can be the matter with one. */
 export const volumeTroubles = ["write", "read", "slow", "crowded", "hang", "full"] as const;
@@ -81,7 +82,7 @@ export class FaultyVolumes {
         runCommand(["dd", `of=${volume.disk.path}`, "oflag=nocache", "conv=notrunc", "count=0", "status=none"]);
         break;
       case "slow":
-        await volume.disk.slowDown(SLOW_REQUESTS_PER_SECOND);
+        await volume.disk.slowDown(4);
         break;
       case "crowded":
         await this.#crowd(volume.disk);
@@ -128,7 +129,7 @@ export class FaultyVolumes {
 
   /** A slow disk answers rare requests at once. Behind a reader that takes all that the disk can do, each request waits. */
   async #crowd(disk: FaultyDisk): Promise<void> {
-    await disk.slowDown(SLOW_REQUESTS_PER_SECOND);
+    await disk.slowDown(CROWDED_REQUESTS_PER_SECOND);
     if (!this.#readers.has(disk)) {
       const reader = ["dd", `if=${disk.path}`, "of=/dev/null", "bs=4096", "iflag=direct"];
       this.#readers.set(disk, spawn("setpriv", ["--pdeathsig", "KILL", ...reader], { stdio: "ignore" }));
