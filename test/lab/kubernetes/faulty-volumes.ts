@@ -24,7 +24,7 @@ type FaultyVolume = { readonly node: string; readonly path: string; readonly dis
 /** Of what is claimed: there is room for the file system, and for others who take it. */
 const ROOM = 2;
 const RELEASE_MS = 30_000;
-/** A synced write then takes one to two seconds. At four a second it takes five, and probes give up. */
+/** Three times the pace of a slow disk, at which a synced write behind the reader takes up to five seconds. */
 const CROWDED_REQUESTS_PER_SECOND = 12;
 
 /** What can be the matter with one. */
