@@ -69,6 +69,10 @@ const sayChange = ({ machine }: AdvisedGuest, field: string, value: string): str
     ? `Shut the guest down from inside, set spec.virtualMachineTemplate.spec.template.spec.domain.${field} to ${value}, and start it again.`
     : `End the protection, set spec.template.spec.domain.${field} of VirtualMachine ${machine} to ${value}, restart it, and protect it again.`;
 
+/** The rest of `cpu`, such as the model, has to stay. Sockets and threads multiply the cores. */
+const sayCores = (guest: AdvisedGuest, count: number): string =>
+  sayChange(guest, "cpu.cores", `${count} (with one socket and one thread)`);
+
 const RESTART_COST = "The guest is restarted once, and is unprotected until its standby is in sync again.";
 
 function adviseHigherLimit({ guest, recent }: Evidence): AdviceStep | undefined {
@@ -93,10 +97,8 @@ function adviseAnotherNode({ guest, recent }: Evidence): AdviceStep | undefined 
   const { name, namespace, primary, standby, movedAtMs } = guest;
   // Slowdowns on the node that the guest has left say nothing against this one.
   const here = recent.filter(({ day }) => movedAtMs === undefined || day > usageDayOf(movedAtMs));
-  // One slowdown may have both causes, so their counts are not added within a day.
-  const count = sumDays(here, (day) =>
-    Math.max(countSlowdowns([day], "NodeProcessor"), countSlowdowns([day], "Engine")),
-  );
+  // Engine does not count: it may be the standby's, and checkpoints need the engines of both nodes wherever the guest runs.
+  const count = countSlowdowns(here, "NodeProcessor");
   if (count < SLOWDOWNS_MIN || primary === undefined) {
     return undefined;
   }
@@ -129,7 +131,7 @@ function adviseMoreVcpus({ guest, recent }: Evidence): AdviceStep | undefined {
     says: `Give ${guest.name} ${sayVcpus(after)} instead of ${before}.`,
     evidence: `Its own load was the cause of ${count} slowdowns. ${sayPeak(recent)}`,
     cost: `${RESTART_COST} Both nodes need room for it, and more processors change more memory, so checkpoints may grow.`,
-    how: sayChange(guest, "cpu", `{ cores: ${after} }`) + limit,
+    how: sayCores(guest, after) + limit,
   };
 }
 
@@ -211,7 +213,7 @@ function adviseFewerVcpus({ guest, all }: Evidence): AdviceStep | undefined {
     says: `${guest.name} can do with ${sayVcpus(after)} instead of ${before}.`,
     evidence: `${sayPeak(all)} These days include ${monthEnds} month-ends; the end of a quarter or a year may need more.`,
     cost: `${RESTART_COST} Afterwards it needs less room on both nodes.`,
-    how: sayChange(guest, "cpu", `{ cores: ${after} }`),
+    how: sayCores(guest, after),
   };
 }
 

@@ -59,10 +59,12 @@ test("more vCPUs after three slowdowns by the guest's own load, with the field o
   const adopted = advise(slowed("GuestLoad", 3, { vcpusCount: 8, limitCores: 8 }));
   expect(adopted.says).toBe("Give web 10 vCPUs instead of 8.");
   expect(JSON.stringify(adopted)).toMatch(
-    /spec.template.spec.domain.cpu of VirtualMachine web-vm to .*limits.cpu there to 10/,
+    /spec.template.spec.domain.cpu.cores of VirtualMachine web-vm to .*limits.cpu there to 10/,
   );
   const own = advise(slowed("GuestLoad", 3), { spec: { virtualMachineRef: undefined } });
-  expect(JSON.stringify(own)).toContain("spec.virtualMachineTemplate.spec.template.spec.domain.cpu to { cores: 3 }");
+  expect(JSON.stringify(own)).toContain(
+    "spec.virtualMachineTemplate.spec.template.spec.domain.cpu.cores to 3 (with one socket",
+  );
 });
 
 test("a higher limit above 5 % of throttling, and it is the one step although more vCPUs are wanted, too", () => {
@@ -81,6 +83,10 @@ test("another node if the work of others is the cause, unless the guest has left
     { at: "2026-01-01T08:00:00Z", primary: "node-b" },
   ];
   expect(codeOf(advise(usage, { history }))).toBe("fits");
+});
+
+test("no other node for a starved engine, which may be the standby's and is needed on both nodes", () => {
+  expect(codeOf(advise(slowed("Engine", 9)))).toBe("fits");
 });
 
 test("HighAvailability only if held output misses the objective on every day", () => {
