@@ -135,7 +135,7 @@ describe("a symptom is charged to its cause", () => {
 });
 
 describe("the remedy", () => {
-  const command = "kubectl twinrun switchover orders -n shop";
+  const command = "kubectl twinrun switchover orders --to node-b -n shop";
 
   test("for a slow disk is a switchover, which says what the disk may still cost", () => {
     expect(find(SLOW_DISK).remedy).toEqual({

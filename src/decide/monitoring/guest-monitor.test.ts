@@ -189,6 +189,20 @@ describe("a probe that fails", () => {
     expect(healthyGuest().live(300, {}, answering([sample, hanging])).tags).toEqual(["slowdownBegan"]);
   });
 
+  test("from its first request on is never said to be in time", () => {
+    const guest = new MadeUpGuest().live(5, {}, answering([hanging]));
+    const message = "probe shop is not measured: its first requests have failed: no answer";
+    expect(judgeObjective(guest.status)).toEqual({ status: "Unknown", reason: "NotMeasured", message });
+    expect(guest.live(10, {}, answering([hanging])).state).toBe("Failing");
+  });
+
+  test("for ten minutes closes the slowdown that came before", () => {
+    const guest = healthyGuest().live(30, SLOW_DISK).live(590, REFUSED);
+    expect(guest.tags).toEqual(["slowdownBegan", "probeFailed"]);
+    expect([guest.live(60, REFUSED).tags.slice(2), guest.state]).toEqual([["slowdownEnded"], "Failing"]);
+    expect(guest.slowdown.says).toContain("Its end was not seen");
+  });
+
   test("for want of its password is not measured", () => {
     const failure = { code: "NoCredentials", message: "the Secret is missing" };
     const guest = healthyGuest().live(30, {}, answering([{ ...sample, failure }]));
@@ -248,6 +262,13 @@ describe("after a takeover or a switchover", () => {
       .live(60, SLOW_DISK)
       .live(60, MOVED);
     expect([guest.tags, guest.state]).toEqual([["slowdownBegan", "slowdownEnded"], "Met"]);
+  });
+
+  test("the switchover is not offered any more, because it would lead back", () => {
+    const guest = healthyGuest().live(60, SLOW_DISK);
+    expect(guest.slowdown.remedy?.command).toContain("switchover");
+    expect(guest.live(5, MOVED).slowdown.remedy).toBeUndefined();
+    expect([guest.live(35, MOVED).slowdown.remedy, guest.tags]).toEqual([undefined, ["slowdownBegan"]]);
   });
 
   test("a remedy that did not help is not the new healthy", () => {

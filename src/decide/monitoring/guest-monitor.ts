@@ -95,9 +95,18 @@ function endSlowdown(lasting: Slowdown, watched: readonly Watched[], atMs: numbe
   const isUsualNow =
     atMs - Date.parse(lasting.since) >= USUAL_AFTER_MS &&
     gradeSlowness(healthy?.latencyMs ?? 0, lasting.healthyMs ?? Infinity) >= 0.5;
-  const unseen = recent.length <= 1 ? " Its end was not seen: the probe was changed or is not measured." : "";
+  const unseen = recent.length <= 1 ? " Its end was not seen: the probe was changed, fails or is not measured." : "";
   const why = isUsualNow ? " It has lasted for a day, and counts as usual from now on." : unseen;
   return { ...lasting, until: encodeTime(atMs), says: lasting.says.slice(0, 1_024 - why.length) + why };
+}
+
+/** What would have helped on the node or in the mode that the guest has left says nothing of now. */
+function carrySlowdown(slowdown: Slowdown | undefined, { broken }: RoundReading): Slowdown | undefined {
+  if (broken !== "moved" || slowdown === undefined) {
+    return slowdown;
+  }
+  const { remedy, ...finding } = slowdown;
+  return remedy === undefined ? slowdown : finding;
 }
 
 /** Takes in one round. `status.usage` is left out. A slowdown has one `slowdownBegan`, however many probes it touches. */
@@ -108,16 +117,16 @@ export function stepMonitor(
   const reading = readRound(monitor.reading, round);
   const watched = watchProbes(monitor, round, reading);
   const { services, dependencies } = watchDependencies(monitor, round, reading);
-  const lasting = lastingOf(monitor.slowdown);
+  const before = carrySlowdown(monitor.slowdown, reading);
+  const lasting = lastingOf(before);
   const slow = watched.filter(({ track }) => isTrackSlow(track));
   const measured = slow.filter(({ status }) => status.state !== "Unknown");
   const effects = [...listFailureEffects(monitor, watched)];
-  let slowdown =
-    findSlowdown(measured, { round, services, dependencies, changes: reading.changes, lasting }) ?? monitor.slowdown;
+  let slowdown = findSlowdown(measured, { round, services, dependencies, changes: reading.changes, lasting }) ?? before;
   if (lasting !== undefined && slow.length === 0) {
     slowdown = endSlowdown(lasting, watched, round.atMs);
     effects.push({ tag: "slowdownEnded", slowdown });
-  } else if (lasting === undefined && slowdown !== undefined && slowdown !== monitor.slowdown) {
+  } else if (lasting === undefined && slowdown !== undefined && slowdown !== before) {
     effects.push({ tag: "slowdownBegan", slowdown });
   }
   const probes = new Map(watched.map(({ probe, request, track }) => [probe.name, { request, track }]));

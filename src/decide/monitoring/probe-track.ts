@@ -19,6 +19,8 @@ export type ProbeTrack = {
   readonly late: RequestTally;
   readonly failed: RequestTally;
   readonly failedInARowCount: number;
+  /** Since when every request has failed; undefined if one was answered in the last round. */
+  readonly unansweredSinceMs: number | undefined;
   readonly lastFailure: string | undefined;
   readonly measuredAtMs: number | undefined;
 };
@@ -41,6 +43,7 @@ export const freshTrack: ProbeTrack = {
   late: emptyTally,
   failed: emptyTally,
   failedInARowCount: 0,
+  unansweredSinceMs: undefined,
   lastFailure: undefined,
   measuredAtMs: undefined,
 };
@@ -76,6 +79,7 @@ function noteFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInpu
     ...track,
     failed: failedInARowCount >= FAILED_IN_A_ROW_MAX ? { ...failed, isBroken: true } : failed,
     failedInARowCount,
+    unansweredSinceMs: answeredAt < 0 ? (track.unansweredSinceMs ?? atMs) : undefined,
     lastFailure: failures.at(-1)?.failure?.message ?? track.lastFailure,
     measuredAtMs: atMs,
   };

@@ -13,6 +13,12 @@ const SILENT_MS = 20_000;
 /** A slowdown of which nothing was answered for so long is not known to last. */
 const FORGOTTEN_MS = 600_000;
 
+function forgetUnanswered(track: ProbeTrack, atMs: number): ProbeTrack {
+  return atMs - (track.unansweredSinceMs ?? atMs) > FORGOTTEN_MS
+    ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally }
+    : track;
+}
+
 /** A move begins the healthy window anew, unless the probe was slow: a remedy that did not help is not the new normal. */
 function prepare(track: ProbeTrack, { broken, round }: RoundReading): ProbeTrack {
   if (round.atMs - (track.measuredAtMs ?? round.atMs) > FORGOTTEN_MS) {
@@ -49,7 +55,7 @@ export function watchProbe(
   }: { readonly samples: readonly ProbeSample[] | undefined; readonly trouble?: string | undefined },
 ): { readonly track: ProbeTrack; readonly status: ProbeStatus } {
   const { round, spanMs, rates } = reading;
-  const prepared = prepare(before ?? freshTrack, reading);
+  const prepared = prepare(forgetUnanswered(before ?? freshTrack, round.atMs), reading);
   // A probe that lacks its password has asked the guest nothing.
   const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
   const hindrance = trouble ?? reading.trouble ?? unasked;

@@ -33,7 +33,7 @@ test("a guest that waits for a slow dependency names that one's cause and remedy
   live(20, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
   expect(guest("web").slowdown).toMatchObject({
     says: "web is slow since 10:42 UTC: 280 ms instead of 40. 240 of the extra 240 ms are waits for orders, which waits for ledger, which is slowed by volume ledger-data on node-a.",
-    remedy: { command: "kubectl twinrun switchover ledger -n shop" },
+    remedy: { command: "kubectl twinrun switchover ledger --to node-b -n shop" },
   });
   expect(guest("web").status.dependencies).toEqual([
     { kind: "ProtectedVM", name: "orders", state: "Slow", latencyMs: 280 },

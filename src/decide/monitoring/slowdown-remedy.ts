@@ -19,8 +19,10 @@ const BETTER = 0.5;
 const PRESSURE_MAX = 0.4;
 
 function offerSwitchover(round: MonitoringRound, says: string, otherwise: string): Remedy {
+  // The command lives on in notices. With the node in it, whoever runs it a second time does not move the guest back.
+  const to = round.standby === undefined ? "" : ` --to ${round.standby.node.node}`;
   return round.isInSync
-    ? { says, command: `kubectl twinrun switchover ${round.name} -n ${round.namespace}` }
+    ? { says, command: `kubectl twinrun switchover ${round.name}${to} -n ${round.namespace}` }
     : { says: `${otherwise} A switchover has to wait until the standby is in sync.` };
 }
 

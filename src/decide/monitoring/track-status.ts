@@ -44,8 +44,16 @@ export function describeTrack(
   if (track.failed.isBroken) {
     return { ...measured, state: "Failing", trouble: track.lastFailure ?? "too many requests fail" };
   }
+  return { ...measured, ...judgeAnswers(track, objective) };
+}
+
+function judgeAnswers(track: ProbeTrack, objective: ProbeSpec["objective"]): Pick<ProbeStatus, "state" | "trouble"> {
+  // One or two failures are too few to call a probe failing, but without any answer it is not in time either.
+  if (track.recent.length === 0 && track.failedInARowCount > 0) {
+    return { state: "Unknown", trouble: `its first requests have failed: ${track.lastFailure ?? "no answer"}` };
+  }
   const isSlow = objective === undefined ? track.slowSinceMs !== undefined : track.late.isBroken;
-  return { ...measured, state: isSlow ? "Slow" : "Met" };
+  return { state: isSlow ? "Slow" : "Met" };
 }
 
 function resumeSlowness(probe: ProbeStatus, lasting: Slowdown | undefined): Pick<ProbeTrack, "slowSinceMs" | "late"> {

@@ -37,7 +37,6 @@ export type ShownShare = {
 
 /** The largest first, and the unexplained rest last, even if it is nothing. */
 export function listShownShares({ shares, causes, unexplainedMs }: Slowdown): readonly ShownShare[] {
-  // Layers are measured one by one, so together they may explain more than the extra time.
   const wholeMs = shares.reduce((sum, { ms }) => sum + ms, unexplainedMs);
   const partOf = (ms: number): number => (wholeMs > 0 ? ms / wholeMs : 0);
   const explained = shares
