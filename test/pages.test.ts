@@ -122,8 +122,10 @@ const findNpxMistake: FindMistake = ([program, ...words], line) => {
 
 const agentRoutes = read("src/agent/local-endpoint.ts").text;
 const findCurlMistake: FindMistake = (_words, line) => {
-  const [, route = ""] = /http:\/\/localhost(\/\S*)/.exec(line) ?? [];
-  const isKnown = agentRoutes.includes(` ${route.replace(/guests\/\w+\//, "guests/NAME/")} `);
+  const [, route = ""] = /http:\/\/localhost(\/[^\s?]*)/.exec(line) ?? [];
+  const isKnown = [" ", "?"].some((end) =>
+    agentRoutes.includes(` ${route.replace(/guests\/\w+\//, "guests/NAME/")}${end}`),
+  );
   return isKnown ? undefined : `the agent has no ${route}`;
 };
 
@@ -166,7 +168,14 @@ function hasField(schema: Schema | undefined, [name, ...rest]: readonly string[]
 /** The names of OpenTelemetry that the operator exports. */
 const OTLP_NAMES = read("src/operator/monitoring/otlp-names.ts").text.match(/(?<=")\w+(?:[.]\w+)+(?=")/g) ?? [];
 /** Fields of KubeVirt, which this repository does not know, and other names that look like fields. */
-const FOREIGN_FIELDS = ["memory.hugepages", ...OTLP_NAMES];
+const FOREIGN_FIELDS = [
+  "memory.hugepages",
+  "status.interfaces",
+  "cpu.max",
+  "cpu.cfs_quota_us",
+  "cpu.stat",
+  ...OTLP_NAMES,
+];
 
 /** Pieces such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a field of a custom resource, or a value of the chart. */
 function isUnknownField(piece: string): boolean {

@@ -5816,7 +5816,32 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: TWINRUN_PROBING
-              value: "{\"agentPort\":9443,\"image\":\"docker.io/twinrun/twinrun:0.1.0\",\"pullPolicy\":\"IfNotPresent\",\"pullSecrets\":[],\"resources\":{\"limits\":{\"cpu\":\"1\",\"memory\":\"256Mi\"},\"requests\":{\"cpu\":\"20m\",\"memory\":\"96Mi\"}},\"securityContext\":{\"fsGroup\":65532,\"runAsGroup\":65532,\"runAsNonRoot\":true,\"runAsUser\":65532,\"seccompProfile\":{\"type\":\"RuntimeDefault\"}}}"
+              value: >-
+                {
+                  "agentPort": 9443,
+                  "image": "docker.io/twinrun/twinrun:0.1.0",
+                  "pullPolicy": "IfNotPresent",
+                  "pullSecrets": [],
+                  "resources": {
+                    "limits": {
+                      "cpu": "1",
+                      "memory": "256Mi"
+                    },
+                    "requests": {
+                      "cpu": "20m",
+                      "memory": "96Mi"
+                    }
+                  },
+                  "securityContext": {
+                    "fsGroup": 65532,
+                    "runAsGroup": 65532,
+                    "runAsNonRoot": true,
+                    "runAsUser": 65532,
+                    "seccompProfile": {
+                      "type": "RuntimeDefault"
+                    }
+                  }
+                }
           ports:
             # It says only whether it is well.
             - { name: health, containerPort: 8081 }
@@ -6907,7 +6932,8 @@ spec:
       reason: Forbidden
     - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.1.0'
       message: >-
-        a prober has to run the image docker.io/twinrun/twinrun:0.1.0; if a webhook rewrites images, put what it makes into the chart's value image
+        a prober has to run the image docker.io/twinrun/twinrun:0.1.0;
+        if a webhook rewrites images, put what it makes into the chart's value image
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
@@ -6916,7 +6942,8 @@ spec:
         && !has(variables.container.livenessProbe) && !has(variables.container.readinessProbe)
         && !variables.container.?startupProbe.?exec.hasValue()
         && variables.container.?env.orValue([]).all(each, !each.name.matches('^(NODE_OPTIONS|NODE_PATH|PATH|LD_.*|OPENSSL_.*)$'))
-        && variables.container.?volumeMounts.orValue([]).all(each, each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
+        && variables.container.?volumeMounts.orValue([]).all(each,
+        each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
       message: a prober runs nothing but the prober; keep webhooks from adding to pods with app.kubernetes.io/component=prober
       reason: Forbidden
     - expression: >-

@@ -18,7 +18,7 @@ export type ProbedSide = {
   readonly claims: Readonly<Record<string, string>>;
 };
 
-export type GuestNetwork = {
+export type ProbedNetwork = {
   /** The name in the VirtualMachine. */
   readonly name: string;
   /** NAMESPACE/NAME of the NetworkAttachmentDefinition for probers; undefined on the pod network. */
@@ -36,7 +36,7 @@ export type ProbedGuest = {
   /** The nodes that are to have a prober for this guest. */
   readonly nodes: readonly string[];
   /** Undefined while the guest has no instance. */
-  readonly network: GuestNetwork | undefined;
+  readonly network: ProbedNetwork | undefined;
   readonly tolerations: readonly Json[];
   readonly primary: ProbedSide | undefined;
   readonly standby: ProbedSide | undefined;
@@ -122,7 +122,7 @@ function findNetwork({ spec }: ProbedVm, vmi: Vmi | undefined): Json | undefined
   return readObjects(vmi?.spec, "networks").find((each) => wanted === undefined || each["name"] === wanted);
 }
 
-function encodeNetwork({ metadata, spec }: ProbedVm, network: Json): GuestNetwork {
+function encodeNetwork({ metadata, spec }: ProbedVm, network: Json): ProbedNetwork {
   const given = spec.monitoring?.network?.attachment ?? readText(network, "multus", "networkName");
   const attachment = given === undefined || given.includes("/") ? given : `${metadata.namespace ?? ""}/${given}`;
   return { name: readText(network, "name") ?? "", attachment };

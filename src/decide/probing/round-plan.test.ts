@@ -3,7 +3,7 @@ import { buildShopNode, viewShop } from "../../../test/fixtures/probed-shop.ts";
 import { parseProbeOrder, parseProbeResults, SAMPLES_MAX } from "../../api/prober-protocol.ts";
 import { keepOrdered, sortDependenciesFirst } from "./guest-round.ts";
 import { type ProbedGuest } from "./probed-guest.ts";
-import { planRound, type ReadyProber } from "./round-plan.ts";
+import { planProbing, type ReadyProber } from "./round-plan.ts";
 import { findServiceAddress } from "./service-address.ts";
 
 const buildProber = (node: string, attachment: string | undefined): ReadyProber => ({
@@ -17,7 +17,13 @@ const buildProber = (node: string, attachment: string | undefined): ReadyProber 
 });
 
 const plan = (guests: readonly ProbedGuest[], probers: readonly ReadyProber[]) =>
-  planRound({ guests, probers, isSilent: () => false, findService: () => ({ trouble: "" }), findNode: buildShopNode });
+  planProbing({
+    guests,
+    probers,
+    isSilent: () => false,
+    findService: () => ({ trouble: "" }),
+    findNode: buildShopNode,
+  });
 
 test("a guest on the pod network is probed from that network, and its path leads to its node", () => {
   const probers = [

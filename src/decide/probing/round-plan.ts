@@ -21,7 +21,7 @@ export type NamespaceFacts = {
 export type Vantage =
   { readonly prober: ReadyProber; readonly path: string | undefined } | { readonly trouble: string };
 
-export type RoundPlan = {
+export type ProbingPlan = {
   /** Every ready prober has one: an empty order ends its earlier probes, and shows when a silent prober is back. */
   readonly orders: ReadonlyMap<ReadyProber, ProbeOrder>;
   readonly vantages: ReadonlyMap<ProbedGuest, Vantage>;
@@ -39,7 +39,7 @@ type Target = ProbeOrder["targets"][number];
 type Draft = { readonly targets: Map<string, Target>; readonly paths: Set<string> };
 
 /** Plans for one namespace, so no order holds anything of another. */
-export function planRound(facts: NamespaceFacts): RoundPlan {
+export function planProbing(facts: NamespaceFacts): ProbingPlan {
   const ready = facts.probers.filter((prober) => prober.tag === "ready");
   const drafts = new Map(
     ready.map((prober): [ReadyProber, Draft] => [prober, { targets: new Map(), paths: new Set() }]),

@@ -1,6 +1,6 @@
 /**
- * What fell silent together comes back one by one: nodes report at different moments, and boot for different times. Without these rules
- * the first one back would make each of the others an incident of its own.
+ * What fell silent together comes back one by one: nodes report at different moments, and boot for different times. Without these
+ * rules the first one back would make each of the others an incident of its own.
  */
 import { TELL_EVERY_MS } from "../../api/watchdog-news.ts";
 import { isHeard, type WatchSource } from "./watched-nodes.ts";

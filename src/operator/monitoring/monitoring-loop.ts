@@ -12,7 +12,7 @@ import { type PlannedEvent } from "../../decide/guest/plan-vocabulary.ts";
 import { ROUND_MS } from "../../decide/monitoring/monitoring-round.ts";
 import { listDependencies, type ProberAnswer, sortDependenciesFirst } from "../../decide/probing/guest-round.ts";
 import { type ProbedGuest, type ProbedVm, viewProbedGuest } from "../../decide/probing/probed-guest.ts";
-import { planRound, type Vantage } from "../../decide/probing/round-plan.ts";
+import { planProbing, type Vantage } from "../../decide/probing/round-plan.ts";
 import { type ServiceAddress } from "../../decide/probing/service-address.ts";
 import { keyOf } from "../../kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
@@ -135,7 +135,7 @@ export class MonitoringLoop {
 
   async #collectNamespace(namespace: string, guests: readonly ProbedGuest[], figures: Asked["figures"]): Promise<void> {
     const { caches, log } = this.#options;
-    const { orders, vantages } = planRound({
+    const { orders, vantages } = planProbing({
       guests,
       probers: this.#probers.listStates(namespace, guests),
       isSilent: this.#questions.isSilent,

@@ -109,7 +109,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             {{- with include "twinrun.probing" . }}
             - name: TWINRUN_PROBING
-              value: {{ quote . }}
+              value: >-
+                {{- fromJson . | toPrettyJson | nindent 16 }}
             {{- end }}
           ports:
             # It says only whether it is well.

@@ -40,7 +40,8 @@ spec:
       reason: Forbidden
     - expression: variables.isDeleted || variables.container.image == '{{ $image }}'
       message: >-
-        a prober has to run the image {{ $image }}; if a webhook rewrites images, put what it makes into the chart's value image
+        a prober has to run the image {{ $image }};
+        if a webhook rewrites images, put what it makes into the chart's value image
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
@@ -49,7 +50,8 @@ spec:
         && !has(variables.container.livenessProbe) && !has(variables.container.readinessProbe)
         && !variables.container.?startupProbe.?exec.hasValue()
         && variables.container.?env.orValue([]).all(each, !each.name.matches('^(NODE_OPTIONS|NODE_PATH|PATH|LD_.*|OPENSSL_.*)$'))
-        && variables.container.?volumeMounts.orValue([]).all(each, each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
+        && variables.container.?volumeMounts.orValue([]).all(each,
+        each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
       message: a prober runs nothing but the prober; keep webhooks from adding to pods with app.kubernetes.io/component=prober
       reason: Forbidden
     - expression: >-
