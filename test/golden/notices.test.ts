@@ -52,7 +52,7 @@ function buildSlowdown(): Slowdown {
     unexplainedMs: 42,
     remedy: {
       says: "A switchover moves orders to node-c, whose disk answers in 2 ms.",
-      command: "kubectl twinrun switchover orders -n shop",
+      command: "kubectl twinrun switchover orders --to node-c -n shop",
     },
   };
   return { ...finding, says: writeSlowdown("orders", finding, undefined) };
