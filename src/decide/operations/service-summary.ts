@@ -62,12 +62,19 @@ export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
   return describeService("Stale", `${then} See whether the operator runs: kubectl twinrun doctor.`);
 }
 
+/** A slowdown ends only when the probe has been quick for a while, and meanwhile its latency must not be called slower than usual. */
+function isBackToUsual({ status }: ShownVm, { probe, healthyMs = 0 }: Slowdown): boolean {
+  const { latencyMs = Infinity } = status?.monitoring?.probes.find(({ name }) => name === probe) ?? {};
+  return latencyMs <= healthyMs;
+}
+
 function describeFindings(vm: ShownVm): ServiceSummary {
   const { reason, message } = judgeObjective(vm.status?.monitoring);
   const lasting = findLastingSlowdown(vm);
   if (lasting !== undefined && (reason === "Met" || reason === "Slow")) {
     // The sentence begins with the name of the guest, which keeps its spelling.
-    return describeService(reason === "Met" ? "Slower" : "Slow", lasting.says);
+    const summary = describeService(reason === "Met" ? "Slower" : "Slow", lasting.says);
+    return reason === "Met" && isBackToUsual(vm, lasting) ? { ...summary, word: "Recovering" } : summary;
   }
   return describeService(reason === "NotMeasured" ? "Unknown" : reason, toSentence(message));
 }
