@@ -73,6 +73,24 @@ describe("the verdict", () => {
     expect(find({ ...both, latencyMs: 160 }).causes).toEqual([]);
   });
 
+  test("takes 70 percent for one layer while another is not measured", () => {
+    const findBlind = (latencyMs: number): Slowdown => find({ latencyMs, diskMs: 23 }, { alter: BLINDS.ClientLink });
+    expect(
+      [find({ latencyMs: 240, pathMs: 121 }), find({ latencyMs: 240, pathMs: 121 }, { alter: BLINDS.Disk })].map(
+        ({ causes }) => causes,
+      ),
+    ).toEqual([["ClientLink"], []]);
+    expect(findBlind(110).causes).toEqual(["Disk"]);
+  });
+
+  test("is unknown if a crowded node's waits have grown by no more than they vary", () => {
+    const crowded = { latencyMs: 200, vcpuWait: 0.4, mainLoopWait: 0.2 };
+    const { causes, says } = find({ latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 }, {}, crowded);
+    expect(causes).toEqual([]);
+    expect(says).toMatch(/no layer stands out enough[.] At most \d+ of the extra 100 ms are waits for the processors/);
+    expect(find({ latencyMs: 340, vcpuWait: 0.4, vcpuRun: 0.08 }, {}, crowded).causes).toEqual(["NodeProcessor"]);
+  });
+
   test("is unknown if no agent answers", () => {
     const alter: Alter = (round) => ({ ...round, primary: undefined, standby: undefined });
     expect(find(SLOW_DISK, { alter })).toMatchObject({ causes: [], unexplainedMs: 240 });
@@ -108,6 +126,31 @@ describe("a symptom is charged to its cause", () => {
   test("an engine that waits as the guest does is the node's", () => {
     const { shares } = find({ ...STARVED_QEMU, latencyMs: 170, engineWait: 0.16, acknowledgeMs: 23, holdMs: 37 });
     expect(shares.map(({ layer }) => layer)).toEqual(["NodeProcessor"]);
+  });
+
+  test.each<[Layer, Circumstances]>([
+    ["GuestLoad", {}],
+    ["GuestMemory", { pagesCount: 900, engineWait: 0.2, standbyEngineWait: 0.2, acknowledgeMs: 38, holdMs: 44 }],
+  ])(
+    "a guest that gets more processor time and waits more for it has lost none to the node, but to %s",
+    (layer, slow) => {
+      const { shares } = find({ latencyMs: 100, vcpuRun: 0.45, vcpuWait: 0.5, mainLoopWait: 0.3, ...slow });
+      expect(shares).toMatchObject([{ layer, ms: 60 }]);
+    },
+  );
+
+  test("a request has not waited for processors longer than they did", () => {
+    const { shares, causes } = find({ latencyMs: 900, vcpuRun: 0.002, vcpuWait: 0.1 });
+    expect([causes, shares[0]?.layer]).toEqual([[], "NodeProcessor"]);
+    expect(shares[0]?.ms).toBeCloseTo(100, 0);
+  });
+
+  test("the waits of QEMU's main thread are the node's", () => {
+    expect(find({ latencyMs: 100, mainLoopWait: 0.5 }).causes).toEqual(["NodeProcessor"]);
+  });
+
+  test("an answer may feel a hold that is clearly longer twice, and no more", () => {
+    expect(find({ ...LATE_WORD, latencyMs: 540 })).toMatchObject({ causes: ["ReplicationLink"], unexplainedMs: 100 });
   });
 
   test("checkpoints that have more pages only because they are rarer are the link's", () => {

@@ -5,11 +5,19 @@
  * several layers can cause is charged only if the figures that tell them apart are there.
  */
 import { type Layer, LAYERS } from "../../api/monitoring-status.ts";
-import { chargeCheckpoints, pagesFactorOf } from "./checkpoint-time.ts";
+import { chargeCheckpoints } from "./checkpoint-time.ts";
 import { chargeDisks, insideMsOf, usualDiskMsOf } from "./disk-time.ts";
 import { type LayerCosts } from "./layer-costs.ts";
-import { chargeEngineWait, chargeQemuWait, isBusyByItself, starvedMsOf, stretchOf } from "./processor-time.ts";
-import { type Claims, type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
+import { layerOfOwnWork, worksMore } from "./own-work.ts";
+import {
+  chargeEngineWait,
+  chargeQemuWait,
+  starvedMsOf,
+  stretchOf,
+  waitedMsOf,
+  waitsClearlyMore,
+} from "./processor-time.ts";
+import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 
 export type LayerShare = TimePart & { readonly layer: Layer };
 
@@ -37,7 +45,11 @@ function chargeComputing(comparison: Comparison): readonly TimePart[] {
   const perMs = usual === now ? usual.requestsPerMs : usual.probesPerMs;
   const leftMs = growthOf(insideMsOf(usual), usualDiskMsOf(usual));
   const runMs = Math.min(leftMs / stretchOf(usual.vcpus), usual.vcpus.run / perMs);
-  return chargeQemuWait(comparison, runMs * growthOf(stretchOf(now.vcpus), stretchOf(before.vcpus)));
+  const stretchedMs = runMs * growthOf(stretchOf(now.vcpus), stretchOf(before.vcpus));
+  // A request cannot have waited longer than the processors did between two probes. Without the disks' figures nobody knows how
+  // much of a request is computing, so it gets only its share of the waits among the requests of all clients.
+  const waitedPerMs = usual.primary.disks === undefined ? now.requestsPerMs : now.probesPerMs;
+  return chargeQemuWait(comparison, Math.min(stretchedMs, waitedMsOf(comparison, "vcpus", waitedPerMs)));
 }
 
 /** Time that is measured but may or may not lie on a request's way. It explains only what is left. */
@@ -47,18 +59,33 @@ function listPossible(comparison: Comparison): readonly TimePart[] {
   return [
     // However little a request computes, it waits for the next period if it finds the limit used up.
     { layer: "ProcessorLimit", ms: now.roundTripsCount * throttled * LIMIT_PERIOD_MS },
+    // Every packet passes QEMU's main thread, which may wait at the same time as the virtual processors or after them.
+    ...chargeQemuWait(comparison, waitedMsOf(comparison, "mainLoop", now.requestsPerMs)),
     // A starved engine notices an answer late, and with the shim of an earlier release the hold counts only from then on.
     chargeEngineWait(comparison, "primary", now.roundTripsCount * starvedMsOf(comparison, "primary")),
   ];
 }
 
-/** Nobody measures the queue inside a guest, but that its processors are never idle any more is measured. */
-function claimForGuest(comparison: Comparison, ms: number): readonly TimePart[] {
-  // A program that changes much memory keeps the processors busy too, and only the checkpoints tell the two apart.
-  if (!isBusyByItself(comparison) || (comparison.isHeld && comparison.now.checkpoint === undefined)) {
+/** `passed` is the time that every answer is seen to lose on its way. */
+function claimForDependency(
+  comparison: Comparison,
+  dependency: readonly TimePart[],
+  passed: readonly TimePart[],
+): readonly TimePart[] {
+  // A guest that waits for a dependency has less to do. One that has become busy slows its dependency, not the other way round.
+  if (worksMore(comparison) && layerOfOwnWork(comparison) !== undefined) {
     return [];
   }
-  return [{ layer: pagesFactorOf(comparison) > 1 ? "GuestMemory" : "GuestLoad", ms }];
+  const extraMs = growthOf(comparison.now.latencyMs, comparison.before.latencyMs);
+  const leftMs = growthOf(extraMs, totalMsOf(passed));
+  return dependency.flatMap((part) => {
+    if (part.layer !== "Dependency") {
+      // A dependency behind the guest's own link does not lose more to that link than the guest does.
+      return fitParts([part], totalMsOf(passed.filter(({ layer }) => layer === part.layer)));
+    }
+    // A request that asks a dependency feels all of its delay. Where that does not fit beside what is measured, it does not ask.
+    return 4 * totalMsOf(passed) >= extraMs && part.ms > 2 * leftMs ? [] : part;
+  });
 }
 
 function sumByLayer(parts: readonly TimePart[]): readonly LayerShare[] {
@@ -69,38 +96,49 @@ function sumByLayer(parts: readonly TimePart[]): readonly LayerShare[] {
   }).toSorted((one, other) => other.ms - one.ms);
 }
 
-function chooseCauses([first, second]: readonly LayerShare[], extraMs: number): readonly Layer[] {
-  if (first !== undefined && first.ms >= ONE_CAUSE_SHARE * extraMs) {
+/** `isComplete`: every layer is measured. Otherwise the others may have taken the time of the missing one, so it takes more. */
+function chooseCauses([first, second]: readonly LayerShare[], extraMs: number, isComplete: boolean): readonly Layer[] {
+  if (first !== undefined && first.ms >= (isComplete ? ONE_CAUSE_SHARE : TWO_CAUSES_SHARE) * extraMs) {
     return [first.layer];
   }
-  return first !== undefined && second !== undefined && first.ms + second.ms >= TWO_CAUSES_SHARE * extraMs
+  return isComplete && first !== undefined && second !== undefined && first.ms + second.ms >= TWO_CAUSES_SHARE * extraMs
     ? [first.layer, second.layer]
     : [];
 }
 
 /** `dependency` is the time that a dependency has lost, if one slowed first. */
-export function attributeSlowdown(comparison: Comparison, dependency: Claims): Attribution {
+export function attributeSlowdown(
+  comparison: Comparison,
+  dependency: readonly TimePart[],
+  unmeasured: readonly Layer[],
+): Attribution {
   const { now, before } = comparison;
   const extraMs = growthOf(now.latencyMs, before.latencyMs);
   const disks = chargeDisks(comparison);
+  const checkpoints = chargeCheckpoints(comparison);
+  const passed: readonly TimePart[] = [
+    { layer: "ClientLink", ms: now.roundTripsCount * growthOf(now.pathMs, before.pathMs) },
+    ...checkpoints.likely,
+  ];
   // What every answer has to pass comes first, then what is estimated, and each takes only what is left.
   const claims: readonly (readonly TimePart[])[] = [
-    [
-      { layer: "ClientLink", ms: now.roundTripsCount * growthOf(now.pathMs, before.pathMs) },
-      ...chargeCheckpoints(comparison),
-    ],
+    passed,
     [...disks.likely, ...chargeComputing(comparison)],
-    dependency.likely,
-    [...disks.further, ...dependency.further, ...listPossible(comparison)],
+    claimForDependency(comparison, dependency, passed),
+    [...checkpoints.further, ...disks.further, ...listPossible(comparison)],
+    // Nobody measures the queue inside a guest, but that its processors are never idle any more is measured.
+    [{ layer: layerOfOwnWork(comparison), ms: extraMs }],
   ];
   const parts = claims.reduce((taken, claim) => [...taken, ...fitParts(claim, extraMs - totalMsOf(taken))], []);
-  const named = parts.filter(({ layer }) => layer !== undefined);
-  const shares = sumByLayer([...named, ...claimForGuest(comparison, growthOf(extraMs, totalMsOf(parts)))]);
+  const shares = sumByLayer(parts);
   return {
     extraMs,
     shares,
     unexplainedMs: growthOf(extraMs, totalMsOf(shares)),
-    causes: chooseCauses(shares, extraMs),
+    causes:
+      shares[0]?.layer === "NodeProcessor" && !waitsClearlyMore(comparison)
+        ? []
+        : chooseCauses(shares, extraMs, unmeasured.length === 0),
   };
 }
 

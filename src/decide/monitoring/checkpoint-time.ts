@@ -1,23 +1,21 @@
 /** The time that a request loses to checkpoints: its answer is held longer, and the guest stands still for longer. */
 import { insideMsOf, splitDiskRequests } from "./disk-time.ts";
 import { type CheckpointCosts } from "./layer-costs.ts";
+import { pagesFactorOf } from "./own-work.ts";
 import { chargeEngineWait, chargeQemuWait, slowingOf, starvedMsOf } from "./processor-time.ts";
 import { chargeLink, claimBacklog, isRestTheLinks } from "./standby-time.ts";
-import { type Comparison, fitParts, growthOf, scaleParts, shareOut, type TimePart, totalMsOf } from "./time-parts.ts";
+import {
+  type Claims,
+  type Comparison,
+  fitParts,
+  growthOf,
+  scaleParts,
+  shareOut,
+  type TimePart,
+  totalMsOf,
+} from "./time-parts.ts";
 
 type Checkpoints = { readonly now: CheckpointCosts; readonly before: CheckpointCosts };
-
-/**
- * How many times more pages a checkpoint has because the guest changes more. Checkpoints that are merely rarer have more pages
- * too, so the pages of a second must have grown as well. Less than twice as many is the ordinary scatter of a guest's work.
- */
-export function pagesFactorOf({ now: { checkpoint: now }, before: { checkpoint: before } }: Comparison): number {
-  if (now === undefined || before === undefined || before.pagesCount === 0) {
-    return 1;
-  }
-  const factor = now.pagesCount / before.pagesCount;
-  return factor >= 2 && factor * now.perMs >= 2 * before.perMs ? factor : 1;
-}
 
 /** A pause waits for the virtual processors to stop and for the disk requests under way; then the engine copies the pages. */
 function splitPause(comparison: Comparison, { now, before }: Checkpoints): readonly TimePart[] {
@@ -68,10 +66,17 @@ function chargeBrake(
 /** An answer may have to wait for the checkpoint before its own, so it feels a longer checkpoint up to twice. */
 const CHECKPOINTS_WAITED_MAX = 2;
 
-export function chargeCheckpoints(comparison: Comparison): readonly TimePart[] {
+/** A hold that is less than so many times its usual length is within the scatter of a busy node. */
+const CLEARLY_LONGER = 3;
+
+/**
+ * The hold is a mean over checkpoints, but an answer is more likely to meet a long one than a short one. `further` is what a hold
+ * that is clearly longer may cost for that reason: as much again.
+ */
+export function chargeCheckpoints(comparison: Comparison): Claims {
   const { now, before, usual, isHeld } = comparison;
   if (!isHeld || now.checkpoint === undefined || before.checkpoint === undefined) {
-    return [];
+    return { likely: [], further: [] };
   }
   const checkpoints = { now: now.checkpoint, before: before.checkpoint };
   const pause = splitPause(comparison, checkpoints);
@@ -82,9 +87,11 @@ export function chargeCheckpoints(comparison: Comparison): readonly TimePart[] {
   );
   const insideMs = insideMsOf(usual);
   const stoodMs = growthOf(stoodMsOf(now.checkpoint, insideMs), stoodMsOf(before.checkpoint, insideMs));
-  return [
+  const likely = [
     ...scaleParts(held, now.roundTripsCount),
     ...scaleParts(pause, stoodMs / Math.max(1e-9, totalMsOf(pause))),
     ...chargeBrake(comparison, checkpoints, acknowledgement),
   ];
+  const isClearlyLonger = totalMsOf(held) >= (CLEARLY_LONGER - 1) * (before.holdMs ?? 0);
+  return { likely, further: isClearlyLonger ? scaleParts(held, now.roundTripsCount) : [] };
 }

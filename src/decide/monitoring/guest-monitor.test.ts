@@ -44,6 +44,30 @@ describe("detection", () => {
     expect(healthyGuest().live(30, some).tags).toEqual(["slowdownBegan"]);
   });
 
+  test("the onset is the request at which the times changed, not a round that was slower by chance", () => {
+    const guest = healthyGuest()
+      .live(5, { latencyMs: 57 })
+      .live(5, { latencyMs: [40, 40, 280, 280, 280] });
+    expect(guest.tags).toEqual([]);
+    expect(guest.live(10, SLOW_DISK).slowdown).toMatchObject({ since: "2026-03-02T10:42:07Z", latencyMs: 280 });
+  });
+
+  test("a burst of six seconds is no slowdown, though it makes two rounds slow", () => {
+    const guest = healthyGuest().live(5, { latencyMs: [40, 200, 200, 200, 200] });
+    expect(guest.live(5, { latencyMs: [200, 200, 40, 40, 40] }).live(30).tags).toEqual([]);
+  });
+
+  test("a mild slowdown is told after 15 s, though not each of its rounds is over the line", () => {
+    const guest = healthyGuest().live(5, { latencyMs: 54 }).live(5, { latencyMs: 62 });
+    expect(guest.tags).toEqual([]);
+    expect(guest.live(5, { latencyMs: 55 }).tags).toEqual(["slowdownBegan"]);
+  });
+
+  test("the usual rounds before a slowdown do not end it", () => {
+    const guest = healthyGuest().live(10, { latencyMs: 54 }).live(5, { latencyMs: 66 });
+    expect(guest.live(5, { latencyMs: 50 }).tags).toEqual(["slowdownBegan"]);
+  });
+
   test("a service that hovers at the line has one slowdown", () => {
     const guest = healthyGuest();
     for (let turn = 0; turn < 20; turn += 1) {
@@ -139,7 +163,7 @@ describe("the objective", () => {
     const guest = new MadeUpGuest({ objective }).live(600, SLOW_DISK);
     expect([guest.tags, guest.state, guest.slowdown.healthyMs]).toEqual([["slowdownBegan"], "Slow", undefined]);
     expect(guest.slowdown.says).toBe(
-      "orders is slow since 10:40 UTC: 280 ms, and its objective is 100. 257 of the 280 ms are disk requests of volume orders-data on node-a.",
+      "orders is slow since 10:40 UTC: 280 ms, and its objective is 100. 258 of the 280 ms are disk requests of volume orders-data on node-a.",
     );
     expect(guest.live(30).tags).toEqual(["slowdownBegan", "slowdownEnded"]);
   });
@@ -187,6 +211,26 @@ describe("a probe that fails", () => {
   test("may hang; one that takes seconds is only slow", () => {
     expect(healthyGuest().live(15, {}, answering([hanging])).state).toBe("Failing");
     expect(healthyGuest().live(300, {}, answering([sample, hanging])).tags).toEqual(["slowdownBegan"]);
+  });
+
+  test("by hanging a second time is a slowdown, whose cause is in the figures from before the layers fell silent", () => {
+    const backlog = { requestsPerSecond: 0.4, holdMs: 5_000, acknowledgeMs: 4_000, standbyDiskMs: 600 };
+    const guest = healthyGuest().live(5, backlog, answering([{ ...sample, ms: 5_200 }]));
+    expect(guest.tags).toEqual([]);
+    guest.live(5, { requestsPerSecond: 0 }, answering([{ ...hanging, ms: 4_800 }]));
+    expect(guest.slowdown).toMatchObject({ latencyMs: 5_000, causes: ["StandbyDisk"] });
+  });
+
+  test("once for ten seconds is a hiccup; time-outs that go on are a slowdown too", () => {
+    const timedOut = answering([{ ...hanging, ms: 10_000, isPending: false }]);
+    const stall = (guest: MadeUpGuest): MadeUpGuest => guest.live(5, {}, answering([hanging])).live(5, {}, timedOut);
+    expect(stall(healthyGuest()).live(60).tags).toEqual([]);
+    expect(stall(stall(healthyGuest())).tags).toEqual(["probeFailed", "slowdownBegan"]);
+  });
+
+  test("by hanging for ever has one slowdown, which is closed", () => {
+    const guest = healthyGuest().live(1_800, {}, answering([{ ...hanging, ms: 10_000, isPending: false }]));
+    expect(guest.tags).toEqual(["probeFailed", "slowdownBegan", "slowdownEnded"]);
   });
 
   test("from its first request on is never said to be in time", () => {

@@ -6,10 +6,10 @@ import { type LayerRates } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { emptyTally, type RequestTally, tallyRound } from "./request-tally.ts";
 import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
-import { hasSlowedDown, hasSpedUp, listSuspects } from "./slowness.ts";
+import { findOnset, hasSpedUp, isRaised, listSuspects } from "./slowness.ts";
 
 export type ProbeTrack = {
-  /** The rounds of the last minute in which a request was answered, oldest first. */
+  /** The rounds of the last minute in which a request was answered or waited for, oldest first. */
   readonly recent: readonly ProbeRound[];
   readonly healthy: HealthyWindow | undefined;
   /** Rounds that began until then are in the healthy window, or are never to be. */
@@ -55,6 +55,12 @@ const ANSWERED_PERCENT = 90;
 /** What has lasted through every hour of a day is how the service is now, unless its objective says otherwise. */
 export const USUAL_AFTER_MS = 86_400_000;
 
+/** A slowdown of which nothing was answered for so long is not known to last. */
+export const FORGOTTEN_MS = 600_000;
+
+export const isUnansweredForLong = (track: ProbeTrack, atMs: number): boolean =>
+  atMs - (track.unansweredSinceMs ?? atMs) > FORGOTTEN_MS;
+
 export const isTrackSlow = (track: ProbeTrack): boolean => track.slowSinceMs !== undefined || track.late.isBroken;
 
 /** Forgets the requests, and keeps the verdicts until new requests have overturned them. */
@@ -85,23 +91,51 @@ function noteFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInpu
   };
 }
 
-function makeRound(answered: readonly ProbeSample[], input: TrackInput): ProbeRound {
-  const requestsMs = answered.map(({ ms }) => ms);
+const isAnswered = ({ failure, isPending }: ProbeSample): boolean => failure === undefined && isPending !== true;
+
+/** `waited` are oldest first, and at least one. */
+function makeRound({ recent }: ProbeTrack, waited: readonly ProbeSample[], input: TrackInput): ProbeRound {
+  const answered = waited.filter(isAnswered);
+  const ended = waited.filter(({ isPending }) => isPending !== true);
+  const hanging = waited.findLast(({ isPending }) => isPending === true);
+  const all = hanging === undefined ? ended : [...ended, hanging];
+  const startsMs = all.map(({ ageMs, ms }) => input.atMs - ageMs - ms);
   return {
-    fromMs: input.atMs - Math.max(...answered.map(({ ageMs, ms }) => ageMs + ms)),
-    requestsMs,
-    latencyMs: trimmedMeanOf(requestsMs),
-    roundTripsCount: medianOf(answered.map(({ roundTripsCount }) => roundTripsCount)) ?? 1,
+    fromMs: Math.min(...startsMs),
+    requestsMs: ended.map(({ ms }) => ms),
+    hangingMs: hanging?.ms,
+    startsMs,
+    latencyMs: trimmedMeanOf(all.map(({ ms }) => ms)),
+    roundTripsCount:
+      medianOf(answered.map(({ roundTripsCount }) => roundTripsCount)) ?? recent.at(-1)?.roundTripsCount ?? 1,
     probesPerMs: answered.length / input.spanMs,
     rates: input.rates,
     isProtected: input.isProtected,
   };
 }
 
+/** A request that hangs or timed out took at least that long. That says something only of a service that is known to answer. */
+function listWaited(track: ProbeTrack, samples: readonly ProbeSample[], atMs: number): readonly ProbeSample[] {
+  const isKnown = (track.healthy?.roundsCount ?? 0) >= HEALTHY_ROUNDS_MIN && !isUnansweredForLong(track, atMs);
+  // A hanging request may yet turn out to be a usual one of a service that always takes seconds.
+  const isOverdue = ({ failure, isPending, ms }: ProbeSample): boolean =>
+    (failure === undefined ? isPending === true : failure.code === "TimedOut") &&
+    gradeSlowness(ms, track.healthy?.latencyMs ?? 0) >= 1;
+  return samples.filter((sample) => isAnswered(sample) || (isKnown && isOverdue(sample)));
+}
+
+/** A request that still hangs is counted when it ends. Only a round in which nothing else ended counts its overdue one as failed. */
+function listCounted(samples: readonly ProbeSample[]): readonly ProbeSample[] {
+  const ended = samples.filter(({ isPending }) => isPending !== true);
+  return ended.length > 0 ? ended : samples.filter(({ failure }) => failure !== undefined);
+}
+
 /** Takes the rounds that began before `beforeMs` into the healthy window, but none that missed the objective on average. */
 function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackInput): ProbeTrack {
   const due = track.recent.filter(({ fromMs }) => fromMs > track.learntUntilMs && fromMs < beforeMs);
-  const good = due.filter(({ latencyMs }) => latencyMs <= (objective?.latencyMs ?? Infinity));
+  const good = due.filter(
+    ({ latencyMs, probesPerMs }) => probesPerMs > 0 && latencyMs <= (objective?.latencyMs ?? Infinity),
+  );
   return {
     ...track,
     healthy: good.reduce(learnRound, track.healthy),
@@ -109,19 +143,27 @@ function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackIn
   };
 }
 
+/** From when on rounds may hold the beginning of a slowdown, and so are not learnt until the next rounds have told. */
+function findDoubtfulMs(recent: readonly ProbeRound[], newest: ProbeRound, healthy: HealthyWindow): number {
+  if (isRaised(newest.latencyMs, healthy)) {
+    return (recent.length === RECENT_ROUNDS ? recent[1]?.fromMs : undefined) ?? -Infinity;
+  }
+  // A slowdown that began within a usual round has reached its last request.
+  return isRaised(newest.requestsMs.at(-1) ?? 0, healthy) ? newest.fromMs : Infinity;
+}
+
 function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
   const { healthy, recent } = track;
   if (healthy === undefined || healthy.roundsCount < HEALTHY_ROUNDS_MIN) {
     return learnBefore(track, Infinity, input);
   }
-  const suspects = listSuspects(recent, healthy);
-  if (hasSlowedDown(suspects, healthy)) {
-    return { ...track, slowSinceMs: suspects[0]?.fromMs };
+  const suspects = listSuspects(recent, healthy).filter(({ fromMs }) => fromMs > track.learntUntilMs);
+  const slowSinceMs = suspects.length === 0 ? undefined : findOnset(suspects, healthy, input.atMs);
+  if (slowSinceMs !== undefined) {
+    // The usual rounds from before the onset must not count towards its end.
+    return { ...track, slowSinceMs, recent: suspects };
   }
-  // A round that is a little slower may hold the beginning of a slowdown: the next rounds tell.
-  const isUsual = gradeSlowness(newest.latencyMs, healthy.latencyMs) < 0.5;
-  const oldest = recent.length === RECENT_ROUNDS ? recent[1] : undefined;
-  return learnBefore(track, isUsual ? newest.fromMs : (oldest?.fromMs ?? -Infinity), input);
+  return learnBefore(track, findDoubtfulMs(recent, newest, healthy), input);
 }
 
 function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
@@ -143,13 +185,15 @@ function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): 
 /** Takes in the requests of a round, of which there is at least one. */
 export function stepTrack(before: ProbeTrack, input: TrackInput): ProbeTrack {
   const samples = input.samples.toSorted((one, other) => other.ageMs - one.ageMs);
-  const counted = noteFailures(before, { ...input, samples });
-  const answered = samples.filter(({ failure }) => failure === undefined);
-  if (answered.length === 0) {
+  const ended = listCounted(samples);
+  const counted = ended.length === 0 ? before : noteFailures(before, { ...input, samples: ended });
+  const waited = listWaited(counted, samples, input.atMs);
+  if (waited.length === 0) {
     return counted;
   }
   const { objective } = input;
-  const round = makeRound(answered, input);
+  const round = makeRound(counted, waited, input);
+  const answered = waited.filter(isAnswered);
   const lateCount = answered.filter(({ ms }) => ms > (objective?.latencyMs ?? Infinity)).length;
   const lateness = { atMs: round.fromMs, count: answered.length, badCount: lateCount };
   const track = {

@@ -2,7 +2,15 @@
 import { type ProbeSpec } from "../../api/monitoring.ts";
 import { type ProbeStatus } from "../../api/monitoring-status.ts";
 import { type ProbeSample } from "../../api/prober-protocol.ts";
-import { freshTrack, isTrackSlow, type ProbeTrack, restartTrack, stepTrack } from "./probe-track.ts";
+import {
+  FORGOTTEN_MS,
+  freshTrack,
+  isTrackSlow,
+  isUnansweredForLong,
+  type ProbeTrack,
+  restartTrack,
+  stepTrack,
+} from "./probe-track.ts";
 import { emptyTally } from "./request-tally.ts";
 import { type RoundReading } from "./round-reading.ts";
 import { listSuspects } from "./slowness.ts";
@@ -10,13 +18,9 @@ import { describeTrack } from "./track-status.ts";
 
 /** A request is given up after ten seconds, so a probe that runs has a sample in this time. */
 const SILENT_MS = 20_000;
-/** A slowdown of which nothing was answered for so long is not known to last. */
-const FORGOTTEN_MS = 600_000;
 
 function forgetUnanswered(track: ProbeTrack, atMs: number): ProbeTrack {
-  return atMs - (track.unansweredSinceMs ?? atMs) > FORGOTTEN_MS
-    ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally }
-    : track;
+  return isUnansweredForLong(track, atMs) ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally } : track;
 }
 
 /** A move begins the healthy window anew, unless the probe was slow: a remedy that did not help is not the new normal. */
@@ -38,12 +42,6 @@ function findSilence({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): st
     : undefined;
 }
 
-/** A request that still hangs is counted when it ends. Only a round in which nothing else ended counts its overdue one as failed. */
-function listCounted(samples: readonly ProbeSample[]): readonly ProbeSample[] {
-  const ended = samples.filter(({ isPending }) => isPending !== true);
-  return ended.length > 0 ? ended : samples.filter(({ failure }) => failure !== undefined);
-}
-
 /** `trouble` says why this one is not probed. */
 export function watchProbe(
   probe: Pick<ProbeSpec, "name" | "objective">,
@@ -59,15 +57,14 @@ export function watchProbe(
   // A probe that lacks its password has asked the guest nothing.
   const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
   const hindrance = trouble ?? reading.trouble ?? unasked;
-  const ended = listCounted(samples);
   const input = {
     atMs: round.atMs,
     spanMs,
-    samples: ended,
+    samples,
     rates,
     isProtected: round.isInSync,
     objective: probe.objective,
   };
-  const track = hindrance === undefined && ended.length > 0 ? stepTrack(prepared, input) : prepared;
+  const track = hindrance === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
   return { track, status: describeTrack(probe, track, hindrance ?? findSilence(track, round.atMs)) };
 }

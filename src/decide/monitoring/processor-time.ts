@@ -2,6 +2,8 @@
 import { type Layer } from "../../api/monitoring-status.ts";
 import { type ThreadLoad } from "./layer-costs.ts";
 import { type SideRole } from "./layer-rates.ts";
+import { ROUND_MS } from "./monitoring-round.ts";
+import { layerOfOwnWork, pagesFactorOf, worksMore } from "./own-work.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
 
 /** A thread that runs less than this part of the time has too few turns for its waits to mean anything. */
@@ -14,6 +16,15 @@ export const stretchOf = (thread: ThreadLoad | undefined): number =>
 /** How many times longer the same work takes than before; at least 1. */
 export const slowingOf = (now: ThreadLoad | undefined, before: ThreadLoad | undefined): number =>
   now === undefined || before === undefined ? 1 : Math.max(1, stretchOf(now) / stretchOf(before));
+
+/** The work of neighbours comes and goes, so on a crowded node the waits for the same work vary by up to this factor. */
+const WAITS_SCATTER = 2;
+
+/** Whether one of QEMU's threads waits longer for the same work than the node's ups and downs explain. */
+export const waitsClearlyMore = ({ now, before }: Comparison): boolean =>
+  (["vcpus", "mainLoop"] as const).some(
+    (thread) => stretchOf(now[thread]) - 1 > WAITS_SCATTER * (stretchOf(before[thread]) - 1),
+  );
 
 /** The part of the time that a thread waits more than before. More work brings more waiting, which is the work's and not counted. */
 function excessWaitOf(now: ThreadLoad | undefined, before: ThreadLoad | undefined): number {
@@ -30,6 +41,10 @@ function limitedPartOf({ now, before }: Comparison): number {
 const isQemuMeasured = ({ now, before }: Comparison): boolean =>
   [now, before].every(({ vcpus, throttled }) => vcpus !== undefined && throttled !== undefined);
 
+/** The scheduler prefers a thread that mostly sleeps. A guest that works more loses that, and crowds out its own other threads. */
+const layerOfCrowding = (comparison: Comparison): Layer | undefined =>
+  worksMore(comparison) ? layerOfOwnWork(comparison) : "NodeProcessor";
+
 /** Divides time that QEMU's threads have waited between the guest's own limit and the other work of the node. */
 export function chargeQemuWait(comparison: Comparison, ms: number): readonly TimePart[] {
   if (!isQemuMeasured(comparison)) {
@@ -38,7 +53,7 @@ export function chargeQemuWait(comparison: Comparison, ms: number): readonly Tim
   const limited = limitedPartOf(comparison);
   return [
     { layer: "ProcessorLimit", ms: ms * limited },
-    { layer: "NodeProcessor", ms: ms * (1 - limited) },
+    { layer: layerOfCrowding(comparison), ms: ms * (1 - limited) },
   ];
 }
 
@@ -49,33 +64,23 @@ function layerOfEngineWait(comparison: Comparison): Layer | undefined {
     return undefined;
   }
   const byNode = 1 + (slowingOf(now.vcpus, before.vcpus) - 1) * (1 - limitedPartOf(comparison));
-  return byNode ** 2 >= slowingOf(now.primary.engine, before.primary.engine) ? "NodeProcessor" : "Engine";
+  return byNode ** 2 >= slowingOf(now.primary.engine, before.primary.engine) ? layerOfCrowding(comparison) : "Engine";
 }
 
-export const chargeEngineWait = (comparison: Comparison, role: SideRole, ms: number): TimePart => ({
-  layer: role === "primary" ? layerOfEngineWait(comparison) : "Engine",
-  role,
-  ms,
-});
+export function chargeEngineWait(comparison: Comparison, role: SideRole, ms: number): TimePart {
+  // An engine that has several times the pages to copy competes with the guest that changes them.
+  if (worksMore(comparison) && pagesFactorOf(comparison) > 1) {
+    return { layer: "GuestMemory", ms };
+  }
+  return { layer: role === "primary" ? layerOfEngineWait(comparison) : "Engine", role, ms };
+}
+
+/** How much longer than before one of QEMU's threads waits for each of `perMs` requests. A request that hangs counts as one. */
+export const waitedMsOf = ({ now, before }: Comparison, thread: "vcpus" | "mainLoop", perMs: number): number =>
+  excessWaitOf(now[thread], before[thread]) / Math.max(perMs, 1 / Math.max(ROUND_MS, now.latencyMs));
 
 /** How much longer than before an engine waits for a processor in one checkpoint. */
 export function starvedMsOf({ now, before }: Comparison, role: SideRole): number {
   const perMs = now.checkpoint?.perMs ?? 0;
   return perMs === 0 ? 0 : excessWaitOf(now[role].engine, before[role].engine) / perMs;
-}
-
-/** From here on requests queue inside the guest. */
-const BUSY = 0.8;
-const MORE_WORK = 1.5;
-
-/** Whether the guest's processors are hardly ever idle, and that because they do more work, not because they get less time. */
-export function isBusyByItself({ now, before, usual }: Comparison): boolean {
-  if (now.vcpus === undefined || before.vcpus === undefined) {
-    return false;
-  }
-  // A virtual processor cannot be wanted during a pause, nor while it needs QEMU's main thread and that thread waits.
-  const stood =
-    (now.checkpoint === undefined ? 0 : now.checkpoint.pauseMs * now.checkpoint.perMs) + (now.mainLoop?.wait ?? 0);
-  const wanted = (now.vcpus.run + now.vcpus.wait) / now.vcpusCount;
-  return wanted > BUSY * (1 - Math.min(0.5, stood)) && (usual === now || now.vcpus.run > MORE_WORK * before.vcpus.run);
 }

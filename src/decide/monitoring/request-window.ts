@@ -1,4 +1,4 @@
-/** The answered requests of one probe over one or more rounds, with what the layers below the guest did meanwhile. */
+/** The requests of one probe over one or more rounds, with what the layers below the guest did meanwhile. */
 import { averageRates, type LayerRates } from "./layer-rates.ts";
 
 export type RequestWindow = {
@@ -12,7 +12,12 @@ export type RequestWindow = {
 export type ProbeRound = RequestWindow & {
   /** When the first request of the round began. */
   readonly fromMs: number;
+  /** The requests that were answered or timed out, oldest first. */
   readonly requestsMs: readonly number[];
+  /** For how long a request that has not ended has been waited for. */
+  readonly hangingMs: number | undefined;
+  /** When each of these began, the hanging one last. */
+  readonly startsMs: readonly number[];
   /** Whether the guest had a standby, and so paid for its protection. */
   readonly isProtected: boolean;
 };
@@ -38,14 +43,18 @@ export function trimmedMeanOf(values: readonly number[]): number {
 export const medianOf = (values: readonly number[]): number | undefined =>
   values.toSorted((one, other) => one - other)[Math.floor((values.length - 1) / 2)];
 
+/** A request that hung in an earlier round is counted by the round in which it ended. */
 export const poolRequests = (rounds: readonly ProbeRound[]): readonly number[] =>
-  ([] as number[]).concat(...rounds.map(({ requestsMs }) => requestsMs));
+  ([] as number[]).concat(...rounds.map(({ requestsMs }) => requestsMs), rounds.at(-1)?.hangingMs ?? []);
 
 export function joinRounds(rounds: readonly ProbeRound[]): RequestWindow {
+  // Layers count work when it ends, so a layer that is stuck looks idle in the rounds since the last answer.
+  const answeredAt = rounds.findLastIndex(({ probesPerMs }) => probesPerMs > 0);
+  const counted = answeredAt < 0 ? rounds : rounds.slice(0, answeredAt + 1);
   return {
     latencyMs: trimmedMeanOf(poolRequests(rounds)),
     roundTripsCount: meanOf(rounds.map(({ roundTripsCount }) => roundTripsCount)),
-    probesPerMs: meanOf(rounds.map(({ probesPerMs }) => probesPerMs)),
-    rates: averageRates(rounds.map(({ rates }) => rates)),
+    probesPerMs: meanOf(counted.map(({ probesPerMs }) => probesPerMs)),
+    rates: averageRates(counted.map(({ rates }) => rates)),
   };
 }

@@ -49,10 +49,39 @@ test("a dependency that slowed later, or much less, is not the cause", () => {
   expect([later, less].map(({ guest }) => guest("orders").slowdown.causes)).toEqual([[], []]);
 });
 
-test("a dependency that has clearly slowed may be felt twice", () => {
+test("a dependency is not blamed for more than it slowed", () => {
   const { guest, live } = connect({ orders: "ledger", ledger: undefined });
   live(60, { orders: { latencyMs: 640 }, ledger: SLOW_DISK });
-  expect(guest("orders").slowdown).toMatchObject({ causes: ["Dependency"], unexplainedMs: 120 });
+  expect(guest("orders").slowdown).toMatchObject({ causes: [], unexplainedMs: 360 });
+});
+
+test("a dependency that is fast again is not blamed, though its slowdown has not ended yet", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(30, { ledger: SLOW_DISK });
+  live(20, { orders: WAITING });
+  expect([guest("ledger").slowdown.until, guest("orders").slowdown.shares]).toEqual([undefined, []]);
+});
+
+test("a dependency's hiccup is not blamed for a guest that has slowed by a larger factor", () => {
+  const ledger = new MadeUpGuest({ name: "ledger" }).live(120, { latencyMs: 200 }).live(5, { latencyMs: 500 });
+  const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }] }).live(120);
+  orders.live(10, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
+  expect(orders.slowdown.causes).toEqual([]);
+});
+
+test.each<[string, Circumstances, Circumstances, string]>([
+  ["is busy by itself", { latencyMs: 200, vcpuRun: 0.9 }, WAITING, "GuestLoad"],
+  ["has lost far less, and much of that on its line", { latencyMs: 140, pathMs: 61 }, SLOW_DISK, "ClientLink"],
+])("a slow dependency has no share of a guest that %s", (_, orders, ledger, layer) => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders, ledger });
+  expect(guest("orders").slowdown.shares).toMatchObject([{ layer }]);
+});
+
+test("what a dependency loses to the same node is not charged to a guest that does not wait for processors", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: { latencyMs: 120 }, ledger: { latencyMs: 100, vcpuWait: 0.8, mainLoopWait: 0.16 } });
+  expect([guest("ledger").slowdown.causes, guest("orders").slowdown.shares]).toEqual([["NodeProcessor"], []]);
 });
 
 test("a dependency that has always missed its objective has not slowed", () => {

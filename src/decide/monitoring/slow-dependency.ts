@@ -7,6 +7,7 @@ import {
 } from "../../api/monitoring-status.ts";
 import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
 import { type ProbeTrack } from "./probe-track.ts";
+import { gradeSlowness } from "./request-window.ts";
 import { isSlower, latestMsOf } from "./track-status.ts";
 
 export type SlowDependency = {
@@ -17,8 +18,10 @@ export type SlowDependency = {
   readonly cause: string | undefined;
   /** The layer of the dependency's own finding; undefined if it has none. */
   readonly layer?: Layer | undefined;
-  /** Whether it takes at least twice as long, for a known cause. */
-  readonly isClear?: boolean;
+  /** How many times longer it takes, while that is not yet declared a slowdown. */
+  readonly undeclaredFactor?: number;
+  /** The shares of that finding. */
+  readonly shares?: Slowdown["shares"];
   readonly remedy: Slowdown["remedy"];
 };
 
@@ -41,7 +44,8 @@ function findingsOf(round: MonitoringRound, name: string): MonitoringStatus | un
   return status !== undefined && round.atMs - Date.parse(status.at) <= STALE_MS ? status : undefined;
 }
 
-function followSlowdown(name: string, slowdown: Slowdown, own: string): SlowDependency | undefined {
+/** `nowMs` is the latency of the last seconds. A slowdown that fades keeps its finding, but delays nobody any more. */
+function followSlowdown(name: string, slowdown: Slowdown, own: string, nowMs: number): SlowDependency | undefined {
   // A dependency without a healthy window was always as slow.
   const { causes, shares, latencyMs, healthyMs = latencyMs, remedy } = slowdown;
   const subject = shares.find(({ layer }) => layer === causes[0])?.subject;
@@ -49,10 +53,10 @@ function followSlowdown(name: string, slowdown: Slowdown, own: string): SlowDepe
   const clientsMs = shares.find(({ layer }) => layer === "ClientLink")?.ms ?? 0;
   const found = {
     chain: [name],
-    extraMs: latencyMs - healthyMs - clientsMs,
+    extraMs: (gradeSlowness(nowMs, healthyMs) >= 1 ? latencyMs : Math.min(latencyMs, nowMs)) - healthyMs - clientsMs,
     cause: subject,
     layer: causes[0],
-    isClear: causes.length > 0 && latencyMs - clientsMs >= 2 * healthyMs,
+    shares,
     remedy,
   };
   return causes[0] === "Dependency" && subject !== undefined ? followChain(found, subject, own) : found;
@@ -75,15 +79,22 @@ function followChain(found: SlowDependency, subject: string, own: string): SlowD
 function askProtectedVm(round: MonitoringRound, name: string, sinceMs: number): SlowDependency | undefined {
   const { slowdown, probes = [] } = findingsOf(round, name) ?? {};
   if (slowdown !== undefined && slowdown.until === undefined) {
+    const nowMs = probes.find((probe) => probe.name === slowdown.probe)?.latencyMs ?? Infinity;
     return Date.parse(slowdown.since) <= sinceMs + SAME_TIME_MS
-      ? followSlowdown(name, slowdown, round.name)
+      ? followSlowdown(name, slowdown, round.name, nowMs)
       : undefined;
   }
   // The findings of a dependency are a round older than the guest's own, so its slowdown may not be declared yet.
-  const extrasMs = probes.filter(isSlower).map(({ latencyMs = 0, healthyMs = 0 }) => latencyMs - healthyMs);
-  return extrasMs.length === 0 || round.atMs - sinceMs > 2 * SAME_TIME_MS
+  const [worst] = probes
+    .filter(isSlower)
+    .map(({ latencyMs = 0, healthyMs = 0 }) => ({
+      extraMs: latencyMs - healthyMs,
+      undeclaredFactor: latencyMs / healthyMs,
+    }))
+    .toSorted((one, other) => other.extraMs - one.extraMs);
+  return worst === undefined || round.atMs - sinceMs > 2 * SAME_TIME_MS
     ? undefined
-    : { chain: [name], extraMs: Math.max(...extrasMs), cause: undefined, remedy: undefined };
+    : { ...worst, chain: [name], cause: undefined, remedy: undefined };
 }
 
 function askService(name: string, track: ProbeTrack | undefined, sinceMs: number): SlowDependency | undefined {
@@ -98,11 +109,15 @@ function askService(name: string, track: ProbeTrack | undefined, sinceMs: number
 const mayBeSibling = ({ layer }: SlowDependency, unmeasured: readonly Layer[]): boolean =>
   layer === undefined ? unmeasured.length > 0 : unmeasured.includes(layer);
 
-/** Of the dependencies that slowed no later than `sinceMs`, the one that slowed most. `unmeasured` are layers of the guest. */
+/** A dependency's time is a part of the guest's, so as the cause it has grown by the larger factor. Less may be a hiccup. */
+const mayBeHiccup = ({ undeclaredFactor = Infinity }: SlowDependency, factor: number): boolean =>
+  undeclaredFactor < Math.min(2, factor);
+
+/** Of the dependencies that slowed no later than the guest, the one that slowed most. The guest takes `factor` times as long. */
 export function findSlowDependency(
   round: MonitoringRound,
   services: ReadonlyMap<string, ProbeTrack>,
-  sinceMs: number,
+  { sinceMs, factor }: { readonly sinceMs: number; readonly factor: number },
   unmeasured: readonly Layer[],
 ): SlowDependency | undefined {
   return (round.spec.dependsOn ?? [])
@@ -113,6 +128,7 @@ export function findSlowDependency(
     )
     .filter((found) => found !== undefined)
     .filter((found) => found.extraMs > 0 && found.chain[0] !== round.name && !mayBeSibling(found, unmeasured))
+    .filter((found) => !mayBeHiccup(found, factor))
     .toSorted((one, other) => other.extraMs - one.extraMs)[0];
 }
 

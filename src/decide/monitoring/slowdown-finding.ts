@@ -8,12 +8,19 @@ import { idealCostsOf, measureCosts } from "./layer-costs.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
 import { type ProbeTrack } from "./probe-track.ts";
 import { nameChanges, type NotedChange } from "./recent-changes.ts";
-import { gradeSlowness, joinRounds, type ProbeRound, type RequestWindow } from "./request-window.ts";
+import {
+  gradeSlowness,
+  joinRounds,
+  poolRequests,
+  type ProbeRound,
+  type RequestWindow,
+  trimmedMeanOf,
+} from "./request-window.ts";
 import { findSlowDependency, type SlowDependency, writeChain } from "./slow-dependency.ts";
 import { chooseRemedy } from "./slowdown-remedy.ts";
 import { nameSubject, writeSlowdown } from "./slowdown-words.ts";
-import { isSlowRound } from "./slowness.ts";
-import { type Claims, type Comparison } from "./time-parts.ts";
+import { isRaised, isSlowRound } from "./slowness.ts";
+import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 import { toTenths } from "./track-status.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
@@ -41,6 +48,14 @@ function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): Request
   return joinRounds(rounds.length > 2 && (rounds[0]?.fromMs ?? 0) <= sinceMs ? rounds.slice(1) : rounds);
 }
 
+/** Rounds that are picked for being slow have the probe's bad luck in them, which no layer explains. So milder ones count too. */
+function widen(slow: readonly ProbeRound[], all: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
+  const raised = all.filter(({ latencyMs }) => isRaised(latencyMs, healthy));
+  const isSlow = (rounds: readonly ProbeRound[]): boolean =>
+    gradeSlowness(trimmedMeanOf(poolRequests(rounds)), healthy.latencyMs) >= 1;
+  return raised.length > slow.length && isSlow(raised) && isSlow(raised.slice(1)) ? raised : slow;
+}
+
 /** A missed objective began with the first late request that still counts. */
 const onsetOf = ({ slowSinceMs, late }: ProbeTrack): number =>
   slowSinceMs ?? late.rounds.find(({ badCount }) => badCount > 0)?.atMs ?? Infinity;
@@ -53,12 +68,13 @@ function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
   const limitMs = slow.probe.objective?.latencyMs ?? Infinity;
   const isSlow = (round: ProbeRound): boolean =>
     usual === undefined ? round.requestsMs.some((ms) => ms > limitMs) : isSlowRound(round, usual);
-  const rounds = recent.filter((round) => round.fromMs >= sinceMs && isSlow(round));
+  const since = recent.filter((round) => round.fromMs >= sinceMs);
+  const rounds = since.filter(isSlow);
   // One round after a gap or a move is too little to replace a finding.
   if (rounds.length === 0 || (!isNew && (rounds.length < 2 || rounds.at(-1) !== recent.at(-1)))) {
     return undefined;
   }
-  const window = joinSlowRounds(rounds, sinceMs);
+  const window = joinSlowRounds(usual === undefined ? rounds : widen(rounds, since, usual), sinceMs);
   return { ...slow, window, ...chooseMeasure(window, healthy, limitMs), sinceMs };
 }
 
@@ -105,16 +121,17 @@ function listShares(
 
 const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
 
-/** A dependency that is slowed by the guest's own node or link adds to that layer's share: there is one thing to mend. */
-function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): Claims {
-  if (dependency === undefined) {
-    return { likely: [], further: [] };
-  }
-  const { layer = "Dependency", extraMs: ms, cause } = dependency;
-  const isShared = SHARED_LAYERS.includes(layer) && nameSubject({ layer, ms }, round) === cause;
-  const likely = [{ layer: isShared ? layer : "Dependency", ms }] as const;
-  // A request may wait behind another one that waits for the dependency, and so feels it twice.
-  return { likely, further: dependency.isClear === true && !isShared ? likely : [] };
+/**
+ * What a dependency loses to the guest's own node or link is not the dependency's: there is one thing to mend. The link's part adds
+ * to the link's share. The node's part is in that share already, which stretches all the time that a request spends in the guest.
+ */
+function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
+  const { extraMs = 0, shares = [] } = dependency ?? {};
+  const shared = shares.filter(
+    (share) => SHARED_LAYERS.includes(share.layer) && nameSubject(share, round) === share.subject,
+  );
+  const links = fitParts(shared, extraMs).filter(({ layer }) => layer !== "NodeProcessor");
+  return [...links, { layer: "Dependency", ms: growthOf(extraMs, totalMsOf(shared)) }];
 }
 
 function explain(
@@ -125,8 +142,12 @@ function explain(
   const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
   const comparison = compare(evidence, round);
   const unmeasured = listUnmeasured(comparison);
-  const dependency = findSlowDependency(round, services, sinceMs, unmeasured);
-  const attribution = attributeSlowdown(comparison, chargeDependency(dependency, round));
+  const factor = comparison.now.latencyMs / comparison.before.latencyMs;
+  const dependency = findSlowDependency(round, services, { sinceMs, factor }, unmeasured);
+  const missing = dependencies.some(({ state }) => state === "Unknown")
+    ? ["Dependency" as const, ...unmeasured]
+    : [...unmeasured];
+  const attribution = attributeSlowdown(comparison, chargeDependency(dependency, round), missing);
   const causes = isOccasional ? [] : [...attribution.causes];
   const cause = attribution.shares.find(({ layer }) => layer === causes[0]);
   const remedy = chooseRemedy(cause, { round, now: comparison.now, dependency });
@@ -138,10 +159,7 @@ function explain(
     causes,
     shares: listShares(attribution, round, dependency),
     unexplainedMs: toTenths(attribution.unexplainedMs),
-    ...listFacts(
-      [...(dependencies.some(({ state }) => state === "Unknown") ? (["Dependency"] as const) : []), ...unmeasured],
-      nameChanges(lasting?.changes ?? [], noted, sinceMs),
-    ),
+    ...listFacts(missing, nameChanges(lasting?.changes ?? [], noted, sinceMs)),
     ...(remedy === undefined ? {} : { remedy }),
   };
   const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };

@@ -1,10 +1,16 @@
 /** When a probe has become slower than it usually is, and when that is over. Rounds are given oldest first. */
 import { type HealthyWindow } from "./healthy-window.ts";
-import { gradeSlowness, medianOf, poolRequests, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
+import { ROUND_MS } from "./monitoring-round.ts";
+import { gradeSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";
 
-/** One stall can touch two rounds, but holds up only one request of a probe. */
-const ROUNDS_MIN = 2;
+/** More than a round and a half: what is shorter is a hiccup, however slow it is. */
+const LASTING_MS = 7_500;
+/** What only just is a slowdown has to last longer, because chance gets that far more often. */
+const MILD_LASTING_MS = 12_000;
+/** One stall holds up only one request of a probe, and the next one may wait while the guest catches up. */
 const SLOW_REQUESTS_MIN = 3;
+/** Catching up does not take so long, so a second request of this length has met a second stall. */
+const STALL_MS = 2_000;
 /** So many rounds tell that requests are slow even if only some of them are. */
 const PATIENT_ROUNDS = 6;
 /** In standard errors. There are 17,280 rounds in a day, and latencies have longer tails than a normal distribution. */
@@ -18,32 +24,66 @@ const ENDING_ROUNDS = 6;
 export const isSlowRound = (round: ProbeRound, healthy: HealthyWindow): boolean =>
   gradeSlowness(round.latencyMs, healthy.latencyMs) >= 1;
 
-/** The newest rounds as far back as they are slow. One round in between may be faster, as long as it is not as usual. */
+/** Whether a time is at least half of the way to a slowdown. */
+export const isRaised = (ms: number, healthy: HealthyWindow): boolean => gradeSlowness(ms, healthy.latencyMs) >= 0.5;
+
+/** The newest rounds as far back as they are slower than usual; none if not one of them is slow. */
 export function listSuspects(rounds: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
-  const usualAt = rounds.findLastIndex(({ latencyMs }) => gradeSlowness(latencyMs, healthy.latencyMs) < 0.5);
-  const since = rounds.slice(usualAt + 1);
-  const firstAt = since.findIndex((round) => isSlowRound(round, healthy));
-  return firstAt < 0 ? [] : since.slice(firstAt);
+  const since = rounds.slice(rounds.findLastIndex(({ latencyMs }) => !isRaised(latencyMs, healthy)) + 1);
+  return since.some((round) => isSlowRound(round, healthy)) ? since : [];
 }
 
-function isClearlySlow(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
-  const requestsMs = poolRequests(rounds);
-  const isSlow = (ms: number): boolean => gradeSlowness(ms, healthy.latencyMs) >= 1;
-  const isRaised = (ms: number): boolean => gradeSlowness(ms, healthy.latencyMs) >= 0.5;
+/**
+ * The request from which on the times are nearer to their new level than to the healthy one: the change point by cumulative sums.
+ * Latencies scatter by factors, so their logarithms are summed.
+ */
+function findChange(requestsMs: readonly number[], healthy: HealthyWindow): number {
+  const steps = requestsMs.map((ms) => Math.log((ms + 1) / (healthy.latencyMs + 1)));
+  const half = sumOf(steps) / steps.length / 2;
+  let [sum, lowest, changeAt] = [0, 0, 0];
+  steps.slice(0, -1).forEach((step, index) => {
+    sum += step - half;
+    if (sum < lowest) {
+      [lowest, changeAt] = [sum, index + 1];
+    }
+  });
+  // Without the requests before it the new level is higher, and that may move the change once more.
+  return changeAt === 0 ? 0 : changeAt + findChange(requestsMs.slice(changeAt), healthy);
+}
+
+/** A probe asks one request after the other, so the worst slowdowns have the fewest requests. */
+function hasEnoughSlow(requestsMs: readonly number[], healthy: HealthyWindow): boolean {
+  const slowMs = requestsMs.filter((ms) => gradeSlowness(ms, healthy.latencyMs) >= 1);
+  const stalledCount = slowMs.filter((ms) => ms - healthy.latencyMs >= STALL_MS).length;
+  return slowMs.length >= SLOW_REQUESTS_MIN || stalledCount > 1;
+}
+
+function isClearlySlow(requestsMs: readonly number[], lastedMs: number, healthy: HealthyWindow): boolean {
   const meanMs = trimmedMeanOf(requestsMs);
+  const grade = gradeSlowness(meanMs, healthy.latencyMs);
+  const roundsCount = Math.round(lastedMs / ROUND_MS);
   return (
-    isSlow(meanMs) &&
-    requestsMs.filter(isSlow).length >= SLOW_REQUESTS_MIN &&
-    (rounds.length >= PATIENT_ROUNDS || isRaised(medianOf(requestsMs) ?? 0)) &&
-    meanMs - healthy.latencyMs >= SCATTER_TIMES * Math.sqrt(healthy.variance / rounds.length) &&
+    grade >= 1 &&
+    lastedMs * grade >= MILD_LASTING_MS &&
+    hasEnoughSlow(requestsMs, healthy) &&
+    (roundsCount >= PATIENT_ROUNDS || isRaised(medianOf(requestsMs) ?? 0, healthy)) &&
+    meanMs - healthy.latencyMs >= SCATTER_TIMES * Math.sqrt(healthy.variance / roundsCount) &&
     meanMs - healthy.latencyMs >= DRIFT_TIMES * Math.sqrt(healthy.driftVariance)
   );
 }
 
-/** Whether the suspects are a slowdown. The less they stand out from the service's usual scatter, the more of them it takes. */
-export function hasSlowedDown(suspects: readonly ProbeRound[], healthy: HealthyWindow): boolean {
-  // The first round may have begun before the slowdown did.
-  return [suspects, suspects.slice(1)].some((rounds) => rounds.length >= ROUNDS_MIN && isClearlySlow(rounds, healthy));
+/** When the suspects' slowdown began; undefined if they are none. The less they stand out from the usual, the longer it takes. */
+export function findOnset(suspects: readonly ProbeRound[], healthy: HealthyWindow, atMs: number): number | undefined {
+  const requestsMs = poolRequests(suspects);
+  const startsMs = suspects.flatMap((round) =>
+    round === suspects.at(-1) ? round.startsMs : round.startsMs.slice(0, round.requestsMs.length),
+  );
+  const changeAt = findChange(requestsMs, healthy);
+  const onsetMs = startsMs[changeAt] ?? atMs;
+  // A burst that is over has not lasted until the end of its round.
+  const lastAt = requestsMs.findLastIndex((ms) => isRaised(ms, healthy));
+  const hasLasted = (startsMs[lastAt] ?? 0) + (requestsMs[lastAt] ?? 0) - onsetMs >= LASTING_MS;
+  return hasLasted && isClearlySlow(requestsMs.slice(changeAt), atMs - onsetMs, healthy) ? onsetMs : undefined;
 }
 
 export function hasSpedUp(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
