@@ -1,11 +1,14 @@
 /** Was the cause that was injected named? Is nobody blamed without its figures? Is there silence when nothing was injected? */
 import { type Slowdown } from "../../src/api/monitoring-status.ts";
-import { gradeSlowness, sumOf, trimmedMeanOf } from "../../src/decide/monitoring/request-window.ts";
+import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
+import { gradeSlowness, trimmedMeanOf } from "../../src/decide/monitoring/request-window.ts";
+import { encodeTime } from "../../src/lib/encode-time.ts";
 import { BLINDS } from "./blindness.ts";
+import { type Calm, judgeCalm } from "./calm-alarms.ts";
 import { type GuestRound, type Machine, type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
 import { collectRounds, type ReplayedRound, replayRounds } from "./replay.ts";
 
-/** `unseen`: no slowdown was declared. Where `unknown` is expected, a slowdown without a cause is `right`. */
+/** `unseen`: the injection began no slowdown that lasted to its end. Where `unknown` is expected, a slowdown without a cause is `right`. */
 export type Outcome = "right" | "unknown" | "unseen" | "wrong";
 
 export type JudgedRun = Pick<Mark, "cause" | "strength" | "expected"> & {
@@ -21,20 +24,18 @@ export type JudgedRun = Pick<Mark, "cause" | "strength" | "expected"> & {
   readonly outcome: Outcome;
   /** Of the first finding, which the event carries. */
   readonly firstOutcome: Outcome;
+  /** The slowdowns that were declared before the injection. */
+  readonly early: readonly Slowdown[];
   /** The last finding that named a cause although the guilty layer's figures were missing. */
   readonly blamedBlind: Slowdown | undefined;
 };
 
-export type Calm = {
-  readonly machine: Machine;
-  /** The time for which each probe was watched, added up. */
-  readonly probeHours: number;
-  readonly hours: number;
-  /** What would have been an event, and what it blames. */
-  readonly alarms: readonly { readonly says: string; readonly cause: string }[];
+export type Judgement = {
+  readonly runs: readonly JudgedRun[];
+  readonly calms: readonly Calm[];
+  /** The runs that lack one of their three marks, and so cannot be judged. */
+  readonly broken: readonly Pick<Mark, "cause" | "strength">[];
 };
-
-export type Judgement = { readonly runs: readonly JudgedRun[]; readonly calms: readonly Calm[] };
 
 /** The cause of runs in which nothing is injected. */
 const NO_CAUSE = "none";
@@ -42,18 +43,23 @@ const NO_CAUSE = "none";
 const SETTLE_MS = 3_000;
 /** The round that ends a run may end so much after its mark. */
 const LATE_MS = 1_000;
-const HOUR_MS = 3_600_000;
+const PHASES: readonly Mark["phase"][] = ["healthy", "injected", "over"];
 
 type Run = { readonly healthy: Mark; readonly injected: Mark; readonly over: Mark };
 
-function listRuns({ entries }: Recording): readonly Run[] {
-  const marks = entries.filter((entry) => entry.kind === "mark");
-  return marks.flatMap((healthy, index) => {
-    const [injected, over] = marks.slice(index + 1);
-    return healthy.phase === "healthy" && injected?.phase === "injected" && over?.phase === "over"
-      ? [{ healthy, injected, over }]
-      : [];
-  });
+/** A mark begins another run unless it is a later one of the same cause and strength. */
+function groupMarks({ entries }: Recording): readonly (readonly Mark[])[] {
+  const groups: Mark[][] = [];
+  for (const mark of entries.filter((entry) => entry.kind === "mark")) {
+    const last = groups.at(-1)?.at(-1);
+    const isSame = last?.cause === mark.cause && last.strength === mark.strength;
+    if (isSame && PHASES.indexOf(last.phase) < PHASES.indexOf(mark.phase)) {
+      groups.at(-1)?.push(mark);
+    } else {
+      groups.push([mark]);
+    }
+  }
+  return groups;
 }
 
 /** From the last round before the run, whose totals the monitor counts from. */
@@ -76,24 +82,36 @@ function average(rounds: readonly RecordedRound[], from: Mark, to: Mark, list = 
   return times.length === 0 ? Infinity : trimmedMeanOf(times);
 }
 
-/** Two causes are right if the injected one is among them. */
-export function judgeFinding(slowdown: Slowdown | undefined, expected: Mark["expected"]): Outcome {
+/** Two causes are right if the injected one is among them. A wrong cause is wrong whenever its slowdown began. */
+export function judgeFinding(
+  slowdown: Slowdown | undefined,
+  { expected, atMs }: Pick<Mark, "expected" | "atMs">,
+): Outcome {
   if (slowdown === undefined) {
     return "unseen";
   }
-  if (slowdown.causes.length === 0) {
-    return expected === "unknown" ? "right" : "unknown";
+  if (slowdown.causes.length > 0 && !slowdown.causes.some((cause) => cause === expected)) {
+    return "wrong";
   }
-  return slowdown.causes.some((cause) => cause === expected) ? "right" : "wrong";
+  // An onset is known to about a round, and no slowdown is declared within a round of its onset. The status has whole seconds.
+  if (slowdown.until !== undefined || Date.parse(slowdown.since) < Date.parse(encodeTime(atMs - ROUND_MS))) {
+    return "unseen";
+  }
+  return slowdown.causes.length === 0 && expected !== "unknown" ? "unknown" : "right";
 }
 
 /** Each run has a new monitor, because runs follow one another sooner than a slowdown ends. */
 function judgeRun({ head }: Recording, rounds: readonly RecordedRound[], run: Run): JudgedRun {
   const { guest, cause, strength, expected } = run.injected;
   const collected = collectRounds(head.guests, rounds);
-  const listFindings = (replayed: readonly ReplayedRound[]): readonly Slowdown[] =>
-    replayed.flatMap((round) => (round.guest === guest ? (round.status.slowdown ?? []) : []));
-  const findings = listFindings(replayRounds(collected));
+  const isInjected = ({ atMs }: ReplayedRound): boolean => atMs > run.injected.atMs;
+  const listFindings = (rounds: readonly ReplayedRound[]): readonly Slowdown[] =>
+    rounds.flatMap((round) => (round.guest === guest && isInjected(round) ? (round.status.slowdown ?? []) : []));
+  const replayed = replayRounds(collected);
+  const findings = listFindings(replayed);
+  const early = replayed
+    .filter((round) => round.guest === guest && !isInjected(round))
+    .flatMap(({ effects }) => effects.flatMap((effect) => (effect.tag === "slowdownBegan" ? [effect.slowdown] : [])));
   const blind = expected === "unknown" ? [] : listFindings(replayRounds(collected, BLINDS[expected]));
   const healthyMs = average(rounds, run.healthy, run.injected);
   const injectedMs = average(rounds, run.injected, run.over);
@@ -111,37 +129,28 @@ function judgeRun({ head }: Recording, rounds: readonly RecordedRound[], run: Ru
         average(rounds, run.healthy, run.injected, listProbes),
       ) >= 1,
     slowdown: findings.at(-1),
-    outcome: judgeFinding(findings.at(-1), expected),
-    firstOutcome: judgeFinding(findings[0], expected),
+    outcome: judgeFinding(findings.at(-1), run.injected),
+    firstOutcome: judgeFinding(findings[0], run.injected),
+    early,
     blamedBlind: blind.findLast(({ causes }) => causes.length > 0),
   };
-}
-
-function judgeCalm({ head }: Recording, rounds: readonly RecordedRound[]): Calm {
-  const hours = ((rounds.at(-1)?.atMs ?? 0) - (rounds[0]?.atMs ?? 0)) / HOUR_MS;
-  const alarms = replayRounds(collectRounds(head.guests, rounds)).flatMap(({ effects }) =>
-    effects.flatMap((effect) => {
-      if (effect.tag === "slowdownBegan") {
-        return [{ says: effect.slowdown.says, cause: effect.slowdown.causes[0] ?? "unknown" }];
-      }
-      return effect.tag === "probeFailed" ? [{ says: effect.says, cause: "failing" }] : [];
-    }),
-  );
-  const probesCount = sumOf(head.guests.map(({ spec }) => spec.probes?.length ?? 0));
-  return { machine: head.machine, hours, probeHours: hours * probesCount, alarms };
 }
 
 /** A recording without marks is calm from end to end. */
 export function judgeRecording(recording: Recording): Judgement {
   const rounds = recording.entries.filter((entry) => entry.kind === "round");
   if (rounds.length === recording.entries.length) {
-    return { runs: [], calms: [judgeCalm(recording, rounds)] };
+    return { runs: [], calms: [judgeCalm(recording, rounds)], broken: [] };
   }
-  const runs = listRuns(recording);
+  const groups = groupMarks(recording);
+  const runs = groups.flatMap(([healthy, injected, over]) =>
+    healthy && injected && over ? [{ healthy, injected, over }] : [],
+  );
   const isCalm = ({ injected }: Run): boolean => injected.cause === NO_CAUSE;
   return {
     runs: runs.filter((run) => !isCalm(run)).map((run) => judgeRun(recording, cutRun(rounds, run), run)),
     calms: runs.filter(isCalm).map((run) => judgeCalm(recording, cutRun(rounds, run))),
+    broken: groups.filter(({ length }) => length < PHASES.length).flatMap((marks) => marks.slice(0, 1)),
   };
 }
 

@@ -24,5 +24,6 @@ const judgements = (given.length === 0 ? listKeptRecordings() : given).map(judge
 const lines = writeScores({
   runs: judgements.flatMap(({ runs }) => runs),
   calms: judgements.flatMap(({ calms }) => calms),
+  broken: judgements.flatMap(({ broken }) => broken),
 });
 process.stdout.write(`${lines.length === 0 ? "no whole run is recorded yet" : lines.join("\n")}\n`);

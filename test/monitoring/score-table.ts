@@ -1,7 +1,8 @@
 /** The scores as tables. */
 import { sumOf } from "../../src/decide/monitoring/request-window.ts";
 import { writeTable } from "../../src/lib/table.ts";
-import { type Calm, type JudgedRun, type Judgement, type Score, scoreRuns } from "./judge.ts";
+import { type Alarm, type Calm } from "./calm-alarms.ts";
+import { type JudgedRun, type Judgement, type Score, scoreRuns } from "./judge.ts";
 import { MACHINES } from "./lab/recording.ts";
 
 type Row = { readonly names: readonly string[]; readonly score: Score };
@@ -40,18 +41,33 @@ function writeAsides(runs: readonly JudgedRun[]): readonly string[] {
     `right, but with a second cause beside it: ${felt((run) => run.outcome === "right" && run.slowdown?.causes.length === 2)}`,
     `unseen, and the probe itself was not 15 ms and 40 % slower: ${felt((run) => run.outcome === "unseen" && !run.isFeltByProbe)}`,
     `wrong in the first finding, which the event carries: ${felt((run) => run.firstOutcome === "wrong")}`,
+    `slowdowns declared before the injection: ${sumOf(runs.map(({ early }) => early.length))}`,
     `wrong in runs that users did not feel, which do not count: ${count((run) => !run.isFelt && run.outcome === "wrong")}`,
   ];
+}
+
+function writeAlarm({ isReal, probe, aroundMs, usualMs, cause, says }: Alarm): readonly string[] {
+  const more = `${(aroundMs - usualMs).toFixed(0)} ms and ${(100 * (aroundMs / usualMs - 1)).toFixed(0)} %`;
+  const took = `${aroundMs.toFixed(0)} ms in that minute, ${more} over its median of ${usualMs.toFixed(0)}`;
+  return [`${isReal ? "real slowdown" : "false alarm"}, ${cause}: ${probe} took ${took}`, `  ${says}`];
+}
+
+function countAlarms(alarms: readonly Alarm[]): string {
+  const causes = [...Map.groupBy(alarms, ({ cause }) => cause)].map(([cause, { length }]) => `${cause} ${length}`);
+  return alarms.length === 0 ? "0" : `${alarms.length} (${causes.join(", ")})`;
 }
 
 function writeCalms(calms: readonly Calm[]): readonly string[] {
   return MACHINES.flatMap((machine) => {
     const own = calms.filter((calm) => calm.machine === machine);
     const alarms = own.flatMap((calm) => calm.alarms);
-    const causes = [...Map.groupBy(alarms, ({ cause }) => cause)].map(([cause, { length }]) => `; ${cause} ${length}`);
     const hours = (unit: "hours" | "probeHours"): string => sumOf(own.map((calm) => calm[unit])).toFixed(2);
-    const time = `${hours("hours")} h without a cause, ${hours("probeHours")} h of all probes together`;
-    return own.length === 0 ? [] : [`false alarms, ${machine}: ${alarms.length} in ${time}${causes.join("")}`];
+    const lines = [
+      `nothing injected, ${machine}: ${hours("hours")} h, ${hours("probeHours")} h of all probes together`,
+      `  false alarms, whose minute was not 15 ms and 40 % slower: ${countAlarms(alarms.filter(({ isReal }) => !isReal))}`,
+      `  real slowdowns that nobody injected: ${countAlarms(alarms.filter(({ isReal }) => isReal))}`,
+    ];
+    return own.length === 0 ? [] : lines;
   });
 }
 
@@ -74,12 +90,18 @@ function writeRun({
   ];
 }
 
-export function writeScores({ runs, calms }: Judgement): readonly string[] {
+export function writeScores({ runs, calms, broken }: Judgement): readonly string[] {
   const missed = runs.filter((run) => run.isFelt && (run.outcome !== "right" || run.blamedBlind !== undefined));
   const byCause = runs.toSorted((one, other) => one.cause.localeCompare(other.cause, "en"));
   const sums = [...groupRows(runs, ({ machine }) => [machine]), ...groupRows(runs, () => ["all"])];
   const parts = [
-    [...missed.flatMap(writeRun), ...calms.flatMap(({ alarms }) => alarms.map(({ says }) => `false alarm: ${says}`))],
+    [
+      ...missed.flatMap(writeRun),
+      ...runs.flatMap(({ cause, strength, early }) =>
+        early.map(({ says }) => `before ${cause}, ${strength}, was injected: ${says}`),
+      ),
+      ...calms.flatMap(({ alarms }) => alarms.flatMap(writeAlarm)),
+    ],
     ...(runs.length === 0
       ? []
       : [
@@ -91,6 +113,11 @@ export function writeScores({ runs, calms }: Judgement): readonly string[] {
           writeAsides(runs),
         ]),
     writeCalms(calms),
+    broken.length === 0
+      ? []
+      : [
+          `not judged, because a mark is missing: ${broken.length} (${broken.map(({ cause, strength }) => `${cause}, ${strength}`).join("; ")})`,
+        ],
   ];
   return parts.filter((lines) => lines.length > 0).flatMap((lines, index) => (index === 0 ? lines : ["", ...lines]));
 }

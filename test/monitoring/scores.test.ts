@@ -3,7 +3,8 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { afterAll, describe, expect, test } from "@jest/globals";
-import { type JudgedRun, judgeRecording, scoreRuns } from "./judge.ts";
+import { present } from "../../src/lib/assert.ts";
+import { type JudgedRun, type Judgement, judgeFinding, judgeRecording, scoreRuns } from "./judge.ts";
 import { type Recording } from "./lab/recording.ts";
 import { listKeptRecordings, loadRecording } from "./recording-files.ts";
 import { writeScores } from "./score-table.ts";
@@ -16,9 +17,9 @@ const GROUPS = [
     name: "served development",
     isDevelopment: true,
     ...TARGETS,
-    precision: 0.83,
-    recall: { quiet: 0.65, busy: 0.6 },
-    blamedBlindCount: 4,
+    precision: 0.92,
+    recall: { ...TARGETS.recall, busy: 0.79 },
+    blamedBlindCount: 1,
   },
   { name: "were kept back for judging", isDevelopment: false, ...TARGETS },
 ];
@@ -28,7 +29,9 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
     .filter((path) => basename(path).startsWith("development") === group.isDevelopment)
     .map((path) => judgeRecording(loadRecording(path)));
   const runs = judgements.flatMap((judgement) => judgement.runs);
-  const alarms = judgements.flatMap(({ calms }) => calms.flatMap((calm) => calm.alarms));
+  const alarms = judgements
+    .flatMap(({ calms }) => calms.flatMap((calm) => calm.alarms))
+    .filter(({ isReal }) => !isReal);
 
   test("a cause that is named is the injected one", () => {
     expect(scoreRuns(runs).precision).toBeGreaterThanOrEqual(group.precision);
@@ -44,7 +47,7 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
   });
 
   if (judgements.some(({ calms }) => calms.length > 0)) {
-    test("there is no alarm without a cause", () => {
+    test("there is no false alarm", () => {
       expect(alarms.slice(group.alarmsCount)).toEqual([]);
     });
   }
@@ -68,13 +71,55 @@ describe("the judge", () => {
     expect(writeScores(judgement)).toContainEqual(expect.stringMatching(/^wrong: clientLink, strong, busy: users had/));
   });
 
-  test("counts slowdowns as false alarms where no cause is marked", () => {
-    const { calms } = judgeRecording({
-      ...recording,
-      entries: recording.entries.filter(({ kind }) => kind === "round"),
-    });
-    expect(calms[0]?.alarms[0]?.says).toContain("orders is slow");
-    expect(calms[0]?.hours).toBeCloseTo(0.06, 2);
+  const shiftMarks = (phase: string, ms: number): readonly JudgedRun[] => {
+    const entries = recording.entries.map((entry) =>
+      entry.kind === "mark" && entry.phase === phase ? { ...entry, atMs: entry.atMs + ms } : entry,
+    );
+    return judgeRecording({ ...recording, entries }).runs.filter(({ cause }) => cause === "replicationLink");
+  };
+
+  test("does not take a slowdown from before the injection for the injected one, and reports it", () => {
+    expect(shiftMarks("injected", 0)).toMatchObject([{ outcome: "right", early: [] }]);
+    const runs = shiftMarks("injected", 13_000);
+    expect(runs).toMatchObject([{ outcome: "unseen", early: [{ causes: ["ReplicationLink"] }] }]);
+    expect(writeScores({ runs, calms: [], broken: [] })).toContain("slowdowns declared before the injection: 1");
+  });
+
+  test("does not take a slowdown that has ended for right", () => {
+    const slowdown = present(shiftMarks("injected", 0)[0]?.slowdown, "a slowdown");
+    const mark = { expected: "ReplicationLink", atMs: Date.parse(slowdown.since) } as const;
+    const findings = [slowdown, { ...slowdown, until: slowdown.since }];
+    expect(findings.map((finding) => judgeFinding(finding, mark))).toEqual(["right", "unseen"]);
+  });
+
+  test.each(["healthy", "injected", "over"])("reports a run that lacks the mark %s", (phase) => {
+    const entries = recording.entries.filter(
+      (entry) => entry.kind !== "mark" || entry.cause !== "clientLink" || entry.phase !== phase,
+    );
+    expect(writeScores(judgeRecording({ ...recording, entries }))).toContainEqual(
+      expect.stringMatching(/^not judged, because a mark is missing: .*clientLink, strong/),
+    );
+  });
+
+  test("tells false alarms from real slowdowns where no cause is marked", () => {
+    const rounds = recording.entries.filter((entry) => entry.kind === "round");
+    const judgeSlowed = (seconds: number): Judgement => {
+      const entries = rounds.map((round, index) => {
+        const ms = index >= 100 && index < 100 + seconds ? 100 : 40;
+        const probed = {
+          probes: { service: [{ ageMs: 0, ms, phases: {}, roundTripsCount: 1 }] },
+          services: {},
+          pathMs: [],
+        };
+        return { ...round, nodes: [], guests: { orders: { probed, isInSync: true, usersMs: [] } } };
+      });
+      return judgeRecording({ ...recording, entries });
+    };
+    const [brief, lasting] = [judgeSlowed(14), judgeSlowed(60)];
+    expect(brief.calms).toMatchObject([{ alarms: [{ probe: "orders/service", usualMs: 40, isReal: false }] }]);
+    expect(brief.calms[0]?.hours).toBeCloseTo(0.06, 2);
+    expect(writeScores(brief)).toContain("  false alarms, whose minute was not 15 ms and 40 % slower: 1 (unknown 1)");
+    expect(writeScores(lasting)).toContain("  real slowdowns that nobody injected: 1 (unknown 1)");
   });
 
   test("reads plain files too, and refuses what is no recording", () => {
