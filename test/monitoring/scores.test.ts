@@ -21,7 +21,7 @@ const GROUPS = [
     recall: { ...TARGETS.recall, busy: 0.79 },
     blamedBlindCount: 1,
   },
-  { name: "were kept back for judging", isDevelopment: false, ...TARGETS },
+  { name: "were kept back for judging", isDevelopment: false, ...TARGETS, alarmsCount: 8 },
 ];
 
 describe.each(GROUPS)("on the recordings that $name", (group) => {

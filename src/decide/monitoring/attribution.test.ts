@@ -87,7 +87,7 @@ describe("the verdict", () => {
     const crowded = { latencyMs: 200, vcpuWait: 0.4, mainLoopWait: 0.2 };
     const { causes, says } = find({ latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 }, {}, crowded);
     expect(causes).toEqual([]);
-    expect(says).toMatch(/no layer stands out enough[.] At most \d+ of the extra 100 ms are waits for the processors/);
+    expect(says).toMatch(/the figures prove none[.] At most \d+ of the extra 100 ms are waits for the processors/);
     expect(find({ latencyMs: 340, vcpuWait: 0.4, vcpuRun: 0.08 }, {}, crowded).causes).toEqual(["NodeProcessor"]);
   });
 

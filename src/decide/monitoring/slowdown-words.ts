@@ -68,7 +68,7 @@ function writeCauses({ causes, shares, latencyMs, healthyMs, unexplainedMs, unme
     return `${named.join(", and ")}.${missing}`;
   }
   if (2 * unexplainedMs < latencyMs - (healthyMs ?? 0)) {
-    return `Cause unknown: no layer stands out enough. At most ${named.join("")}.${missing}`;
+    return `Cause unknown: the figures prove none. At most ${named.join("")}.${missing}`;
   }
   const rest = `Cause unknown: ${writeMs(unexplainedMs)} of ${whole} are not explained by anything`;
   return missing === "" ? `${rest} outside the guest; look at the application.` : `${rest} that is measured.${missing}`;
