@@ -143,10 +143,14 @@ export class LocalEndpoint {
       const refusal = refuseAction(method, access === "change");
       return refusal === undefined ? this.#press(action[1] ?? "", action[2] ?? "") : Promise.resolve(refusal);
     }
+    return this.#answerReading(method, path, url.slice(path.length));
+  }
+
+  #answerReading(method: string, path: string, query: string): Promise<Answer> {
     if (method !== "GET" && method !== "HEAD") {
       return Promise.resolve(say(405, `${path} is only to be read: use GET`));
     }
-    return path === "/figures" ? this.#readFigures(url.slice(path.length)) : Promise.resolve(this.#read(path));
+    return path === "/figures" ? this.#readFigures(query) : Promise.resolve(this.#read(path));
   }
 
   /** Without `guests`, the answer has the figures of the node alone. */

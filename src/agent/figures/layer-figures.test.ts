@@ -250,7 +250,8 @@ test("the files of the real kernel are understood, and closed when the engine en
   };
   guests.set("web", { ...present(guests.get("web"), "the guest"), engineView });
   const countOpen = (): number =>
-    readdirSync("/proc/self/fd").filter((fd) => readLink(`/proc/self/fd/${fd}`)?.endsWith("/schedstat")).length;
+    readdirSync("/proc/self/fd").filter((fd) => readLink(`/proc/self/fd/${fd}`)?.endsWith("/schedstat") === true)
+      .length;
   open({});
   const before = await readWeb();
   expect(before).toMatchObject({ limit: { throttledMs: 0 }, memory: { majorFaultsCount: expect.any(Number) } });
