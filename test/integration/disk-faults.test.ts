@@ -9,6 +9,7 @@ import { guestPorts } from "../lab/guests.ts";
 import { createLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import {
+  countLastReplies,
   countReplies,
   isFlawless,
   startWitnesses,
@@ -183,7 +184,7 @@ test(
     const words =
       /the guest stands still and goes on by itself once its disk works: disk disk0: write failed: .*enlarge/;
     await cluster.waitForWords(running, guest.name, words, patienceMs);
-    const repliesWhenFull = countReplies(witnesses);
+    const repliesWhenFull = await countLastReplies(witnesses);
     // An engine that starts over finds it as it is: the guest must not be booted anew.
     await cluster.killEngine(running, guest.name);
     await cluster.waitForWords(running, guest.name, words, patienceMs);

@@ -48,6 +48,16 @@ export async function stopWitnesses(witnesses: readonly Witness[]): Promise<Witn
 export const countReplies = (witnesses: readonly Witness[]): number =>
   witnesses.reduce((sum, { client }) => sum + client.progress.repliesCount, 0);
 
+/** Counts when no more replies come. Clients tell their counts four times a second, so a count lags behind a guest's stop. */
+export async function countLastReplies(witnesses: readonly Witness[]): Promise<number> {
+  let count: number;
+  do {
+    count = countReplies(witnesses);
+    await sleep(2_000);
+  } while (count !== countReplies(witnesses));
+  return count;
+}
+
 /** Waits for so many more replies. */
 export async function waitForReplies(witnesses: readonly Witness[], count: number, timeoutMs: number): Promise<void> {
   const wanted = countReplies(witnesses) + count;
