@@ -87,7 +87,7 @@ const roomsMayUse = {
     checks: ["operations", "watchdog", "cluster", "faults"],
   },
   operator: { certificates: [], recovery: ["certificates"], streams: ["object-caches.ts", "operator-endpoint.ts"] },
-  protocol: { recovery: ["endpoint.ts", "message-parsers.ts"] },
+  protocol: { recovery: ["endpoint.ts", "message-parsers.ts"], migration: ["endpoint.ts", "quorum-record.ts"] },
   console: { transfer: [] },
   // The files beside these rooms talk to the server and keep what it says.
   web: { parts: [FILES], pages: ["parts", FILES], transfer: ["parts", FILES] },

@@ -40,6 +40,7 @@ import {
   wholeNumber,
 } from "./fields.ts";
 import { hardwareFaultsOf } from "./hardware-fault.ts";
+import { pairLiveProtection, sideLiveProtection } from "./live-protection.ts";
 import { courierStatus, pairRecovery } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
@@ -167,6 +168,7 @@ const anySpec = withRule(
       .describe("Whenever this text changes, everything is copied to the standby once more."),
     verify: text(253).optional().describe("Whenever this text changes, the standby is compared with the guest."),
     recovery: pairRecovery.optional(),
+    liveProtection: pairLiveProtection.optional(),
   }),
   {
     rule: "self.sides.exists(side, side.node == self.roles.primary)",
@@ -311,6 +313,7 @@ const statusSide = struct({
     .optional()
     .describe("Parts of this node's hardware that are not well, the gravest first; absent while there are none."),
   courier: courierStatus.optional(),
+  liveProtection: sideLiveProtection.optional(),
   conditions: listByKey(condition, "type", { max: 16 }).describe(`What it found: ${GUEST_CONDITION_TYPES.join(", ")}.`),
 });
 

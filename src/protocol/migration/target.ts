@@ -1,0 +1,197 @@
+/**
+ * The target's half of a live migration; switch.ts has the rules.
+ *
+ *   looking --> receiving --loaded--> holding --record names us--> starting --started--> ended(arrived)
+ *      |            |                  |   ^                          |
+ *      |            +---> ended(dropped) <-+------- QEMU is lost -----+
+ *      +--record names us--> ended(arrived), and an engine boots the guest from the disks
+ *
+ * Output is held until `endArrived`. Up to then nobody has seen the guest here, so the source may still go on in its place.
+ */
+import { unreachable } from "../../lib/assert.ts";
+import { type QuorumRecord } from "../quorum-record.ts";
+import {
+  askOn,
+  findGivingChange,
+  type QuorumEffect,
+  type QuorumEvent,
+  READ_LATER,
+  READ_NOW,
+  type SwitchIdentity,
+} from "./switch.ts";
+
+/** How far an earlier migrator came in this attempt, since the host's boot. */
+export type TargetStage = "none" | "receiving" | "loaded" | "arrived";
+
+export type TargetPhase = "looking" | "receiving" | "holding" | "starting" | "ended";
+
+export type MigrationTarget = {
+  readonly identity: SwitchIdentity;
+  readonly phase: TargetPhase;
+  readonly hasQemu: boolean;
+  /** Whether the source is still heard. */
+  readonly isLinked: boolean;
+  /** Whether a question to the quorum is under way. */
+  readonly isAsking: boolean;
+  /** `seen`: called off before the question that is under way was put, so its answer is newer. */
+  readonly callOff: "no" | "asked" | "seen";
+};
+
+export type TargetEvent =
+  | QuorumEvent
+  /** QEMU has the whole state, and its disks have every write. */
+  | { readonly tag: "loaded" }
+  /** The source says that the record names this side. */
+  | { readonly tag: "granted" }
+  | { readonly tag: "linkLost" }
+  /** QEMU has ended, or was killed because it failed. */
+  | { readonly tag: "qemuDied" }
+  | { readonly tag: "calledOff" }
+  | { readonly tag: "started" };
+
+export type TargetEffect =
+  | QuorumEffect
+  /** Keeps the stage `receiving`, gets a QEMU and takes the copy; answered by `loaded`, `linkLost` or `qemuDied`. */
+  | { readonly tag: "receive" }
+  /** Keeps the stage `loaded`, and then tells the source. */
+  | { readonly tag: "tellLoaded" }
+  | { readonly tag: "hangUp" }
+  /** Lets the guest run with its output held; answered by `started` or `qemuDied`. */
+  | { readonly tag: "start" }
+  /** Keeps the stage `arrived`, then opens the output, tells the source, and ends. An engine follows. */
+  | { readonly tag: "endArrived" }
+  /** Kills the QEMU, and ends. */
+  | { readonly tag: "endDropped" };
+
+export type TargetStep = { readonly target: MigrationTarget; readonly effects: readonly TargetEffect[] };
+
+export function startTarget(identity: SwitchIdentity, stage: TargetStage, hasQemu: boolean): TargetStep {
+  const target = { identity, phase: "looking", hasQemu, isLinked: false, isAsking: false, callOff: "no" } as const;
+  switch (stage) {
+    case "none":
+      return ask(target, READ_NOW);
+    case "receiving":
+      return end(target, "endDropped");
+    case "loaded":
+      return ask({ ...target, phase: "holding" }, READ_NOW);
+    case "arrived":
+      return end(target, "endArrived");
+    default:
+      return unreachable(stage);
+  }
+}
+
+export function stepTarget(before: MigrationTarget, event: TargetEvent): TargetStep {
+  const target = noteEvent(before, event);
+  switch (target.phase) {
+    case "looking":
+      return whileLooking(target, event);
+    case "receiving":
+      return whileReceiving(target, event);
+    case "holding":
+      return whileHolding(target, event);
+    case "starting":
+      return whileStarting(target, event);
+    case "ended":
+      return { target, effects: [] };
+    default:
+      return unreachable(target.phase);
+  }
+}
+
+function noteEvent(target: MigrationTarget, { tag }: TargetEvent): MigrationTarget {
+  switch (tag) {
+    case "recordRead":
+    case "recordUnread":
+    case "answered":
+      return { ...target, isAsking: false };
+    case "linkLost":
+      return { ...target, isLinked: false };
+    case "qemuDied":
+      return { ...target, hasQemu: false, isLinked: false };
+    case "calledOff":
+      return target.callOff === "no" ? { ...target, callOff: "asked" } : target;
+    default:
+      return target;
+  }
+}
+
+const end = (target: MigrationTarget, tag: "endArrived" | "endDropped"): TargetStep => ({
+  target: { ...target, phase: "ended" },
+  effects: [{ tag }],
+});
+
+/** Puts a question to the quorum, unless one is under way: the answer to that one leads to the next. */
+function ask(target: MigrationTarget, question: QuorumEffect): TargetStep {
+  const callOff = target.callOff === "no" ? "no" : "seen";
+  return target.isAsking
+    ? { target, effects: [] }
+    : { target: { ...target, isAsking: true, callOff }, effects: [question] };
+}
+
+function whileLooking(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (event.tag !== "recordRead") {
+    return ask(target, READ_LATER);
+  }
+  if (event.record?.owner === target.identity.node) {
+    // This host has lost its power since the switch, and cannot know whether its guest was seen. Its disks are whole.
+    return end(target, "endArrived");
+  }
+  return target.callOff === "no"
+    ? { target: { ...target, phase: "receiving", hasQemu: true, isLinked: true }, effects: [{ tag: "receive" }] }
+    : end(target, "endDropped");
+}
+
+function whileReceiving(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (!target.isLinked || target.callOff !== "no") {
+    return end(target, "endDropped");
+  }
+  return event.tag === "loaded"
+    ? { target: { ...target, phase: "holding" }, effects: [{ tag: "tellLoaded" }] }
+    : { target, effects: [] };
+}
+
+function whileHolding(target: MigrationTarget, event: TargetEvent): TargetStep {
+  switch (event.tag) {
+    case "granted":
+      return target.hasQemu ? start(target) : ask(target, READ_NOW);
+    case "recordRead":
+      return decideOn(target, event.record);
+    case "answered":
+      return event.answer.tag === "granted" ? decideOn(target, event.answer.record) : ask(target, READ_LATER);
+    case "recordUnread":
+      return ask(target, READ_LATER);
+    case "qemuDied":
+      return hangUp(target);
+    default:
+      return ask(target, READ_NOW);
+  }
+}
+
+function hangUp(target: MigrationTarget): TargetStep {
+  const step = ask({ ...target, phase: "holding" }, READ_NOW);
+  return { ...step, effects: [{ tag: "hangUp" }, ...step.effects] };
+}
+
+const start = (target: MigrationTarget): TargetStep => ({
+  target: { ...target, phase: "starting" },
+  effects: [{ tag: "start" }],
+});
+
+function decideOn(target: MigrationTarget, record: QuorumRecord | undefined): TargetStep {
+  const { identity, hasQemu, isLinked, callOff } = target;
+  if (record?.owner === identity.node) {
+    return hasQemu ? start(target) : ask(target, askOn(identity, record, findGivingChange(record)));
+  }
+  if (record?.peerState === "InSync" && record.peer === identity.node && hasQemu) {
+    return ask(target, isLinked ? READ_LATER : askOn(identity, record, { tag: "takeOver" }));
+  }
+  return callOff === "seen" ? end(target, "endDropped") : ask(target, READ_LATER);
+}
+
+function whileStarting(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (!target.hasQemu) {
+    return hangUp(target);
+  }
+  return event.tag === "started" ? end(target, "endArrived") : { target, effects: [] };
+}
