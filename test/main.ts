@@ -3,7 +3,8 @@
  *
  * Stages go on after one that failed, so that one run shows everything that is wrong. The last line is `N passed, N failed`
  * alone: tests as Jest counts them, and one for each other stage. The exit status is 1 when anything failed, 128 + the signal
- * after a signal (the running stage gets it too and cleans up after itself).
+ * after a signal (the running stage gets it too and cleans up after itself). Every failed test is named again just before that
+ * line, because CI keeps only the head and the tail of the output.
  *
  * usage: node test/main.ts [STAGE...]      when none is named all but those that run on request
  */
@@ -13,8 +14,8 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { z } from "zod";
 import { faultTable, judgeFault, type SeenTest } from "./fault-table.ts";
+import { describeFailures, type FailedTest, jestSummary, listFailedTests } from "./jest-summary.ts";
 import { killProcesses, listLeft, listLeftovers, runMarker } from "./leftovers.ts";
 
 type Stage = {
@@ -28,14 +29,6 @@ type Stage = {
 };
 type Counts = { readonly passed: number; readonly failed: number; readonly skipped: number };
 type Result = Counts & { readonly name: string; readonly seconds: number };
-
-const jestSummary = z.object({
-  numPassedTests: z.number(),
-  numFailedTests: z.number(),
-  numPendingTests: z.number(),
-  numRuntimeErrorTestSuites: z.number(),
-  testResults: z.array(z.object({ assertionResults: z.array(z.object({ fullName: z.string(), status: z.string() })) })),
-});
 
 const node = process.execPath;
 const jest = (...paths: string[]): string[] => [
@@ -125,6 +118,7 @@ const run = randomUUID();
 const environment = { ...process.env, [runMarker]: run };
 const leftBefore = listLeft(run);
 const seenTests: SeenTest[] = [];
+const failedTests: FailedTest[] = [];
 const running = new Set<ChildProcess>();
 let isStopped = false;
 /** Where Jest writes what it counted. */
@@ -191,6 +185,7 @@ function readCounts(summaryPath: string): Counts {
     for (const { fullName: name, status } of summary.testResults.flatMap(({ assertionResults }) => assertionResults)) {
       seenTests.push({ name, status: status === "passed" || status === "failed" ? status : "skipped" });
     }
+    failedTests.push(...listFailedTests(summary, root));
     return {
       passed: summary.numPassedTests,
       failed: summary.numFailedTests + summary.numRuntimeErrorTestSuites,
@@ -287,6 +282,7 @@ const names = process.argv.slice(2);
 const stageResults = await runStages(chooseStages(names));
 const results = [...stageResults, ...checkFaultTable(names.length === 0), await checkLeftovers()];
 const sum = (key: keyof Counts): number => results.reduce((total, result) => total + result[key], 0);
+describeFailures(failedTests).forEach(print);
 printSummary(results);
 print(`\n${sum("passed")} passed, ${sum("failed")} failed${sum("skipped") > 0 ? `, ${sum("skipped")} skipped` : ""}`);
 process.exitCode = sum("failed") > 0 ? 1 : 0;
