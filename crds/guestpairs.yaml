@@ -569,6 +569,36 @@ spec:
                     - objectiveSeconds
                     - guest
                   description: Where recovery points of the guest go, and what the vault has to know about the guest.
+                liveProtection:
+                  type: object
+                  properties:
+                    attempt:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      description: Whenever this text changes, the migration is tried anew.
+                    sourceNode:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      description: The side whose VirtualMachineInstance runs the guest without Twinrun's hook.
+                    maxPauseMs:
+                      default: 300
+                      description: The guest is stopped for the switch once the rest of its memory can be sent in this
+                        many milliseconds. A guest that changes much memory needs more.
+                      type: integer
+                      minimum: 10
+                      maximum: 60000
+                    calledOff:
+                      description: Whether the guest is to stay where it is, unless the quorum has given it to the other
+                        side already.
+                      type: boolean
+                  required:
+                    - attempt
+                    - sourceNode
+                  description: Present while the guest migrates from an ordinary instance to the other side. No engine
+                    runs on a side until that side reports Moved, or this field is gone.
               required:
                 - guest
                 - mode
@@ -1305,6 +1335,74 @@ spec:
                           - points
                         description: The courier that sends recovery points of the guest from this node; absent where none
                           runs.
+                      liveProtection:
+                        type: object
+                        properties:
+                          attempt:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            description: The attempt that the report is about.
+                          phase:
+                            type: string
+                            enum:
+                              - Waiting
+                              - Disks
+                              - Memory
+                              - Switch
+                              - Moved
+                              - Stayed
+                            description: How far the migration is. It ends with Moved or Stayed.
+                          reason:
+                            description: Why the guest stayed in its ordinary instance.
+                            type: string
+                            enum:
+                              - CalledOff
+                              - SourceNotFound
+                              - OwnedElsewhere
+                              - MigrationBlocked
+                              - MachineDiffers
+                              - MemoryTooBusy
+                              - DisksTooBusy
+                              - TargetLost
+                              - Interrupted
+                          message:
+                            description: What is waited for, or why the guest stayed.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                          machine:
+                            description: The processor and the devices of the machine as it runs. The other side's instance is
+                              made to match.
+                            type: string
+                            minLength: 1
+                            maxLength: 32768
+                          percent:
+                            description: How much of disks and memory the other side has, in percent.
+                            type: number
+                            minimum: 0
+                            maximum: 100
+                          leftBytes:
+                            description: How many bytes of disks and memory are still to be copied.
+                            type: integer
+                            minimum: 0
+                          secondsLeft:
+                            description: How long the rest will take; absent while that is unknown.
+                            type: integer
+                            minimum: 0
+                          pauseMs:
+                            description: How long the guest stood still in the switch, in milliseconds.
+                            type: integer
+                            minimum: 0
+                          neededPauseMs:
+                            description: The pause, in milliseconds, in which the memory of a guest that is too busy could have
+                              been sent.
+                            type: integer
+                            minimum: 0
+                        required:
+                          - attempt
+                          - phase
+                        description: The migration of the guest from an ordinary instance, as this side sees it.
                       conditions:
                         maxItems: 16
                         type: array

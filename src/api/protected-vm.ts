@@ -32,6 +32,7 @@ import {
 } from "./fields.ts";
 import { guestState, ownQuorum } from "./guest-pair.ts";
 import { guestTemplate } from "./guest-template.ts";
+import { liveProtection, liveProtectionStatus } from "./live-protection.ts";
 import { monitoring } from "./monitoring.ts";
 import { monitoringStatus } from "./monitoring-status.ts";
 import { recoverFrom, recoveryStatus } from "./recover-from.ts";
@@ -167,6 +168,7 @@ const anySource = struct({
   checkpoint: checkpointContract.prefault({}),
   failover: failover.prefault({}),
   start: start.prefault({}),
+  liveProtection: liveProtection.optional(),
   disasterRecovery: disasterRecovery.optional(),
   monitoring: monitoring.optional(),
 });
@@ -322,6 +324,7 @@ const status = struct({
   })
     .optional()
     .describe("The group that failover.group names; absent without a group."),
+  liveProtection: liveProtectionStatus.optional(),
   recovery: recoveryStatus.optional(),
   faults: sequence(fault, { max: 32 })
     .optional()

@@ -1754,6 +1754,36 @@ spec:
                     - objectiveSeconds
                     - guest
                   description: Where recovery points of the guest go, and what the vault has to know about the guest.
+                liveProtection:
+                  type: object
+                  properties:
+                    attempt:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      description: Whenever this text changes, the migration is tried anew.
+                    sourceNode:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      description: The side whose VirtualMachineInstance runs the guest without Twinrun's hook.
+                    maxPauseMs:
+                      default: 300
+                      description: The guest is stopped for the switch once the rest of its memory can be sent in this
+                        many milliseconds. A guest that changes much memory needs more.
+                      type: integer
+                      minimum: 10
+                      maximum: 60000
+                    calledOff:
+                      description: Whether the guest is to stay where it is, unless the quorum has given it to the other
+                        side already.
+                      type: boolean
+                  required:
+                    - attempt
+                    - sourceNode
+                  description: Present while the guest migrates from an ordinary instance to the other side. No engine
+                    runs on a side until that side reports Moved, or this field is gone.
               required:
                 - guest
                 - mode
@@ -2490,6 +2520,74 @@ spec:
                           - points
                         description: The courier that sends recovery points of the guest from this node; absent where none
                           runs.
+                      liveProtection:
+                        type: object
+                        properties:
+                          attempt:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            description: The attempt that the report is about.
+                          phase:
+                            type: string
+                            enum:
+                              - Waiting
+                              - Disks
+                              - Memory
+                              - Switch
+                              - Moved
+                              - Stayed
+                            description: How far the migration is. It ends with Moved or Stayed.
+                          reason:
+                            description: Why the guest stayed in its ordinary instance.
+                            type: string
+                            enum:
+                              - CalledOff
+                              - SourceNotFound
+                              - OwnedElsewhere
+                              - MigrationBlocked
+                              - MachineDiffers
+                              - MemoryTooBusy
+                              - DisksTooBusy
+                              - TargetLost
+                              - Interrupted
+                          message:
+                            description: What is waited for, or why the guest stayed.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                          machine:
+                            description: The processor and the devices of the machine as it runs. The other side's instance is
+                              made to match.
+                            type: string
+                            minLength: 1
+                            maxLength: 32768
+                          percent:
+                            description: How much of disks and memory the other side has, in percent.
+                            type: number
+                            minimum: 0
+                            maximum: 100
+                          leftBytes:
+                            description: How many bytes of disks and memory are still to be copied.
+                            type: integer
+                            minimum: 0
+                          secondsLeft:
+                            description: How long the rest will take; absent while that is unknown.
+                            type: integer
+                            minimum: 0
+                          pauseMs:
+                            description: How long the guest stood still in the switch, in milliseconds.
+                            type: integer
+                            minimum: 0
+                          neededPauseMs:
+                            description: The pause, in milliseconds, in which the memory of a guest that is too busy could have
+                              been sent.
+                            type: integer
+                            minimum: 0
+                        required:
+                          - attempt
+                          - phase
+                        description: The migration of the guest from an ordinary instance, as this side sees it.
                       conditions:
                         maxItems: 16
                         type: array
@@ -3110,6 +3208,18 @@ spec:
                       minimum: 0
                       maximum: 3600
                   description: When the guest starts relative to other guests. A takeover never waits.
+                liveProtection:
+                  type: object
+                  properties:
+                    maxPauseMs:
+                      default: 300
+                      description: The guest is stopped for the switch once the rest of its memory can be sent in this
+                        many milliseconds. A guest that changes much memory needs more.
+                      type: integer
+                      minimum: 10
+                      maximum: 60000
+                  description: "How a VirtualMachine that runs is brought under protection without a restart: it
+                    migrates to the second node."
                 disasterRecovery:
                   type: object
                   properties:
@@ -3889,6 +3999,102 @@ spec:
                   required:
                     - name
                     - members
+                liveProtection:
+                  type: object
+                  properties:
+                    phase:
+                      type: string
+                      enum:
+                        - Preparing
+                        - Disks
+                        - Memory
+                        - Switch
+                        - Moved
+                        - Refused
+                      description: "Preparing: the second node is made ready. Disks, Memory: these are copied while the
+                        guest runs. Switch: the guest stands still and changes its node. Moved: it
+                        runs under Twinrun. Refused: it runs as before, unprotected."
+                    sourceNode:
+                      description: The node on which the guest ran when the migration began.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    targetNode:
+                      description: The node to which the guest migrates.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    attempt:
+                      description: The number of the attempt, from 1; absent before the first one.
+                      type: integer
+                      minimum: 0
+                    percent:
+                      description: How much of disks and memory the second node has, in percent.
+                      type: number
+                      minimum: 0
+                      maximum: 100
+                    leftBytes:
+                      description: How many bytes of disks and memory are still to be copied.
+                      type: integer
+                      minimum: 0
+                    secondsLeft:
+                      description: How long the rest will take; absent while that is unknown.
+                      type: integer
+                      minimum: 0
+                    pauseMs:
+                      description: "With Moved: how long the guest stood still, in milliseconds; absent if it could not be
+                        measured."
+                      type: integer
+                      minimum: 0
+                    neededPauseMs:
+                      description: "With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the guest
+                        could have moved."
+                      type: integer
+                      minimum: 0
+                    reason:
+                      description: "With Refused: why the guest cannot be protected without a restart."
+                      type: string
+                      enum:
+                        - CalledOff
+                        - SourceNotFound
+                        - OwnedElsewhere
+                        - MigrationBlocked
+                        - MachineDiffers
+                        - MemoryTooBusy
+                        - DisksTooBusy
+                        - TargetLost
+                        - Interrupted
+                        - PodNetwork
+                        - InstanceDiffers
+                        - GuestPaused
+                        - NoTargetNode
+                        - LauncherOlder
+                        - TargetNotStarted
+                    message:
+                      description: What is waited for, or why the guest stayed.
+                      type: string
+                      minLength: 1
+                      maxLength: 2048
+                    since:
+                      description: When this phase began.
+                      type: string
+                      format: date-time
+                    instanceUid:
+                      description: The uid of the VirtualMachineInstance that this is about.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                    generation:
+                      description: "With Refused: the metadata.generation that was refused. After a change of the spec it
+                        is tried again."
+                      type: integer
+                      minimum: 0
+                  required:
+                    - phase
+                  description: The protection of a VirtualMachine that ran already; absent if the guest was started
+                    under protection.
                 recovery:
                   type: object
                   properties:

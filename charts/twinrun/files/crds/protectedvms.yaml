@@ -540,6 +540,18 @@ spec:
                       minimum: 0
                       maximum: 3600
                   description: When the guest starts relative to other guests. A takeover never waits.
+                liveProtection:
+                  type: object
+                  properties:
+                    maxPauseMs:
+                      default: 300
+                      description: The guest is stopped for the switch once the rest of its memory can be sent in this
+                        many milliseconds. A guest that changes much memory needs more.
+                      type: integer
+                      minimum: 10
+                      maximum: 60000
+                  description: "How a VirtualMachine that runs is brought under protection without a restart: it
+                    migrates to the second node."
                 disasterRecovery:
                   type: object
                   properties:
@@ -1319,6 +1331,102 @@ spec:
                   required:
                     - name
                     - members
+                liveProtection:
+                  type: object
+                  properties:
+                    phase:
+                      type: string
+                      enum:
+                        - Preparing
+                        - Disks
+                        - Memory
+                        - Switch
+                        - Moved
+                        - Refused
+                      description: "Preparing: the second node is made ready. Disks, Memory: these are copied while the
+                        guest runs. Switch: the guest stands still and changes its node. Moved: it
+                        runs under Twinrun. Refused: it runs as before, unprotected."
+                    sourceNode:
+                      description: The node on which the guest ran when the migration began.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    targetNode:
+                      description: The node to which the guest migrates.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    attempt:
+                      description: The number of the attempt, from 1; absent before the first one.
+                      type: integer
+                      minimum: 0
+                    percent:
+                      description: How much of disks and memory the second node has, in percent.
+                      type: number
+                      minimum: 0
+                      maximum: 100
+                    leftBytes:
+                      description: How many bytes of disks and memory are still to be copied.
+                      type: integer
+                      minimum: 0
+                    secondsLeft:
+                      description: How long the rest will take; absent while that is unknown.
+                      type: integer
+                      minimum: 0
+                    pauseMs:
+                      description: "With Moved: how long the guest stood still, in milliseconds; absent if it could not be
+                        measured."
+                      type: integer
+                      minimum: 0
+                    neededPauseMs:
+                      description: "With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the guest
+                        could have moved."
+                      type: integer
+                      minimum: 0
+                    reason:
+                      description: "With Refused: why the guest cannot be protected without a restart."
+                      type: string
+                      enum:
+                        - CalledOff
+                        - SourceNotFound
+                        - OwnedElsewhere
+                        - MigrationBlocked
+                        - MachineDiffers
+                        - MemoryTooBusy
+                        - DisksTooBusy
+                        - TargetLost
+                        - Interrupted
+                        - PodNetwork
+                        - InstanceDiffers
+                        - GuestPaused
+                        - NoTargetNode
+                        - LauncherOlder
+                        - TargetNotStarted
+                    message:
+                      description: What is waited for, or why the guest stayed.
+                      type: string
+                      minLength: 1
+                      maxLength: 2048
+                    since:
+                      description: When this phase began.
+                      type: string
+                      format: date-time
+                    instanceUid:
+                      description: The uid of the VirtualMachineInstance that this is about.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                    generation:
+                      description: "With Refused: the metadata.generation that was refused. After a change of the spec it
+                        is tried again."
+                      type: integer
+                      minimum: 0
+                  required:
+                    - phase
+                  description: The protection of a VirtualMachine that ran already; absent if the guest was started
+                    under protection.
                 recovery:
                   type: object
                   properties:
