@@ -68,6 +68,16 @@ const toldServices = z.object({
 
 const toldAudience = z.object({ labels, guests: names });
 
+/** A guest that is being protected while it runs, and that its ordinary instance on `node` still has. */
+const toldMigration = z.object({
+  guest: name,
+  node: name,
+  /** The guest stands still in the switch. */
+  isStill: yesOrNo,
+  /** For so long its owner lets it stand still. */
+  maxPauseMs: z.int("a count").min(0, "a count").default(0),
+});
+
 const watchdogNews = z.object(
   {
     /** Guests that run on the node and would survive its loss. */
@@ -88,6 +98,7 @@ const watchdogNews = z.object(
     isLeaving: yesOrNo,
     faults: z.array(toldFault, "a list of faults").max(64, "a list of up to 64 faults").default([]),
     nodes: z.array(toldNode, "a list of nodes").max(2_000, "a list of up to 2000 nodes").optional(),
+    migrations: z.array(toldMigration, "a list of guests").max(2_000, "a list of up to 2000 guests").optional(),
     services: toldServices.optional(),
     /** The guests that have `spec.monitoring.notify`, by their labels. */
     audiences: z.array(toldAudience, "a list of audiences").max(2_000, "a list of up to 2000 audiences").optional(),
@@ -98,6 +109,7 @@ const watchdogNews = z.object(
 export type WatchdogNews = z.output<typeof watchdogNews>;
 export type ToldFault = WatchdogNews["faults"][number];
 export type ToldNode = NonNullable<WatchdogNews["nodes"]>[number];
+export type ToldMigration = z.output<typeof toldMigration>;
 export type ToldService = z.output<typeof toldService>;
 export type ToldServices = z.output<typeof toldServices>;
 export type ToldAudience = z.output<typeof toldAudience>;

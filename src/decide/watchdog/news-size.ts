@@ -1,5 +1,5 @@
 /** Fits news into one message. The limit cannot be raised, because an older watchdog refuses a longer message whole. */
-import { type ToldAudience, type ToldServices } from "../../api/watchdog-news.ts";
+import { type ToldAudience, type ToldMigration, type ToldServices } from "../../api/watchdog-news.ts";
 
 /** Counts at least as many bytes as the text has in UTF-8. */
 export const countNewsBytes = (text: string): number => text.replaceAll(/[^ -~]/g, "???").length;
@@ -10,6 +10,13 @@ export class NewsRoom {
 
   constructor(bytes: number) {
     this.#leftBytes = bytes;
+  }
+
+  /** Guests that stand still come first, because they are incidents. */
+  fitMigrations(migrations: readonly ToldMigration[]): ToldMigration[] {
+    return migrations
+      .toSorted((one, other) => Number(other.isStill) - Number(one.isStill))
+      .filter((migration) => this.#take(measure(migration)));
   }
 
   /** Services are named before any of them gets its sentences: a short notice is better than none. */

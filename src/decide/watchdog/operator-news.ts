@@ -1,4 +1,4 @@
-/** What the operator tells the watchdog: the nodes with their sites, planned work and problems, and the guests' services. */
+/** What the operator tells the watchdog: nodes with their sites, planned work and problems, migrating guests, and services. */
 import { NEWS_BYTES_MAX, type ToldNode } from "../../api/watchdog-news.ts";
 import { type ClusterNode, type Pod } from "../cluster/cluster-objects.ts";
 import { findMaintenance } from "../cluster/maintenance.ts";
@@ -6,13 +6,14 @@ import { listNodeFaults, readIgnoredParts } from "../cluster/node-problems.ts";
 import { type PairLike } from "../cluster/pair-brief.ts";
 import { findSite, type Sites } from "../cluster/placement-rule.ts";
 import { rankHardwareFaults } from "../faults/hardware-faults.ts";
+import { findToldMigration } from "./migrating-guests.ts";
 import { countNewsBytes, NewsRoom } from "./news-size.ts";
 import { tellHardwareFault } from "./node-news.ts";
 import { buildServiceNews, listAudiences, type MonitoredVm } from "./service-news.ts";
 
 const PROBLEMS_TOLD_MAX = 8;
-/** The names and brackets around services and audiences take less than this. */
-const FRAME_BYTES = 100;
+/** The names and brackets around migrations, services and audiences take less than this. */
+const FRAME_BYTES = 120;
 
 export type OperatorNewsFacts = {
   readonly nodes: readonly ClusterNode[];
@@ -39,6 +40,8 @@ export function encodeOperatorNews({ nodes, agents, pairs, sitePairs, protectedV
   const faults = rankHardwareFaults(problems).slice(0, PROBLEMS_TOLD_MAX).map(tellHardwareFault);
   const ofNodes = { nodes: told, ...(faults.length === 0 ? {} : { faults }) };
   const room = new NewsRoom(NEWS_BYTES_MAX - FRAME_BYTES - countNewsBytes(JSON.stringify(ofNodes)));
+  const migrations = room.fitMigrations(pairs.flatMap((pair) => findToldMigration(pair) ?? []));
   const services = room.fitServices(buildServiceNews(protectedVms, pairs));
-  return JSON.stringify({ ...ofNodes, services, audiences: room.fitAudiences(listAudiences(protectedVms)) });
+  const audiences = room.fitAudiences(listAudiences(protectedVms));
+  return JSON.stringify({ ...ofNodes, ...(migrations.length === 0 ? {} : { migrations }), services, audiences });
 }

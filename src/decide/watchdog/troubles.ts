@@ -11,16 +11,18 @@
  * | everybody is silent, and so is the outside                | none: we are cut off, and the outside tells                      |
  * | the operator is silent, or the always-firing alert        | OperatorSilent, MonitoringSilent | warning after 5 min           |
  * | a guest that ran is run by nobody                         | GuestDown        | critical                                      |
+ * | a guest stands still in the switch of its live protection | GuestDown        | critical                                      |
  * | guests find no quorum that answers                        | FailoverFrozen   | critical after 1 min                          |
  * | a part of a server predicts a failure, or needs a person  | HardwareFailing, HardwareDegraded | critical, warning            |
  * | another fault is open                                     | ComponentFailed  | warning                                       |
  * | a probe fails, or is slow (service-troubles.ts)           | ServiceFailing, ServiceSlow | critical, warning; after 1 min     |
  */
-import { type ToldFault, type WatchdogNews } from "../../api/watchdog-news.ts";
+import { type ToldFault, type ToldMigration, type WatchdogNews } from "../../api/watchdog-news.ts";
 import { present } from "../../lib/assert.ts";
 import { FAULTS } from "../faults/fault-catalogue.ts";
 import { findPartOf, isIgnoredPart, isPredictingCode, sayOutlook, sayPart } from "../faults/hardware-faults.ts";
 import { countGuests, sayDone, sayUsers, traceGuests, unite, writeNames } from "./guest-lines.ts";
+import { countMigrating, sayStill } from "./migrating-guests.ts";
 import { findAudience, judgeServices, sayServiceLines } from "./service-troubles.ts";
 import { type Judgement, type Notice, type WatchTrouble } from "./watch-trouble.ts";
 import {
@@ -53,10 +55,10 @@ const QUORUM_WAIT_MS = 60_000;
 
 export function judge(watched: Watched): Judgement {
   const { sources, sites, nowMs } = watched;
-  const nodes = listWatchedNodes(sources, sites, nowMs);
   const operator = sources.find(({ name }) => name === "operator");
-  const isOperatorHeard = operator !== undefined && isHeard(operator, nowMs);
-  if (nodes.length > 0 && nodes.every(({ isSilent }) => isSilent) && !isOperatorHeard) {
+  const told = operator !== undefined && isHeard(operator, nowMs) ? operator.news : undefined;
+  const nodes = countMigrating(listWatchedNodes(sources, sites, nowMs), told);
+  if (nodes.length > 0 && nodes.every(({ isSilent }) => isSilent) && told === undefined) {
     return judgeSilence(watched, nodes);
   }
   const here = nodes.filter(({ isSilent }) => !isSilent);
@@ -64,14 +66,13 @@ export function judge(watched: Watched): Judgement {
   const silentSites = listSilentSites(nodes);
   const single = silent.filter(({ site }) => !silentSites.includes(site));
   const undecided = new Set(single.filter((node) => !isAloneSilent(node, nodes)).map(({ name }) => name));
-  const stopped = listStopped(watched, nodes);
-  const told = isOperatorHeard ? operator.news : undefined;
+  const stopped = listStopped(watched, nodes, operator?.news);
   const services = judgeServices({ operator: told, nodes, stopped, nowMs });
   const troubles = [
     ...silentSites.map((site) => judgeSite(site, nodes, told)),
     ...single.filter(({ name }) => !undecided.has(name)).map((node) => judgeNode(node, nodes, told)),
     ...judgeParts(watched),
-    ...stopped.map((guest) => sayGuestDown(guest, findAudience(operator?.news, guest), nowMs)),
+    ...stopped.map((guest) => judgeStopped(guest, operator?.news, nowMs)),
     ...judgeQuorum(here, nowMs),
     ...judgeFaults(here, nodes, nowMs),
     ...judgeHardware(nodes, operator?.news, nowMs),
@@ -204,9 +205,14 @@ function judgeParts({ sources, expects, nowMs }: Watched): readonly WatchTrouble
 
 /**
  * Guests that ran, that a node which is heard is there for, and that nobody runs. Guests of lost nodes are lines of these nodes'
- * incidents; and what ran on a node whose agent was asked to end runs on there.
+ * incidents; and what ran on a node whose agent was asked to end runs on there. A guest that stands still in the switch of its live
+ * protection has run, too; the operator's last word about that counts also while the operator is silent.
  */
-function listStopped({ everRan }: Watched, nodes: readonly WatchedNode[]): readonly string[] {
+function listStopped(
+  { everRan }: Watched,
+  nodes: readonly WatchedNode[],
+  operator: WatchdogNews | undefined,
+): readonly string[] {
   if (nodes.some(({ news }) => news?.isCutOff === true)) {
     return [];
   }
@@ -216,7 +222,18 @@ function listStopped({ everRan }: Watched, nodes: readonly WatchedNode[]): reado
     ...lost.flatMap(({ news }) => news?.standsBy ?? []),
   ]);
   const waiting = unite(nodes.flatMap(({ news, isSilent }) => (isSilent ? [] : (news?.standsBy ?? []))));
-  return waiting.filter((guest) => everRan.has(guest) && !elsewhere.has(guest));
+  const hasRun = (guest: string): boolean => everRan.has(guest) || findStill(operator, guest) !== undefined;
+  return waiting.filter((guest) => hasRun(guest) && !elsewhere.has(guest));
+}
+
+const findStill = (operator: WatchdogNews | undefined, guest: string): ToldMigration | undefined =>
+  operator?.migrations?.find((each) => each.guest === guest && each.isStill);
+
+/** The pause that the owner of a migrating guest has allowed is no incident. */
+function judgeStopped(guest: string, operator: WatchdogNews | undefined, nowMs: number): WatchTrouble {
+  const down = sayGuestDown(guest, findAudience(operator, guest), nowMs);
+  const still = findStill(operator, guest);
+  return still === undefined ? down : { ...down, waitMs: down.waitMs + still.maxPauseMs, notice: sayStill(still) };
 }
 
 const sayGuestDown = (guest: string, audience: WatchTrouble["labels"], nowMs: number): WatchTrouble => ({

@@ -3,6 +3,8 @@ import fc from "fast-check";
 import { parseWatchdogNews, TELL_EVERY_MS, type WatchdogNews } from "../../api/watchdog-news.ts";
 import { present } from "../../lib/assert.ts";
 import { encodeAlert } from "./alerts.ts";
+import { encodeNodeNews } from "./node-news.ts";
+import { encodeOperatorNews } from "./operator-news.ts";
 import {
   resumeWatch,
   startWatch,
@@ -183,6 +185,59 @@ describe("what is one incident", () => {
     ],
   ])("%s", (_when, world, given, expected) => {
     expect(list(play(world, given))).toEqual(expected);
+  });
+});
+
+describe("a guest that is being protected while it runs", () => {
+  const order = { attempt: "1", sourceNode: "node-a", maxPauseMs: 300 };
+  const tellOf = (source: object, target: object = {}, maxPauseMs = 300): object => {
+    const sides = Object.entries({ "node-a": source, "node-b": target }).map(([node, report]) => ({
+      node,
+      role: "starting",
+      liveProtection: { attempt: "1", phase: "Waiting", ...report },
+    }));
+    const spec = { sides, liveProtection: { ...order, maxPauseMs } };
+    const pairs = [{ metadata: { name: "web" }, spec, status: { sides } }] as never;
+    return JSON.parse(encodeOperatorNews({ nodes: [], agents: [], sitePairs: [], pairs })) as object;
+  };
+  const guest = { guest: "web", supervision: "migrating", report: null, faults: [] };
+  const migrates = JSON.parse(encodeNodeNews({ guests: [guest], peers: [], isLeaving: false })) as object;
+  const [copying, switching] = [tellOf({ phase: "Memory" }), tellOf({ phase: "Switch" })];
+  const world = { "node/node-a": always(migrates), "node/node-b": always(migrates), operator: always(copying) };
+
+  test.each<[string, World]>([
+    ["however long its copy takes", {}],
+    ["while the operator is silent", { operator: before(copying) }],
+    ["when it has stayed", { operator: before(copying, tellOf({ phase: "Stayed" }, { phase: "Switch" })) }],
+    ["for the switch of an earlier attempt", { operator: always(tellOf({ phase: "Switch", attempt: "0" })) }],
+    ["when it has moved", { operator: before(copying, tellOf({ phase: "Switch" }, { phase: "Moved" })) }],
+    [
+      "when it runs on the other node before the operator knows",
+      { operator: before(copying, switching), "node/node-b": before(migrates, { runsAlone: ["web"] }) },
+    ],
+  ])("is no incident %s", (_when, difference) => {
+    expect(play({ ...world, ...difference })).toEqual([]);
+  });
+
+  test.each([
+    [300, 16],
+    [60_000, 75],
+  ])("with a pause of %i ms is down when it has stood still for %i s", (maxPauseMs, seconds) => {
+    const effects = play({ ...world, operator: before(copying, tellOf({ phase: "Switch" }, {}, maxPauseMs)) });
+    expect(list(effects)).toEqual(["opened guest/web GuestDown critical"]);
+    expect(effects[0]?.second).toBe(LOST_AT + seconds);
+    expect(effects[0]?.incident.notice.failed).toBe("web stands still on its way from node-a into protection");
+  });
+
+  test.each([
+    ["node-b", "copied", copying, "Its guest runs on, without protection."],
+    ["node-a", "copied", copying, "1 of 1 guest is down."],
+    ["node-b", "switched", switching, "1 of 1 guest is down."],
+  ])("is a line of the incident of %s, which is lost while it is %s", (node, _phase, later, users) => {
+    const operator = (second: number): object => (second < LOST_AT + 10 ? copying : later);
+    const effects = play({ ...world, operator, [`node/${node}`]: before(migrates) });
+    expect(list(effects)).toEqual([`opened node/${node} NodeLost critical`]);
+    expect(effects[0]?.incident.notice.users).toBe(users);
   });
 });
 
