@@ -1,11 +1,10 @@
 /** Protection of a VirtualMachine that runs, without a restart, as it stands in GuestPairs and ProtectedVMs. */
 import { z } from "zod";
 import { counter, measure, oneOf, shortName, struct, text, time, wholeNumber } from "./fields.ts";
+import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
 /** QEMU's own default for the pause of a live migration. */
 export const MAX_PAUSE_MS_DEFAULT = 300;
-/** The longest description of a running machine (running-machine.ts), in characters. */
-export const RUNNING_MACHINE_TEXT_MAX = 32_768;
 
 const maxPauseMs = wholeNumber(10, 60_000)
   .default(MAX_PAUSE_MS_DEFAULT)

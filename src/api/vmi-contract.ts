@@ -14,6 +14,8 @@ export const vmiAnnotations = {
   startedAs: "twinrun.dev/started-as",
   /** `NAMESPACE/NAME` of the ProtectedVM; for the operator and for people. */
   protectedVm: "twinrun.dev/protected-vm",
+  /** The machine that the instance has to be, because the guest was started elsewhere as that one (running-machine.ts). */
+  runningMachine: "twinrun.dev/running-machine",
 } as const;
 
 /** The label of whatever the operator makes for a guest, so that it finds all of it again: the guest's name. */
