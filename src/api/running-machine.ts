@@ -26,8 +26,8 @@ export const RUNNING_MACHINE_TEXT_MAX = 32_768;
 export type RunningMachine = {
   /** The machine type with its version, such as `pc-q35-rhel9.6.0`. */
   readonly type: string;
-  /** Libvirt's name of the processor model. */
-  readonly cpuModel: string;
+  /** Libvirt's name of the processor model; undefined for an emulated guest that has all that QEMU can emulate. */
+  readonly cpuModel: string | undefined;
   /** The features that the processor has beyond those of its model. */
   readonly cpuFeatures: readonly string[];
   readonly facts: MachineFacts;
@@ -54,7 +54,8 @@ export function describeRunningMachine(domainXml: string): string {
     throw notDescribable(`the guest runs with a device that cannot follow it: ${shorten(unknown.name)}`);
   }
   const mode = readAttribute(findChild(domain, "cpu"), "mode") ?? "custom";
-  if (mode !== "custom") {
+  const isEmulated = readAttribute(domain, "type") === "qemu";
+  if (mode !== "custom" && !(mode === "maximum" && isEmulated)) {
     throw notDescribable(`the guest runs with the processor of its node (${shorten(mode)}), not with a named model`);
   }
   const facts = collectFacts(domainXml, domain, DOMAIN_FACTS);
@@ -81,7 +82,7 @@ export function parseRunningMachine(text: string): RunningMachine {
     .flatMap((feature) => readFact(feature, "@name") ?? []);
   return {
     type: readFact(facts, "os/type/@machine") ?? "",
-    cpuModel: readFact(facts, "cpu/model/#text") ?? "",
+    cpuModel: readFact(facts, "cpu/model/#text"),
     cpuFeatures,
     facts,
   };
@@ -122,7 +123,7 @@ const findLengthProblem = ({ length }: string): string | undefined =>
     ? `it takes ${length} characters, more than ${RUNNING_MACHINE_TEXT_MAX}`
     : undefined;
 
-const REQUIRED_FACTS = ["os/type/@machine", "cpu/model/#text", "memory/#text", "vcpu/#text"];
+const REQUIRED_FACTS = ["os/type/@machine", "cpu/@mode", "memory/#text", "vcpu/#text"];
 
 function findMachineProblem(value: unknown): string | undefined {
   const [problem] = listProblems(value, DOMAIN_FACTS, "domain");

@@ -16,12 +16,16 @@
  *   LD_PRELOAD, TWINRUN_SHIM, TWINRUN_OUTPUT     the shim, with the output held until an engine says otherwise
  *   TWINRUN_GUEST, TWINRUN_NODE                  how the agent finds this QEMU
  *
+ * A guest that was started without the hook keeps the machine that it runs as (machine-edit.ts), and with it free page reporting:
+ * its driver has agreed on that feature with the balloon.
+ *
  * TWINRUN_RUN_DIRECTORY is left out on purpose: by it a local launcher knows the QEMUs that it may kill.
  */
 import { QMP_PATH_IN_POD, qemuEnvironment } from "../api/vmi-contract.ts";
 import { Failure } from "../lib/failure.ts";
 import { listDomainObstacles, type DomainObstacle } from "./domain-obstacles.ts";
 import { type HookedVmi } from "./hooked-vmi.ts";
+import { planMachineEdit } from "./machine-edit.ts";
 import {
   escapeXml,
   findChild,
@@ -44,9 +48,24 @@ export class DomainFailure extends Failure<DomainFailureDetail> {}
 
 const QEMU_NAMESPACE = "http://libvirt.org/schemas/domain/qemu/1.0";
 
-/** The domain for QEMU's start; throws a {@link DomainFailure} or an XmlFailure. */
-export function planDomainEdit(xml: string, request: DomainEditRequest): string {
+/** The domain for QEMU's start; throws a {@link DomainFailure}, a MachineEditFailure or an XmlFailure. */
+export function planDomainEdit(given: string, request: DomainEditRequest): string {
+  requireProtectable(parseXml(given));
+  const { runningMachine } = request;
+  const xml = runningMachine === undefined ? given : planMachineEdit(given, runningMachine);
   const domain = parseXml(xml);
+  const edits = new XmlEdits(xml);
+  editMemory(domain, edits);
+  if (runningMachine === undefined) {
+    editBalloon(domain, edits);
+  }
+  editDevices(domain, edits);
+  editSleep(domain, edits);
+  editCommandLine(domain, request, edits);
+  return edits.apply();
+}
+
+function requireProtectable(domain: XmlElement): void {
   if (domain.name !== "domain") {
     throw new DomainFailure(
       { code: "NoDomain", root: domain.name },
@@ -58,12 +77,6 @@ export function planDomainEdit(xml: string, request: DomainEditRequest): string 
     const says = `this VM cannot be protected: ${obstacles.map(({ message }) => message).join(" · ")}`;
     throw new DomainFailure({ code: "DomainNotProtectable", obstacles }, says);
   }
-  const edits = new XmlEdits(xml);
-  editMemory(domain, edits);
-  editDevices(domain, edits);
-  editSleep(domain, edits);
-  editCommandLine(domain, request, edits);
-  return edits.apply();
 }
 
 function editMemory(domain: XmlElement, edits: XmlEdits): void {
@@ -79,13 +92,16 @@ function editMemory(domain: XmlElement, edits: XmlEdits): void {
   }
 }
 
-function editDevices(domain: XmlElement, edits: XmlEdits): void {
-  const devices = findChild(domain, "devices");
-  for (const balloon of listChildren(devices, "memballoon")) {
+function editBalloon(domain: XmlElement, edits: XmlEdits): void {
+  for (const balloon of listChildren(findChild(domain, "devices"), "memballoon")) {
     if (readAttribute(balloon, "freePageReporting") === "on") {
       edits.setAttribute(balloon, "freePageReporting", "off");
     }
   }
+}
+
+function editDevices(domain: XmlElement, edits: XmlEdits): void {
+  const devices = findChild(domain, "devices");
   for (const nic of listChildren(devices, "interface")) {
     setChild(nic, { name: "driver", attribute: "name", value: "qemu" }, edits);
   }

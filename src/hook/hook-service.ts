@@ -62,7 +62,11 @@ function defineDomain(request: Buffer, { shimPath, log }: HookOptions): Uint8Arr
     const { domainXml, vmi } = decodeOnDefineDomainParams(request);
     const hooked = parseVmi(vmi);
     const edited = planDomainEdit(domainXml, { ...hooked, shimPath });
-    log.info({ ...hooked, changed: edited !== domainXml }, "the domain was prepared");
+    const { runningMachine, ...instance } = hooked;
+    log.info(
+      { ...instance, runningMachine: runningMachine?.type, changed: edited !== domainXml },
+      "the domain was prepared",
+    );
     return encodeOnDefineDomainResult(edited);
   } catch (error) {
     if (!isFailure(error)) {

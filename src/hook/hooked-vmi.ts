@@ -1,8 +1,15 @@
 /** What the hook reads of the VirtualMachineInstance that KubeVirt hands to it as JSON. */
+import { parseRunningMachine, type RunningMachine } from "../api/running-machine.ts";
 import { GUEST_NAME_PATTERN, VMI_SHAPES, vmiAnnotations, type VmiShape } from "../api/vmi-contract.ts";
-import { Failure } from "../lib/failure.ts";
+import { Failure, messageOf } from "../lib/failure.ts";
 
-export type HookedVmi = { readonly guest: string; readonly node: string; readonly startedAs: VmiShape };
+export type HookedVmi = {
+  readonly guest: string;
+  readonly node: string;
+  readonly startedAs: VmiShape;
+  /** The machine that the guest runs as, if it was started without the hook. */
+  readonly runningMachine?: RunningMachine | undefined;
+};
 
 export type VmiFailureDetail =
   | { readonly code: "VmiMalformed" }
@@ -55,7 +62,18 @@ export function parseVmi(json: string): HookedVmi {
       "the VMI has no status.nodeName: it was not given to a node yet; try again",
     );
   }
-  return { guest, node, startedAs };
+  return { guest, node, startedAs, runningMachine: readRunningMachine(annotations) };
+}
+
+function readRunningMachine(annotations: unknown): RunningMachine | undefined {
+  const annotation = vmiAnnotations.runningMachine;
+  const text = readField(annotations, annotation);
+  try {
+    return typeof text === "string" ? parseRunningMachine(text) : undefined;
+  } catch (cause) {
+    const says = `annotation ${annotation}: ${messageOf(cause)}`;
+    throw new VmiFailure({ code: "AnnotationInvalid", annotation }, says, { cause });
+  }
 }
 
 const isOver = (migration: unknown): boolean =>

@@ -237,6 +237,31 @@ export class XmlEdits {
     }
   }
 
+  removeAttribute(element: XmlElement, name: string): void {
+    const found = element.attributes.find((attribute) => attribute.name === name);
+    if (found !== undefined) {
+      this.#splices.push({ at: found.start - 1, removed: found.end - found.start + 1, inserted: "" });
+    }
+  }
+
+  /** Replaces the content of an element, into which no other edit may go. */
+  setText(element: XmlElement, text: string): void {
+    const { openEnd, closeStart, end } = element;
+    if (readXmlText(this.#text, element) === text) {
+      return;
+    }
+    if (openEnd === end) {
+      this.append(element, escapeXml(text));
+    } else {
+      this.#splices.push({ at: openEnd, removed: closeStart - openEnd, inserted: escapeXml(text) });
+    }
+  }
+
+  /** Removes an element, into which no other edit may go. */
+  remove({ start, end }: XmlElement): void {
+    this.#splices.push({ at: start, removed: end - start, inserted: "" });
+  }
+
   /** Puts well-formed XML behind the last child, on a line of its own where the children have lines of their own. */
   append(element: XmlElement, fragment: string): void {
     const earlier = this.#appended.get(element);
