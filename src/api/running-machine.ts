@@ -41,6 +41,7 @@ const CPU_SET_PATTERN = /^[0-9,^-]{1,256}$/;
 
 /**
  * Describes the domain that `virsh dumpxml` prints of a guest that runs, in at most {@link RUNNING_MACHINE_TEXT_MAX} characters.
+ * It has to be printed without flags: with `--migratable` libvirt prints host-model in place of the processor that the guest got.
  * Throws a {@link RunningMachineFailure} that says why no other instance can be this machine, or an XmlFailure.
  */
 export function describeRunningMachine(domainXml: string): string {
