@@ -15,6 +15,11 @@ const mayUse = {
   // net: agents exchange heartbeats over the replication links, with the same TLS as engines, and ask for its certificates.
   // Of memory only the layout of the shim, which needs no foreign calls: an agent forbids a QEMU to run.
   agent: ["api", "protocol", "decide", "kube", "net", "pod", "memory/shim-layout.ts", "lib", "telemetry"],
+  // It shares with the agent how processes are told apart and what it leaves behind, and with the engine how disks are prepared.
+  migrator: [
+    ...["api", "protocol", "qemu", "memory", "net", "pod", "lib", "telemetry"],
+    ...["agent/linux-process.ts", "agent/migration/migration-mark.ts", "engine/disks"],
+  ],
   // net: the operator issues the certificates for that TLS.
   operator: ["api", "decide", "kube", "net", "protocol", "lib", "telemetry"],
   quorum: ["protocol", "decide", "net", "lib", "telemetry"],
@@ -66,7 +71,8 @@ const roomsMayUse = {
     freeze: ["state-file.ts"],
     hardware: ["state-file.ts"],
     launch: ["linux-process.ts", "state-file.ts"],
-    recovery: ["engine-process.ts", "linux-process.ts", "state-file.ts"],
+    migration: ["launch", "engine-process.ts", "helper-process.ts", "linux-process.ts", "state-file.ts"],
+    recovery: ["engine-process.ts", "helper-process.ts", "linux-process.ts", "state-file.ts"],
   },
   decide: {
     certificates: [],
@@ -87,7 +93,10 @@ const roomsMayUse = {
     checks: ["operations", "watchdog", "cluster", "faults"],
   },
   operator: { certificates: [], recovery: ["certificates"], streams: ["object-caches.ts", "operator-endpoint.ts"] },
-  protocol: { recovery: ["endpoint.ts", "message-parsers.ts"], migration: ["endpoint.ts", "quorum-record.ts"] },
+  protocol: {
+    recovery: ["endpoint.ts", "message-parsers.ts"],
+    migration: ["endpoint.ts", "message-parsers.ts", "quorum-record.ts"],
+  },
   console: { transfer: [] },
   // The files beside these rooms talk to the server and keep what it says.
   web: { parts: [FILES], pages: ["parts", FILES], transfer: ["parts", FILES] },

@@ -24,7 +24,7 @@ import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
 import { type AssignmentSource } from "./assignments/assignment-source.ts";
-import { killStrayCouriers } from "./recovery/courier-process.ts";
+import { killStrayCouriers } from "./recovery/courier-runner.ts";
 import { CourierSupervisor } from "./recovery/courier-supervisor.ts";
 import { type EngineProgram, killStrayEngines, openEngineCache } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
@@ -35,6 +35,7 @@ import { HardwareMover } from "./hardware-mover.ts";
 import { HardwareWatch } from "./hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
+import { killStrayMigrators, type MigrationMeans } from "./migration/guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
 
@@ -43,6 +44,7 @@ export type AgentOptions = {
   readonly program: EngineProgram;
   /** The module of couriers: main/courier.ts. */
   readonly courierPath: string;
+  readonly migration: MigrationMeans;
   readonly source: AssignmentSource;
   readonly launcher: GuestLauncher;
   readonly credentials: TlsCredentials;
@@ -187,6 +189,7 @@ export class Agent implements NodeControl {
     this.#lock = await takeLock(settings.runDirectory);
     await killStrayEngines(settings.runDirectory, log);
     await killStrayCouriers(settings.runDirectory, log);
+    await killStrayMigrators(settings.runDirectory, log);
     await this.#listen();
     const cacheDirectory = await openEngineCache(program.cacheDirectory, program.path, log);
     this.#program = { ...program, cacheDirectory };
@@ -416,11 +419,12 @@ export class Agent implements NodeControl {
   }
 
   #startGuest(assignment: GuestAssignment): void {
-    const { launcher, log } = this.#options;
+    const { launcher, migration, log } = this.#options;
     const runner = new GuestRunner(assignment, {
       settings: this.#settings,
       program: this.#program,
       launcher,
+      migration,
       listener: this.#listener,
       log,
       onChanged: () => {

@@ -7,6 +7,8 @@
  *                              +-- released --> released --release called off-----+
  *                              +-- stop(), remove() --> stopped
  *
+ * A guest that is protected while it runs is `migrating` in place of `running`, until its migration lets an engine start.
+ *
  * Invariants:
  * - At most one engine of the guest at any time.
  * - An engine knows only disks that its QEMU has: while a QEMU lives, engines get the `qemu` and `disks` that it was
@@ -40,6 +42,7 @@ import {
   type TlsFiles,
 } from "../protocol/assignment.ts";
 import { type Fault, type Repair } from "../protocol/faults.ts";
+import { type MigrationReport } from "../protocol/migration/order.ts";
 import { type QuorumSeat } from "../protocol/quorum-record.ts";
 import { type GroupCutNews, type GroupCutStep } from "../protocol/recovery/group-cut.ts";
 import { type CourierReport, type Whereabouts } from "../protocol/recovery/order.ts";
@@ -54,6 +57,7 @@ import { GuestFreezer } from "./freeze/guest-freezer.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestSupply } from "./launch/guest-supply.ts";
 import { type GuestTraffic } from "./link-meter.ts";
+import { GuestMigration, type MigrationMeans } from "./migration/guest-migration.ts";
 import { type BootObstacle } from "./recovery/courier-supervisor.ts";
 import { keepStateFile, readStateFile, removeStateFile } from "./state-file.ts";
 import { SwitchoverRequests } from "./switchover-requests.ts";
@@ -81,6 +85,7 @@ export type GuestRunnerOptions = {
   readonly settings: NodeSettings;
   readonly program: EngineProgram;
   readonly launcher: GuestLauncher;
+  readonly migration: MigrationMeans;
   readonly listener: GuestListener;
   readonly log: Log;
   /** Something in the status has changed. */
@@ -92,7 +97,8 @@ export type GuestRunnerOptions = {
   readonly findOtherSite: () => Promise<BootObstacle | undefined>;
 };
 
-export type Supervision = "starting" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";
+export type Supervision =
+  "starting" | "migrating" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";
 
 export type GuestStatus = {
   readonly guest: string;
@@ -113,6 +119,8 @@ export type GuestStatus = {
   readonly trouble: string | null;
   /** Null while no engine runs: an old report is no news. */
   readonly report: EngineReport | null;
+  /** Set while the assignment orders a migration. */
+  readonly migration?: MigrationReport | undefined;
   /** Round trips on the links to the peer in the last minute. The agent measures and adds them. */
   readonly roundTrips?:
     readonly { readonly link: string; readonly p50Ms: number; readonly p99Ms: number }[] | undefined;
@@ -144,6 +152,7 @@ export class GuestRunner {
   readonly #supply: GuestSupply;
   readonly #gate: BootGate;
   readonly #freezer: GuestFreezer;
+  readonly #migration: GuestMigration;
   #isImpaired = false;
   /** The share of the links that the engine was last told. */
   #linkShare: number | undefined;
@@ -191,6 +200,17 @@ export class GuestRunner {
         this.#send({ tag: "freezeNews", news });
       },
       log: this.#log,
+    });
+    this.#migration = new GuestMigration({
+      ...options.migration,
+      program: options.program,
+      supply: this.#supply,
+      runDirectory: this.#runDirectory,
+      config: () => this.#configOf(),
+      log: this.#log,
+      onChanged: () => {
+        this.#followMigration();
+      },
     });
   }
 
@@ -282,7 +302,8 @@ export class GuestRunner {
   force(override: OverrideOrder): boolean {
     this.#log.warn({ override }, "a person makes this side the owner of the guest");
     this.#send({ tag: "force", override });
-    return this.#engine !== undefined;
+    this.#migration.force(override);
+    return this.#engine !== undefined || this.#supervision === "migrating";
   }
 
   /** The other quorum of the guest is to be in force. */
@@ -320,6 +341,17 @@ export class GuestRunner {
     this.#assignment = assignment;
     const { mode, checkpoint, failover, fullResync, verify, recovery } = assignment;
     this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery });
+    this.#followMigration();
+  }
+
+  /** Starts the engine once the migration lets it. An engine that has no guest makes room for a migration that is ordered late. */
+  #followMigration(): void {
+    const hasGuest = this.#supply.found !== undefined && this.#report?.role !== "standby";
+    if (this.#supervision === "migrating") {
+      this.#startEngine();
+    } else if (this.#engine !== undefined && !hasGuest && this.#migration.isOrdered(this.#assignment.migration)) {
+      this.restartEngine(this.#assignment);
+    }
   }
 
   /** Another site runs the guest by now; null: it does not, or not any more. */
@@ -375,6 +407,9 @@ export class GuestRunner {
     this.#assignment = assignment;
     this.#restartAtOnce = this.#engine !== undefined;
     this.#engine?.kill();
+    if (this.#supervision === "migrating") {
+      this.#startEngine();
+    }
   }
 
   /** Asks the engine for a planned hand-over; resolves with what it says. */
@@ -398,6 +433,7 @@ export class GuestRunner {
     clearTimeout(this.#freeingTimer);
     this.#supervision = "stopping";
     this.#supply.cancel();
+    await this.#migration.stop(order.timeoutMs);
     const engine = this.#engine;
     if (engine !== undefined) {
       const ended = new Promise<void>((resolve) => this.#whenEngineEnded.add(resolve));
@@ -470,6 +506,7 @@ export class GuestRunner {
       wantedShape: this.#supply.awaited ?? null,
       trouble: this.#gate.refusal ?? this.#trouble ?? null,
       report: this.#report ?? null,
+      migration: this.#migration.readReport(this.#assignment.migration),
     };
   }
 
@@ -503,6 +540,11 @@ export class GuestRunner {
   }
 
   #startEngine(): void {
+    if (this.#migration.follow(this.#assignment.migration)) {
+      this.#supervision = "migrating";
+      this.#options.onChanged();
+      return;
+    }
     this.#supervision = "running";
     try {
       this.#superviseEngine(new EngineProcess(this.#options.program, this.#runDirectory));

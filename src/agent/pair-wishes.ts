@@ -76,12 +76,13 @@ export class PairWishes {
     if (wish === undefined || wished === undefined) {
       return;
     }
-    const { peerNode, report, enginePid, supervision } = wished.readStatus();
+    const { peerNode, report, enginePid, supervision, migration } = wished.readStatus();
     const actions = planWish({
       node: this.#options.node,
       peerNode,
       wish,
       report,
+      migration: supervision === "migrating" ? migration : undefined,
       enginePid,
       askedKey: this.#askedKeys.get(guest),
       hasFailedOver: existsSync(this.#failoverPath(guest)),

@@ -22,7 +22,7 @@ import { FileAssignmentSource } from "../agent/assignments/file-assignment-sourc
 import { LocalLauncher } from "../agent/launch/local-launcher.ts";
 import { ensureNodeCertificate } from "../agent/node-certificate.ts";
 import { NodePairs } from "../agent/node-pairs.ts";
-import { findPodOf } from "../agent/launch/node-pods.ts";
+import { findInstanceQemu, findPodOf } from "../agent/launch/node-pods.ts";
 import { PodLauncher } from "../agent/launch/pod-launcher.ts";
 import { QuorumEndpoints } from "../agent/quorum-endpoints.ts";
 import { type AgentConfig, KUBERNETES, parseAgentConfig } from "../api/agent-config.ts";
@@ -233,6 +233,10 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
       logLevel: config.logLevel,
     },
     courierPath: fileURLToPath(new URL("courier.ts", import.meta.url)),
+    migration: {
+      migratorPath: fileURLToPath(new URL("migrator.ts", import.meta.url)),
+      findSource: (instance) => findInstanceQemu(instance, config.podLogsDirectory),
+    },
     credentials,
     heartbeatPort: config.heartbeatPort,
     uplinks: config.uplinks,

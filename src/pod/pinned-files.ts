@@ -12,9 +12,9 @@ import {
   statSync,
   unlinkSync,
 } from "node:fs";
-import { connect, Socket } from "node:net";
+import { connect, type Server, Socket } from "node:net";
 import { hasErrorCode } from "../lib/failure.ts";
-import { pinDescriptor, pinEntry, pinFile } from "./pinned-path.ts";
+import { type Pin, pinDescriptor, pinEntry, pinFile } from "./pinned-path.ts";
 
 /** Connects to a unix socket. Every failure comes as the socket's `error`, as with Node's `connect`. */
 export function connectPinned(name: string): Socket {
@@ -27,6 +27,24 @@ export function connectPinned(name: string): Socket {
   } catch (error) {
     return new Socket().destroy(error as Error);
   }
+}
+
+/** Makes `server` listen on a unix socket that every user may connect to. Close the pin after the server, which removes the socket by it. */
+export async function listenPinned(server: Server, name: string): Promise<Pin> {
+  removeEntry(name);
+  const pin = pinEntry(name);
+  await new Promise<void>((resolve, reject) => {
+    server.once("error", reject);
+    // Not chmod afterwards: in a folder that QEMU may write to, the name could lead to another file by then.
+    const umask = process.umask(0o111);
+    server.listen(pin.path, resolve);
+    process.umask(umask);
+  }).catch((error: unknown) => {
+    server.close();
+    pin.close();
+    throw pin.explain(error);
+  });
+  return pin;
 }
 
 /** Undefined if the name leads nowhere. */

@@ -35,6 +35,7 @@
 import { type Endpoint, type TlsFiles } from "./endpoint.ts";
 import { type EngineTotals } from "./engine-totals.ts";
 import { type Fault, type Repair } from "./faults.ts";
+import { type MigrationOrder } from "./migration/order.ts";
 import { type Override, type QuorumSeat } from "./quorum-record.ts";
 import { type FreezeNews, type FreezeWish } from "./recovery/freeze.ts";
 import { type GroupCutNews, type GroupCutStep } from "./recovery/group-cut.ts";
@@ -131,6 +132,8 @@ export type GuestAssignment = {
   readonly verify?: string | undefined;
   /** Where the guest's recovery points go; undefined if none are made. */
   readonly recovery?: RecoveryOrder | undefined;
+  /** Set while the guest migrates from an ordinary instance; engines do not know it. */
+  readonly migration?: MigrationOrder | undefined;
 };
 
 export type EngineConfig = GuestAssignment & {

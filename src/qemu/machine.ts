@@ -13,7 +13,7 @@
  * Obstacles are what a checkpoint would silently get wrong: memory written by other processes, state that QEMU cannot
  * save, disks that a raw copy does not cover. They are reported all at once.
  */
-import { type BlockDevice, type RunState } from "./qmp-commands.ts";
+import { type BlockDevice, type QmpCommander, type RunState } from "./qmp-commands.ts";
 import { type QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 import { readMachineType } from "./standby.ts";
@@ -214,7 +214,7 @@ async function listMissingCommands(qmp: QmpClient): Promise<readonly Obstacle[]>
 }
 
 /** Lists the devices. QEMU has an event only for unplugging, so nothing reports a device that is plugged in. */
-export async function readDevices(qmp: QmpClient): Promise<readonly MachineDevice[]> {
+export async function readDevices(qmp: QmpCommander): Promise<readonly MachineDevice[]> {
   const devices: MachineDevice[] = [];
   for (const parent of ["/machine/peripheral", "/machine/peripheral-anon"]) {
     for (const { name, type } of await qmp.execute("qom-list", { path: parent })) {

@@ -108,6 +108,8 @@ export type MigrationInfo = {
   readonly "error-desc"?: string;
   /** Why this machine cannot be migrated, nor its state be saved. */
   readonly "blocked-reasons"?: readonly string[];
+  /** The memory of an outgoing migration, in bytes; each pass over it counts one more `dirty-sync-count`. */
+  readonly ram?: { readonly transferred: number; readonly remaining: number; readonly "dirty-sync-count": number };
   /** Where an incoming side listens. */
   readonly "socket-address"?: readonly { readonly type: string; readonly path?: string }[];
 };
@@ -143,6 +145,11 @@ export type QmpCommands = {
   readonly "migrate-set-capabilities": Command<{
     readonly capabilities: readonly { readonly capability: string; readonly state: boolean }[];
   }>;
+  readonly "migrate-set-parameters": Command<{ readonly "downtime-limit": number; readonly "max-bandwidth": number }>;
+  readonly migrate: Command<{ readonly uri: string }>;
+  readonly "migrate-continue": Command<{ readonly state: "pre-switchover" }>;
+  readonly migrate_cancel: Command;
+  readonly "query-memory-size-summary": Command<None, { readonly "base-memory": number }>;
   readonly "migrate-incoming": Command<{ readonly uri: string }>;
   readonly "query-migrate": Command<None, MigrationInfo>;
   readonly "announce-self": Command<{
@@ -177,6 +184,8 @@ export type QmpCommands = {
     readonly "copy-mode"?: "background" | "write-blocking";
     readonly "on-source-error"?: "report" | "ignore" | "enospc" | "stop";
     readonly "on-target-error"?: "report" | "ignore" | "enospc" | "stop";
+    /** In bytes a second; 0 is no limit. */
+    readonly speed?: number;
     readonly granularity?: number;
     readonly "buf-size"?: number;
     readonly "filter-node-name"?: string;
@@ -216,6 +225,7 @@ export type QmpCommands = {
     }[];
   }>;
   readonly "block-job-cancel": Command<{ readonly device: string; readonly force?: boolean }>;
+  readonly "block-job-set-speed": Command<{ readonly device: string; readonly speed: number }>;
   readonly "job-complete": Command<{ readonly id: string }>;
   readonly "job-dismiss": Command<{ readonly id: string }>;
   readonly block_resize: Command<{ readonly "node-name": string; readonly size: number }>;
@@ -242,6 +252,14 @@ export type QmpCommands = {
   readonly "qom-set": Command<{ readonly path: string; readonly property: string; readonly value: unknown }>;
 };
 export type QmpCommandName = keyof QmpCommands;
+
+/** Whatever runs commands in a QEMU: a monitor of our own, or libvirt's. */
+export type QmpCommander = {
+  execute<Name extends QmpCommandName>(
+    command: Name,
+    args: QmpCommands[Name]["args"],
+  ): Promise<QmpCommands[Name]["returns"]>;
+};
 
 /** One command of a batch. */
 export type QmpRequest = {

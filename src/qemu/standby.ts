@@ -25,6 +25,7 @@ import { Failure } from "../lib/failure.ts";
 import { connectPinned, readPinned, removeEntry } from "../pod/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { type QmpClient } from "./qmp-client.ts";
+import { type QmpCommander } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 
 export type StandbyFailureDetail =
@@ -184,7 +185,7 @@ export async function announceGuest(qmp: QmpClient): Promise<void> {
 }
 
 /** The machine type with its version, such as pc-q35-7.2. */
-export async function readMachineType(qmp: QmpClient): Promise<string> {
+export async function readMachineType(qmp: QmpCommander): Promise<string> {
   const type = await qmp.execute("qom-get", { path: "/machine", property: "type" });
   if (typeof type !== "string") {
     throw QmpFailure.malformed("the machine's type is not a string");

@@ -13,7 +13,7 @@ import { guestPairResource, type GuestPairSpec, type GuestPairStatus } from "../
 import { present } from "../../src/lib/assert.ts";
 import { type GuestShape } from "../../src/protocol/assignment.ts";
 import { LauncherPod, QEMU_USER } from "../fixtures/launcher-pod.ts";
-import { listGuestArguments } from "./guests.ts";
+import { listGuestArguments, qemuBinary } from "./guests.ts";
 import { addressOf, type HostName, type Lab, withControlGroups } from "./hosts.ts";
 import { type ControlPlane } from "./kubernetes/control-plane.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
@@ -95,7 +95,7 @@ export class PodCluster {
     this.#keeping = setInterval(() => void this.#keepPods().catch(() => undefined), 200);
   }
 
-  async createPair(): Promise<void> {
+  async createPair(more: Partial<GuestPairSpec> = {}): Promise<void> {
     const sides = pairHosts.map((host) => ({
       node: nodeName(host),
       vmi: { namespace, name: `${this.guest.name}-${host}` },
@@ -111,6 +111,7 @@ export class PodCluster {
       port: 7500,
       checkpoint: {},
       failover: { detectionTimeoutMs: 2_000 },
+      ...more,
     };
     const metadata = { name: this.guest.name, namespace };
     for (;;) {
@@ -223,9 +224,19 @@ export class PodCluster {
     }
   }
 
-  startPod(host: PairHost, shape: GuestShape): LauncherPod {
+  /** Boots the guest on host A in a QEMU that has nothing of Twinrun. Its only monitor is at `monitorPath` in the pod. */
+  startOrdinaryPod(): { readonly pod: LauncherPod; readonly domain: string; readonly monitorPath: string } {
+    const [domain, monitorPath] = [`${namespace}_${this.guest.name}-a`, "/run/libvirt/monitor.sock"];
+    const own = ["-name", `guest=${domain},debug-threads=on`, "-qmp", `unix:${monitorPath},server=on,wait=off`];
+    const pod = this.startPod("a", "primary", own);
+    this.#pods.set("a", pod);
+    return { pod, domain, monitorPath };
+  }
+
+  /** With `ordinary` QEMU gets those arguments in place of the hook's. */
+  startPod(host: PairHost, shape: GuestShape, ordinary?: readonly string[]): LauncherPod {
     const spec = this.guest.specs[host];
-    this.shapes.push(`${shape} on ${host}`);
+    this.shapes.push(`${ordinary === undefined ? shape : "ordinary"} on ${host}`);
     writeFileSync(spec.serialLog, "", { flag: "a" });
     const owned = [spec.serialLog, ...spec.disks.map(({ path }) => path)];
     const devices = Object.values(this.#podDisks).flatMap((disk) => (disk.tag === "device" ? [disk.paths[host]] : []));
@@ -234,7 +245,13 @@ export class PodCluster {
     });
     const toPod = (argument: string): string =>
       Object.entries(this.#podDisks).reduce((text, [id, disk]) => placeInPod(text, id, disk, host), argument);
+    const qemuArgs = listGuestArguments(spec).map((argument) => nameAsLibvirt(toPod(argument), host));
+    const unhooked = ordinary && {
+      program: [qemuBinary, ...qemuArgs, ...ordinary],
+      environment: { TWINRUN_GUEST: "" },
+    };
     const pod = new LauncherPod({
+      ...unhooked,
       guest: this.guest.name,
       node: nodeName(host),
       shape,
@@ -244,7 +261,7 @@ export class PodCluster {
         name: `virt-launcher-${this.guest.name}-${this.shapes.length}`,
         logsDirectory: this.#logsDirectoryOf(host),
       },
-      qemuArgs: listGuestArguments(spec).map((argument) => nameAsLibvirt(toPod(argument), host)),
+      qemuArgs,
       prepare: spec.disks.flatMap(({ id, path }) => prepareDisk(id, path, this.#podDisks[id])).join("\n"),
       mounts: [...owned, dirname(spec.image.kernel)],
       prefix: ["ip", "netns", "exec", this.lab.namespaceOf(host)],
@@ -257,7 +274,8 @@ export class PodCluster {
 
   #supervise(host: HostName, name: string, program: readonly string[]): Supervised {
     const logPath = join(this.lab.logDirectory, `${name}.log`);
-    return new Supervised({ lab: this.lab, host, logPath, command: withControlGroups([process.execPath, ...program]) });
+    const command = withControlGroups([process.execPath, ...program]);
+    return new Supervised({ lab: this.lab, host, logPath, command, environment: { TWINRUN_FAIL_POINTS: "1" } });
   }
 
   #planAgent(host: PairHost): Supervised {

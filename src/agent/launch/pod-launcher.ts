@@ -18,7 +18,7 @@
  * nobody knows whether it runs the guest, and adoption fails.
  */
 import { readFileSync, readdirSync } from "node:fs";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QMP_PATH_IN_POD, qemuEnvironment, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
 import { makeDirectoryFor, readPinned, statPinned } from "../../pod/pinned-files.ts";
@@ -37,16 +37,14 @@ import { LaunchFailure, type GuestLauncher, type LaunchedGuest, type LaunchWait 
 import {
   isAlive,
   killProcess,
-  listProcesses,
   readBootId,
   readEnvironment,
   readIdentity,
-  readLink,
   readUser,
   type ProcessIdentity,
 } from "../linux-process.ts";
 import { readRunState } from "../../net/monitor-question.ts";
-import { type PodName } from "./node-pods.ts";
+import { listQemuProcesses, type PodName } from "./node-pods.ts";
 import { readStateFile, removeStateFile, writeStateFile } from "../state-file.ts";
 
 export type PodLauncherOptions = {
@@ -80,8 +78,6 @@ const WATCH_MS = 250;
 const LOOK_MS = 150;
 const MONITOR_TIMEOUT_MS = 2_000;
 const COMPLAIN_AFTER_MS = 60_000;
-/** The name of the program, whoever started it: wrappers and libvirt have the same environment for a moment. */
-const QEMU_PROGRAM = /^qemu-(kvm|system-[a-z0-9_]+)( \(deleted\))?$/;
 /** What libvirt keeps of each of its guests, as a user and as root (KubeVirt's gate Root); its state is the first thing in it. */
 const LIBVIRT_STATUS_DIRECTORIES = ["/var/run/libvirt/qemu/run", "/var/run/libvirt/qemu"];
 const LIBVIRT_STARTING = /<domstatus state='[a-z]+' reason='starting up'/;
@@ -268,18 +264,16 @@ export class PodLauncher implements GuestLauncher {
   }
 
   #listNamed(guest: string): readonly PodQemu[] {
-    return listProcesses()
-      .filter((pid) => QEMU_PROGRAM.test(basename(readLink(`/proc/${pid}/exe`) ?? "")))
-      .flatMap((pid) => {
-        const environment = readEnvironment(pid) ?? [];
-        const identity = readIdentity(pid);
-        const isMeant =
-          environment.includes(`${qemuEnvironment.guest}=${guest}`) &&
-          environment.includes(`${qemuEnvironment.node}=${this.#options.node}`) &&
-          // A QEMU with this variable was started by a local launcher.
-          !environment.some((entry) => entry.startsWith("TWINRUN_RUN_DIRECTORY="));
-        return isMeant && identity !== undefined ? [{ identity, guest, shape: readShape(pid) }] : [];
-      });
+    return listQemuProcesses().flatMap((pid) => {
+      const environment = readEnvironment(pid) ?? [];
+      const identity = readIdentity(pid);
+      const isMeant =
+        environment.includes(`${qemuEnvironment.guest}=${guest}`) &&
+        environment.includes(`${qemuEnvironment.node}=${this.#options.node}`) &&
+        // A QEMU with this variable was started by a local launcher.
+        !environment.some((entry) => entry.startsWith("TWINRUN_RUN_DIRECTORY="));
+      return isMeant && identity !== undefined ? [{ identity, guest, shape: readShape(pid) }] : [];
+    });
   }
 
   #lookAfterKnown(): void {

@@ -1,10 +1,21 @@
 /** Keeps the courier of one guest running, for as long as its recovery points are sent from this node. */
 import { decideRestart, freshHistory } from "../../decide/node/engine-restart.ts";
-import { type CourierConfig, type CourierReport, type Supersession } from "../../protocol/recovery/order.ts";
+import {
+  type CourierConfig,
+  type CourierReport,
+  type FromCourier,
+  type Supersession,
+  type ToCourier,
+} from "../../protocol/recovery/order.ts";
 import { monotonicMs } from "../../telemetry/clock.ts";
 import { type Log } from "../../telemetry/log.ts";
-import { CourierProcess } from "./courier-process.ts";
+import { HelperProcess } from "../helper-process.ts";
+import { killMarked } from "../linux-process.ts";
 import { type EngineProgram } from "../engine-process.ts";
+
+type CourierProcess = HelperProcess<ToCourier, FromCourier>;
+
+const MARKER = "TWINRUN_COURIER";
 
 export type CourierRunnerOptions = {
   readonly config: CourierConfig;
@@ -96,7 +107,7 @@ export class CourierRunner {
     const { program, runDirectory, log } = this.#options;
     let courier: CourierProcess;
     try {
-      courier = new CourierProcess(program, runDirectory);
+      courier = new HelperProcess(program, MARKER, runDirectory);
     } catch (error) {
       log.error({ error }, "cannot start a courier"); // The host has no memory for another process.
       this.#startLater(FORK_RETRY_MS);
@@ -151,3 +162,7 @@ export class CourierRunner {
     }, afterMs);
   }
 }
+
+/** Removes couriers of an earlier agent with this run directory: they end by themselves unless they hang. */
+export const killStrayCouriers = (runDirectory: string, log: Log): Promise<void> =>
+  killMarked(MARKER, runDirectory, log);

@@ -56,8 +56,9 @@ function planRelease(before: GuestAssignment, { guest, isReleasing = false }: Gu
 
 function otherwiseOf(assignment: GuestAssignment): unknown {
   const { mode, checkpoint, failover, firstPrimary, isReleasing = false, fullResync, verify, uplinks } = assignment;
-  const { linkCapacity, recovery } = assignment;
-  return [mode, checkpoint, failover, firstPrimary, isReleasing, fullResync, verify, uplinks, linkCapacity, recovery];
+  const { linkCapacity, recovery, migration } = assignment;
+  const wishes = [isReleasing, fullResync, verify, migration];
+  return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, ...wishes];
 }
 
 function qemuStartOf({ qemu, disks }: GuestAssignment): unknown {
@@ -77,6 +78,7 @@ const TOLD_LATER = new Set([
   "uplinks",
   "linkCapacity",
   "recovery",
+  "migration",
 ]);
 
 function engineStartOf(assignment: GuestAssignment): unknown {

@@ -7,6 +7,7 @@
  */
 import { type OverrideRequest } from "../../api/requests.ts";
 import { type EngineReport } from "../../protocol/assignment.ts";
+import { type MigrationReport } from "../../protocol/migration/order.ts";
 import { type QuorumSeat } from "../../protocol/quorum-record.ts";
 import { type GuestWish } from "./pair-assignment.ts";
 
@@ -16,6 +17,8 @@ export type WishView = {
   readonly wish: GuestWish;
   /** Null while no engine reports. */
   readonly report: EngineReport | null;
+  /** Set while a migrator runs in the engine's place. */
+  readonly migration?: Pick<MigrationReport, "override"> | undefined;
   readonly enginePid: number | null;
   /** The key of the switchover that was asked for last; see {@link WishAction}. */
   readonly askedKey: string | undefined;
@@ -45,9 +48,10 @@ export function planWish(view: WishView): readonly WishAction[] {
 }
 
 /** Repeats the override until the record has it, because an engine may be away and an answer of the quorum may be lost. */
-function planOverride({ wish: { override }, report, forcedBeforeMs }: WishView): readonly WishAction[] {
-  const isDue = report !== null && forcedBeforeMs >= FORCE_AGAIN_MS;
-  return override !== undefined && isDue && report.override?.at !== override.at ? [{ tag: "force", override }] : [];
+function planOverride({ wish: { override }, report, migration, forcedBeforeMs }: WishView): readonly WishAction[] {
+  const asked = report ?? migration;
+  const isDue = asked !== undefined && forcedBeforeMs >= FORCE_AGAIN_MS;
+  return override !== undefined && isDue && asked.override?.at !== override.at ? [{ tag: "force", override }] : [];
 }
 
 const FORCE_AGAIN_MS = 10_000;

@@ -100,6 +100,7 @@ export function planPair(
       fullResync: spec.fullResync,
       verify: spec.verify,
       recovery: encodeRecoveryOrder(spec.recovery, recoveryDirectory),
+      ...encodeMigration({ spec, status }, node),
     },
     wish: {
       guest,
@@ -125,6 +126,21 @@ function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory:
   const tls = { certPath, keyPath, caPath };
   const wishes = { objectiveSeconds, consistency, group, bandwidth, memory, tests: recovery.tests, whenSuperseded };
   return { policy, vault, tls, guest, ...wishes, directory };
+}
+
+function encodeMigration(
+  { spec: { liveProtection, sides }, status }: Pick<GuestPair, "spec" | "status">,
+  node: string,
+): Pick<GuestAssignment, "migration"> {
+  const instance = sides.find((side) => side.node === liveProtection?.sourceNode)?.vmi;
+  if (liveProtection === undefined || instance === undefined) {
+    return {};
+  }
+  const { attempt, sourceNode, maxPauseMs, calledOff: isCalledOff = false } = liveProtection;
+  const told = status?.sides?.find((side) => side.node === node)?.liveProtection;
+  const hasMoved = told?.attempt === attempt && told.phase === "Moved";
+  const role = sourceNode === node ? "source" : "target";
+  return { migration: { attempt, role, instance, maxPauseMs, isCalledOff, hasMoved } };
 }
 
 function findOverride(annotations: Readonly<Record<string, string>>, node: string): OverrideRequest | undefined {

@@ -20,7 +20,9 @@ import {
   type VerificationReport,
 } from "../../protocol/assignment.ts";
 import { PROTOCOL_VERSION } from "../../protocol/messages.ts";
+import { type MigrationReport } from "../../protocol/migration/order.ts";
 import { type CourierReport } from "../../protocol/recovery/order.ts";
+import { type SideLiveProtection } from "../../api/live-protection.ts";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { type FaultRecord } from "../faults/fault-log.ts";
 import { type NotedTakeover } from "../faults/takeover-track.ts";
@@ -48,6 +50,8 @@ export type SideView = {
   readonly traffic?: { readonly bytesPerSecond: number; readonly nodePeakBytesPerSecond: number } | undefined;
   /** The report of the courier that sends the guest's recovery points from here. */
   readonly recovery?: CourierReport | undefined;
+  /** The report of the migration by which a guest that runs is protected. */
+  readonly migration?: MigrationReport | undefined;
   /** How old the newest recovery point may become. */
   readonly recoveryObjectiveSeconds?: number | undefined;
   /** Takeovers by this side that `before` does not contain yet. The last one has the time at which the guest went on. */
@@ -64,6 +68,8 @@ const PASSING_STATES: readonly string[] = ["asking", "activating", "leaving"];
 const PASSING_MS = 1_000;
 type Patience = { readonly movedMs: number; readonly waveredMs: number };
 const PRIMARY_PATIENCE: Patience = { movedMs: 12_000, waveredMs: 60_000 };
+/** A person waits for a migration, and looks at its progress. */
+const MIGRATION_PATIENCE_MS = 2_000;
 const OTHER_PATIENCE: Patience = { movedMs: 60_000, waveredMs: 300_000 };
 /** A figure has moved when it doubled or halved, a percentage when it changed; by one of its unit at least. */
 const MOVED_FACTOR = 2;
@@ -91,6 +97,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     ...planFaults(view),
     ...planHardware(view),
     ...planCourier(view, before),
+    ...planMigration(view, before),
     conditions: planConditions(view, before, now),
   };
 }
@@ -105,6 +112,17 @@ function planCourier(
     : { courier: encodeCourierStatus(recovery, { objectiveSeconds, isLogFull, before: before?.courier }) };
 }
 
+/** What a migrator before the present one has told of the attempt is kept. */
+function planMigration({ migration }: SideView, before: SideStatus | undefined): Pick<SideStatus, "liveProtection"> {
+  if (migration === undefined) {
+    return {};
+  }
+  const { machine, pauseMs } = before?.liveProtection?.attempt === migration.attempt ? before.liveProtection : {};
+  const all = { ...migration, machine: migration.machine ?? machine, pauseMs: migration.pauseMs ?? pauseMs };
+  const given = Object.entries(all).filter(([field, value]) => value !== undefined && field !== "override");
+  return { liveProtection: Object.fromEntries(given) as SideLiveProtection };
+}
+
 const planHardware = ({ hardwareFaults = [] }: SideView): Pick<SideStatus, "hardwareFaults"> =>
   hardwareFaults.length === 0 ? {} : { hardwareFaults: [...hardwareFaults] };
 
@@ -114,8 +132,8 @@ function planFaults({ faults }: SideView): Pick<SideStatus, "faults"> {
     : { faults: faults.map((record) => ({ ...record, incidents: [...record.incidents] })) };
 }
 
-function planOverride({ report }: SideView, before: SideStatus | undefined): Pick<SideStatus, "override"> {
-  const override = report?.override ?? before?.override;
+function planOverride({ report, migration }: SideView, before: SideStatus | undefined): Pick<SideStatus, "override"> {
+  const override = report?.override ?? migration?.override ?? before?.override;
   return override === undefined ? {} : { override };
 }
 
@@ -338,8 +356,13 @@ export function decideWrite(
   }
   return written === undefined || encodeNews(now) !== encodeNews(written)
     ? "atOnce"
-    : decideFigures(now, written, sinceMs);
+    : (decideProgress(now, written, sinceMs) ?? decideFigures(now, written, sinceMs));
 }
+
+const decideProgress = (now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision | undefined =>
+  sinceMs >= MIGRATION_PATIENCE_MS && now.liveProtection?.leftBytes !== written.liveProtection?.leftBytes
+    ? "withFigures"
+    : undefined;
 
 function decideFigures(now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision {
   const patience = now.role === "primary" ? PRIMARY_PATIENCE : OTHER_PATIENCE;
@@ -374,8 +397,12 @@ function encodeNews(side: SideStatus): string {
     side.guestState,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
     encodeCourierNews(side),
+    encodeMigrationNews(side),
   ]);
 }
+
+const encodeMigrationNews = ({ liveProtection: told }: SideStatus): unknown =>
+  told && [told.attempt, told.phase, told.message, told.machine];
 
 /** Points come and go; that they are late, or why, is for somebody to act on. */
 const encodeCourierNews = ({ courier }: SideStatus): unknown =>

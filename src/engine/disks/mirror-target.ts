@@ -14,8 +14,8 @@
  * must be closed to all others; NBD itself has no authentication here.
  */
 import { createServer, type Server, type Socket } from "node:net";
-import { removeEntry } from "../../pod/pinned-files.ts";
-import { type Pin, pinEntry } from "../../pod/pinned-path.ts";
+import { listenPinned } from "../../pod/pinned-files.ts";
+import { type Pin } from "../../pod/pinned-path.ts";
 
 export interface MirrorExport {
   readonly name: string;
@@ -70,10 +70,8 @@ export class MirrorTarget {
   }
 
   static async listen(path: string, exports: readonly MirrorExport[], sink: MirrorSink): Promise<MirrorTarget> {
-    removeEntry(path);
-    const pin = pinEntry(path);
     const server = createServer();
-    const target = new MirrorTarget(pin, server);
+    const target = new MirrorTarget(await listenPinned(server, path), server);
     server.on("connection", (socket) => {
       target.#connections.add(socket);
       const connection = new MirrorConnection(socket, exports, sink);
@@ -83,16 +81,6 @@ export class MirrorTarget {
         target.#whenLeft();
       });
       socket.on("error", () => socket.destroy());
-    });
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      // Not chmod afterwards: in a folder that QEMU may write to, the name could lead to another file by then.
-      const umask = process.umask(0o111);
-      server.listen(pin.path, resolve);
-      process.umask(umask);
-    }).catch((error: unknown) => {
-      target.close();
-      throw pin.explain(error);
     });
     return target;
   }

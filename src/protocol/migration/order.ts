@@ -26,6 +26,8 @@ export type MigrationOrder = {
   readonly maxPauseMs: number;
   /** Whether the source is to give up. The target goes on until the order is gone, because the guest may be on its way. */
   readonly isCalledOff: boolean;
+  /** Whether this side has reported `Moved` for the attempt. That outlasts a boot of the node, which the run directory does not. */
+  readonly hasMoved: boolean;
 };
 
 /** Why a guest stayed in its ordinary instance. */
@@ -73,6 +75,8 @@ export type MigrationReport = {
   readonly pauseMs?: number | undefined;
   /** With `MemoryTooBusy`: the pause in which QEMU expects to send the rest. */
   readonly neededPauseMs?: number | undefined;
+  /** The last time that a person decided who owns the guest. */
+  readonly override?: Override | undefined;
 };
 
 export const hasOutcome = ({ phase }: Pick<MigrationReport, "phase">): boolean =>
@@ -104,7 +108,7 @@ export type MigratorConfig = {
 export type ToMigrator =
   | { readonly tag: "configure"; readonly config: MigratorConfig }
   | { readonly tag: "targetFound"; readonly qemu: MigrationQemu }
-  | { readonly tag: "callOff" }
+  | { readonly tag: "callOff"; readonly isAgentStopping?: boolean }
   | { readonly tag: "force"; readonly override: Override };
 
 export type FromMigrator =

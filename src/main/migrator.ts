@@ -1,0 +1,68 @@
+/**
+ * The migrator of one guest that is protected while it runs (protocol/migration/order.ts). Started by the agent with an IPC channel; the
+ * first message configures it. It ends when the channel does, and the next agent starts a new one.
+ */
+import { randomBytes } from "node:crypto";
+import { setPriority } from "node:os";
+import { MigratorContext } from "../migrator/migrator-context.ts";
+import { SourceMigrator } from "../migrator/source-migrator.ts";
+import { TargetMigrator } from "../migrator/target-migrator.ts";
+import { TlsCredentials } from "../net/tls.ts";
+import { type MigratorConfig, type ToMigrator } from "../protocol/migration/order.ts";
+import { createLog } from "../telemetry/log.ts";
+
+/** The guest stands still while a migrator waits for a processor in the switch. */
+const MIGRATOR_NICE = -15;
+
+async function start(config: MigratorConfig): Promise<SourceMigrator | TargetMigrator> {
+  const level = process.env["TWINRUN_LOG_LEVEL"] === "debug" ? "debug" : "info";
+  const log = createLog({ level, role: "migrator", node: config.node, guest: config.guest });
+  const exit = (status: number): void => {
+    log.flush();
+    process.exit(status);
+  };
+  process.on("uncaughtException", (error) => {
+    log.error({ error }, "the migrator cannot go on; the next one finds what it has left");
+    exit(70);
+  });
+  try {
+    setPriority(MIGRATOR_NICE);
+  } catch (error) {
+    log.warn({ error }, "the migrator runs at ordinary priority: under load the guest stands still for longer");
+  }
+  const context = new MigratorContext({
+    config,
+    credentials: await TlsCredentials.open(config.tls),
+    nonce: randomBytes(6).toString("hex"),
+    log,
+    tellAgent: (message) =>
+      new Promise((resolve) => {
+        process.send?.(message, undefined, {}, () => {
+          resolve();
+        });
+      }),
+    exit: () => {
+      exit(0);
+    },
+  });
+  return config.order.role === "source" ? new SourceMigrator(context) : new TargetMigrator(context);
+}
+
+if (process.send === undefined) {
+  process.stderr.write("the migrator is started by the agent: run twinrun agent\n");
+  process.exit(2);
+}
+process.on("disconnect", () => {
+  process.exit(0);
+});
+process.on("SIGTERM", () => undefined); // The agent calls the migration off before it stops.
+let migrator: Promise<SourceMigrator | TargetMigrator> | undefined;
+process.on("message", (message: ToMigrator) => {
+  if (migrator === undefined && message.tag === "configure") {
+    migrator = start(message.config);
+    return;
+  }
+  void migrator?.then((running) => {
+    running.takeAgentMessage(message);
+  });
+});

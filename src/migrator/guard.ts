@@ -1,0 +1,63 @@
+/**
+ * A QEMU that has stopped its guest for the switch waits for its migrator for ever. The guard is a shell that cancels the migration if
+ * the migrator dies: it reads a pipe from the migrator, and has a connection to libvirt with the command ready.
+ */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { readProcText } from "../agent/linux-process.ts";
+import { LibvirtMonitor, type LibvirtPlace } from "../qemu/libvirt-monitor.ts";
+import { type Log } from "../telemetry/log.ts";
+
+/** libvirt drops the command of a client that has hung up, so the shell stays for a moment. */
+const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
+/** The node's control groups; those that the agent's container has mounted cannot be written. */
+const CONTROL_GROUPS = "/proc/1/root/sys/fs/cgroup";
+
+/** Returns what dismisses the guard. */
+export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log): Promise<() => void> {
+  const monitor = await LibvirtMonitor.open(place);
+  try {
+    const { socket, bytes } = monitor.prepareCommand("migrate_cancel", {});
+    const escaped = [...bytes].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
+    // Without the agent's environment the next agent does not take it for a migrator that was left over.
+    const guard = spawn("sh", ["-c", SCRIPT, escaped], {
+      stdio: ["pipe", socket, "ignore"],
+      detached: true,
+      env: { PATH: process.env["PATH"] },
+    });
+    await once(guard, "spawn");
+    guard.stdin.on("error", () => undefined);
+    try {
+      joinControlGroups(guard.pid ?? 0, qemuPid);
+    } catch (error) {
+      log.warn(
+        { error },
+        "the guard stays in the agent's container: if that ends in the switch, the guest waits for the next",
+      );
+    }
+    return () => {
+      if (guard.stdin.writable) {
+        guard.stdin.end("dismissed\n");
+      }
+    };
+  } finally {
+    monitor.close();
+  }
+}
+
+/** A container's runtime kills whatever is in the container's control groups, so the guard goes into those of QEMU. */
+function joinControlGroups(pid: number, qemuPid: number): void {
+  const own = readProcText(`/proc/${pid}/cgroup`)?.split("\n") ?? [];
+  const lines = (readProcText(`/proc/${qemuPid}/cgroup`) ?? "").split("\n").filter((line) => !own.includes(line));
+  for (const line of lines) {
+    const [, controllers = "", path = ""] = /^\d+:(?:name=)?([^:]*):(.*)$/.exec(line) ?? [];
+    if (path.split("/").includes("..")) {
+      throw new Error(`QEMU's control group ${path} is outside of the agent's namespace`);
+    }
+    const isHybrid = controllers === "" && existsSync(join(CONTROL_GROUPS, "unified"));
+    const group = join(CONTROL_GROUPS, isHybrid ? "unified" : controllers, path);
+    writeFileSync(join(group, "cgroup.procs"), String(pid), { flag: "r+" });
+  }
+}

@@ -1,0 +1,349 @@
+/**
+ * Sends a running guest to the target, up to the moment in which the target has all of it and the source's QEMU waits for the end.
+ *
+ *   disks    one mirror job for each, in the background, so that no write of the guest waits for the link
+ *   memory   QEMU's own migration, which stops the guest and then waits (`pre-switchover`)
+ *   switch   the mirrors complete, and the migration goes on with the rest of the memory and the state of the devices
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeRunningMachine } from "../api/running-machine.ts";
+import { messageOf } from "../lib/failure.ts";
+import { findDisk } from "../lib/qemu-disks.ts";
+import { type LinkMessage } from "../protocol/migration/link-messages.ts";
+import { type StayReason } from "../protocol/migration/order.ts";
+import {
+  type CopySample,
+  type CopyTrack,
+  type HopelessCopy,
+  judgeCopy,
+  tellProgress,
+  trackCopy,
+} from "../protocol/migration/progress.ts";
+import { type LibvirtMonitor } from "../qemu/libvirt-monitor.ts";
+import { compareMachineFacts, listMachineFacts } from "../qemu/machine-comparison.ts";
+import { type MachineDisk, parseDisks } from "../qemu/machine.ts";
+import { type QmpEvent } from "../qemu/qmp-client.ts";
+import { monotonicMs } from "../telemetry/clock.ts";
+import { startLateTimer } from "../telemetry/late-timer.ts";
+import { type ControlLink } from "./control-link.ts";
+import { startGuard } from "./guard.ts";
+import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
+import { acceptOnce, joinSockets, MemoryRelay } from "./relay.ts";
+import { isMigrating, MIRROR_PREFIX, type SourceQemu, SWITCH_CAPABILITIES } from "./source-qemu.ts";
+import { TargetDialer } from "./target-dialer.ts";
+
+export type OutgoingCopyOptions = {
+  readonly context: MigratorContext;
+  readonly qemu: SourceQemu;
+  readonly monitor: LibvirtMonitor;
+  readonly onNews: (news: Partial<MigrationNews>) => void;
+  readonly onMessage: (message: LinkMessage) => void;
+  /** May be called several times, also after the target has all of the guest. */
+  readonly onFailed: (stay: HopelessCopy) => void;
+};
+
+const LOOK_MS = 250;
+const NO_LIMIT = 2 ** 40;
+/** The guest stands still for at most this long, and four times its pause, until the target has it. */
+const SWITCH_SLACK_MS = 5_000;
+
+export class OutgoingCopy {
+  /** When QEMU stopped the guest, in ms of Unix time. */
+  stoppedAtMs: number | undefined;
+  /** Takes the guard away; see guard.ts. */
+  dismissGuard = (): void => undefined;
+  readonly #options: OutgoingCopyOptions;
+  readonly #over = new AbortController();
+  readonly #dialer: TargetDialer;
+  readonly #stopped = Promise.withResolvers<void>();
+  /** Resolves for each mirror when it has completed. */
+  readonly #mirrors = new Map<string, PromiseWithResolvers<void>>();
+  #link: ControlLink | undefined;
+  #relay: MemoryRelay | undefined;
+  #facts: readonly string[] = [];
+  #disks: readonly (MachineDisk & { readonly name: string })[] = [];
+  #memoryBytes = 0;
+  #track: CopyTrack | undefined;
+  #isSwitching = false;
+  #stopSwitchTimer = (): void => undefined;
+
+  constructor(options: OutgoingCopyOptions) {
+    this.#options = options;
+    this.#dialer = new TargetDialer(options.context, this.#over.signal);
+  }
+
+  /** Whether the guest has stood still ever since its state was sent. */
+  get isWaiting(): boolean {
+    return this.#relay?.isWaiting === true;
+  }
+
+  /** Never rejects. Once it has resolved this copy sends no more commands to QEMU. */
+  async run(): Promise<void> {
+    try {
+      await this.#prepare();
+      await this.#copyDisks();
+      await this.#copyMemory();
+      await this.#switch();
+    } catch (error) {
+      this.#fail("Interrupted", messageOf(error));
+    }
+  }
+
+  tellTarget(message: LinkMessage): void {
+    this.#link?.send(message);
+  }
+
+  /** Closes all connections. QEMU gives its migration up then, unless it waits for the switch or is frozen. */
+  hangUp(): void {
+    this.#stopSwitchTimer();
+    this.#over.abort();
+  }
+
+  #fail(reason: StayReason, message: string, more: Partial<HopelessCopy> = {}): void {
+    if (!this.#over.signal.aborted) {
+      this.#options.onFailed({ ...more, reason, message });
+    }
+  }
+
+  /** Tells of the failure, and returns the error that ends the copy. */
+  #giveUp(reason: StayReason, message: string, more?: Partial<HopelessCopy>): Error {
+    this.#fail(reason, message, more);
+    return new Error(message);
+  }
+
+  /** Waits for `promise`, but rejects when the copy is over. */
+  #unlessOver(promise: Promise<unknown>): Promise<unknown> {
+    const { signal } = this.#over;
+    signal.throwIfAborted();
+    const over = Promise.withResolvers<never>();
+    const abort = (): void => {
+      over.reject(signal.reason);
+    };
+    signal.addEventListener("abort", abort);
+    return Promise.race([promise, over.promise]).finally(() => {
+      signal.removeEventListener("abort", abort);
+    });
+  }
+
+  async #prepare(): Promise<void> {
+    const { context, monitor, onNews } = this.#options;
+    await this.#assertMigratable();
+    const domain = await monitor.readDomain();
+    try {
+      onNews({ machine: describeRunningMachine(domain) });
+    } catch (error) {
+      throw this.#giveUp("MachineDiffers", messageOf(error));
+    }
+    const { link, answer } = await this.#dialer.offer({
+      readOffer: () => this.#readOffer(),
+      onMessage: (message) => {
+        if (message.tag === "loaded") {
+          this.#stopSwitchTimer();
+        }
+        this.#options.onMessage(message);
+      },
+      onWaiting: (why) => {
+        context.log.debug({ why }, "the target does not answer yet");
+        onNews({ message: `waiting for the instance on ${context.config.peerNode}, and for a link to its agent` });
+      },
+    });
+    this.#link = link;
+    if (answer.tag === "refused") {
+      throw this.#giveUp("MachineDiffers", answer.message);
+    }
+    void link.closed.then((why) => {
+      this.#fail("TargetLost", `the connection to ${context.config.peerNode} has ended: ${why}`);
+    });
+    void monitor.closed.then((why) => {
+      this.#fail("Interrupted", `the connection to libvirt has ended: ${why}`);
+    });
+    await monitor.watch((event) => {
+      this.#takeEvent(event);
+    });
+  }
+
+  async #assertMigratable(): Promise<void> {
+    const { monitor } = this.#options;
+    const migration = await monitor.execute("query-migrate", {});
+    const { status } = await monitor.execute("query-status", {});
+    const blockers = [
+      ...(migration["blocked-reasons"] ?? []),
+      ...(isMigrating(migration) ? ["another migration is under way"] : []),
+      ...(status === "running" ? [] : [`the guest does not run (${status})`]),
+    ];
+    if (blockers.length > 0) {
+      throw this.#giveUp("MigrationBlocked", `QEMU cannot migrate the guest: ${blockers.join("; ")}`);
+    }
+  }
+
+  async #readOffer(): Promise<LinkMessage> {
+    const { context, monitor } = this.#options;
+    const present = parseDisks(await monitor.execute("query-block", {}));
+    this.#disks = context.config.disks.map(({ device: name }) => {
+      const disk = findDisk(present, name);
+      if (disk === undefined) {
+        throw this.#giveUp("MachineDiffers", `the running machine has no disk ${name}`);
+      }
+      return { ...disk, name };
+    });
+    const uncopied = present.find(
+      ({ isReadOnly, isFirmware, node }) =>
+        !isReadOnly && !isFirmware && !this.#disks.some((disk) => disk.node === node),
+    );
+    if (uncopied !== undefined) {
+      throw this.#giveUp("MachineDiffers", `the running machine has a disk that would not be copied: ${uncopied.qdev}`);
+    }
+    this.#memoryBytes = (await monitor.execute("query-memory-size-summary", {}))["base-memory"];
+    this.#facts = await listMachineFacts(monitor);
+    const disks = this.#disks.map(({ name, bytes }) => ({ device: name, bytes }));
+    return { tag: "offer", attempt: context.config.order.attempt, facts: this.#facts, disks };
+  }
+
+  #takeEvent({ event, data, atMs }: QmpEvent): void {
+    const { device, status, error } = data;
+    const mirror = typeof device === "string" ? this.#mirrors.get(device) : undefined;
+    if (event === "STOP") {
+      this.stoppedAtMs = atMs;
+    } else if (event === "MIGRATION") {
+      this.#takeMigrationStatus(status);
+    } else if (mirror !== undefined && ["BLOCK_JOB_COMPLETED", "BLOCK_JOB_CANCELLED"].includes(event)) {
+      if (event === "BLOCK_JOB_COMPLETED" && error === undefined && this.#isSwitching) {
+        mirror.resolve();
+      } else {
+        this.#fail(
+          "TargetLost",
+          `the copy of a disk has ended: ${typeof error === "string" ? error : "it was cancelled"}`,
+        );
+      }
+    }
+  }
+
+  #takeMigrationStatus(status: unknown): void {
+    if (status === "pre-switchover") {
+      this.#isSwitching = true;
+      this.#stopped.resolve();
+    } else if (status === "failed") {
+      this.#fail("TargetLost", "QEMU's migration has failed; the log of the new instance's QEMU may say why");
+    } else if (status === "cancelling") {
+      this.#fail("Interrupted", "somebody has cancelled QEMU's migration");
+    }
+  }
+
+  async #copyDisks(): Promise<void> {
+    const { context, qemu, monitor } = this.#options;
+    const { bytesPerSecond = 0 } = context.config;
+    context.keepStage("disks");
+    for (const [index, disk] of this.#disks.entries()) {
+      const name = `${MIRROR_PREFIX}${index}`;
+      const socket = qemu.placeSocket(`disk-${index}.sock`);
+      const far = await this.#dialer.connect("disks");
+      await acceptOnce(socket.own, this.#over.signal, (near) => {
+        joinSockets(near, far);
+      });
+      const server = { type: "unix", path: socket.inQemu };
+      const options = { server, export: disk.name, discard: "unmap", "detect-zeroes": "unmap", "reconnect-delay": 0 };
+      await monitor.execute("blockdev-add", { driver: "nbd", "node-name": name, ...options });
+      this.#mirrors.set(name, Promise.withResolvers());
+      const speed = Math.ceil(bytesPerSecond / this.#disks.length);
+      await monitor.execute("blockdev-mirror", {
+        "job-id": name,
+        device: disk.node,
+        target: name,
+        sync: "full",
+        speed,
+      });
+    }
+    await context.passPoint("disks");
+    while (!(await this.#look("Disks"))) {
+      await this.#unlessOver(sleep(LOOK_MS));
+    }
+  }
+
+  async #copyMemory(): Promise<void> {
+    const { context, qemu, monitor } = this.#options;
+    const { bytesPerSecond = NO_LIMIT, order } = context.config;
+    // QEMU refuses changes of the machine only while it migrates, so one may have come during the copy of the disks.
+    await this.#assertMigratable();
+    const change = compareMachineFacts(await listMachineFacts(monitor), this.#facts);
+    if (change !== undefined) {
+      throw this.#giveUp("MachineDiffers", `the machine was changed during the copy: ${change}`);
+    }
+    const socket = qemu.placeSocket("memory.sock");
+    const far = await this.#dialer.connect("memory");
+    await acceptOnce(socket.own, this.#over.signal, (near) => {
+      this.#relay = new MemoryRelay(near, far);
+    });
+    context.keepStage("memory");
+    for (const device of this.#mirrors.keys()) {
+      await monitor.execute("block-job-set-speed", { device, speed: 0 }); // What a mirror lacks in the end lengthens the pause.
+    }
+    const capabilities = [...SWITCH_CAPABILITIES, "events"].map((capability) => ({ capability, state: true }));
+    await monitor.execute("migrate-set-capabilities", { capabilities });
+    const limits = { "downtime-limit": order.maxPauseMs, "max-bandwidth": Math.ceil(bytesPerSecond) };
+    await monitor.execute("migrate-set-parameters", limits);
+    this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
+    this.#over.signal.throwIfAborted();
+    await monitor.execute("migrate", { uri: `unix:${socket.inQemu}` });
+    await context.passPoint("memory");
+    // A look that is under way when the guest stops must not delay the switch.
+    await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory()]));
+  }
+
+  async #followMemory(): Promise<void> {
+    while (!this.#isSwitching) {
+      await this.#look("Memory");
+      await this.#unlessOver(sleep(LOOK_MS));
+    }
+  }
+
+  /** Reports the progress, and returns whether the mirrors have caught up. Throws if the copy cannot end. */
+  async #look(phase: "Disks" | "Memory"): Promise<boolean> {
+    const { isReady, ...sample } = await this.#readSample(phase);
+    const { status } = await this.#options.monitor.execute("query-status", {});
+    if (this.#isSwitching || status === "finish-migrate") {
+      return isReady;
+    }
+    if (status !== "running") {
+      throw this.#giveUp("MigrationBlocked", `the guest has stopped running (${status})`);
+    }
+    this.#track = trackCopy(this.#track, sample);
+    this.#options.onNews({ phase, message: undefined, ...tellProgress(this.#track) });
+    const hopeless = judgeCopy(this.#track);
+    if (hopeless !== undefined) {
+      throw this.#giveUp(hopeless.reason, hopeless.message, hopeless);
+    }
+    return isReady;
+  }
+
+  async #readSample(phase: "Disks" | "Memory"): Promise<CopySample & { readonly isReady: boolean }> {
+    const { monitor } = this.#options;
+    const jobs = (await monitor.execute("query-block-jobs", {})).filter(({ device }) => this.#mirrors.has(device));
+    const { ram } = phase === "Memory" ? await monitor.execute("query-migrate", {}) : { ram: undefined };
+    const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+    const disksLeft = sum(jobs.map(({ len, offset }) => len - offset));
+    return {
+      atMs: monotonicMs(),
+      totalBytes: this.#memoryBytes + sum(this.#disks.map(({ bytes }) => bytes)),
+      leftBytes: disksLeft + (ram?.remaining ?? this.#memoryBytes),
+      sentBytes: phase === "Disks" ? sum(jobs.map(({ offset }) => offset)) : (ram?.transferred ?? 0),
+      pass: phase === "Disks" ? 0 : Math.max(1, ram?.["dirty-sync-count"] ?? 1),
+      isReady: jobs.length === this.#mirrors.size && jobs.every(({ ready }) => ready),
+    };
+  }
+
+  async #switch(): Promise<void> {
+    const { context, monitor, onNews } = this.#options;
+    const patienceMs = SWITCH_SLACK_MS + 4 * context.config.order.maxPauseMs;
+    await context.passPoint("preSwitchover");
+    this.#stopSwitchTimer = startLateTimer(patienceMs, () => {
+      this.#fail("TargetLost", `the other node did not have the guest ${patienceMs} ms after it was stopped`);
+    });
+    // Cancelling a mirror that is ready completes it, and leaves the guest on its own disk.
+    const cancels = [...this.#mirrors.keys()].map((device) => monitor.execute("block-job-cancel", { device }));
+    await this.#unlessOver(Promise.all([...cancels, ...[...this.#mirrors.values()].map(({ promise }) => promise)]));
+    const stoppedMs = Math.max(0, Math.round(Date.now() - (this.stoppedAtMs ?? Date.now())));
+    this.tellTarget({ tag: "switching", stoppedMs });
+    await monitor.execute("migrate-continue", { state: "pre-switchover" });
+    onNews({ phase: "Switch", percent: 100, leftBytes: 0, secondsLeft: 0 });
+  }
+}

@@ -1,0 +1,51 @@
+/**
+ * What has to be equal for one QEMU to load the state of another. The loading QEMU finds a difference only at the end of a migration,
+ * when the guest stands still already.
+ */
+import { parseRamBlocks, readDevices } from "./machine.ts";
+import { type QmpCommander } from "./qmp-commands.ts";
+import { QmpFailure } from "./qmp-failure.ts";
+import { readMachineType } from "./standby.ts";
+
+const NAMED_MAX = 4;
+
+/** One line for people about the machine's type, and one about each RAM block and each device. */
+export async function listMachineFacts(qmp: QmpCommander): Promise<readonly string[]> {
+  const blocks = parseRamBlocks(await qmp.execute("human-monitor-command", { "command-line": "info ramblock" }), []);
+  const facts = [
+    `machine type ${await readMachineType(qmp)}`,
+    ...blocks.map(({ name, bytes }) => `memory ${name} of ${bytes} bytes`),
+  ];
+  // query-pci does not do: a machine that has never run has no numbers for the buses behind its bridges.
+  for (const { path, model } of await readDevices(qmp)) {
+    const [bus, address] = [await readProperty(qmp, path, "parent_bus"), await readProperty(qmp, path, "addr")];
+    facts.push(`${model} ${lastOf(path)} on ${lastOf(bus)} at ${address}`);
+  }
+  return facts;
+}
+
+const lastOf = (path: string): string => path.slice(path.lastIndexOf("/") + 1);
+
+async function readProperty(qmp: QmpCommander, path: string, property: string): Promise<string> {
+  try {
+    const value = await qmp.execute("qom-get", { path, property });
+    return typeof value === "string" ? value : JSON.stringify(value);
+  } catch (error) {
+    if (error instanceof QmpFailure && error.detail.code === "QmpRejected") {
+      return "-"; // Not every kind of device has the property.
+    }
+    throw error;
+  }
+}
+
+/** The first differences, for people; undefined if there are none. */
+export function compareMachineFacts(running: readonly string[], other: readonly string[]): string | undefined {
+  const name = (these: readonly string[], those: readonly string[], whose: string): readonly string[] => {
+    const known = new Set(those);
+    const only = these.filter((fact) => !known.has(fact));
+    const more = only.length > NAMED_MAX ? ` and ${only.length - NAMED_MAX} more` : "";
+    return only.length === 0 ? [] : [`only ${whose} has ${only.slice(0, NAMED_MAX).join(", ")}${more}`];
+  };
+  const parts = [...name(running, other, "the running machine"), ...name(other, running, "the new one")];
+  return parts.length === 0 ? undefined : parts.join("; ");
+}

@@ -1,0 +1,57 @@
+/** The faults of a live migration that need no cluster; test/e2e/long has them with the operator and the real libvirt. */
+import { expect, jest, test } from "@jest/globals";
+import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../migration-story.ts";
+
+jest.setTimeout(10 * MIGRATION_PATIENCE_MS);
+
+type Row = readonly [point: string, strike: (story: MigrationStory) => unknown, reason: string];
+
+const killTarget = ({ cluster }: MigrationStory) => cluster.podOf("b").end();
+const killAgent = ({ cluster }: MigrationStory) => {
+  cluster.agents.a.kill();
+};
+
+test("a guest goes on where it was when the target or the source's agent dies before the record has changed", () =>
+  tellMigration(async (story) => {
+    const untouched = await story.readLeftovers();
+    const rows: readonly Row[] = [
+      ...["disks", "memory", "preSwitchover", "loaded"].map((point): Row => [point, killTarget, "TargetLost"]),
+      ...["disks", "memory", "loaded", "frozen"].map((point): Row => [point, killAgent, "Interrupted"]),
+    ];
+    for (const [point, strike, reason] of rows) {
+      await story.strikeAt("a", point, () => strike(story));
+      expect([point, await story.readOutcome()]).toMatchObject([point, { phase: "Stayed", reason }]);
+      expect([point, await story.readLeftovers()]).toEqual([point, untouched]);
+      await story.hear();
+    }
+  }));
+
+test("a guest that somebody lets go on in the switch is not taken from the state that the target has", () =>
+  tellMigration(async (story) => {
+    await story.strikeAt("a", "loaded", async () => {
+      await expect(story.source.execute("cont", {})).rejects.toThrow("not finalized");
+      await story.source.execute("migrate_cancel", {});
+      await story.hear();
+    });
+    expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
+  }));
+
+test.each(["declared", "handedOver"])("the target goes on when the source's agent dies at %s", (point) =>
+  tellMigration(async (story) => {
+    const { cluster } = story;
+    await story.strikeAt("a", point, () => cluster.agents.a.stop("SIGKILL"));
+    await story.hear();
+    cluster.agents.a.start();
+    expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
+    await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
+  }),
+);
+
+test("the target's next agent starts the guest that the record has given it", () =>
+  tellMigration(async (story) => {
+    await story.strikeAt("b", "granted", () => {
+      story.cluster.agents.b.kill();
+    });
+    expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
+    await story.cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
+  }));

@@ -1,0 +1,121 @@
+/** What stories begin with in which a guest runs in an ordinary pod on host A, and is to be protected without a restart. */
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type SideLiveProtection } from "../../src/api/live-protection.ts";
+import { assert, present } from "../../src/lib/assert.ts";
+import { hasOutcome } from "../../src/protocol/migration/order.ts";
+import { QmpClient } from "../../src/qemu/qmp-client.ts";
+import { playLibvirt } from "../fixtures/played-libvirt.ts";
+import { waitForGuest } from "../lab/guest-health.ts";
+import { withLab } from "../lab/hosts.ts";
+import { provideImage } from "../lab/images.ts";
+import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
+import { nodeName } from "../lab/lab-certificates.ts";
+import { startWitnesses, waitForReplies, type Witness } from "../lab/load.ts";
+import { type PairHost, placeGuest } from "../lab/placement.ts";
+import { createPodCluster, type PodCluster, type SideSeen } from "../lab/pod-cluster.ts";
+import { expectFlawless } from "./pod-story.ts";
+
+export const MIGRATION_PATIENCE_MS = 120_000;
+
+export class MigrationStory {
+  readonly cluster: PodCluster;
+  /** libvirt's monitor of the ordinary QEMU. */
+  readonly source: QmpClient;
+  readonly #witnesses: readonly Witness[];
+  #attempt = 0;
+
+  constructor(cluster: PodCluster, source: QmpClient, witnesses: readonly Witness[]) {
+    this.cluster = cluster;
+    this.source = source;
+    this.#witnesses = witnesses;
+  }
+
+  /** Resolves when the guest's clients have got more answers. */
+  hear(): Promise<void> {
+    return waitForReplies(this.#witnesses, 20, MIGRATION_PATIENCE_MS);
+  }
+
+  /** Orders a new attempt. */
+  async order(more: object = {}): Promise<void> {
+    this.#attempt += 1;
+    const liveProtection = { attempt: String(this.#attempt), sourceNode: nodeName("a"), maxPauseMs: 300 };
+    const spec = { liveProtection, ...more };
+    await (this.#attempt === 1 ? this.cluster.createPair(spec) : this.cluster.patchPair({ spec }));
+  }
+
+  /** Orders a new attempt, and calls `strike` while the migrator of `host` waits at a fail point. */
+  async strikeAt(host: PairHost, point: string, strike: () => unknown): Promise<void> {
+    const [halt, halted] = ["migration-halt", "migration-halted"].map((name) =>
+      join(this.cluster.lab.runDirectory(host), name),
+    ) as [string, string];
+    writeFileSync(halt, point);
+    await this.order();
+    await this.cluster.waitFor(
+      `the migrator of ${host} at ${point}`,
+      ({ a }) => existsSync(halted) || this.#isOver(a),
+      MIGRATION_PATIENCE_MS,
+    );
+    assert(existsSync(halted), `the migration has ended before ${point}`);
+    await strike();
+    rmSync(halted);
+    rmSync(halt);
+  }
+
+  /** What the source reports in the end of the present attempt. */
+  async readOutcome(): Promise<SideLiveProtection> {
+    const { a } = await this.cluster.waitFor(
+      `an outcome of attempt ${this.#attempt}`,
+      (pair) => this.#isOver(pair.a),
+      MIGRATION_PATIENCE_MS,
+    );
+    return present(a?.liveProtection, "an outcome");
+  }
+
+  #isOver(source: SideSeen | undefined): boolean {
+    const told = source?.liveProtection;
+    return told?.attempt === String(this.#attempt) && hasOutcome(told);
+  }
+
+  /** What a migrator may leave in the ordinary QEMU. */
+  async readLeftovers(): Promise<object> {
+    const nodes = await this.source.execute("query-named-block-nodes", {});
+    const capabilities = await this.source.execute("human-monitor-command", {
+      "command-line": "info migrate_capabilities",
+    });
+    return {
+      status: (await this.source.execute("query-status", {})).status,
+      jobs: await this.source.execute("query-block-jobs", {}),
+      nodes: nodes.map((node) => node["node-name"]).sort(),
+      capabilities: capabilities.match(/(pause-before-switchover|return-path): \w+/g),
+    };
+  }
+}
+
+/** No client may lose a reply or its connection, whatever happens in `tell`. */
+export function tellMigration(tell: (story: MigrationStory) => Promise<void>): Promise<void> {
+  return withLab({}, async (lab) => {
+    const [plane, image] = await Promise.all([startControlPlane(), provideImage("busybox", () => undefined)]);
+    const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
+    const cluster = await createPodCluster(lab, plane, guest);
+    try {
+      const { pod, domain, monitorPath } = cluster.startOrdinaryPod();
+      await cluster.start();
+      await waitForGuest(guest, MIGRATION_PATIENCE_MS);
+      const source = await QmpClient.connect(pod.pathOf(monitorPath));
+      playLibvirt(pod.pathOf("/run/libvirt/virtqemud-sock"), source, domain);
+      const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 90_000 });
+      const story = new MigrationStory(cluster, source, witnesses);
+      await story.hear();
+      await tell(story);
+      await story.hear();
+      await expectFlawless(witnesses);
+    } catch (error) {
+      process.stderr.write(`${cluster.describe()}\n`);
+      throw error;
+    } finally {
+      await cluster.stop();
+      await plane.stop();
+    }
+  });
+}
