@@ -12,8 +12,8 @@ import { type Log } from "../telemetry/log.ts";
 
 /** libvirt drops the command of a client that has hung up, so the shell stays for a moment. */
 const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
-/** The node's control groups; those that the agent's container has mounted cannot be written. */
-const CONTROL_GROUPS = "/proc/1/root/sys/fs/cgroup";
+/** Where the chart mounts the node's control groups, and where they are without a container. */
+const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
 
 /** Returns what dismisses the guard. */
 export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log): Promise<() => void> {
@@ -49,6 +49,7 @@ export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log)
 
 /** A container's runtime kills whatever is in the container's control groups, so the guard goes into those of QEMU. */
 function joinControlGroups(pid: number, qemuPid: number): void {
+  const root = CONTROL_GROUPS.find((path) => existsSync(path)) ?? "";
   const own = readProcText(`/proc/${pid}/cgroup`)?.split("\n") ?? [];
   const lines = (readProcText(`/proc/${qemuPid}/cgroup`) ?? "").split("\n").filter((line) => !own.includes(line));
   for (const line of lines) {
@@ -56,8 +57,8 @@ function joinControlGroups(pid: number, qemuPid: number): void {
     if (path.split("/").includes("..")) {
       throw new Error(`QEMU's control group ${path} is outside of the agent's namespace`);
     }
-    const isHybrid = controllers === "" && existsSync(join(CONTROL_GROUPS, "unified"));
-    const group = join(CONTROL_GROUPS, isHybrid ? "unified" : controllers, path);
+    const isHybrid = controllers === "" && existsSync(join(root, "unified"));
+    const group = join(root, isHybrid ? "unified" : controllers, path);
     writeFileSync(join(group, "cgroup.procs"), String(pid), { flag: "r+" });
   }
 }

@@ -114,13 +114,15 @@ export class OutgoingCopy {
   /** Waits for `promise`, but rejects when the copy is over. */
   #unlessOver(promise: Promise<unknown>): Promise<unknown> {
     const { signal } = this.#over;
-    signal.throwIfAborted();
     const over = Promise.withResolvers<never>();
     const abort = (): void => {
       over.reject(signal.reason);
     };
     signal.addEventListener("abort", abort);
-    return Promise.race([promise, over.promise]).finally(() => {
+    if (signal.aborted) {
+      abort();
+    }
+    return Promise.race([over.promise, promise]).finally(() => {
       signal.removeEventListener("abort", abort);
     });
   }

@@ -19,8 +19,6 @@ const PROCEDURES = {
   watch: { name: "the events of QEMU", program: QEMU, number: 4 },
   event: { name: "an event", program: QEMU, number: 6 },
 } satisfies Record<string, Procedure>;
-/** VIR_DOMAIN_XML_UPDATE_CPU and VIR_DOMAIN_XML_MIGRATABLE. */
-const AS_IT_RUNS = 4 | 8;
 /** What follows the name in a reference to a domain: its uuid and its id. */
 const DOMAIN_TAIL_BYTES = 20;
 
@@ -60,9 +58,9 @@ export class LibvirtMonitor {
     return this.#connection.closed;
   }
 
-  /** The domain's XML with the processor and the addresses that it runs with. */
+  /** The domain's XML as it runs. It is not the migratable form, which says host-model in place of the processor that the guest got. */
   async readDomain(): Promise<string> {
-    return (await this.#connection.call(PROCEDURES.describe, encodeXdr(this.#domain, AS_IT_RUNS))).text();
+    return (await this.#connection.call(PROCEDURES.describe, encodeXdr(this.#domain, 0))).text();
   }
 
   /** Rejects with a QmpFailure if QEMU refuses, and with a LibvirtFailure if libvirt does. */

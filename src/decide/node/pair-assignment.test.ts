@@ -125,3 +125,19 @@ test("an agent gets the whole order for recovery points, with the files that its
   });
   expect(wish?.object.recoveryObjectiveSeconds).toBe(60);
 });
+
+test("both sides of a migration know the instance that runs, and a side remembers that the guest has moved", () => {
+  const liveProtection = { attempt: "one", sourceNode: "node-a" };
+  const told = (node: string, attempt: string) => ({
+    ...buildReportedSide(node, buildReport()),
+    liveProtection: { attempt, phase: "Moved" },
+  });
+  const sides = [told("node-a", "one"), told("node-b", "earlier")];
+  const pair = parseGuestPair(buildGuestPair({ liveProtection }, { sides }), "object");
+  const [source, target] = ["node-a", "node-b"].map(
+    (node) => planPair(pair, { object, annotations: {}, recoveryDirectory }, node)?.assignment.migration,
+  );
+  const common = { attempt: "one", instance: pair.spec.sides[0]?.vmi, maxPauseMs: 300, isCalledOff: false };
+  expect(source).toEqual({ ...common, role: "source", hasMoved: true });
+  expect(target).toEqual({ ...common, role: "target", hasMoved: false });
+});

@@ -369,3 +369,15 @@ describe("when it is written", () => {
     expect(decideWrite(plan(), undefined, { sinceMs: 0 })).toBe("atOnce");
   });
 });
+
+test("a migration's phase is news, its progress is written every 2 s, and its machine outlasts the migrator", () => {
+  const migrating = (migration: Partial<NonNullable<SideView["migration"]>>, before?: SideStatus) =>
+    plan({ supervision: "migrating", report: null, migration: { attempt: "1", phase: "Disks", ...migration } }, before);
+  const written = migrating({ machine: "{}", leftBytes: 9, secondsLeft: undefined });
+  expect(written.liveProtection).toStrictEqual({ attempt: "1", phase: "Disks", machine: "{}", leftBytes: 9 });
+  const later = migrating({ leftBytes: 5 }, written);
+  expect([1_000, 2_000].map((sinceMs) => decideWrite(later, written, { sinceMs }))).toEqual(["no", "withFigures"]);
+  const moved = migrating({ phase: "Moved" }, written);
+  expect([moved.liveProtection?.machine, decideWrite(moved, written, { sinceMs: 0 })]).toEqual(["{}", "atOnce"]);
+  expect(migrating({ attempt: "2" }, written).liveProtection?.machine).toBeUndefined();
+});

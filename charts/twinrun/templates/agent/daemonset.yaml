@@ -93,7 +93,7 @@ spec:
             - { name: state, mountPath: /var/lib/twinrun }
             - { name: tmp, mountPath: /tmp }
             - { name: pod-logs, mountPath: /var/log/pods, readOnly: true }
-            - { name: cgroups, mountPath: /host/cgroup, readOnly: true }
+            - { name: cgroups, mountPath: /host/cgroup }
             - { name: recovery, mountPath: /etc/twinrun/recovery, readOnly: true }
       volumes:
         # What the next agent has to know of the guests that run on while this one is replaced. Gone when the node boots, like they.
