@@ -6,6 +6,9 @@
  *      |            +---> ended(dropped) <-+------- QEMU is lost -----+
  *      +--record names us--> ended(arrived), and an engine boots the guest from the disks
  *
+ * A host that has lost its power begins in `looking` again, while the source may still count on the QEMU that it had. So the record
+ * is read in `receiving` too, and a guest that is given to this side then is handed back, from `holding`.
+ *
  * Output is held until `endArrived`. Up to then nobody has seen the guest here, so the source may still go on in its place.
  */
 import { unreachable } from "../../lib/assert.ts";
@@ -13,6 +16,7 @@ import { type QuorumRecord } from "../quorum-record.ts";
 import {
   askOn,
   findGivingChange,
+  isPastMigration,
   type QuorumEffect,
   type QuorumEvent,
   READ_LATER,
@@ -51,7 +55,10 @@ export type TargetEvent =
 
 export type TargetEffect =
   | QuorumEffect
-  /** Keeps the stage `receiving`, gets a QEMU and takes the copy; answered by `loaded`, `linkLost` or `qemuDied`. */
+  /**
+   * Gets a QEMU and takes the copy; answered by `loaded`, `linkLost` or `qemuDied`. Before a source has come, neither is the stage
+   * `receiving` kept nor a loss told, because both end the attempt here.
+   */
   | { readonly tag: "receive" }
   /** Keeps the stage `loaded`, and then tells the source. */
   | { readonly tag: "tellLoaded" }
@@ -133,22 +140,33 @@ function whileLooking(target: MigrationTarget, event: TargetEvent): TargetStep {
   if (event.tag !== "recordRead") {
     return ask(target, READ_LATER);
   }
-  if (event.record?.owner === target.identity.node) {
+  const { record } = event;
+  if (record?.owner === target.identity.node) {
+    const isHandingBack = record.peerState === "InSync" && !isPastMigration(record);
     // This host has lost its power since the switch, and cannot know whether its guest was seen. Its disks are whole.
-    return end(target, "endArrived");
+    return isHandingBack ? handBack(target, record) : end(target, "endArrived");
   }
-  return target.callOff === "no"
-    ? { target: { ...target, phase: "receiving", hasQemu: true, isLinked: true }, effects: [{ tag: "receive" }] }
-    : end(target, "endDropped");
+  if (target.callOff !== "no") {
+    return end(target, "endDropped");
+  }
+  const step = ask({ ...target, phase: "receiving", hasQemu: true, isLinked: true }, READ_LATER);
+  return { ...step, effects: [{ tag: "receive" }, ...step.effects] };
 }
+
+/** A QEMU that this side may have now is not the one that got the guest. */
+const handBack = (target: MigrationTarget, record: QuorumRecord): TargetStep =>
+  decideOn({ ...target, phase: "holding", hasQemu: false, isLinked: false }, record);
 
 function whileReceiving(target: MigrationTarget, event: TargetEvent): TargetStep {
   if (!target.isLinked || target.callOff !== "no") {
     return end(target, "endDropped");
   }
+  if (event.tag === "recordRead" && event.record?.owner === target.identity.node) {
+    return handBack(target, event.record);
+  }
   return event.tag === "loaded"
     ? { target: { ...target, phase: "holding" }, effects: [{ tag: "tellLoaded" }] }
-    : { target, effects: [] };
+    : ask(target, READ_LATER);
 }
 
 function whileHolding(target: MigrationTarget, event: TargetEvent): TargetStep {
