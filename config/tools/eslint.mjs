@@ -40,7 +40,11 @@ export default tseslint.config(
   },
   {
     // A state reacts to a few of the many events or frames there are: naming all the others would hide the few.
-    files: ["src/protocol/{side,primary,standby}.ts", "src/engine/**/*.ts"],
+    files: [
+      "src/protocol/{side,primary,standby}.ts",
+      "src/protocol/migration/{source,target}.ts",
+      "src/engine/**/*.ts",
+    ],
     rules: {
       "@typescript-eslint/switch-exhaustiveness-check": ["error", { considerDefaultExhaustiveForUnions: true }],
       complexity: ["error", { max: 14, variant: "modified" }],

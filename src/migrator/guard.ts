@@ -49,16 +49,20 @@ export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log)
 
 /** A container's runtime kills whatever is in the container's control groups, so the guard goes into those of QEMU. */
 function joinControlGroups(pid: number, qemuPid: number): void {
-  const root = CONTROL_GROUPS.find((path) => existsSync(path)) ?? "";
-  const own = readProcText(`/proc/${pid}/cgroup`)?.split("\n") ?? [];
-  const lines = (readProcText(`/proc/${qemuPid}/cgroup`) ?? "").split("\n").filter((line) => !own.includes(line));
-  for (const line of lines) {
-    const [, controllers = "", path = ""] = /^\d+:(?:name=)?([^:]*):(.*)$/.exec(line) ?? [];
-    if (path.split("/").includes("..")) {
-      throw new Error(`QEMU's control group ${path} is outside of the agent's namespace`);
-    }
-    const isHybrid = controllers === "" && existsSync(join(root, "unified"));
-    const group = join(root, isHybrid ? "unified" : controllers, path);
-    writeFileSync(join(group, "cgroup.procs"), String(pid), { flag: "r+" });
+  const list = (member: number): readonly string[] => (readProcText(`/proc/${member}/cgroup`) ?? "").split("\n");
+  const own = list(pid);
+  for (const line of list(qemuPid).filter((each) => !own.includes(each))) {
+    writeFileSync(join(findGroup(line), "cgroup.procs"), String(pid), { flag: "r+" });
   }
+}
+
+/** The directory of the group in a line of /proc/PID/cgroup. */
+function findGroup(line: string): string {
+  const root = CONTROL_GROUPS.find((path) => existsSync(path)) ?? "";
+  const [, controllers = "", path = ""] = /^\d+:(?:name=)?([^:]*):(.*)$/.exec(line) ?? [];
+  if (path.split("/").includes("..")) {
+    throw new Error(`QEMU's control group ${path} is outside of the agent's namespace`);
+  }
+  const isHybrid = controllers === "" && existsSync(join(root, "unified"));
+  return join(root, isHybrid ? "unified" : controllers, path);
 }

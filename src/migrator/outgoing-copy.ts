@@ -55,7 +55,7 @@ export class OutgoingCopy {
   readonly #options: OutgoingCopyOptions;
   readonly #over = new AbortController();
   readonly #dialer: TargetDialer;
-  readonly #stopped = Promise.withResolvers<void>();
+  readonly #stopped: PromiseWithResolvers<void> = Promise.withResolvers();
   /** Resolves for each mirror when it has completed. */
   readonly #mirrors = new Map<string, PromiseWithResolvers<void>>();
   #link: ControlLink | undefined;
@@ -320,15 +320,16 @@ export class OutgoingCopy {
   async #readSample(phase: "Disks" | "Memory"): Promise<CopySample & { readonly isReady: boolean }> {
     const { monitor } = this.#options;
     const jobs = (await monitor.execute("query-block-jobs", {})).filter(({ device }) => this.#mirrors.has(device));
-    const { ram } = phase === "Memory" ? await monitor.execute("query-migrate", {}) : { ram: undefined };
     const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
-    const disksLeft = sum(jobs.map(({ len, offset }) => len - offset));
+    const { ram } = phase === "Memory" ? await monitor.execute("query-migrate", {}) : { ram: undefined };
+    const unsent = { remaining: this.#memoryBytes, transferred: 0, "dirty-sync-count": 0 };
+    const { remaining, transferred, "dirty-sync-count": pass } = ram ?? unsent;
     return {
       atMs: monotonicMs(),
       totalBytes: this.#memoryBytes + sum(this.#disks.map(({ bytes }) => bytes)),
-      leftBytes: disksLeft + (ram?.remaining ?? this.#memoryBytes),
-      sentBytes: phase === "Disks" ? sum(jobs.map(({ offset }) => offset)) : (ram?.transferred ?? 0),
-      pass: phase === "Disks" ? 0 : Math.max(1, ram?.["dirty-sync-count"] ?? 1),
+      leftBytes: remaining + sum(jobs.map(({ len, offset }) => len - offset)),
+      sentBytes: phase === "Disks" ? sum(jobs.map(({ offset }) => offset)) : transferred,
+      pass: phase === "Disks" ? 0 : Math.max(1, pass),
       isReady: jobs.length === this.#mirrors.size && jobs.every(({ ready }) => ready),
     };
   }

@@ -37,7 +37,7 @@ export class SourceQemu {
 
   get libvirt(): LibvirtPlace {
     const paths = LIBVIRT_SOCKETS.map((path) => this.#root + path);
-    const socketPath = paths.find((path) => statPinned(path)?.isSocket()) ?? paths[0] ?? "";
+    const socketPath = paths.find((path) => statPinned(path)?.isSocket() === true) ?? paths[0] ?? "";
     return { socketPath, isSystem: readUser(this.process.pid)?.uid === 0, domain: this.#domain };
   }
 
@@ -64,10 +64,11 @@ export class SourceQemu {
   /** Resolves when every thread stands still; rejects if one does not in time. */
   async freeze(): Promise<void> {
     this.process.sendSignal("SIGSTOP");
-    for (const deadlineMs = monotonicMs() + FREEZE_MS_MAX; !this.isFrozen; await sleep(1)) {
+    for (const deadlineMs = monotonicMs() + FREEZE_MS_MAX; !this.isFrozen;) {
       if (monotonicMs() > deadlineMs || this.process.dead) {
         throw new Error("the guest's QEMU did not stop for the switch");
       }
+      await sleep(1);
     }
   }
 
@@ -86,10 +87,11 @@ export class SourceQemu {
 }
 
 async function waitUntil(what: string, isDone: () => Promise<boolean>): Promise<void> {
-  for (const deadlineMs = monotonicMs() + RESTORE_MS_MAX; !(await isDone()); await sleep(LOOK_MS)) {
+  for (const deadlineMs = monotonicMs() + RESTORE_MS_MAX; !(await isDone());) {
     if (monotonicMs() > deadlineMs) {
       throw new Error(`QEMU has not ended ${what} within ${RESTORE_MS_MAX / 1_000} s`);
     }
+    await sleep(LOOK_MS);
   }
 }
 

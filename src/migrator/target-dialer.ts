@@ -35,7 +35,7 @@ export class TargetDialer {
 
   /** Tries for as long as it takes: the target listens only once its pod is there. */
   async offer(offering: Offering): Promise<Answered> {
-    for (; ; await sleep(AGAIN_MS, undefined, { signal: this.#signal })) {
+    for (;;) {
       for (const route of this.#context.config.links) {
         this.#route = route;
         const socket = await this.connect("control").catch((error: unknown) => {
@@ -46,6 +46,7 @@ export class TargetDialer {
           return answered;
         }
       }
+      await sleep(AGAIN_MS, undefined, { signal: this.#signal });
     }
   }
 

@@ -75,14 +75,16 @@ export class TargetMigrator {
           this.#post(event);
         });
       case "receive":
-        return this.#context.wantTarget();
+        this.#context.wantTarget();
+        return;
       case "tellLoaded":
         this.#context.keepStage("loaded");
         return this.#link?.send({ tag: "loaded" });
       case "hangUp":
         return this.#link?.close();
       case "start":
-        return this.#guard(this.#start());
+        this.#guard(this.#start());
+        return;
       case "endArrived":
         return void this.#endArrived();
       case "endDropped":

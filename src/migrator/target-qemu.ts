@@ -1,5 +1,5 @@
 /** The QEMU that takes a running guest: it was started as a standby, and gets disks and memory by QEMU's own means. */
-import { ftruncateSync, closeSync, fstatSync, openSync } from "node:fs";
+import { statSync, truncateSync } from "node:fs";
 import { type Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../api/vmi-contract.ts";
 import { placeDisks, type PlacedDisk } from "../engine/disks/placed-disks.ts";
@@ -74,21 +74,11 @@ export class TargetQemu {
     if (bytes === bytesInQemu) {
       return [];
     }
-    const fd = bytes !== undefined && isElastic ? pinFile(path).use((pinned) => openSync(pinned, "r+")) : undefined;
-    try {
-      if (bytes === undefined || fd === undefined || !fstatSync(fd).isFile()) {
-        return [
-          `disk ${id} has ${bytes ?? 0} bytes in the running machine, and its new volume has ${bytesInQemu ?? 0}`,
-        ];
-      }
-      ftruncateSync(fd, bytes);
-      this.#resized.push({ node: device, bytes });
-      return [];
-    } finally {
-      if (fd !== undefined) {
-        closeSync(fd);
-      }
+    if (bytes === undefined || !isElastic || !resizeFile(path, bytes)) {
+      return [`disk ${id} has ${bytes ?? 0} bytes in the running machine, and its new volume has ${bytesInQemu ?? 0}`];
     }
+    this.#resized.push({ node: device, bytes });
+    return [];
   }
 
   async #listen(disks: readonly PlacedDisk[], machine: Machine): Promise<void> {
@@ -161,4 +151,15 @@ export class TargetQemu {
       taps.close();
     }
   }
+}
+
+/** False if the name leads to no regular file. */
+function resizeFile(name: string, bytes: number): boolean {
+  return pinFile(name).use((path) => {
+    const isFile = statSync(path).isFile();
+    if (isFile) {
+      truncateSync(path, bytes);
+    }
+    return isFile;
+  });
 }

@@ -76,7 +76,7 @@ export class LibvirtMonitor {
     if (error !== undefined) {
       throw QmpFailure.rejected(command, error.class, error.desc);
     }
-    return value as QmpCommands[Name]["returns"];
+    return value;
   }
 
   /** An event may come before or after the answer to the command that caused it. */

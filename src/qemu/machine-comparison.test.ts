@@ -6,7 +6,7 @@ test("the order of facts does not count", () => {
 });
 
 test("the first differences of both machines are named", () => {
-  expect(compareMachineFacts(["same", ..."abcdef"], ["same", "g"])).toBe(
+  expect(compareMachineFacts(["same", "a", "b", "c", "d", "e", "f"], ["same", "g"])).toBe(
     "only the running machine has a, b, c, d and 2 more; only the new one has g",
   );
 });

@@ -129,7 +129,7 @@ export class GuestMigration {
       MARKER,
       runDirectory,
     );
-    const migrator = { process, order, ended: Promise.withResolvers<void>(), isCalledOff: false };
+    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), isCalledOff: false };
     process.onMessage = (message) => {
       if (this.#migrator === migrator) {
         this.#take(migrator, message);

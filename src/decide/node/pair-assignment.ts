@@ -137,8 +137,10 @@ function encodeMigration(
     return {};
   }
   const { attempt, sourceNode, maxPauseMs, calledOff: isCalledOff = false } = liveProtection;
-  const told = status?.sides?.find((side) => side.node === node)?.liveProtection;
-  const hasMoved = told?.attempt === attempt && told.phase === "Moved";
+  const hasMoved = (status?.sides ?? []).some(
+    ({ node: reporter, liveProtection: told }) =>
+      reporter === node && told?.attempt === attempt && told.phase === "Moved",
+  );
   const role = sourceNode === node ? "source" : "target";
   return { migration: { attempt, role, instance, maxPauseMs, isCalledOff, hasMoved } };
 }

@@ -105,6 +105,7 @@ spec:
         - name: pod-logs
           hostPath: { path: {{ $agent.podLogsDirectory }} }
         # The limit on a guest's processors is in the control groups of its pod, which this container's own mount may not show.
+        # The guard of a live protection joins those groups, so that it outlives this container.
         - name: cgroups
           hostPath: { path: /sys/fs/cgroup, type: Directory }
         # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy, or for a vault.
