@@ -28,6 +28,7 @@ test.each([
     "NotStartedPaused",
     "spec.startStrategy: Paused",
   ],
+  ["a machine that is none", aVmi({ runningMachine: "{}" }), "AnnotationInvalid", "twinrun.dev/running-machine: "],
   ["no node", aVmi({ node: undefined }), "NodeUnknown", "status.nodeName"],
   ["a live migration", aVmi({ migrationState: { targetNode: "node-b" } }), "Migrating", "restart it first"],
 ])("%s is refused", (_, json, code, says) => {

@@ -1,0 +1,54 @@
+import { describe, expect, test } from "@jest/globals";
+import { readFileSync } from "node:fs";
+import { describeRunningMachine, parseRunningMachine } from "./running-machine.ts";
+
+const running = readFileSync(new URL("../../test/golden/hook/running.xml", import.meta.url), "utf8");
+const text = describeRunningMachine(running);
+const withDevices = (devices: string): string => running.replace("</devices>", `${devices}</devices>`);
+const withCpu = (cpu: string): string => running.replace(/<cpu [^]*<[/]cpu>/, cpu);
+
+describe("the description", () => {
+  test("names the machine type and the processor", () => {
+    const machine = parseRunningMachine(text);
+    expect(machine).toMatchObject({ type: "pc-q35-9.2", cpuModel: "EPYC" });
+    expect(machine.cpuFeatures).toContain("x2apic");
+    expect(machine.cpuFeatures).not.toContain("vme");
+  });
+
+  test("has nothing of the pod, and no text of the guest's owner", () => {
+    expect(text).not.toMatch(/[/]|shop|tap0|console=|8c1ad4a4/);
+  });
+
+  test("of an emulated guest with all features has no model", () => {
+    expect(parseRunningMachine(describeRunningMachine(withCpu("<cpu mode='maximum'/>"))).cpuModel).toBeUndefined();
+  });
+
+  test.each([
+    ["no domain", "<network/>", "libvirt printed <network>"],
+    ["memory that was plugged in", withDevices("<memory model='virtio-mem'/>"), "cannot follow it: memory"],
+    ["the node's own processor", withCpu("<cpu mode='host-passthrough'/>"), "its node (host-passthrough)"],
+    ["all features of KVM", withCpu("<cpu mode='maximum'/>").replace("'qemu'", "'kvm'"), "its node (maximum)"],
+    ["no machine type", running.replace(" machine='pc-q35-9.2'", ""), "os/type/@machine is missing"],
+    ["a value with an option", running.replace("EPYC", "EPYC,pmu=on"), "cpu/model/#text must be a plain name"],
+    ["too many devices", withDevices("<hub type='usb'/>".repeat(3_000)), "more than 32768"],
+  ])("of %s is refused", (_, xml, says) => {
+    expect(() => describeRunningMachine(xml)).toThrow(says);
+  });
+});
+
+test.each([
+  ["no JSON", "<domain/>", "domain must be a JSON object"],
+  ["a list", "[]", "domain must be a JSON object"],
+  ["nothing", "{}", "is missing"],
+  ["too much", text + " ".repeat(32_768), "more than 32768"],
+  ["a disk's file", text.replace('"disk":[{', '$&"source":[{"@file":"a"}],'), "disk/source is not a known fact"],
+  ["a device of the host", text.replace('"devices":[{', '$&"hostdev":[{}],'), "devices/hostdev is not a known fact"],
+  ["a name that every object has", text.replace("{", '{"__proto__":[{}],'), "__proto__ is not a known fact"],
+  ["markup", text.replace("EPYC", "a'/><b"), "must be a plain name"],
+  ["a path", text.replace("EPYC", "/etc/a"), "must be a plain name"],
+  ["a number", text.replace('"EPYC"', "1"), "must be a plain name"],
+  ["a child that is no list", text.replace('"acpi":[{}]', '"acpi":{}'), "features/acpi must be a list"],
+  ["a child that is null", text.replace('"acpi":[{}]', '"acpi":[null]'), "features/acpi must be a JSON object"],
+])("a text with %s is refused", (_, given, says) => {
+  expect(() => parseRunningMachine(given)).toThrow(says);
+});
