@@ -32,6 +32,7 @@ crds:
 hook:
   # Sidecar: annotation hooks.kubevirt.io/hookSidecars, which needs KubeVirt's feature gate Sidecar. NetworkBinding: the
   # sidecar of a network binding plugin named twinrun; it needs no gate, but an entry in the KubeVirt object, which helm prints.
+  # Plugin: a Plugin of KubeVirt 1.9 or later; it needs KubeVirt's feature gate Plugins, and MutatingAdmissionPolicies in Kubernetes.
   mode: Sidecar
   image:
     repository: docker.io/twinrun/twinrun-hook

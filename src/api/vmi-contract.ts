@@ -21,6 +21,9 @@ export const vmiAnnotations = {
 /** The label of whatever the operator makes for a guest, so that it finds all of it again: the guest's name. */
 export const GUEST_LABEL = "twinrun.dev/guest";
 
+/** The label of an instance that gets its hook by KubeVirt's Plugin; the chart's Plugin and admission policy select by it. */
+export const HOOK_LABEL = "twinrun.dev/hook";
+
 /** KubeVirt's label of an instance that runs in a launcher of an earlier version. */
 export const OUTDATED_LABEL = "kubevirt.io/outdatedLauncherImage";
 

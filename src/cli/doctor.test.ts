@@ -266,6 +266,25 @@ describe("of the cluster", () => {
       remedy: /1[.]5/,
     },
     {
+      when: "KubeVirt's Plugin without its gate",
+      facts: instead("operator", { args: ["--hook-mode=Plugin"] }),
+      level: "failure",
+      check: "HookAdmission",
+      says: /feature gate Plugins is off/,
+      remedy: /featureGates.*Plugins/,
+    },
+    {
+      when: "KubeVirt's Plugin before there was one",
+      facts: {
+        ...kubevirt({ developerConfiguration: { featureGates: ["Plugins"] } }, "v1.8.4"),
+        ...instead("operator", { args: ["--hook-mode=Plugin"] }),
+      },
+      level: "failure",
+      check: "HookAdmission",
+      says: /v1[.]8[.]4 has no plugins/,
+      remedy: /1[.]9/,
+    },
+    {
       when: "a node without agent",
       facts: instead("agent", { kind: "DaemonSet", status: { numberReady: 2, desiredNumberScheduled: 3 } }),
       level: "warning",

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import {
   decodeOnDefineDomainParams,
   encodeInfoResult,
-  encodeOnDefineDomainResult,
+  encodeDomainAnswer,
   HookMessageFailure,
 } from "./hook-messages.ts";
 
@@ -19,7 +19,7 @@ describe("encoding", () => {
   });
 
   test("a long field has a length of several bytes", () => {
-    expect(encodeOnDefineDomainResult("x".repeat(300)).subarray(0, 4)).toEqual(hex("0aac02 78"));
+    expect(encodeDomainAnswer("x".repeat(300)).subarray(0, 4)).toEqual(hex("0aac02 78"));
   });
 });
 
@@ -52,7 +52,7 @@ describe("decoding", () => {
     const filled = fc.string({ minLength: 1, unit: "grapheme" });
     fc.assert(
       fc.property(filled, (text) => {
-        const bytes = Buffer.concat([encodeOnDefineDomainResult(text), vmi]);
+        const bytes = Buffer.concat([encodeDomainAnswer(text), vmi]);
         expect(decodeOnDefineDomainParams(bytes).domainXml).toBe(text);
       }),
     );

@@ -10,6 +10,9 @@
  *     PreCloudInitIsoParams { bytes cloudInitNoCloudSource = 1; bytes vmi = 2; bytes cloudInitData = 3; }
  *     PreCloudInitIsoResult { bytes cloudInitNoCloudSource = 1; bytes cloudInitData = 3; }
  *     ShutdownParams        {}                                            ShutdownResult        {}
+ *   package kubevirt.hooks.plugins.v1alpha1                     service DomainHookService
+ *     MutateDomainRequest   { string domain_type = 1; bytes domain = 2; bytes vmi = 3; SidecarContext sidecar_context = 4; }
+ *     MutateDomainResponse  { bytes domain = 1; }
  *
  * A message is a row of fields: a varint (number << 3 | wire type), then by wire type a varint (0), 8 bytes (1), a varint of
  * the length and that many bytes (2), or 4 bytes (5). A field may come in any order; of one that comes twice the last counts;
@@ -25,7 +28,8 @@ export type InfoResult = {
   readonly hookPoints: readonly HookPoint[];
   readonly versions: readonly string[];
 };
-export type OnDefineDomainParams = { readonly domainXml: string; readonly vmi: string };
+/** What both kinds of hook are asked with; `vmi` is JSON. */
+export type DomainRequest = { readonly domainXml: string; readonly vmi: string };
 
 export class HookMessageFailure extends Failure<{ readonly code: "MessageMalformed"; readonly message: string }> {}
 
@@ -37,21 +41,36 @@ export function encodeInfoResult({ name, hookPoints, versions }: InfoResult): Bu
   ]);
 }
 
-export function encodeOnDefineDomainResult(domainXml: string): Buffer {
+/** OnDefineDomainResult and MutateDomainResponse are encoded alike. */
+export function encodeDomainAnswer(domainXml: string): Buffer {
   return encodeField(1, domainXml);
 }
 
 /** Throws a {@link HookMessageFailure}. */
-export function decodeOnDefineDomainParams(bytes: Buffer): OnDefineDomainParams {
-  const fields = decodeFields(bytes, "OnDefineDomainParams");
-  const readText = (number: number, name: string): string => {
+export function decodeOnDefineDomainParams(bytes: Buffer): DomainRequest {
+  const readText = decodeTexts(bytes, "OnDefineDomainParams");
+  return { domainXml: readText(1, "domainXML"), vmi: readText(2, "vmi") };
+}
+
+/** Throws a {@link HookMessageFailure}. The context is not read: the VMI tells of a migration as well. */
+export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
+  const readText = decodeTexts(bytes, "MutateDomainRequest");
+  if (readText(1, "domain_type") !== "libvirt") {
+    throw malformed("MutateDomainRequest", "domain_type is not libvirt, and Twinrun works with no other hypervisor");
+  }
+  return { domainXml: readText(2, "domain"), vmi: readText(3, "vmi") };
+}
+
+/** Returns the reader of a message's texts, all of which are required. */
+function decodeTexts(bytes: Buffer, message: string): (number: number, name: string) => string {
+  const fields = decodeFields(bytes, message);
+  return (number, name) => {
     const value = fields.get(number);
     if (value === undefined || value.length === 0) {
-      throw malformed("OnDefineDomainParams", `${name} is missing`);
+      throw malformed(message, `${name} is missing`);
     }
-    return decodeUtf8(value, name);
+    return decodeUtf8(value, message, name);
   };
-  return { domainXml: readText(1, "domainXML"), vmi: readText(2, "vmi") };
 }
 
 function encodeHookPoint({ name, priority }: HookPoint): Buffer {
@@ -130,11 +149,11 @@ function decodeVarint(bytes: Buffer, from: number): readonly [value: number, len
   return undefined;
 }
 
-function decodeUtf8(bytes: Buffer, field: string): string {
+function decodeUtf8(bytes: Buffer, message: string, field: string): string {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch (cause) {
-    throw malformed("OnDefineDomainParams", `${field} is not UTF-8`, { cause });
+    throw malformed(message, `${field} is not UTF-8`, { cause });
   }
 }
 

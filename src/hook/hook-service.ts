@@ -2,15 +2,19 @@
  * What virt-launcher can call of the hook. It asks Info until the sidecar answers, calls OnDefineDomain before it defines the
  * domain (again for every retry, and on the target of a live migration, where it wants only a yes or no), and Shutdown when
  * QEMU has ended: then the sidecar must end as well, or the pod never does.
+ *
+ * A Plugin of KubeVirt is only ever asked MutateDomain, at the same moments as OnDefineDomain. The kubelet ends it.
  */
 import { Failure } from "../lib/failure.ts";
 import { type Log } from "../telemetry/log.ts";
 import { planDomainEdit, DomainFailure } from "./domain-edit.ts";
 import { GrpcFailure, type GrpcMethod, type GrpcMethods, type GrpcStatus } from "./grpc-server.ts";
 import {
+  decodeMutateDomainRequest,
   decodeOnDefineDomainParams,
+  type DomainRequest,
   encodeInfoResult,
-  encodeOnDefineDomainResult,
+  encodeDomainAnswer,
   HookMessageFailure,
   type HookPoint,
 } from "./hook-messages.ts";
@@ -46,7 +50,7 @@ export function listHookMethods(options: HookOptions): GrpcMethods {
       return new Uint8Array();
     };
     return [
-      [`${service}/OnDefineDomain`, (request) => defineDomain(request, options)],
+      [`${service}/OnDefineDomain`, (request) => editDomain(() => decodeOnDefineDomainParams(request), options)],
       [`${service}/PreCloudInitIso`, refuseHookPoint],
       ...(version === "v1alpha3" ? [[`${service}/Shutdown`, shutdown] satisfies [string, GrpcMethod]] : []),
     ];
@@ -57,9 +61,16 @@ export function listHookMethods(options: HookOptions): GrpcMethods {
   ]);
 }
 
-function defineDomain(request: Buffer, { shimPath, log }: HookOptions): Uint8Array {
+type EditOptions = Pick<HookOptions, "shimPath" | "log">;
+
+export function listPluginMethods(options: EditOptions): GrpcMethods {
+  const mutateDomain: GrpcMethod = (request) => editDomain(() => decodeMutateDomainRequest(request), options);
+  return new Map([["/kubevirt.hooks.plugins.v1alpha1.DomainHookService/MutateDomain", mutateDomain]]);
+}
+
+function editDomain(decode: () => DomainRequest, { shimPath, log }: EditOptions): Uint8Array {
   try {
-    const { domainXml, vmi } = decodeOnDefineDomainParams(request);
+    const { domainXml, vmi } = decode();
     const hooked = parseVmi(vmi);
     const edited = planDomainEdit(domainXml, { ...hooked, shimPath });
     const { runningMachine, ...instance } = hooked;
@@ -67,7 +78,7 @@ function defineDomain(request: Buffer, { shimPath, log }: HookOptions): Uint8Arr
       { ...instance, runningMachine: runningMachine?.type, changed: edited !== domainXml },
       "the domain was prepared",
     );
-    return encodeOnDefineDomainResult(edited);
+    return encodeDomainAnswer(edited);
   } catch (error) {
     if (!isFailure(error)) {
       throw error;

@@ -9,6 +9,13 @@
  */
 export type HookSocket = { readonly name: string; readonly opensAfterMs: number };
 
+/** Where virt-launcher has the sockets of hook sidecars. */
+export const SIDECARS_DIRECTORY = "/var/run/kubevirt-hooks";
+/** Where virt-launcher and the hook both have the folder of the Plugin; KubeVirt demands that it has the Plugin's name. */
+export const PLUGIN_DIRECTORY = "/var/run/kubevirt-plugin/twinrun";
+/** The socket that the chart's Plugin names. Plugins are asked after all sidecars, so it need not wait for any. */
+export const PLUGIN_SOCKET: HookSocket = { name: "hook.sock", opensAfterMs: 0 };
+
 /** The other hooks get enough time to start an interpreter on a busy node. */
 const OTHERS_START_MS = 3_000;
 

@@ -8,11 +8,13 @@
  */
 import { chmod, copyFile, mkdir, rename } from "node:fs/promises";
 import { join } from "node:path";
+import { PLUGIN_DIRECTORY, SIDECARS_DIRECTORY } from "./hook-socket.ts";
 
 const FOLDER = "lib";
 const FILE = "twinrun-shim.so";
-/** Where virt-launcher has the folder of the sockets. */
-const LAUNCHER_DIRECTORY = "/var/run/kubevirt-hooks";
+
+/** The path for LD_PRELOAD where the hook is a Plugin of KubeVirt. */
+export const PLUGIN_SHIM_PATH = join(PLUGIN_DIRECTORY, FOLDER, FILE);
 
 /** Copies the shim; a QEMU that has loaded an earlier copy keeps that one. */
 export async function deliverShim(shim: string, socketDirectory: string): Promise<void> {
@@ -25,7 +27,7 @@ export async function deliverShim(shim: string, socketDirectory: string): Promis
   await rename(incoming, join(folder, FILE));
 }
 
-/** The path for LD_PRELOAD. */
+/** The path for LD_PRELOAD where the hook is a sidecar. */
 export function locateShim(containerName: string | undefined): string {
-  return join(LAUNCHER_DIRECTORY, containerName ?? "", FOLDER, FILE);
+  return join(SIDECARS_DIRECTORY, containerName ?? "", FOLDER, FILE);
 }

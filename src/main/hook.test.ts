@@ -7,8 +7,9 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { callHook } from "../../test/fixtures/hook-client.ts";
+import { callHook, callPlugin } from "../../test/fixtures/hook-client.ts";
 import { aVmi } from "../../test/fixtures/hooked-vmi.ts";
+import { describeRunningMachine } from "../api/running-machine.ts";
 
 const SCRIPT = new URL("hook.ts", import.meta.url).pathname;
 const domainXML = readFileSync(new URL("../../test/golden/hook/kubevirt.xml", import.meta.url));
@@ -108,6 +109,43 @@ describe("what virt-launcher asks", () => {
     expect(await callHook(socketPath, "v1alpha3.Callbacks", "Shutdown")).toMatchObject({ status: 0 });
     expect(await ended).toEqual([0, null]);
     expect(existsSync(socketPath)).toBe(false);
+  });
+});
+
+describe("as a Plugin of KubeVirt", () => {
+  test("it makes the same edit and the same refusals, and ends when the kubelet says so", async () => {
+    const { child, directory } = await startHook(["--plugin"]);
+    const socketPath = join(directory, "hook.sock");
+    const mutate = (vmi: string, type?: string): ReturnType<typeof callPlugin> =>
+      callPlugin(socketPath, String(domainXML), vmi, type);
+    for (const startedAs of ["primary", "standby"]) {
+      expect(String((await mutate(aVmi({ startedAs }))).message["domain"])).toBe(
+        golden(`kubevirt.${startedAs}.xml`).replace("kubevirt-hooks/hook-sidecar-0", "kubevirt-plugin/twinrun"),
+      );
+    }
+    expect(existsSync(join(directory, "lib/twinrun-shim.so"))).toBe(true);
+    const runningMachine = describeRunningMachine(golden("running.xml"));
+    const { message } = await callPlugin(socketPath, golden("second.xml"), aVmi({ runningMachine }));
+    expect(String(message["domain"])).toContain("machine='pc-q35-9.2'");
+
+    const refusal = (status: number, text: string): Record<string, unknown> => ({
+      status,
+      says: expect.stringContaining(text),
+    });
+    expect(await mutate(aVmi({ runningMachine }))).toMatchObject(refusal(9, "MachineDiffers"));
+    expect(await mutate(aVmi({ migrationState: {} }))).toMatchObject(refusal(9, "cannot be live-migrated"));
+    expect(await mutate("")).toMatchObject(refusal(3, "vmi is missing"));
+    expect(await mutate(aVmi(), "other")).toMatchObject(refusal(3, "domain_type is not libvirt"));
+
+    const ended = once(child, "exit");
+    child.kill("SIGTERM");
+    expect(await ended).toEqual([0, null]);
+  });
+
+  test("it takes no version of hook sidecars", async () => {
+    const { child, said } = spawnHook(["--plugin", "--version", "v1alpha3"]);
+    expect(await once(child, "close")).toEqual([2, null]);
+    expect(said()).toContain("give only one of them");
   });
 });
 

@@ -16,7 +16,8 @@
  *   started so, a hundred calls of 1 MB                         40 MB at most; killed without the limits on the heap
  *
  * The same image serves as a hook sidecar (annotation hooks.kubevirt.io/hookSidecars of the VMI, KubeVirt's feature gate
- * Sidecar) and as the sidecarImage of a network binding plugin, which needs no gate and gets no arguments.
+ * Sidecar) and as the sidecarImage of a network binding plugin, which needs no gate and gets no arguments. With --plugin it
+ * is the container of a Plugin of KubeVirt, which the chart puts into the pod (charts/twinrun/templates/hook-plugin.yaml).
  *
  * Ends with status 0 when virt-launcher calls Shutdown, and on SIGTERM and SIGINT. Exit status 2: the flags are wrong; 1: it
  * cannot serve (no shim, no folder for the socket), with a message that says what to do.
@@ -28,10 +29,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { HOOK_USAGE, parseHookFlags, type HookFlags } from "../hook/hook-flags.ts";
-import { listHookMethods } from "../hook/hook-service.ts";
-import { planHookSocket } from "../hook/hook-socket.ts";
+import { listHookMethods, listPluginMethods } from "../hook/hook-service.ts";
+import { planHookSocket, PLUGIN_SOCKET } from "../hook/hook-socket.ts";
 import { GrpcServer } from "../hook/grpc-server.ts";
-import { deliverShim, locateShim } from "../hook/shim-delivery.ts";
+import { deliverShim, locateShim, PLUGIN_SHIM_PATH } from "../hook/shim-delivery.ts";
 import { createLog } from "../telemetry/log.ts";
 
 function readFlags(): HookFlags {
@@ -46,7 +47,7 @@ function readFlags(): HookFlags {
   }
 }
 
-const { versions, socketDirectory, shim } = readFlags();
+const { isPlugin, versions, socketDirectory, shim } = readFlags();
 const log = createLog({ level: "info", role: "hook", synchronous: true });
 
 async function serve(): Promise<void> {
@@ -55,18 +56,23 @@ async function serve(): Promise<void> {
   }
   await deliverShim(shim, socketDirectory);
   const containerName = process.env["CONTAINER_NAME"];
-  const { name, opensAfterMs } = planHookSocket(containerName);
+  const { name, opensAfterMs } = isPlugin ? PLUGIN_SOCKET : planHookSocket(containerName);
   const socketPath = join(socketDirectory, name);
   await rm(socketPath, { force: true });
   await sleep(opensAfterMs);
-  const shimPath = locateShim(containerName);
+  const shimPath = isPlugin ? PLUGIN_SHIM_PATH : locateShim(containerName);
   let end = (): void => undefined;
   const ended = new Promise<void>((resolve) => {
     end = resolve;
   });
-  const server = await GrpcServer.open(socketPath, listHookMethods({ versions, shimPath, log, onShutdown: end }), log);
+  const options = { versions, shimPath, log, onShutdown: end };
+  const server = await GrpcServer.open(
+    socketPath,
+    isPlugin ? listPluginMethods(options) : listHookMethods(options),
+    log,
+  );
   process.on("SIGTERM", end).on("SIGINT", end);
-  log.info({ socketPath, shimPath, versions }, "hook listens");
+  log.info({ socketPath, shimPath, ...(isPlugin ? { isPlugin } : { versions }) }, "hook listens");
   await ended;
   await server.close();
   log.info({}, "hook ends");

@@ -53,7 +53,7 @@ describe("the operator's flags", () => {
 
   test.each([
     { args: ["--identity=a", "--hook-image=i"], says: "--namespace is missing" },
-    { args: [...calm, "--hook-mode=Plugin"], says: "Sidecar, NetworkBinding" },
+    { args: [...calm, "--hook-mode=Webhook"], says: "Sidecar, NetworkBinding, Plugin" },
     { args: [...calm, "--ports=9-1"], says: "LOW-HIGH" },
     { args: [...calm, "--metrics=9443"], says: "HOST:PORT" },
     { args: [...calm, "--quorum=q"], says: "HOST:PORT" },

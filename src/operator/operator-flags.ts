@@ -39,7 +39,7 @@ export type OperatorFlags = {
 const AUTHORITIES = ["operator", "cert-manager"] as const;
 export type AuthoritySource = (typeof AUTHORITIES)[number];
 const YES_OR_NO = ["true", "false"] as const;
-const HOOK_MODES: readonly HookMode[] = ["Sidecar", "NetworkBinding"];
+const HOOK_MODES: readonly HookMode[] = ["Sidecar", "NetworkBinding", "Plugin"];
 
 export const OPERATOR_USAGE = `usage: node src/main/operator.ts --namespace NAMESPACE --identity NAME --hook-image IMAGE
     [--guests-namespace NAMESPACE] [--hook-mode ${HOOK_MODES.join("|")}] [--ports LOW-HIGH] [--kubeconfig FILE]

@@ -597,6 +597,8 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await patch({ annotations: { "twinrun.dev/guest": "other" } }), "Twinrun's to write");
       expectRefused(await patch({ annotations: { "twinrun.dev/guest": null } }), "Twinrun's to write");
       expectRefused(await patch({ labels: null }), "Twinrun's to write");
+      expectRefused(await patch({ labels: { "twinrun.dev/hook": "plugin" } }), "Twinrun's to write");
+      expectRefused(await patch({ annotations: { "twinrun.dev/running-machine": "{}" } }), "Twinrun's to write");
       expectDone(await patch({ annotations: { note: "mine" } }));
       expectDone(await send(administrator, "DELETE", `${vmis(shop)}/web-y`));
     });

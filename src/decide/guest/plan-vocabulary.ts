@@ -23,7 +23,7 @@ import { type Neighbour } from "../cluster/neighbours.ts";
 import { type PairBrief } from "../cluster/pair-brief.ts";
 import { type RecoveryFacts, type RecoveryStep } from "./recovery-facts.ts";
 
-export type HookMode = "Sidecar" | "NetworkBinding";
+export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 
 export type OperatorSettings = {
   /** The namespace of GuestPairs, and of the quorum's records if they are Leases. */

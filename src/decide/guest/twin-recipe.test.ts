@@ -133,15 +133,21 @@ describe("the twin recipe", () => {
     ]);
   });
 
-  test.each(["Sidecar", "NetworkBinding"] as const)(
-    "an adopted one that was made in the other mode has the hook of %s, and only that",
-    (mode) => {
-      const encode = (given: typeof source, mode: "Sidecar" | "NetworkBinding"): ReturnType<typeof encodeInstance> =>
-        encodeInstance(recipe({ source: given, hook: { image: "twinrun/hook", mode } }), first);
-      const earlier = encode(source, mode === "Sidecar" ? "NetworkBinding" : "Sidecar");
-      expect(encode({ ...source, ...earlier }, mode)).toEqual(encode(source, mode));
-    },
-  );
+  const modes = ["Sidecar", "NetworkBinding", "Plugin"] as const;
+  test.each(modes)("an adopted one that was made in another mode has the hook of %s, and only that", (mode) => {
+    const encode = (given: typeof source, mode: (typeof modes)[number]): ReturnType<typeof encodeInstance> =>
+      encodeInstance(recipe({ source: given, hook: { image: "twinrun/hook", mode } }), first);
+    for (const earlier of modes) {
+      expect(encode({ ...source, ...encode(source, earlier) }, mode)).toEqual(encode(source, mode));
+    }
+  });
+
+  test("with KubeVirt's Plugin the hook comes by a label, and the interfaces stay as they are", () => {
+    const vmi = encodeVmi(recipe({ hook: { image: "twinrun/hook", mode: "Plugin" } }), first);
+    expect(vmi.metadata.labels).toHaveProperty(["twinrun.dev/hook"]);
+    expect(vmi.metadata.annotations).not.toHaveProperty(["hooks.kubevirt.io/hookSidecars"]);
+    expect(readObjects(vmi.spec, "domain", "devices", "interfaces")[0]).toHaveProperty("bridge");
+  });
 
   test("an adopted guest keeps the UUID that KubeVirt works out from its name, and has no serial number if it had none", () => {
     const virtualMachine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "web" } };

@@ -6,7 +6,7 @@
  * resumes such a guest by itself, the engine does. Applying the recipe to its own result changes nothing, for a VirtualMachine
  * that was adopted is read again with all of it.
  */
-import { GUEST_LABEL, vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
+import { GUEST_LABEL, HOOK_LABEL, vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { type ObjectMeta, type OwnerReference } from "../../api/object-meta.ts";
 import { type ClusterObject, type ObjectName } from "../cluster/cluster-objects.ts";
@@ -83,10 +83,10 @@ export type EncodedInstance = Pick<GuestSource, "labels" | "annotations" | "spec
 
 /** Encodes a VirtualMachineInstance, or the template of an adopted VirtualMachine. */
 export function encodeInstance(recipe: TwinRecipe, side: TwinSide): EncodedInstance {
-  const { source, identity } = recipe;
+  const { identity } = recipe;
   const marks = encodeMarks(identity);
   return {
-    labels: { ...source.labels, ...marks.labels },
+    labels: { ...encodeHookLabel(recipe), ...marks.labels },
     annotations: {
       ...encodeHook(recipe),
       ...marks.annotations,
@@ -96,6 +96,12 @@ export function encodeInstance(recipe: TwinRecipe, side: TwinSide): EncodedInsta
     },
     spec: encodeSpec(recipe, side),
   };
+}
+
+/** The labels of the source, with the one that asks for KubeVirt's Plugin only in that mode. */
+function encodeHookLabel({ hook, source }: TwinRecipe): GuestSource["labels"] {
+  const others = Object.fromEntries(Object.entries(source.labels).filter(([name]) => name !== HOOK_LABEL));
+  return hook.mode === "Plugin" ? { ...others, [HOOK_LABEL]: "plugin" } : others;
 }
 
 /**

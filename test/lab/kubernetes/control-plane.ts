@@ -44,6 +44,8 @@ export type ControlPlaneOptions = {
    * type ExternalName that stands for `localhost` can.
    */
   readonly findsServicesByName?: boolean;
+  /** The API server has MutatingAdmissionPolicies, which are off by default in this version. */
+  readonly hasMutatingPolicies?: boolean | undefined;
   /** The API server takes the ID tokens of this provider; a user's name is the token's subject. */
   readonly oidc?: { readonly issuer: string; readonly clientId: string; readonly caPath: string };
 };
@@ -66,7 +68,8 @@ export async function startControlPlane(options: ControlPlaneOptions = {}): Prom
   const record = writeLabRecord(id, { namespaces: [], directories: [directory], controlGroups: [id] });
   const port = namespace === undefined ? await findFreePort(address) : 6443;
   const url = `https://${address}:${port}`;
-  const place = { record, directory, namespace, address, url, port, findsServicesByName, oidc: options.oidc };
+  const { oidc, hasMutatingPolicies = false } = options;
+  const place = { record, directory, namespace, address, url, port, findsServicesByName, oidc, hasMutatingPolicies };
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const plane = new ControlPlane(place, await createCertificates(directory, address), programs);
   try {
@@ -119,6 +122,7 @@ type Place = {
   readonly url: string;
   readonly port: number;
   readonly findsServicesByName: boolean;
+  readonly hasMutatingPolicies: boolean;
   readonly oidc: ControlPlaneOptions["oidc"];
 };
 
@@ -285,7 +289,7 @@ export class ControlPlane {
   }
 
   #listApiServerArguments(): string[] {
-    const { directory, address, port, findsServicesByName, oidc } = this.#place;
+    const { directory, address, port, findsServicesByName, oidc, hasMutatingPolicies } = this.#place;
     const { authority, server, kubeletClient, frontClient, tokenKey } = this.#certificates;
     return [
       `--etcd-servers=unix://${join(directory, storeSocket)}`,
@@ -300,6 +304,9 @@ export class ControlPlane {
       ...[`--service-account-signing-key-file=${tokenKey.privatePath}`],
       ...[`--kubelet-client-certificate=${kubeletClient.certPath}`, `--kubelet-client-key=${kubeletClient.keyPath}`],
       "--kubelet-preferred-address-types=InternalIP",
+      ...(hasMutatingPolicies
+        ? ["--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"]
+        : []),
       // Webhooks and aggregated API servers are reached at their endpoints: there is no kube-proxy beside the API server.
       `--enable-aggregator-routing=${String(!findsServicesByName)}`,
       ...[`--requestheader-client-ca-file=${frontClient.authorityPath}`],

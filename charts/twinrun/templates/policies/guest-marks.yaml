@@ -53,6 +53,12 @@ spec:
       message: "label twinrun.dev/guest is Twinrun's to write: make a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
+        variables.after.?labels[?'twinrun.dev/hook'].orValue('') == variables.before.?labels[?'twinrun.dev/hook'].orValue('')
+        && variables.after.?annotations[?'twinrun.dev/running-machine'].orValue('')
+        == variables.before.?annotations[?'twinrun.dev/running-machine'].orValue('')
+      message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are Twinrun's to write: make a ProtectedVM instead"
+      reason: Forbidden
+    - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))
       message: >-
