@@ -16,7 +16,7 @@ if (remedy !== undefined) {
       const untouched = await story.readLeftovers();
 
       // Only the guard can let the guest go on, because the agent stays away.
-      await story.strikeAt("a", "preSwitchover", () => cluster.agents.a.stop("SIGKILL"));
+      await story.strikeAt("a", "preSwitchover", () => story.killAgent("a"));
       await story.hear();
       cluster.agents.a.start();
       expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });

@@ -1,6 +1,7 @@
 /** What stories begin with in which a guest runs in an ordinary pod on host A, and is to be protected without a restart. */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { listEnvironments } from "../../src/agent/linux-process.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { hasOutcome } from "../../src/protocol/migration/order.ts";
@@ -60,6 +61,15 @@ export class MigrationStory {
     await strike();
     rmSync(halted);
     rmSync(halt);
+  }
+
+  /** Kills an agent, which stays away. Resolves when its migrator has ended too. */
+  async killAgent(host: PairHost): Promise<void> {
+    const { agents, lab, guest } = this.cluster;
+    const mark = `TWINRUN_MIGRATOR=${join(lab.runDirectory(host), guest.name)}`;
+    await agents[host].stop("SIGKILL");
+    const isGone = (): boolean => listEnvironments((environment) => environment.includes(mark)).length === 0;
+    await this.cluster.waitFor(`the end of the migrator of ${host}`, isGone, MIGRATION_PATIENCE_MS);
   }
 
   /** What the source reports in the end of the present attempt. */

@@ -7,8 +7,9 @@ jest.setTimeout(10 * MIGRATION_PATIENCE_MS);
 type Row = readonly [point: string, strike: (story: MigrationStory) => unknown, reason: string];
 
 const killTarget = ({ cluster }: MigrationStory) => cluster.podOf("b").end();
-const killAgent = ({ cluster }: MigrationStory) => {
-  cluster.agents.a.kill();
+const replaceAgent = async (story: MigrationStory, host: "a" | "b" = "a") => {
+  await story.killAgent(host);
+  story.cluster.agents[host].start();
 };
 
 test("a guest goes on where it was when the target or the source's agent dies before the record has changed", () =>
@@ -16,7 +17,7 @@ test("a guest goes on where it was when the target or the source's agent dies be
     const untouched = await story.readLeftovers();
     const rows: readonly Row[] = [
       ...["disks", "memory", "preSwitchover", "loaded"].map((point): Row => [point, killTarget, "TargetLost"]),
-      ...["disks", "memory", "loaded", "frozen"].map((point): Row => [point, killAgent, "Interrupted"]),
+      ...["disks", "memory", "loaded", "frozen"].map((point): Row => [point, replaceAgent, "Interrupted"]),
     ];
     for (const [point, strike, reason] of rows) {
       await story.strikeAt("a", point, () => strike(story));
@@ -39,7 +40,7 @@ test("a guest that somebody lets go on in the switch is not taken from the state
 test.each(["declared", "handedOver"])("the target goes on when the source's agent dies at %s", (point) =>
   tellMigration(async (story) => {
     const { cluster } = story;
-    await story.strikeAt("a", point, () => cluster.agents.a.stop("SIGKILL"));
+    await story.strikeAt("a", point, () => story.killAgent("a"));
     await story.hear();
     cluster.agents.a.start();
     expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
@@ -49,9 +50,7 @@ test.each(["declared", "handedOver"])("the target goes on when the source's agen
 
 test("the target's next agent starts the guest that the record has given it", () =>
   tellMigration(async (story) => {
-    await story.strikeAt("b", "granted", () => {
-      story.cluster.agents.b.kill();
-    });
+    await story.strikeAt("b", "granted", () => replaceAgent(story, "b"));
     expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
     await story.cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
   }));
