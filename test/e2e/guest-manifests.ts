@@ -25,6 +25,10 @@ export type ManifestWish = {
   readonly order?: number;
   /** One more argument for the kernel, by which the small guest gets a role; its init.sh lists them. */
   readonly role?: string;
+  /** Default: what a guest of its kind has. */
+  readonly memoryMiB?: number;
+  /** UEFI needs 256 MiB of memory. */
+  readonly firmware?: "BIOS" | "UEFI";
   /** `spec.monitoring` */
   readonly monitoring?: object;
 };
@@ -75,6 +79,11 @@ export function buildProtection(wish: ProtectionWish): KubeObject {
   );
 }
 
+/** Of a VirtualMachine that runs, and must not be restarted; `more` has further fields of the spec. */
+export function buildLiveProtection(wish: ProtectionWish, more: object = {}): KubeObject {
+  return buildProtectedVm(wish, { virtualMachineRef: { name: wish.name }, ...more });
+}
+
 /** The same guest without Twinrun. */
 export function buildMachine(wish: Omit<ManifestWish, "placement">): KubeObject {
   return {
@@ -111,8 +120,9 @@ function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
         networks: [{ name: "lan", multus: { networkName: "lan" } }],
         volumes,
         domain: {
-          memory: { guest: `${defaultOptions[kind].memoryMiB}Mi` },
+          memory: { guest: `${wish.memoryMiB ?? defaultOptions[kind].memoryMiB}Mi` },
           firmware: {
+            ...(wish.firmware === "UEFI" ? { bootloader: { efi: { secureBoot: false } } } : {}),
             kernelBoot: {
               container: { image: kernelImageOf(kind), ...kernelPaths },
               kernelArgs: writeKernelArguments(wish),

@@ -16,8 +16,8 @@ import { detachLoops, runCommand } from "../hosts.ts";
 export const storageClass = "lab-local";
 
 const provisioner = "twinrun.dev/lab";
-/** On nodes. */
-const directoriesPath = "/var/lib/lab-volumes";
+/** Where the volume of a claim is on its node. */
+export const volumePathOf = (claimUid: string): string => `/var/lib/lab-volumes/pvc-${claimUid}`;
 const claimsPath = "/api/v1/persistentvolumeclaims";
 const volumesPath = "/api/v1/persistentvolumes";
 const retryMs = 500;
@@ -106,7 +106,7 @@ export class LabStorage {
   async #provide(claim: Claim): Promise<void> {
     const { name, namespace, uid } = claim.metadata;
     const node = claim.metadata.annotations?.[selectedNode] ?? "";
-    const path = `${directoriesPath}/pvc-${uid}`;
+    const path = volumePathOf(uid);
     const directory = this.#diskPath(node, path);
     if (directory === undefined) {
       return;
@@ -172,7 +172,8 @@ function makeDevice(path: string, bytes: number): void {
   runCommand(["mknod", path, "b", "7", loop.replace("/dev/loop", "")]);
 }
 
-const selectedNode = "volume.kubernetes.io/selected-node";
+/** The annotation by which the scheduler says where a claim's volume is to be made. */
+export const selectedNode = "volume.kubernetes.io/selected-node";
 const nodeAnnotation = `${provisioner}-node`;
 
 const isWaiting = ({ metadata, spec }: Claim): boolean =>

@@ -15,7 +15,9 @@ import {
   diskPathOf,
   domainNameOf,
   emptyDiskPathOf,
+  hotplugPathOf,
   isBlockVolume,
+  isHotpluggable,
   overlayPathOf,
   podPaths,
   readMemoryBytes,
@@ -46,7 +48,7 @@ export function encodeDomain(vmi: Vmi, formats: ImageFormats = new Map()): strin
 }
 
 function encodeFirmware({ metadata, spec: { domain } }: Vmi): string[] {
-  const { uuid, serial, kernelBoot } = domain.firmware ?? {};
+  const { uuid, serial, kernelBoot, bootloader } = domain.firmware ?? {};
   const kernel = kernelBoot?.container;
   const entries = { uuid, serial, manufacturer: "KubeVirt", family: "KubeVirt", product: "None" };
   return [
@@ -54,6 +56,7 @@ function encodeFirmware({ metadata, spec: { domain } }: Vmi): string[] {
     element("os", {}, [
       element("type", { arch: "x86_64", machine: domain.machine?.type ?? "q35" }, ["hvm"]),
       element("smbios", { mode: "sysinfo" }),
+      ...encodeEfi(metadata.name, bootloader?.efi),
       ...(kernel?.kernelPath === undefined ? [] : [element("kernel", {}, [`${podPaths.kernelBoot}/kernel`])]),
       ...(kernel?.initrdPath === undefined ? [] : [element("initrd", {}, [`${podPaths.kernelBoot}/initrd`])]),
       ...(kernelBoot?.kernelArgs === undefined ? [] : [element("cmdline", {}, [escapeText(kernelBoot.kernelArgs)])]),
@@ -67,6 +70,16 @@ function encodeFirmware({ metadata, spec: { domain } }: Vmi): string[] {
       ]),
     ]),
   ];
+}
+
+function encodeEfi(name: string, efi: object | undefined): string[] {
+  const variables = `${podPaths.private}/libvirt/qemu/nvram/${name}_VARS.fd`;
+  return efi === undefined
+    ? []
+    : [
+        element("loader", { readonly: "yes", secure: "no", type: "pflash" }, [podPaths.efiCode]),
+        element("nvram", { template: podPaths.efiVariables }, [variables]),
+      ];
 }
 
 function encodeProcessor({ spec }: Vmi): string[] {
@@ -90,7 +103,6 @@ function encodeDevices(vmi: Vmi, formats: ImageFormats): string[] {
   const { spec, metadata } = vmi;
   const { devices } = spec.domain;
   const ownDirectory = `${podPaths.private}/${metadata.uid}`;
-  const letters = new Map<string, number>();
   return [
     ...(devices.interfaces ?? []).filter(({ state }) => state !== "absent").map((nic) => encodeInterface(vmi, nic)),
     element("channel", { type: "unix" }, [element("target", { name: "org.qemu.guest_agent.0", type: "virtio" })]),
@@ -99,7 +111,7 @@ function encodeDevices(vmi: Vmi, formats: ImageFormats): string[] {
     element("controller", { type: "virtio-serial", index: 0, model: "virtio-non-transitional" }),
     ...(devices.autoattachGraphicsDevice === false ? [] : encodeGraphics(ownDirectory)),
     ...(devices.autoattachMemBalloon === false ? [element("memballoon", { model: "none" })] : encodeBalloon(vmi)),
-    ...(devices.disks ?? []).map((disk) => encodeDisk(vmi, disk, { letters, formats })),
+    ...encodeDisks(vmi, formats).values(),
     ...(devices.autoattachSerialConsole === false ? [] : encodeSerial(ownDirectory)),
     ...(devices.rng === undefined ? [] : encodeRandom()),
   ];
@@ -150,6 +162,13 @@ function encodeInterface(vmi: Vmi, nic: VmiInterface): string {
 }
 
 type DiskContext = { readonly letters: Map<string, number>; readonly formats: ImageFormats };
+
+/** The element of each disk, by the disk's name. */
+export function encodeDisks(vmi: Vmi, formats: ImageFormats = new Map()): ReadonlyMap<string, string> {
+  const letters = new Map<string, number>();
+  const { disks = [] } = vmi.spec.domain.devices;
+  return new Map(disks.map((disk) => [disk.name, encodeDisk(vmi, disk, { letters, formats })]));
+}
 
 function encodeDisk(vmi: Vmi, disk: VmiDisk, { letters, formats }: DiskContext): string {
   const isCdrom = disk.cdrom !== undefined;
@@ -202,6 +221,9 @@ function locateVolume(vmi: Vmi, name: string, volume: VmiVolume | undefined): st
   }
   if (volume?.containerDisk !== undefined) {
     return overlayPathOf(name);
+  }
+  if (volume !== undefined && isHotpluggable(volume)) {
+    return hotplugPathOf(name);
   }
   return volume?.emptyDisk === undefined ? diskPathOf(name) : emptyDiskPathOf(name);
 }

@@ -11,7 +11,7 @@ import { execFile, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { cp, link, mkdir, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { Failure } from "../../../../src/lib/failure.ts";
 import { defaultDiskBytes, type GuestKind } from "../../guests.ts";
@@ -28,6 +28,7 @@ import {
   renameFirst,
   writeArchive,
 } from "./image-archive.ts";
+import { podPaths } from "./vmi.ts";
 
 const run = promisify(execFile);
 
@@ -58,14 +59,32 @@ const programPath = "usr/share/virt-launcher";
 export async function provideLauncherImage(say: Say = () => undefined): Promise<LauncherImage> {
   const { path: base, hash: baseHash } = await provideBase(say);
   const files = await listProgramFiles();
-  const archive = await provideArchive("virt-launcher", [baseHash, ...(await hashFiles(files))], async (directory) => {
+  const efi = listEfiFiles();
+  const hashes = [baseHash, ...(await hashFiles(files)), ...(await Promise.all([...efi.values()].map(hashFile)))];
+  const archive = await provideArchive("virt-launcher", hashes, async (directory) => {
     const program = join(directory, "program");
     await writeProgram(program, files);
+    for (const [path, source] of efi) {
+      await mkdir(dirname(join(program, path)), { recursive: true });
+      await cp(source, join(program, path), { dereference: true });
+    }
     await link(join(base, "base.tar"), join(directory, "base.tar"));
     const layer = await makeLayer(directory, program, "program.tar");
     writeArchive(directory, launcherImageName, [{ name: "base.tar", hash: baseHash }, layer]);
   });
   return { archive, machineTypes: await readMachineTypes(base), cpuModels: await readCpuModels(base) };
+}
+
+/** This machine's OVMF, by the paths that KubeVirt's image has for it. Without it guests with UEFI do not start. */
+function listEfiFiles(): ReadonlyMap<string, string> {
+  const pathOf = (part: string, size: string): string => `/usr/share/OVMF/OVMF_${part}${size}.fd`;
+  const size = ["_4M", ""].find((each) => existsSync(pathOf("CODE", each)));
+  return size === undefined
+    ? new Map()
+    : new Map([
+        [podPaths.efiCode, pathOf("CODE", size)],
+        [podPaths.efiVariables, pathOf("VARS", size)],
+      ]);
 }
 
 /** The docker-archive of {@link kernelImageOf}. */

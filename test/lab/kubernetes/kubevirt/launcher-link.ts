@@ -6,6 +6,7 @@
 import { request } from "node:http";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../../../src/lib/assert.ts";
 import { type DomainReport } from "./domain-report.ts";
 import { findLauncher, type LauncherProcess } from "./pod-processes.ts";
 import { podPaths, type Vmi } from "./vmi.ts";
@@ -17,6 +18,8 @@ export type LinkOptions = {
   readonly readVmi: () => Vmi | undefined;
   /** Before the first sync of every launcher found. */
   readonly prepare: (vmi: Vmi, launcher: LauncherProcess) => Promise<void>;
+  /** Before every sync. */
+  readonly attachVolumes: (vmi: Vmi, launcher: LauncherProcess) => Promise<void>;
   readonly onChange: () => void;
 };
 
@@ -32,6 +35,7 @@ export class LauncherLink {
   #report: DomainReport | undefined;
   #trouble: string | undefined;
   #socketPath: string | undefined;
+  #launcher: LauncherProcess | undefined;
   #isStopped = false;
   #isSyncing = false;
   #mustSync = false;
@@ -95,6 +99,7 @@ export class LauncherLink {
       return;
     }
     await this.#options.prepare(vmi, launcher);
+    this.#launcher = launcher;
     await this.#readEvents(socketPath);
   }
 
@@ -129,7 +134,7 @@ export class LauncherLink {
       if (vmi === undefined || this.#socketPath === undefined || this.#report?.state === "ended") {
         return;
       }
-      await post(this.#socketPath, "/sync", JSON.stringify(vmi)).then(
+      await this.#syncOnce(vmi, this.#socketPath).then(
         () => {
           this.#setTrouble(undefined);
         },
@@ -140,6 +145,11 @@ export class LauncherLink {
         },
       );
     }
+  }
+
+  async #syncOnce(vmi: Vmi, socketPath: string): Promise<void> {
+    await this.#options.attachVolumes(vmi, present(this.#launcher, "the launcher whose events are read"));
+    await post(socketPath, "/sync", JSON.stringify(vmi));
   }
 
   #setTrouble(trouble: string | undefined): void {

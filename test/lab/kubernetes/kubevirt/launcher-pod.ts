@@ -9,6 +9,7 @@ import {
   countVcpus,
   devicePathOf,
   hookSidecarsAnnotation,
+  isHotpluggable,
   parseQuantity,
   podPaths,
   readMemoryBytes,
@@ -125,7 +126,7 @@ type Compute = { readonly sidecarCount: number; readonly resources: Resources };
 
 function planCompute(vmi: Vmi, { launcherImage, claims }: PodOptions, { sidecarCount, resources }: Compute): object {
   const { name, namespace, uid } = vmi.metadata;
-  const volumes = vmi.spec.volumes ?? [];
+  const volumes = listPodVolumes(vmi);
   const isBlock = (volume: VmiVolume): boolean => claims.get(volume.name)?.volumeMode === "Block";
   return {
     name: "compute",
@@ -150,6 +151,9 @@ function planCompute(vmi: Vmi, { launcherImage, claims }: PodOptions, { sidecarC
     })),
   };
 }
+
+const listPodVolumes = ({ spec: { volumes = [] } }: Vmi): VmiVolume[] =>
+  volumes.filter((each) => !isHotpluggable(each));
 
 const planBaseMounts = (): Mount[] => [
   { name: "private", mountPath: podPaths.private },
@@ -242,7 +246,7 @@ function planVolumes(vmi: Vmi): object[] {
   ];
   return [
     ...[...empty, ...(hasKernelBoot(vmi) ? ["kernel-boot"] : [])].map((name) => ({ name, emptyDir: {} })),
-    ...(vmi.spec.volumes ?? []).flatMap(planVolume),
+    ...listPodVolumes(vmi).flatMap(planVolume),
   ];
 }
 

@@ -1,6 +1,6 @@
 /** VirtualMachines: what to do about a VM's instance by its run strategy, and its status; pure. */
 import { isFinal } from "./vmi-status.ts";
-import { type Condition, type ObjectMeta, type Vmi, type VmiSpec } from "./vmi.ts";
+import { isHotpluggable, type Condition, type ObjectMeta, type Vmi, type VmiSpec } from "./vmi.ts";
 
 export type StateChangeRequest = { readonly action: "Start" | "Stop"; readonly uid?: string };
 
@@ -100,6 +100,24 @@ function printableStatusOf(vmi: Vmi | undefined): string {
     return "Paused";
   }
   return vmi.status?.phase === "Running" ? "Running" : "Starting";
+}
+
+/**
+ * The spec of a running instance with the hotpluggable volumes that its VM has got since, as with KubeVirt's gate
+ * DeclarativeHotplugVolumes; undefined when there are none. The lab unplugs nothing.
+ */
+export function planHotplug({ spec: { template } }: Vm, { spec, status }: Vmi): VmiSpec | undefined {
+  const { volumes = [], domain } = spec;
+  const added = (template.spec.volumes ?? []).filter(
+    (volume) => isHotpluggable(volume) && !volumes.some(({ name }) => name === volume.name),
+  );
+  if (added.length === 0 || status?.phase !== "Running") {
+    return undefined;
+  }
+  const { disks = [] } = template.spec.domain.devices;
+  const newDisks = disks.filter((disk) => added.some(({ name }) => name === disk.name));
+  const devices = { ...domain.devices, disks: [...(domain.devices.disks ?? []), ...newDisks] };
+  return { ...spec, volumes: [...volumes, ...added], domain: { ...domain, devices } };
 }
 
 /** The instance of a VM: its own name, its template's everything, and the firmware identity that KubeVirt gave the VM. */

@@ -3,7 +3,7 @@ import { type Cluster } from "../../../../src/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";
 import { planMergePatch } from "./merge-patch.ts";
-import { planInstance, planVm, planVmStatus, type Vm } from "./vm-plan.ts";
+import { planHotplug, planInstance, planVm, planVmStatus, type Vm } from "./vm-plan.ts";
 import { type Vmi } from "./vmi.ts";
 
 export class VmTurn {
@@ -35,6 +35,16 @@ export class VmTurn {
       await this.#cluster.patch(ref, patch, { subresource: "status" });
     }
     await this.#act(action, vm, vmi);
+    await this.#plugVolumes(vm, vmi);
+  }
+
+  async #plugVolumes(vm: Vm, vmi: Vmi | undefined): Promise<void> {
+    const spec = vmi === undefined ? undefined : planHotplug(vm, vmi);
+    if (spec !== undefined) {
+      const { namespace, name } = vm.metadata;
+      const ref = { kind: kindOf("kubevirt.io/v1", "VirtualMachineInstance"), namespace, name };
+      await this.#cluster.patch(ref, { metadata: { resourceVersion: vmi?.metadata.resourceVersion }, spec });
+    }
   }
 
   async #act(action: ReturnType<typeof planVm>["action"], vm: Vm, vmi: Vmi | undefined): Promise<void> {

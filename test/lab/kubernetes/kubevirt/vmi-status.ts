@@ -85,7 +85,17 @@ export function planVmiStatus(observed: ObservedVmi): VmiStatus {
     conditions: planConditions(observed, phase),
     ...(claims.size === 0 ? {} : { volumeStatus: planVolumeStatus(observed) }),
     ...(phase === "Running" ? { interfaces: listInterfaces(observed) } : {}),
+    ...describeMachine(observed),
   };
+}
+
+const describeMachine = ({ report }: ObservedVmi): object =>
+  report?.choices === undefined ? {} : { machine: { type: report.choices.machineType } };
+
+/** A launcher that is out of sight says nothing, and the address stays what it was. */
+function findMac({ vmi, report }: ObservedVmi, name: string, index: number): string | undefined {
+  const before = vmi.status?.interfaces?.[index] as { readonly mac?: string } | undefined;
+  return report?.choices?.macs[name] ?? before?.mac;
 }
 
 function planVolumeStatus({ claims }: ObservedVmi): object[] {
@@ -98,11 +108,12 @@ function listInterfaces(observed: ObservedVmi): object[] {
     const isPodNetwork = networks.find((network) => network.name === name)?.multus === undefined;
     const ofAgent = isPodNetwork ? undefined : findAgentAddress(observed, index);
     const ipAddress = isPodNetwork ? observed.pod?.status?.podIP : ofAgent;
+    const mac = macAddress ?? findMac(observed, name, index);
     return {
       name,
       infoSource: ofAgent === undefined ? "domain" : "domain, guest-agent",
       linkState: state ?? "up",
-      ...(macAddress === undefined ? {} : { mac: macAddress }),
+      ...(mac === undefined ? {} : { mac }),
       ...(ipAddress === undefined ? {} : { ipAddress, ipAddresses: [ipAddress] }),
     };
   });

@@ -5,13 +5,14 @@ import { kindOf, type KubeObject, type ObjectRef } from "../../../../src/kube/ku
 import { kubevirtNamespace } from "./admission.ts";
 import { type Caches } from "./controller.ts";
 import { fillVolume, importedAnnotation } from "./data-volumes.ts";
+import { attachHotplugVolumes } from "./hotplug-volumes.ts";
 import { planLauncherPod, unpausedGate } from "./launcher-pod.ts";
 import { type LauncherCommand, LauncherLink } from "./launcher-link.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { prepareNode } from "./node-part.ts";
 import { type LauncherProcess } from "./pod-processes.ts";
 import { type ClaimInfo, isDomainUp, isFinal, isPodOver, type LauncherPod, planVmiStatus } from "./vmi-status.ts";
-import { type Vmi, type VmiVolume } from "./vmi.ts";
+import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
 
 export type VmiTurnOptions = {
   readonly cluster: Cluster;
@@ -148,6 +149,7 @@ export class VmiTurn {
       podUid: uid,
       readVmi: () => this.#options.caches.vmis.get(keyOf(vmi)),
       prepare: (now, launcher) => this.#prepare(now, launcher),
+      attachVolumes: (now, launcher) => attachHotplugVolumes(this.#options, now, { pod, launcher }),
       onChange: this.#options.onChange,
     });
     this.#links.set(uid, link);
@@ -291,9 +293,6 @@ export class VmiTurn {
     }
   }
 }
-
-const claimNameOf = ({ persistentVolumeClaim, dataVolume }: VmiVolume): string | undefined =>
-  persistentVolumeClaim?.claimName ?? dataVolume?.name;
 
 function pick(object: object, keys: readonly string[]): object {
   return Object.fromEntries(Object.entries(object).filter(([key]) => keys.includes(key)));

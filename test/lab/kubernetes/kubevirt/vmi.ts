@@ -56,8 +56,8 @@ export type VmiNetwork = {
 /** The same members as in KubeVirt, of which the lab knows these. */
 export type VmiVolume = {
   readonly name: string;
-  readonly persistentVolumeClaim?: { readonly claimName: string };
-  readonly dataVolume?: { readonly name: string };
+  readonly persistentVolumeClaim?: { readonly claimName: string; readonly hotpluggable?: boolean };
+  readonly dataVolume?: { readonly name: string; readonly hotpluggable?: boolean };
   readonly emptyDisk?: { readonly capacity: string };
   readonly containerDisk?: { readonly image: string; readonly imagePullPolicy?: string };
   readonly cloudInitNoCloud?: CloudInit;
@@ -102,7 +102,13 @@ export type VmiSpec = {
     readonly memory?: { readonly guest?: string; readonly maxGuest?: string };
     readonly resources?: Resources;
     readonly machine?: { readonly type?: string };
-    readonly firmware?: { readonly uuid?: string; readonly serial?: string; readonly kernelBoot?: KernelBoot };
+    readonly firmware?: {
+      readonly uuid?: string;
+      readonly serial?: string;
+      readonly kernelBoot?: KernelBoot;
+      /** The lab has no Secure Boot, and keeps no variables beyond an instance. */
+      readonly bootloader?: { readonly efi?: object };
+    };
     readonly devices: {
       readonly disks?: readonly VmiDisk[];
       readonly interfaces?: readonly VmiInterface[];
@@ -147,6 +153,9 @@ export const domainNameOf = ({ metadata }: Vmi): string => `${metadata.namespace
 
 export const hookSidecarsAnnotation = "hooks.kubevirt.io/hookSidecars";
 
+/** With the value "true" the launcher prepares the instance's files and starts no domain: libvirt can migrate one into the pod. */
+export const migrationTargetAnnotation = "kubevirt.io/create-migration-target";
+
 export type HookSidecar = {
   readonly image: string;
   readonly imagePullPolicy?: string;
@@ -165,9 +174,13 @@ export const podPaths = {
   launcherSocket: "/var/run/kubevirt/sockets/launcher-sock",
   disks: "/var/run/kubevirt-private/vmi-disks",
   kernelBoot: "/var/run/kubevirt/kernel-boot",
+  hotplugDisks: "/var/run/kubevirt/hotplug-disks",
+  efiCode: "/usr/share/OVMF/OVMF_CODE.fd",
+  efiVariables: "/usr/share/OVMF/OVMF_VARS.fd",
 } as const;
 
 export const diskPathOf = (volume: string): string => `${podPaths.disks}/${volume}/disk.img`;
+export const hotplugPathOf = (volume: string): string => `${podPaths.hotplugDisks}/${volume}.img`;
 /** Of a claim of mode Block. */
 export const devicePathOf = (volume: string): string => `/dev/${volume}`;
 export const emptyDiskPathOf = (volume: string): string => `${podPaths.libvirt}/empty-disks/${volume}.qcow2`;
@@ -178,6 +191,13 @@ export const containerDiskPathOf = ({ volumes = [] }: VmiSpec, volume: string): 
   `${podPaths.containerDisks}/disk_${volumes.findIndex(({ name }) => name === volume)}.img`;
 export const cloudInitPathOf = ({ metadata: { namespace, name } }: Vmi): string =>
   `${podPaths.ephemeral}/cloud-init-data/${namespace}/${name}/noCloud.iso`;
+
+export const claimNameOf = ({ persistentVolumeClaim, dataVolume }: VmiVolume): string | undefined =>
+  persistentVolumeClaim?.claimName ?? dataVolume?.name;
+
+/** Such a volume is no part of the launcher's pod, so it can be added while the guest runs. */
+export const isHotpluggable = ({ persistentVolumeClaim, dataVolume }: VmiVolume): boolean =>
+  (persistentVolumeClaim ?? dataVolume)?.hotpluggable === true;
 
 /** As the VMI's status says of the claim behind the volume. */
 export function isBlockVolume({ status }: Vmi, volume: string): boolean {

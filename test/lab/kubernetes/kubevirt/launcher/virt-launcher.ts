@@ -5,7 +5,8 @@
  *
  * Where KubeVirt has gRPC on the command socket the lab has HTTP, for its controller, which is virt-handler as well:
  *
- *   POST /sync          a VMI as JSON: prepares and starts the domain, once; later it only looks whether it is paused (below)
+ *   POST /sync          a VMI as JSON: prepares and starts the domain, once; later it plugs in new disks, and looks whether
+ *                       the domain is paused (below)
  *   POST /unpause, /pause, /shutdown, /destroy, /reset
  *   GET  /events        the domain's state as lines of JSON, the present one first, until the end
  *
@@ -18,9 +19,9 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { encodeDomain } from "../domain-xml.ts";
-import { type DomainReport } from "../domain-report.ts";
-import { type Vmi, domainNameOf, podPaths } from "../vmi.ts";
+import { encodeDisks, encodeDomain } from "../domain-xml.ts";
+import { type DomainChoices, type DomainReport, parseChoices } from "../domain-report.ts";
+import { type Vmi, domainNameOf, migrationTargetAnnotation, podPaths } from "../vmi.ts";
 import { HookSidecars } from "./hook-sidecars.ts";
 import { readDomainState, runVirsh, startLibvirt, watchDomainEvents } from "./libvirt.ts";
 import { writeVolumeFiles } from "./volume-files.ts";
@@ -50,6 +51,9 @@ class Launcher {
   /** Paused on purpose: a sync leaves it alone. */
   #isKeptPaused = false;
   #isStarted = false;
+  #choices: DomainChoices | undefined;
+  /** The disks that the domain has, by their names. */
+  #disks = new Set<string>();
   #graceMs = defaultGraceSeconds * 1_000;
   /** Commands come one after the other. */
   #last: Promise<unknown> = Promise.resolve();
@@ -120,10 +124,21 @@ class Launcher {
       await this.#start(body);
       return;
     }
+    await this.#plugDisks(JSON.parse(body) as Vmi);
     const now = await readDomainState(domain);
     if (now?.state === "paused" && !this.#isKeptPaused) {
       say("resuming a paused domain", now);
       await runVirsh("resume", domain);
+    }
+  }
+
+  async #plugDisks(vmi: Vmi): Promise<void> {
+    for (const [name, xml] of [...encodeDisks(vmi)].filter(([each]) => !this.#disks.has(each))) {
+      const path = `${podPaths.private}/disk-${name}.xml`;
+      writeFileSync(path, xml);
+      await runVirsh("attach-device", domain, path, "--live", "--config");
+      this.#disks.add(name);
+      say("disk plugged in", { name });
     }
   }
 
@@ -132,6 +147,10 @@ class Launcher {
     this.#graceMs = (vmi.spec.terminationGracePeriodSeconds ?? defaultGraceSeconds) * 1_000;
     mkdirSync(`${podPaths.private}/${vmi.metadata.uid}`, { recursive: true });
     const formats = writeVolumeFiles(vmi);
+    if (vmi.metadata.annotations?.[migrationTargetAnnotation] === "true") {
+      say("waiting for a migration");
+      return;
+    }
     let xml = await this.#hooks.onDefineDomain(encodeDomain(vmi, formats), body);
     if (isCalledAgain(vmi)) {
       xml = await this.#hooks.onDefineDomain(xml, body);
@@ -141,6 +160,8 @@ class Launcher {
     const isPaused = vmi.spec.startStrategy === "Paused";
     this.#isKeptPaused = isPaused;
     await runVirsh("define", path);
+    this.#choices = parseChoices(await runVirsh("dumpxml", domain));
+    this.#disks = new Set(encodeDisks(vmi).keys());
     await runVirsh("start", domain, ...(isPaused ? ["--paused"] : []));
     this.#isStarted = true;
     say("domain started", { domain, isPaused });
@@ -172,7 +193,7 @@ class Launcher {
       this.#mustReadAgain = false;
       const now = await readDomainState(domain);
       if (now !== undefined && this.#report.state !== "ended") {
-        this.#publish(now);
+        this.#publish(this.#choices === undefined ? now : { ...now, choices: this.#choices });
       }
     }
   }
