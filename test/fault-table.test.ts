@@ -15,3 +15,8 @@ test.each([
 ] as const)("a row of which %s", (_, seen, isWhole, verdict) => {
   expect(judgeFault(row, seen, isWhole)).toBe(verdict);
 });
+
+test("a row of long tests is not missed in a whole run, and fails like any other", () => {
+  expect(judgeFault({ ...row, isLong: true }, [], true)).toBe("not run");
+  expect(judgeFault({ ...row, isLong: true }, [{ ...passed, status: "failed" }], false)).toBe("FAIL");
+});

@@ -4,7 +4,13 @@
  */
 export type SeenTest = { readonly name: string; readonly status: "passed" | "failed" | "skipped" };
 
-export type FaultRow = { readonly fault: string; readonly answer: string; readonly tests: readonly string[] };
+export type FaultRow = {
+  readonly fault: string;
+  readonly answer: string;
+  readonly tests: readonly string[];
+  /** Its tests are among the long ones, which are no part of a whole run. */
+  readonly isLong?: true;
+};
 
 export type Verdict = "pass" | "FAIL" | "not run";
 
@@ -163,6 +169,63 @@ const recoveryFaults: readonly FaultRow[] = [
   },
 ];
 
+/** Of a machine that is protected while it runs. */
+const liveProtectionFaults: readonly FaultRow[] = [
+  {
+    fault: "the target or the link fails in the copy",
+    answer: "the guest goes on where it was",
+    tests: [
+      "the target's QEMU dies while disks",
+      "the target's QEMU dies while memory",
+      "the target's agent dies",
+      "the links fall silent",
+    ],
+  },
+  {
+    fault: "the target's QEMU dies in the switch",
+    answer: "the source is let go, also after the hand-over",
+    tests: [
+      "the target's QEMU dies when the guest has stopped",
+      "the target's QEMU dies when it has everything",
+      "the target's QEMU dies after the hand-over",
+    ],
+  },
+  {
+    fault: "the source's agent dies early",
+    answer: "the guest goes on without it; the next agent clears up",
+    tests: [
+      "the source's agent dies while memory",
+      "the source's agent dies when the guest has stopped",
+      "the source's agent dies when the target has everything",
+    ],
+  },
+  {
+    fault: "the source's agent dies in the freeze",
+    answer: "the guest waits for the next agent, or goes on at the target",
+    tests: ["the source's agent dies when the source is frozen", "the source's agent dies after the hand-over"],
+  },
+  {
+    fault: "the source's node is lost",
+    answer: "it boots from its disk; once in sync the target takes over",
+    tests: ["the source's node loses power before", "the source's node loses power after"],
+  },
+  {
+    fault: "the target's node is lost in the switch",
+    answer: "the guest stands still, and a person decides",
+    tests: ["the target's node loses power after the hand-over"],
+  },
+  {
+    fault: "the quorum is away",
+    answer: "nothing is begun; in the switch the guest waits for it",
+    tests: ["the quorum is away from the start", "the quorum is away in the switch"],
+  },
+].map(({ fault, answer, tests }) => ({
+  fault: `live protection: ${fault}`,
+  answer,
+  tests: tests.map((name) => `in a live protection ${name}`),
+  isLong: true,
+}));
+
 export const faultTable: readonly FaultRow[] = [
   {
     fault: "the primary's QEMU dies, or is told to end",
@@ -254,14 +317,15 @@ export const faultTable: readonly FaultRow[] = [
       "on a cluster the primary's node is drained",
     ],
   },
+  ...liveProtectionFaults,
   ...recoveryFaults,
 ];
 
 /** What came of the tests of a row; in a whole run one that nobody has seen, not even skipped, is a failure as well. */
-export function judgeFault({ tests }: FaultRow, seen: readonly SeenTest[], isWhole: boolean): Verdict {
+export function judgeFault({ tests, isLong }: FaultRow, seen: readonly SeenTest[], isWhole: boolean): Verdict {
   const found = tests.map((name) => seen.filter((test) => test.name.startsWith(name)));
   const isMissing = found.some((each) => each.length === 0);
-  if (found.flat().some(({ status }) => status === "failed") || (isMissing && isWhole)) {
+  if (found.flat().some(({ status }) => status === "failed") || (isMissing && isWhole && isLong !== true)) {
     return "FAIL";
   }
   return isMissing || found.flat().some(({ status }) => status === "skipped") ? "not run" : "pass";

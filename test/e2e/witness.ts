@@ -8,6 +8,7 @@ import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { type ConversationResult } from "../lab/clients/conversation.ts";
+import { type CountedOptions } from "../lab/clients/counted.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { buildProtectedGuest, type ManifestWish } from "./guest-manifests.ts";
 import { type Platform } from "./platform.ts";
@@ -73,6 +74,7 @@ export class ClusterWitness {
   static async watch(
     platform: Platform,
     wish: Pick<ManifestWish, "name" | "address" | "disks">,
+    options: Pick<CountedOptions, "disksCount" | "firstConnection" | "stallMs"> = {},
   ): Promise<ClusterWitness> {
     const client = startClient(platform.lab, "counted", {
       host: wish.address,
@@ -81,6 +83,7 @@ export class ClusterWitness {
       stallMs: STALL_MS,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       disksCount: wish.disks === "pod" ? 2 : 1,
+      ...options,
     });
     const witness = new ClusterWitness(platform, wish.name, client);
     await witness.hear();

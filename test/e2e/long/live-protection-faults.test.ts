@@ -1,0 +1,203 @@
+/**
+ * Faults in a live protection, each at the point where it hurts: never two guests, and never none without need. A client that never
+ * reconnects judges each fault, and the taps of both QEMUs show who has sent.
+ *
+ * Every test can run by itself. One machine serves until its guest has left its ordinary instance.
+ */
+import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
+import { type Json } from "../../../src/lib/json-merge.ts";
+import { hasOutcome } from "../../../src/protocol/migration/order.ts";
+import { allowFailPoints, type HaltPoint, MigrationHalt } from "../fail-points.ts";
+import {
+  expectSilence,
+  faultsThatKeep,
+  faultsThatMove,
+  listAgents,
+  listQuorumReplicas,
+  type MigrationScene,
+  withoutPower,
+  withoutQuorum,
+} from "../migration-faults.ts";
+import { MigrationWatch } from "../migration-watch.ts";
+import { OrdinaryMachine } from "../ordinary-machine.ts";
+import { type Platform, startPlatform } from "../platform.ts";
+import { keepPodLogs } from "../pod-logs.ts";
+import { SenderWatch } from "../sender-watch.ts";
+import { waitUntil } from "../wait-until.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+
+type Scene = MigrationScene & { readonly senders: SenderWatch; readonly original: Json };
+type ClientWish = Parameters<typeof ClusterWitness.watch>[2];
+
+const quorumReplicasCount = 2;
+/** QEMU goes on copying while the migrator stands, and must not be through with the memory before the fault strikes. */
+const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
+/** These connections write to sectors that no earlier test has filled with the same numbers. */
+const freshSectors = { firstConnection: 4 };
+
+describeOnCluster(import.meta.filename)("in a live protection", () => {
+  let platform: Platform;
+  let machinesCount = 0;
+  let last: { readonly machine: OrdinaryMachine; isAsNew: boolean } | undefined;
+  let current: Scene | undefined;
+
+  beforeAll(async () => {
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    await allowFailPoints(platform);
+  }, setUpMsMax);
+
+  afterEach(async () => {
+    current?.release();
+    current?.senders.stop();
+    await current?.watch.stop();
+  }, faultMsMax);
+
+  afterAll(async () => {
+    try {
+      say(`the logs of the pods are in ${keepPodLogs(platform, "live-protection-faults")}`);
+    } finally {
+      await platform.stop();
+    }
+  }, faultMsMax);
+
+  async function provideMachine(): Promise<OrdinaryMachine> {
+    await waitUntil("what the last fault has ended runs again", () => {
+      const haveAgents = platform.lab.nodeNames.every((node) => listAgents(platform, node).length > 0);
+      return haveAgents && listQuorumReplicas(platform).length >= quorumReplicasCount;
+    });
+    if (last?.isAsNew === true) {
+      last.isAsNew = false;
+      return last.machine;
+    }
+    const used = last?.machine;
+    last = undefined;
+    machinesCount += 1;
+    const wish = { name: `till${machinesCount}`, address: `10.77.0.${70 + machinesCount}` };
+    const [machine] = await Promise.all([OrdinaryMachine.start(platform, wish), used?.remove()]);
+    last = { machine, isAsNew: false };
+    return machine;
+  }
+
+  /** A machine that runs unprotected and answers its client. */
+  async function prepare(client?: ClientWish): Promise<Scene> {
+    const machine = await provideMachine();
+    current = {
+      platform,
+      machine,
+      original: await machine.readSpec(),
+      witness: await ClusterWitness.watch(platform, machine, client),
+      watch: new MigrationWatch(platform, machine, say),
+      senders: new SenderWatch(machine),
+      release: () => {
+        new MigrationHalt(platform, machine.source).release();
+        new MigrationHalt(platform, machine.target).release();
+      },
+    };
+    return current;
+  }
+
+  function arm({ machine }: Scene, point: HaltPoint): MigrationHalt {
+    const halt = new MigrationHalt(platform, point === "granted" ? machine.target : machine.source);
+    halt.arm(point);
+    return halt;
+  }
+
+  async function protectUpTo(scene: Scene, point: HaltPoint): Promise<void> {
+    const halt = arm(scene, point);
+    await scene.machine.protect(point === "memory" ? slowLink : {});
+    await waitUntil(`the migrator stands at ${point}`, () => halt.isReached);
+    say(`${scene.machine.name} stands at ${point}`);
+  }
+
+  /** Deletes the ProtectedVM. The caller has armed the first point, so that no further attempt moves the guest before that. */
+  async function expectLeftAsItWas({ machine, watch, witness, senders, original, release }: Scene): Promise<void> {
+    const isCalledOff = (): boolean =>
+      watch.pair?.spec.liveProtection?.calledOff ?? watch.pair?.spec.liveProtection === undefined;
+    await Promise.all([machine.giveBack(), waitUntil("the migration is called off", isCalledOff).then(release)]);
+    await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
+    await witness.hear();
+    await witness.expectNothingLost();
+    expect(senders.stop().hasTargetSent).toBe(false);
+    expect(machine.qemu.state).toBe("alive");
+    expect(await machine.readSpec()).toEqual(original);
+    expect(await waitUntil("the kubelet answers", () => machine.listLeftovers())).toEqual([]);
+    last = { machine, isAsNew: true };
+  }
+
+  test(
+    "the quorum is away from the start: nothing is begun until it answers",
+    async () => {
+      const scene = await prepare();
+      const { machine, watch, witness } = scene;
+      const halt = arm(scene, "disks");
+      await withoutQuorum(platform, async () => {
+        await machine.protect();
+        await watch.waitForReport("that it waits for the quorum", ({ message = "" }) => message.includes("quorum"));
+        await witness.hear();
+        expect(new Set(watch.reports.map(({ phase }) => phase))).toEqual(new Set(["Waiting"]));
+        expect(halt.isReached).toBe(false);
+        expect(await machine.listLeftovers()).toEqual([]);
+      });
+      await waitUntil("the copy begins", () => halt.isReached);
+      await expectLeftAsItWas(scene);
+    },
+    faultMsMax,
+  );
+
+  test.each(faultsThatKeep.map((fault) => [fault.what, fault] as const))(
+    "%s: the guest goes on where it was",
+    async (_, { at, strike, reason }) => {
+      const scene = await prepare();
+      await protectUpTo(scene, at);
+      const released = Promise.withResolvers<undefined>();
+      const release = (): void => {
+        scene.release();
+        released.resolve(undefined);
+      };
+      // The next attempt may begin while the strike still mends things, and must not move the guest.
+      const ending = released.promise.then(async () => {
+        const report = await scene.watch.waitForReport("an outcome", hasOutcome);
+        arm(scene, "disks");
+        return report;
+      });
+      const [outcome] = await Promise.all([ending, strike({ ...scene, release })]);
+      expect(outcome).toMatchObject({ phase: "Stayed", ...(reason === undefined ? {} : { reason }) });
+      await expectLeftAsItWas(scene);
+    },
+    faultMsMax,
+  );
+
+  test.each(faultsThatMove.map((fault) => [fault.what, fault] as const))(
+    "%s: the guest goes on at the target",
+    async (_, { at, strike }) => {
+      const scene = await prepare(freshSectors);
+      const { machine, witness, senders } = scene;
+      await protectUpTo(scene, at);
+      await strike(scene);
+      const { status } = await machine.waitUntilProtected();
+      expect(status).toMatchObject({ primary: { node: machine.target }, standby: { node: machine.source } });
+      await witness.hear();
+      await witness.expectNothingLost();
+      expect(senders.stop()).toEqual({ hasTargetSent: true, lateCount: 0 });
+      expect(machine.qemu.state).toBe("ended");
+    },
+    faultMsMax,
+  );
+
+  test(
+    "the source's node loses power before the target was declared in sync: the guest boots there from its disk",
+    async () => {
+      const scene = await prepare({ ...freshSectors, stallMs: 90_000 });
+      const { machine, witness, senders } = scene;
+      await protectUpTo(scene, "frozen");
+      await withoutPower(scene, machine.source, () => expectSilence(scene));
+      expect((await machine.waitUntilProtected()).status?.primary?.node).toBe(machine.source);
+      expect(senders.stop().hasTargetSent).toBe(false);
+      // Each connection ends with the guest's memory. An acknowledged write that the disk lacks would be a further fault.
+      const { faults } = await witness.stop();
+      expect(faults.map(({ connection }) => connection).toSorted()).toEqual([0, 1, 2, 3]);
+      expect(faults.filter(({ kind, detail }) => kind !== "broken" && !detail.startsWith("no reply"))).toEqual([]);
+    },
+    faultMsMax,
+  );
+});

@@ -1,0 +1,53 @@
+/**
+ * Whether a guest was ever in two places, by the kernel's count of the packets that left each QEMU's tap. Once the target has sent
+ * one, the source must never send another. A client alone could miss that, because TCP drops what comes twice.
+ */
+import { type NodeProcess } from "./node-processes.ts";
+import { type OrdinaryMachine } from "./ordinary-machine.ts";
+
+const lookMs = 200;
+
+/** Undefined when the QEMU has ended. What a guest sends is what its tap receives. */
+function countSent(qemu: NodeProcess | undefined): number | undefined {
+  const count = /^\s*tap\w+:\s*\d+\s+(\d+)/m.exec(qemu?.read("net/dev") ?? "")?.[1];
+  return count === undefined ? undefined : Number(count);
+}
+
+export type Senders = {
+  readonly hasTargetSent: boolean;
+  /** How many packets the source has sent after the target's first. */
+  readonly lateCount: number;
+};
+
+export class SenderWatch {
+  readonly #machine: OrdinaryMachine;
+  readonly #timer: NodeJS.Timeout;
+  #target: NodeProcess | undefined;
+  /** The source's count when the target was first heard. */
+  #lastAllowed: number | undefined;
+  #lateCount = 0;
+
+  constructor(machine: OrdinaryMachine) {
+    this.#machine = machine;
+    this.#timer = setInterval(() => {
+      this.#look();
+    }, lookMs).unref();
+  }
+
+  stop(): Senders {
+    clearInterval(this.#timer);
+    this.#look();
+    return { hasTargetSent: this.#lastAllowed !== undefined, lateCount: this.#lateCount };
+  }
+
+  #look(): void {
+    const { qemu, target } = this.#machine;
+    if (this.#lastAllowed !== undefined) {
+      this.#lateCount = Math.max(this.#lateCount, (countSent(qemu) ?? 0) - this.#lastAllowed);
+    } else if (this.#target === undefined || this.#target.state === "ended") {
+      this.#target = this.#machine.findQemu(target);
+    } else if ((countSent(this.#target) ?? 0) > 0) {
+      this.#lastAllowed = countSent(qemu) ?? Infinity;
+    }
+  }
+}
