@@ -18,7 +18,14 @@ import { Reflector } from "../../src/kube/reflector.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type Json } from "../../src/lib/json-merge.ts";
 import { buildProtectedGuest, type ManifestWish } from "../e2e/guest-manifests.ts";
-import { isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../e2e/platform.ts";
+import {
+  isReady,
+  type Platform,
+  type PlatformOptions,
+  startPlatform,
+  systemNamespace,
+  tenantNamespace,
+} from "../e2e/platform.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { clientClockMs } from "../lab/clients/conversation.ts";
 import { round } from "../lab/clients/figures.ts";
@@ -51,8 +58,15 @@ const kinds = {
   pod: kindOf("v1", "Pod"),
 };
 
+export const measureCluster = (bench: Bench): Promise<Figure[]> =>
+  withPlatform(bench, "etcd", (platform) => measureOn(bench, platform));
+
 /** Nothing where there is no Kubernetes: that takes ten minutes to build and is not part of what every machine has. */
-export async function measureCluster(bench: Bench): Promise<Figure[]> {
+export async function withPlatform(
+  bench: Bench,
+  store: PlatformOptions["store"],
+  measure: (platform: Platform) => Promise<Figure[]>,
+): Promise<Figure[]> {
   const programs = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"] as const;
   const remedy = findRemedy([...programs, "kube-proxy", "helm"]);
   if (remedy !== undefined) {
@@ -61,40 +75,37 @@ export async function measureCluster(bench: Bench): Promise<Figure[]> {
   }
   const letSignalsBe = removeLabsOnSignal();
   try {
-    return await measureOn(bench, await startPlatform({ store: "etcd", kinds: ["busybox"], say: bench.say }));
+    const platform = await startPlatform({ store, kinds: ["busybox"], say: bench.say });
+    return await measure(platform).finally(() => platform.stop());
   } finally {
     letSignalsBe();
   }
 }
 
 async function measureOn(bench: Bench, platform: Platform): Promise<Figure[]> {
-  try {
-    await sleep(bench.durationMs(10)); // Programs that have just started have work of their own.
-    const before = await withoutGuests(bench, platform);
-    const applied = [await measureApply(bench, platform, guests[0])];
-    const lossesOfOne = await measureFailovers(bench, platform, guests.slice(0, 1));
-    for (const guest of guests.slice(1)) {
-      applied.push(await measureApply(bench, platform, guest));
-    }
-    const idle = await measureIdle(bench, platform, before);
-    bench.say(`  idle, per guest: ${JSON.stringify(idle.row.detail?.["perGuest"])}`);
-    const switchovers: Figure[] = [];
-    for (const load of listLoads()) {
-      switchovers.push(...(await measureSwitchovers(bench, platform, load)));
-    }
-    const losses = await measureFailovers(bench, platform, guests);
-    await removeGuests(platform);
-    return [
-      summarizeApply(applied),
-      idle,
-      ...switchovers,
-      ...lossesOfOne,
-      ...losses,
-      await measureBoots(bench, platform),
-    ];
-  } finally {
-    await platform.stop();
+  await sleep(bench.durationMs(10)); // Programs that have just started have work of their own.
+  const before = await withoutGuests(bench, platform);
+  const applied = [await measureApply(bench, platform, guests[0])];
+  const lossesOfOne = await measureFailovers(bench, platform, guests.slice(0, 1));
+  for (const guest of guests.slice(1)) {
+    applied.push(await measureApply(bench, platform, guest));
   }
+  const idle = await measureIdle(bench, platform, before);
+  bench.say(`  idle, per guest: ${JSON.stringify(idle.row.detail?.["perGuest"])}`);
+  const switchovers: Figure[] = [];
+  for (const load of listLoads()) {
+    switchovers.push(...(await measureSwitchovers(bench, platform, load)));
+  }
+  const losses = await measureFailovers(bench, platform, guests);
+  await removeGuests(platform);
+  return [
+    summarizeApply(applied),
+    idle,
+    ...switchovers,
+    ...lossesOfOne,
+    ...losses,
+    await measureBoots(bench, platform),
+  ];
 }
 
 async function removeGuests(platform: Platform): Promise<void> {

@@ -19,6 +19,7 @@ import { measureConsole } from "./console.ts";
 import { measureCopiedMemory } from "./copied-memory.ts";
 import { measureDatabase } from "./database.ts";
 import { measureFirstCopy } from "./first-copy.ts";
+import { measureLiveProtection } from "./live-protection.ts";
 import { measureMonitoring } from "./monitoring.ts";
 import { measureMonitoringTurns } from "./monitoring-turns.ts";
 import { measureNeighbour } from "./neighbour.ts";
@@ -70,6 +71,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   console: measureConsole,
   operator: measureOperator,
   cluster: measureCluster,
+  "live-protection": measureLiveProtection,
 };
 
 const { values: flags } = parseArgs({
