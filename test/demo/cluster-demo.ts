@@ -23,7 +23,7 @@ import { Narrator } from "./narrator.ts";
 import { Shell } from "./shell.ts";
 
 export const guest = "shop";
-const address = "10.77.0.61";
+export const address = "10.77.0.61";
 const root = join(import.meta.dirname, "../..");
 const readyMsMax = 300_000;
 /** From its kernel to PostgreSQL. */
