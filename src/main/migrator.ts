@@ -1,6 +1,6 @@
 /**
- * The migrator of one guest that is protected while it runs (protocol/migration/order.ts). Started by the agent with an IPC channel; the
- * first message configures it. It ends when the channel does, and the next agent starts a new one.
+ * The migrator of one guest that is protected while it runs (protocol/migration/order.ts). Started by the agent with an IPC
+ * channel; the first message configures it. It ends when the channel does, and the next agent starts a new one.
  */
 import { randomBytes } from "node:crypto";
 import { setPriority } from "node:os";

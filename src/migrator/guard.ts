@@ -1,6 +1,6 @@
 /**
- * A QEMU that has stopped its guest for the switch waits for its migrator for ever. The guard is a shell that cancels the migration if
- * the migrator dies: it reads a pipe from the migrator, and has a connection to libvirt with the command ready.
+ * A QEMU that has stopped its guest for the switch waits for its migrator for ever. The guard is a shell that cancels the
+ * migration if the migrator dies: it reads a pipe from the migrator, and has a connection to libvirt with the command ready.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -129,8 +129,8 @@ export class MigratorContext {
   }
 
   /**
-   * For tests, and only with TWINRUN_FAIL_POINTS=1: waits for as long as the file `migration-halt`, in the guest's run directory or in
-   * the agent's, names `point`. The file `migration-halted` beside it says that the point was reached.
+   * For tests, and only with TWINRUN_FAIL_POINTS=1: waits for as long as the file `migration-halt`, in the guest's run directory
+   * or in the agent's, names `point`. The file `migration-halted` beside it says that the point was reached.
    */
   async passPoint(point: string): Promise<void> {
     const { runDirectory } = this.config;

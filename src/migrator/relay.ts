@@ -64,8 +64,8 @@ export class MemoryRelay {
   }
 
   /**
-   * Whether QEMU still waits for the end of its migration. It shuts this socket before it lets the guest go on, so a guest whose socket
-   * is open has not run since its state was sent.
+   * Whether QEMU still waits for the end of its migration. It shuts this socket before it lets the guest go on, so a guest whose
+   * socket is open has not run since its state was sent.
    */
   get isWaiting(): boolean {
     return !this.#near.destroyed && !this.#near.readableEnded;

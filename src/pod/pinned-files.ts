@@ -29,7 +29,10 @@ export function connectPinned(name: string): Socket {
   }
 }
 
-/** Makes `server` listen on a unix socket that every user may connect to. Close the pin after the server, which removes the socket by it. */
+/**
+ * Makes `server` listen on a unix socket that every user may connect to. Close the pin after the server, which removes
+ * the socket by it.
+ */
 export async function listenPinned(server: Server, name: string): Promise<Pin> {
   removeEntry(name);
   const pin = pinEntry(name);

@@ -1,6 +1,6 @@
 /**
- * QMP to a QEMU that has no monitor but libvirt's, as `virsh qemu-monitor-command` and `qemu-monitor-event` do it. libvirt marks such a
- * domain as tainted, and ignores jobs and migrations that it has not started itself.
+ * QMP to a QEMU that has no monitor but libvirt's, as `virsh qemu-monitor-command` and `qemu-monitor-event` do it. libvirt marks
+ * such a domain as tainted, and ignores jobs and migrations that it has not started itself.
  */
 import { type Socket } from "node:net";
 import { encodeCall, encodeXdr, LibvirtConnection, type Procedure, type XdrReader } from "./libvirt-rpc.ts";
@@ -58,7 +58,10 @@ export class LibvirtMonitor {
     return this.#connection.closed;
   }
 
-  /** The domain's XML as it runs. It is not the migratable form, which says host-model in place of the processor that the guest got. */
+  /**
+   * The domain's XML as it runs. It is not the migratable form, which says host-model in place of the processor that
+   * the guest got.
+   */
   async readDomain(): Promise<string> {
     return (await this.#connection.call(PROCEDURES.describe, encodeXdr(this.#domain, 0))).text();
   }

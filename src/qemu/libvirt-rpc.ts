@@ -2,8 +2,9 @@
  * One connection to a libvirt daemon, by its own protocol (https://libvirt.org/kbase/internals/rpc.html), which libvirt keeps stable.
  * No program of the pod is run for this, and a command costs no start of a process.
  *
- * A packet is XDR: its length with these four bytes, then program, version, procedure, type, serial and status, each a big-endian u32,
- * then the arguments. A string is its length and its bytes, padded to four. An optional value has a u32 before it that is 0 or 1.
+ * A packet is XDR: its length with these four bytes, then program, version, procedure, type, serial and status, each a big-endian
+ * u32, then the arguments. A string is its length and its bytes, padded to four. An optional value has a u32 before it that is 0
+ * or 1.
  */
 import { type Socket } from "node:net";
 import { Failure } from "../lib/failure.ts";

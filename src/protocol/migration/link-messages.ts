@@ -1,6 +1,7 @@
 /**
- * What the two migrators of a guest tell one another, as lines of JSON on a connection with mutual TLS. The source connects to the port
- * of the guest's engines. Disks and memory have connections of their own, which carry QEMU's bytes; ALPN tells the kinds apart.
+ * What the two migrators of a guest tell one another, as lines of JSON on a connection with mutual TLS. The source connects to
+ * the port of the guest's engines. Disks and memory have connections of their own, which carry QEMU's bytes; ALPN tells the kinds
+ * apart.
  *
  *   source -> offer       the machine as it runs; answered by ready or refused. A target of another attempt hangs up
  *   source -> switching   the disks are complete, and the rest of the memory follows

@@ -1,8 +1,8 @@
 /**
  * How far the copy of a live migration is, how long the rest takes, and whether it will ever end.
  *
- * QEMU sends memory in passes, each with what the guest has changed during the one before. The copy ends only if the passes get shorter.
- * Disks are copied in one sweep that goes back for what was written, so what is left of them has to shrink.
+ * QEMU sends memory in passes, each with what the guest has changed during the one before. The copy ends only if the passes get
+ * shorter. Disks are copied in one sweep that goes back for what was written, so what is left of them has to shrink.
  */
 import { type MigrationReport, type Stay } from "./order.ts";
 

@@ -1,8 +1,9 @@
 /**
- * The two places in which a migrator changes what the QEMUs of a migration send each other (QEMU's migration/savevm.c and migration.c).
+ * The two places in which a migrator changes what the QEMUs of a migration send each other (QEMU's migration/savevm.c and
+ * migration.c).
  *
- * The stream begins with 8 bytes of magic and version. A configuration section may follow: the byte 7, a big-endian u32 length and the
- * machine's type. A standby is started without that section, and ends if it gets one.
+ * The stream begins with 8 bytes of magic and version. A configuration section may follow: the byte 7, a big-endian u32 length
+ * and the machine's type. A standby is started without that section, and ends if it gets one.
  *
  * On the return path each message is a u16 type, a u16 length and that many bytes. SHUT ends the migration at the source. Until it
  * comes QEMU refuses `cont`; afterwards it would obey KubeVirt, which resumes what it finds paused.
