@@ -681,11 +681,10 @@ describe("of a ProtectedVM", () => {
     },
     {
       when: "a running VM without the hook",
-      guest: { vmis: known([runningVmi("web")]) },
-      level: "warning",
+      guest: { vm: buildShownVm({ status: { primary: undefined } }), vmis: known([runningVmi("web")]) },
+      level: "note",
       check: "Restart",
-      says: /restarted/,
-      remedy: /allow-restart=true/,
+      says: /needs no restart/,
     },
     {
       when: "a node that does not exist",

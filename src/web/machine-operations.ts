@@ -17,6 +17,7 @@ import {
   findOtherLevel,
   type GuestChange,
   isShutDown,
+  offerLongerPause,
   offerOtherLevel,
   offerPause,
   offerPolicy,
@@ -216,6 +217,12 @@ export function findFirstOperation(cluster: string, vm: ShownVm): Operation | un
     return startGuest(cluster, vm);
   }
   return vm.status?.guestState === "Paused" ? pause(cluster, vm) : switchOver(cluster, vm);
+}
+
+/** The remedy for a refused live protection that needs no restart; undefined where there is none. */
+export function findLongerPause(cluster: string, vm: ShownVm): Operation | undefined {
+  const offer = offerLongerPause(vm);
+  return offer && changeOf(cluster, vm, offer, "Allow a longer pause");
 }
 
 /** Lists the operations that are needed less often. */

@@ -120,7 +120,7 @@ describePages("the console by keyboard", (browser) => {
     await page.keyboard.press("End");
     expect(await machine.inputValue()).toBe("shop/render");
     await page.keyboard.press("ArrowUp");
-    await tabTo(page.getByLabel(/^It may be restarted once/));
+    await tabTo(page.getByLabel(/^Restart it once if it runs/));
     await page.keyboard.press("Space");
     await tabAndEnter(findButton(page, "Check"));
     await tabAndEnter(findButton(page, "Protect billing"));

@@ -4,6 +4,7 @@ import { beginChangeTask, encodeChangeTask } from "../../src/decide/operations/c
 import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
 import { playScreen } from "../fixtures/played-screen.ts";
 import { ANSWER_REFUSED, type ConsoleBrowser, type Look, type OpenPage } from "./console-browser.ts";
+import { liveStates } from "./live-states.ts";
 import { endSession, forgetSession, loseApiServer, loseConsoleServer, visitAsStranger } from "./played-troubles.ts";
 import { buildArrivals, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, buildSites, condition } from "./sample-installation.ts";
@@ -438,6 +439,7 @@ export const pageStates = {
   ...recoveryStates,
   ...formStates,
   ...viewStates,
+  ...liveStates,
   ...serviceStates,
 };
 export type StateName = keyof typeof pageStates;

@@ -1,6 +1,6 @@
 /** A cluster to look at: the objects that an API server would have, with a protected VM in each state. All names are invented. */
 import { present } from "../../src/lib/assert.ts";
-import { type Json } from "../../src/lib/json-merge.ts";
+import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { buildMonitoredShop } from "../fixtures/monitored-vms.ts";
 import { type PlayedApiServer, type PlayedObject } from "../fixtures/played-api-server.ts";
 import { ago, alter, buildInstallation, condition, type Moment } from "./sample-installation.ts";
@@ -239,6 +239,20 @@ export function buildArrivals({ nowMs }: Moment): readonly PlayedObject[] {
     build("historian", "Takeover", buildProtected({ nowMs }), { completedAt: ago(nowMs, 80) }),
   ];
 }
+
+/** The ordinary instance of a VirtualMachine of the sample cluster. */
+export function buildRunningInstance(key: string, nodeName: string): PlayedObject {
+  const [namespace = "", name = ""] = key.split("/");
+  const metadata = { name, namespace, uid: `vmi-${name}` };
+  const spec = readObject(describeMachine(name, ["system"]), "template", "spec");
+  return alter(
+    { apiVersion: "kubevirt.io/v1", kind: "VirtualMachineInstance", metadata },
+    { spec, status: { phase: "Running", nodeName } },
+  );
+}
+
+/** The ProtectedVM of billing, which the sample cluster has without one. */
+export const buildLiveVm = (status: Json): PlayedObject => buildVm({ name: "billing", namespace: "shop", status });
 
 /** A guest that is the template of its ProtectedVM, and is shut down. */
 export const buildImportedVm = (moment: Moment): PlayedObject =>

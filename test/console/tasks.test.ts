@@ -50,6 +50,31 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
+  test("a machine that runs is protected with the pause that is typed, if that is a possible one", async () => {
+    const { page, said } = await openState(browser(), "protect");
+    await fill(page, "Longest pause of the move", "5");
+    await press(page, "Check");
+    await see(page, "must be a whole number from 10 to 60000");
+    await fill(page, "Longest pause of the move", "800");
+    await press(page, "Check");
+    await press(page, "Protect billing");
+    await page.getByRole("heading", { name: "billing" }).waitFor();
+    const { metadata, spec } = parseProtectedVm(findSample(browser().api, "ProtectedVM", "billing"), "it");
+    expect([metadata.annotations, spec.liveProtection, ...said]).toEqual([undefined, { maxPauseMs: 800 }]);
+  });
+
+  test("a machine that runs and was refused gets a longer pause, or its restart", async () => {
+    const { page, said } = await openState(browser(), "live-refused");
+    await confirm(page, "Allow a longer pause");
+    await see(page, "It is tried again, with a pause of up to 1800 ms.");
+    await confirm(page, "Restart it once");
+    expect(findSample(browser().api, "ProtectedVM", "billing")).toMatchObject({
+      metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
+      spec: { liveProtection: { maxPauseMs: 1_800 } },
+    });
+    expect(said).toEqual([]);
+  });
+
   test("a machine is created and protected as its YAML says, and is not made twice when its protection is refused at first", async () => {
     const { api } = browser();
     const { page, said } = await browser().openPage("create", {}, ANSWER_REFUSED);

@@ -3,6 +3,7 @@ import { API_VERSION } from "../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../api/protected-vm.ts";
 import { usageWrong } from "../shell/cli-failure.ts";
 import { type Invocation } from "../shell/command-line.ts";
+import { findPauseTrouble } from "../../decide/operations/live-progress.ts";
 import { encodeProtection, parseLabelPairs } from "../../decide/operations/new-protection.ts";
 import { type KubeObject } from "../../kube/kube-object.ts";
 import { type ShownVm } from "../../decide/operations/shown-vms.ts";
@@ -15,9 +16,10 @@ export type ProtectionDraft = {
 };
 
 /** Throws UsageWrong, or an InputFailure that names the field. */
-export function parseDraft({ names, texts, numbers, switches }: Invocation, namespace: string): ProtectionDraft {
+export function parseDraft(invocation: Invocation, namespace: string): ProtectionDraft {
+  const { names, texts, switches } = invocation;
   const [virtualMachine = ""] = names;
-  const [maxAddedLatencyMs, detectionTimeoutMs] = [numbers.get("max-added-latency"), numbers.get("detection-timeout")];
+  const maxPauseMs = parseLivePauseMs(invocation);
   const object = {
     apiVersion: API_VERSION,
     kind: "ProtectedVM",
@@ -28,14 +30,33 @@ export function parseDraft({ names, texts, numbers, switches }: Invocation, name
       mode: texts.get("mode") ?? "FaultTolerant",
       placement: parsePlacement(texts.get("nodes"), texts.get("selector")),
       mayRestart: switches.has("allow-restart"),
-      more: {
-        ...(maxAddedLatencyMs === undefined ? {} : { checkpoint: { maxAddedLatencyMs } }),
-        ...(detectionTimeoutMs === undefined ? {} : { failover: { detectionTimeoutMs } }),
-      },
+      more: { ...parseSettings(invocation), ...(maxPauseMs === undefined ? {} : { liveProtection: { maxPauseMs } }) },
     }),
   };
   const { apiVersion, kind, metadata, spec } = parseProtectedVm(object, "the ProtectedVM of this command line");
   return { object, vm: { apiVersion, kind, metadata, spec } };
+}
+
+/** The fields of the spec that the command line gives, apart from the pause of a live protection. */
+export function parseSettings({ texts, numbers }: Invocation): Readonly<Record<string, unknown>> {
+  const [mode, nodes, selector] = [texts.get("mode"), texts.get("nodes"), texts.get("selector")];
+  const [maxAddedLatencyMs, detectionTimeoutMs] = [numbers.get("max-added-latency"), numbers.get("detection-timeout")];
+  return {
+    ...(mode === undefined ? {} : { mode }),
+    ...((nodes ?? selector) === undefined ? {} : { placement: parsePlacement(nodes, selector) }),
+    ...(maxAddedLatencyMs === undefined ? {} : { checkpoint: { maxAddedLatencyMs } }),
+    ...(detectionTimeoutMs === undefined ? {} : { failover: { detectionTimeoutMs } }),
+  };
+}
+
+/** The value of --max-pause in milliseconds; throws UsageWrong if no ProtectedVM may have it. */
+export function parseLivePauseMs({ numbers }: Invocation): number | undefined {
+  const pauseMs = numbers.get("max-pause");
+  const trouble = pauseMs === undefined ? undefined : findPauseTrouble(pauseMs);
+  if (trouble !== undefined) {
+    throw usageWrong(`--max-pause, in milliseconds, ${trouble}; found ${pauseMs ?? ""}`);
+  }
+  return pauseMs;
 }
 
 export function parsePlacement(

@@ -1,6 +1,7 @@
 /** `unprotect`, `switchover` and `failover`: what is asked of the operator, and the waiting for it. */
 import { CliFailure, usageWrong } from "../shell/cli-failure.ts";
 import { decideFarewell, encodeFarewell, encodeRequest, offerFailover } from "../../decide/operations/questions.ts";
+import { askOwner, findOwnerObstacle } from "../../decide/operations/owner-question.ts";
 import { confirm } from "../shell/confirm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
 import { isToWait, waitForVm } from "../shell/follow.ts";
@@ -85,7 +86,6 @@ async function failOver(session: Session, vm: ShownVm): Promise<number> {
 /** Refuses what the operator would refuse anyway, before the user is asked. The operator checks again. */
 async function overrideQuorum(session: Session, vm: ShownVm, node: string): Promise<number> {
   const { invocation } = session;
-  const { name } = vm.metadata;
   const why = invocation.texts.get("reason");
   const nodes = listNodes(vm);
   if (why === undefined) {
@@ -95,15 +95,11 @@ async function overrideQuorum(session: Session, vm: ShownVm, node: string): Prom
   if (nodes.length > 1 && !nodes.includes(node)) {
     throw usageWrong(`--force-owner must be a node of one of its sides (${nodes.join(", ")}), not ${node}`);
   }
-  const others = nodes.filter((each) => each !== node).join(", ");
-  await confirm(session, {
-    explains: [
-      `${node} becomes the owner of ${name}, whatever the quorum's record says, and runs the guest from what it has.`,
-      `If the other side${others === "" ? "" : ` (${others})`} runs the guest or comes back with it, TWO GUESTS ARE SEEN BY CLIENTS, and what one of them wrote is lost.`,
-    ],
-    asks: `Is the other side of ${name} down for certain?`,
-    word: name,
-  });
+  const obstacle = findOwnerObstacle(vm, node);
+  if (obstacle !== undefined) {
+    throw new CliFailure("Refused", obstacle);
+  }
+  await confirm(session, askOwner(vm, node));
   const isCertain = invocation.switches.has("i-know-the-other-side-is-down");
   const who = await readOwnName(session);
   const override = { who, node, why: why.slice(0, 1_024), at: new Date().toISOString(), isCertain };

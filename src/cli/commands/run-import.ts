@@ -23,7 +23,7 @@ import { LocalVolume } from "../transfer/local-volume.ts";
 import { roundPercent } from "../transfer/qemu-img.ts";
 import { openWorkDirectory, provideRawDisk, removeRawDisk } from "../transfer/work-directory.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
-import { waitForReady } from "./run-protect.ts";
+import { waitForReady } from "./protection-wait.ts";
 
 export async function runImport(session: Session): Promise<number> {
   const { invocation, terminal, cluster, call } = session;

@@ -12,6 +12,7 @@ import { listEventColumns } from "./event-table.ts";
 import { indentLines, writeFields } from "./field-lines.ts";
 import { type Known } from "../../lib/known.ts";
 import { listFaultColumns, listShownFaults } from "../../decide/operations/fault-table.ts";
+import { listLiveFields } from "../../decide/operations/live-progress.ts";
 import { type Paint } from "../../lib/paint.ts";
 import { type ShownPair, type ShownSide, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { listRecoveryFields } from "../../decide/operations/recovery-text.ts";
@@ -34,6 +35,7 @@ export function writeDescription(described: Described, paint: Paint): readonly s
   return [
     ...writeFields("", listHeadFields(vm, described.nowMs)),
     ...writeSection("Placement", writeFields("  ", listPlacementFields(vm))),
+    ...writeSection("Live protection", writeFields("  ", listLiveFields(vm, described.nowMs))),
     ...writeSection("Figures", writeFields("  ", listFigureFields(vm))),
     ...writeSection("Services", writeServices(vm, described.nowMs, paint)),
     ...writeSection("Links", writeLinks(vm)),

@@ -1,7 +1,8 @@
 /** The table of `status`. */
 import { writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/paint.ts";
-import { findVmCondition, findSyncPercent, type ShownVm } from "../../decide/operations/shown-vms.ts";
+import { writeMigration } from "../../decide/operations/live-progress.ts";
+import { findMigration, findVmCondition, findSyncPercent, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { isProbed, summarizeService } from "../../decide/operations/service-summary.ts";
 import { round } from "../../lib/round.ts";
 import { type Column } from "../../lib/table.ts";
@@ -31,10 +32,11 @@ function paintReady(vm: ShownVm): keyof Paint | undefined {
   return ready(vm) === "True" ? "good" : "doubtful";
 }
 
-/** A guest that stands still is as well protected as one that runs. */
+/** A guest that stands still is as well protected as one that runs. One that migrates has the phase of that beside the reason. */
 function writeReason(vm: ShownVm): string {
   const reason = orNone(findVmCondition(vm, "Ready")?.reason);
-  return vm.status?.guestState === undefined ? reason : `${reason},${vm.status.guestState}`;
+  const state = findMigration(vm)?.phase ?? vm.status?.guestState;
+  return state === undefined ? reason : `${reason},${state}`;
 }
 
 /** `yes`, or how far the copy is. */
@@ -44,7 +46,8 @@ function writeSync(vm: ShownVm): string {
     return "yes";
   }
   const percent = findSyncPercent(vm);
-  return inSync?.reason === "Synchronising" && percent !== undefined ? `${Math.floor(percent)}%` : "no";
+  const isCopied = inSync?.reason === "Synchronising" || findMigration(vm) !== undefined;
+  return isCopied && percent !== undefined ? `${Math.floor(percent)}%` : "no";
 }
 
 export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[] {
@@ -89,5 +92,6 @@ const writeRate = (perSecond: number | undefined): string => (perSecond === unde
 /** What a person has to do is shown before the state of the guest. */
 function writeMessage(vm: ShownVm): string {
   const stalled = findVmCondition(vm, "Stalled");
-  return (stalled?.status === "True" ? stalled.message : findVmCondition(vm, "Ready")?.message) ?? none;
+  const state = writeMigration(vm) ?? findVmCondition(vm, "Ready")?.message;
+  return (stalled?.status === "True" ? stalled.message : state) ?? none;
 }

@@ -66,7 +66,11 @@ const flagTable = {
     says: "the silence after which a side counts as lost (default 500ms; 2s in HighAvailability)",
   },
   mode: { kind: text("LEVEL"), says: "FaultTolerant (default) or HighAvailability" },
-  "allow-restart": { kind: aSwitch, says: "restart a running VM once, so that it can be protected" },
+  "allow-restart": { kind: aSwitch, says: "restart a running VM once, instead of protecting it while it runs" },
+  "max-pause": {
+    kind: { tag: "duration" },
+    says: "how long a running VM may stand still while it moves (default 300ms)",
+  },
   force: { kind: aSwitch, says: "continue although a check failed" },
   "dry-run": { kind: aSwitch, says: "only check, and print what would be made" },
   to: { kind: text("NODE"), says: "the node that is to run the guest (default: the standby's)", completes: "node" },
@@ -218,20 +222,26 @@ const commandTable = {
     arguments: { min: 1, max: 1, completes: "virtualMachine" },
     flags: [
       ...(["nodes", "selector", "name", "mode", "max-added-latency", "detection-timeout", "allow-restart"] as const),
-      ...(["force", "dry-run", "wait", "timeout"] as const),
+      ...(["max-pause", "force", "dry-run", "wait", "timeout"] as const),
     ],
     waits: { isDefault: false, until: "the VM is protected", timeoutMs: 30 * MINUTE_MS },
     details: [
       "Makes a ProtectedVM for the VM. Before that it runs the checks of doctor for the VM and prints every " +
         "obstacle with its remedy. With an obstacle nothing is made, unless --force is given.",
-      "A VM that runs has to be restarted once, because QEMU must be started in a form that can be copied. Twinrun " +
-        "restarts it only if --allow-restart is given; without it, protection begins when the VM is restarted.",
+      "A VM that runs is protected without a restart. Its disks and memory are copied to the second node while it runs; " +
+        "then it stands still for a moment and goes on there, and its first node gets the standby. --wait shows how far " +
+        "the copy is, and how long the guest stood still. virtctl on the VM's name shows the standby from then on, until " +
+        "a switchover brings the guest back.",
+      "A VM that cannot move runs on as before, and the command says why. Repeat it with --max-pause if the guest changes " +
+        "its memory too fast, or with --allow-restart. Both also change a ProtectedVM that was refused or still copies; " +
+        "--nodes may be left out then.",
     ],
     examples: [
       {
-        line: "protect web --nodes node-a,node-b --allow-restart --wait",
+        line: "protect web --nodes node-a,node-b --wait",
         says: "protect a VM on two nodes, and wait until it is protected",
       },
+      { line: "protect web --max-pause 2s --wait", says: "try again with a longer pause, after a refusal" },
       { line: "protect web --selector rack=1 --dry-run > web.yaml", says: "only check, and keep the manifest for Git" },
     ],
   },
@@ -275,6 +285,8 @@ const commandTable = {
         "the other side's node or agent is there, unless you add --i-know-the-other-side-is-down. Who did it, when " +
         "and why is kept in the quorum's record, in the annotation twinrun.dev/last-override, in an event and in the " +
         "agent's log.",
+      "--force-owner also ends the wait of a guest that stands still in the switch of its first protection. Name the " +
+        "node that it ran on, and it goes on there unprotected; name the node that it was moving to, and it goes on there.",
     ],
     examples: [
       { line: "failover web", says: "asks you to type the name first" },

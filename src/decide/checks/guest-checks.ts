@@ -5,7 +5,7 @@
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { findPresetObstacle, type GuestObstacle } from "../../api/guest-obstacles.ts";
-import { LINK_CAPACITY_ANNOTATION, ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
+import { LINK_CAPACITY_ANNOTATION } from "../../api/requests.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
 import { listTemplateObstacles } from "../cluster/template-obstacles.ts";
 import { sayHardwareFault } from "../faults/hardware-faults.ts";
@@ -16,6 +16,7 @@ import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning
 import { type KubeCondition, type Node, type ShownVirtualMachine, type ShownVmi } from "../operations/shown-objects.ts";
 import { valueOr } from "../../lib/known.ts";
 import { checkLaterDrain } from "./drain-checks.ts";
+import { checkLiveProtection } from "./live-checks.ts";
 import { checkMonitoring } from "./monitoring-checks.ts";
 import { findGitTool } from "./owners.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
@@ -31,6 +32,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkFaults(guest.vm),
     ...checkSides(guest, cluster.nowMs),
     ...checkVirtualMachine(guest),
+    ...checkLiveProtection(cluster, guest),
     ...checkLaterDrain(cluster, guest),
     ...checkGuestSpec(cluster, guest),
     ...checkPlacement(cluster, guest.vm),
@@ -173,7 +175,7 @@ function checkVirtualMachine(guest: GuestFacts): readonly Finding[] {
     const remedy = `create it, or name another in spec.virtualMachineRef.name: kubectl get vm -n ${vm.metadata.namespace ?? ""}`;
     return [failure("VirtualMachine", `there is no VirtualMachine ${name}`, remedy)];
   }
-  return [checkRunStrategy(guest), checkRestart(guest), checkOwnership(guest)].filter((found) => found !== undefined);
+  return [checkRunStrategy(guest), checkOwnership(guest)].filter((found) => found !== undefined);
 }
 
 /** Any run strategy will do before protection: Twinrun sets Manual, and restores the old one in the end. */
@@ -196,23 +198,6 @@ const findRunStrategy = (spec: ShownVirtualMachine["spec"]): string =>
   spec?.runStrategy ?? (spec?.running === true ? "Always" : "Halted");
 
 const nameVirtualMachine = (vm: ShownVm): string => `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
-
-/** A QEMU that was started without the hook cannot be copied. */
-function checkRestart({ vm, vmis }: GuestFacts): Finding | undefined {
-  const unprepared = valueOr(vmis, []).filter(
-    ({ metadata, status }) => status?.phase === "Running" && metadata.annotations?.[vmiAnnotations.guest] === undefined,
-  );
-  if (unprepared.length === 0) {
-    return undefined;
-  }
-  return vm.metadata.annotations?.[ALLOW_RESTART_ANNOTATION] === "true"
-    ? note("Restart", "the VM runs and is restarted once, to be started in a form that can be copied")
-    : warning(
-        "Restart",
-        "the VM runs and was not started in a form that can be copied; protection waits until it is restarted",
-        `kubectl annotate pvm -n ${vm.metadata.namespace ?? ""} ${vm.metadata.name} ${ALLOW_RESTART_ANNOTATION}=true (protect --allow-restart) lets Twinrun restart it once`,
-      );
-}
 
 /** A tool that puts the VM back as Git has it would fight for the fields that Twinrun sets. */
 function checkOwnership({ virtualMachine }: GuestFacts): Finding | undefined {

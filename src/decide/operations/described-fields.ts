@@ -4,7 +4,7 @@ import { machineNameOf } from "../../api/recover-from.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/paint.ts";
 import { round } from "../../lib/round.ts";
-import { type ShownSide, type ShownVm } from "./shown-vms.ts";
+import { isStatusBehind, type ShownSide, type ShownVm } from "./shown-vms.ts";
 
 /** A field without a value is left out. */
 export type DescribedField = readonly [name: string, value: string | undefined];
@@ -20,7 +20,7 @@ export function listHeadFields(vm: ShownVm, nowMs: number): readonly DescribedFi
     ["Source", writeSource(vm)],
     ["Created", `${metadata.creationTimestamp ?? "<unknown>"} (${writeAgeOf(metadata.creationTimestamp, nowMs)} ago)`],
     ["Being deleted", since === undefined ? undefined : `since ${writeAgeOf(since, nowMs)}`],
-    ["Note", isBehind(vm) ? "the status below is about an earlier version of the spec" : undefined],
+    ["Note", isStatusBehind(vm) ? "the status below is about an earlier version of the spec" : undefined],
     ["Term", status.term?.toString()],
     ["Primary", writeSide(status.primary)],
     ["Standby", writeSide(status.standby) ?? "<none>"],
@@ -38,9 +38,6 @@ function writeSource(vm: ShownVm): string {
     ? "its own template (the guest exists only under protection)"
     : `a test of a recovery point of ${point.guest}`;
 }
-
-const isBehind = ({ metadata, status }: ShownVm): boolean =>
-  status?.observedGeneration !== undefined && status.observedGeneration !== metadata.generation;
 
 type Side = NonNullable<NonNullable<ShownVm["status"]>["primary"]>;
 
@@ -121,6 +118,7 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
   return [
     ["Role", `${side.role} (${side.state}), term ${side.term}, checkpoint ${side.epoch}`],
     ["Trouble", side.trouble],
+    ["Migration", writeSideMigration(side)],
     ["Waits for", side.wantedShape && `a QEMU started as ${side.wantedShape}`],
     ["In sync", `${round(side.syncPercent)}%${side.lagMs === undefined ? "" : `, ${round(side.lagMs)} ms behind`}`],
     ["Output", side.outputMode],
@@ -134,6 +132,10 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
     ],
     ["Reported", `${writeAgeOf(side.reportedAt, nowMs)} ago`],
   ];
+}
+
+function writeSideMigration({ liveProtection: report }: ShownSide): string | undefined {
+  return report && [report.phase, report.reason, report.message].filter((part) => part !== undefined).join(": ");
 }
 
 function writeTraffic({ traffic }: ShownSide): string | undefined {

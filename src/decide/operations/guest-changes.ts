@@ -1,6 +1,7 @@
 /** What a person changes of a ProtectedVM with one patch: whether it makes sense now, what will happen, and how far it is. */
 import { ALLOW_RESTART_ANNOTATION, requestAnnotations } from "../../api/requests.ts";
 import { type Json } from "../../lib/json-merge.ts";
+import { findLongerPauseMs } from "./live-progress.ts";
 import { type Question } from "./questions.ts";
 import { type WaitStep } from "./requests.ts";
 import { findVmCondition, type ShownVm } from "./shown-vms.ts";
@@ -24,6 +25,9 @@ const encodeSpec = ({ metadata }: ShownVm, spec: Json): Json => ({ metadata: { u
 export const isShutDown = (vm: ShownVm): boolean => findVmCondition(vm, "Ready")?.reason === "NotRunning";
 
 export const awaitsRestart = (vm: ShownVm): boolean => findVmCondition(vm, "Stalled")?.reason === "RestartNeeded";
+
+export const isRestartAllowed = ({ metadata }: ShownVm): boolean =>
+  metadata.annotations?.[ALLOW_RESTART_ANNOTATION] === "true";
 
 function judgeRunning(now: ShownVm): WaitStep {
   const node = now.status?.primary?.node;
@@ -56,6 +60,25 @@ export const offerRestart = (vm: ShownVm): GuestChange => ({
   patch: encodeMark(vm, ALLOW_RESTART_ANNOTATION),
   judge: judgeRunning,
 });
+
+/** Undefined unless the live protection was refused, and a longer pause would help. */
+export function offerLongerPause(vm: ShownVm): GuestChange | undefined {
+  const maxPauseMs = findLongerPauseMs(vm);
+  if (maxPauseMs === undefined || !awaitsRestart(vm)) {
+    return undefined;
+  }
+  const { name } = vm.metadata;
+  return {
+    question: {
+      explains: [
+        `The guest is copied once more while it runs, and then stands still for about ${maxPauseMs} ms. Open connections stay open.`,
+      ],
+      asks: `Move ${name} with a longer pause?`,
+    },
+    patch: encodeSpec(vm, { liveProtection: { maxPauseMs } }),
+    judge: () => ({ tag: "done", says: `it is tried again, with a pause of up to ${maxPauseMs} ms` }),
+  };
+}
 
 /** The two levels of availability, and what each means to the guest's clients. */
 export const LEVEL_WORDS = {

@@ -1,6 +1,7 @@
 /** What a person has to know about a protected VM, in one word and one sentence. */
 import { hasLeft } from "../../api/recovery-return.ts";
 import { writeAge } from "../../lib/age.ts";
+import { writeMigration } from "./live-progress.ts";
 import { findSyncPercent, findVmCondition, type ShownVm } from "./shown-vms.ts";
 
 /**
@@ -29,7 +30,7 @@ export function summarizeProtection(vm: ShownVm): ProtectionSummary {
     // Ready says of a test that it has passed, and not that it would survive anything.
     return { ...common, tone: "off", word: "Recovery test", sentence: sayTest(vm) };
   }
-  return { ...common, ...(describeLeft(vm) ?? describeGuest(vm, remedy)) };
+  return { ...common, ...(describeLeft(vm) ?? describeLive(vm, remedy) ?? describeGuest(vm, remedy)) };
 }
 
 /** A guest that has gone back to its former site still has a primary here, which stands still. */
@@ -39,6 +40,29 @@ function describeLeft(vm: ShownVm): Said | undefined {
   return back !== undefined && hasLeft(back)
     ? { tone: "off", word, sentence: toSentence(back.message), remedy: back.obstacle }
     : undefined;
+}
+
+/** Until it has moved, a guest that is protected while it runs has no primary: its ordinary instance runs it. */
+function describeLive(vm: ShownVm, remedy: string | undefined): Said | undefined {
+  const { phase, sourceNode, reason } = vm.status?.liveProtection ?? {};
+  const runs = sayAlone(vm, sourceNode);
+  if (phase === "Refused" && reason !== "SourceNotFound" && remedy !== undefined) {
+    return { tone: "needsYou", word: "Unprotected", sentence: `${runs} It cannot be protected while it runs.` };
+  }
+  return describeMigration(vm, runs, remedy === undefined ? "mending" : "needsYou");
+}
+
+const sayAlone = ({ metadata }: ShownVm, node: string | undefined): string =>
+  `${metadata.name} runs ${node === undefined ? "without a copy" : `on ${node} alone`}.`;
+
+function describeMigration(vm: ShownVm, runs: string, tone: Tone): Said | undefined {
+  const says = writeMigration(vm);
+  if (says === undefined) {
+    return undefined;
+  }
+  return vm.status?.liveProtection?.phase === "Switch"
+    ? { tone, word: "Stands still", sentence: toSentence(says) }
+    : { tone, word: "Not protected yet", sentence: `${runs} ${toSentence(says)}` };
 }
 
 const sayTest = (vm: ShownVm): string =>

@@ -4,7 +4,7 @@ import { type WaitStep } from "./requests.ts";
 import { type KubeEvent } from "./shown-objects.ts";
 import { countEvents, judgeRequest, listNewEvents, type Request, type RequestSight } from "./requests.ts";
 import { decideFarewell, encodeFarewell } from "./questions.ts";
-import { decideReady } from "../../cli/commands/run-protect.ts";
+import { decideReady } from "../../cli/commands/protection-wait.ts";
 
 const event = (reason: string, note = "", uid = "1"): KubeEvent => ({
   apiVersion: "events.k8s.io/v1",

@@ -101,7 +101,7 @@ function writeWaiting(vm: ShownVm): string {
 
 function writeDone({ status }: ShownVm, request: Request): string {
   if (request.tag === "override") {
-    return `${request.override.node} owns the guest now; it is started there, if it does not run yet`;
+    return `${request.override.node} owns the guest now; it goes on there, or is started there if it has to be`;
   }
   return request.tag === "clear" ? "what failed before does not count any more" : writeMoved(status, request);
 }

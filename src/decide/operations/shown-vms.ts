@@ -4,6 +4,7 @@
  */
 import { type GuestPairSpec, type GuestPairStatus } from "../../api/guest-pair.ts";
 import { type ProtectedVmConditionType } from "../../api/conditions.ts";
+import { type LiveProtectionStatus } from "../../api/live-protection.ts";
 import { type ProtectedVmSpec, type ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type ClusterObject } from "../cluster/cluster-objects.ts";
@@ -23,19 +24,36 @@ export function findVmCondition(vm: ShownVm, type: ProtectedVmConditionType): Ku
   return vm.status?.conditions?.find((each) => each.type === type);
 }
 
-/** How much of the guest the standby has: as the copy under way tells, else the disk that is furthest behind. */
+/** Whether the status is about an earlier version of the spec. */
+export const isStatusBehind = ({ metadata, status }: ShownVm): boolean =>
+  status?.observedGeneration !== undefined && status.observedGeneration !== metadata.generation;
+
+/** The live protection of a guest that is on its way; undefined once the guest has moved or was refused. */
+export function findMigration({ status }: ShownVm): LiveProtectionStatus | undefined {
+  const live = status?.liveProtection;
+  return live?.phase === "Moved" || live?.phase === "Refused" ? undefined : live;
+}
+
+/** How much of the guest the second node has: as the copy under way tells, else the disk that is furthest behind. */
 export function findSyncPercent(vm: ShownVm): number | undefined {
   const { disks = [], resync } = vm.status ?? {};
-  if (resync !== undefined) {
-    return resync.percent;
+  const copy = findMigration(vm) ?? resync;
+  if (copy !== undefined) {
+    return copy.percent;
   }
   return disks.length === 0 ? undefined : Math.min(...disks.map(({ syncPercent }) => syncPercent));
 }
 
 /** The nodes of its sides as they are, else as they are asked for. */
-export function listNodes({ spec, status }: ShownVm): readonly string[] {
-  const actual = [status?.primary?.node, status?.standby?.node].filter((node) => node !== undefined);
-  return actual.length === 2 ? actual : (spec?.placement?.nodes ?? actual);
+export function listNodes(vm: ShownVm): readonly string[] {
+  const actual = listActualNodes(vm).filter((node) => node !== undefined);
+  return actual.length === 2 ? actual : (vm.spec?.placement?.nodes ?? actual);
+}
+
+function listActualNodes(vm: ShownVm): readonly (string | undefined)[] {
+  const migration = findMigration(vm);
+  const { primary, standby } = vm.status ?? {};
+  return migration === undefined ? [primary?.node, standby?.node] : [migration.sourceNode, migration.targetNode];
 }
 
 /** A guest that existed before its protection and goes on after it. */

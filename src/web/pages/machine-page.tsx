@@ -5,7 +5,8 @@ import { type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { isOutdated } from "../live-store.ts";
 import { PageLink, useMachine, useNow, useConsole, useTitle } from "../live.tsx";
-import { findFirstOperation, listMoreOperations } from "../machine-operations.ts";
+import { findFirstOperation, findLongerPause, listMoreOperations } from "../machine-operations.ts";
+import { ArrivalNotice } from "../parts/arrival-notice.tsx";
 import { MachineEvents } from "../parts/event-list.tsx";
 import { FactList } from "../parts/fact-list.tsx";
 import { FaultList } from "../parts/fault-list.tsx";
@@ -41,6 +42,7 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
           <Head machine={machine} nowMs={nowMs} liveAtMs={isOld ? feed.liveAtMs : undefined} onSent={setSent} />
           {machine.vm.spec?.recoverFrom?.use !== "Test" && (
             <>
+              <ArrivalNotice vm={machine.vm} nowMs={nowMs} />
               <PairMap {...machine} />
               <GuestFigures vm={machine.vm} nowMs={nowMs} />
               <FiguresAge vm={machine.vm} nowMs={nowMs} />
@@ -125,12 +127,14 @@ function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent:
   const { name, namespace = "" } = vm.metadata;
   const more = useRef<HTMLDetailsElement>(null);
   const first = findFirstOperation(cluster, vm);
+  const longerPause = findLongerPause(cluster, vm);
   const closeMore = (): void => {
     more.current?.removeAttribute("open");
     more.current?.querySelector("summary")?.focus();
   };
   return (
     <div className="tw-head__do">
+      {longerPause !== undefined && <OperationButton operation={longerPause} vm={vm} onSent={onSent} />}
       {first !== undefined && <OperationButton operation={first} vm={vm} onSent={onSent} />}
       <PageLink to={{ tag: "screen", namespace, name }} className="pf-v6-c-button pf-m-primary">
         Open screen

@@ -2,9 +2,11 @@
 import { type ReactNode } from "react";
 import { findPresetObstacle } from "../../api/guest-obstacles.ts";
 import { listTemplateObstacles } from "../../decide/cluster/template-obstacles.ts";
+import { MAX_PAUSE_MS_DEFAULT } from "../../api/live-protection.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type ClusterObject } from "../../decide/cluster/cluster-objects.ts";
-import { findNameTrouble } from "../../decide/operations/form-fields.ts";
+import { findNameTrouble, unlessEmpty } from "../../decide/operations/form-fields.ts";
+import { findPauseTrouble } from "../../decide/operations/live-progress.ts";
 import { encodeProtection } from "../../decide/operations/new-protection.ts";
 import {
   encodeOptions,
@@ -18,7 +20,7 @@ import { PageLink, useFeed, useMachines } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../parts/draft-form.tsx";
 import { FeedNotice } from "../parts/feed-notice.tsx";
-import { SelectField, TextField, TickField, useForm } from "../parts/form-controls.tsx";
+import { type Form, SelectField, TextField, TickField, useForm } from "../parts/form-controls.tsx";
 import { NoticeBox } from "../parts/notice-box.tsx";
 import { PageHead } from "../parts/page-head.tsx";
 import { ProtectionControls, useProtectionChoices } from "../parts/protection-controls.tsx";
@@ -49,7 +51,15 @@ export function ProtectPage(): ReactNode {
   );
 }
 
-type Fields = ProtectionFields & { readonly machine: string; readonly name: string; readonly mayRestart: string };
+type Fields = ProtectionFields & {
+  readonly machine: string;
+  readonly name: string;
+  readonly mayRestart: string;
+  readonly maxPauseMs: string;
+};
+
+/** A machine that is restarted does not pause, so what was typed for that does not count. */
+const findPause = ({ mayRestart, maxPauseMs }: Fields): string => (mayRestart === "" ? maxPauseMs : "");
 
 function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): ReactNode {
   const choices = useProtectionChoices();
@@ -57,17 +67,19 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
   const form = useForm<Fields>(
     (given) => {
       const machine = given.machine ?? keys[0] ?? "";
-      return { ...choices.propose(given), machine, name: machine.split("/")[1] ?? "", mayRestart: "" };
+      return { ...choices.propose(given), machine, name: machine.split("/")[1] ?? "", mayRestart: "", maxPauseMs: "" };
     },
     (values) => ({
       ...findProtectionTroubles(values),
       machine: keys.includes(values.machine) ? undefined : "must be one that is there, and not protected",
       name: findNameTrouble(values.name),
+      maxPauseMs: unlessEmpty(findPause(values), (text) => findPauseTrouble(Number(text))),
     }),
   );
   const { values } = form;
   const [namespace = "", virtualMachine = ""] = values.machine.split("/");
   const { name, mode } = values;
+  const pause = findPause(values);
   const wanted = asProtectedVm(
     encodeProtection({
       namespace,
@@ -76,7 +88,7 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
       mode,
       mayRestart: values.mayRestart !== "",
       placement: encodePlacement(values),
-      more: encodeOptions(values),
+      more: { ...encodeOptions(values), ...(pause === "" ? {} : { liveProtection: { maxPauseMs: Number(pause) } }) },
     }),
   );
   const refusals = free.filter((each) => keyOf(each) === values.machine).flatMap(listRefusals);
@@ -97,11 +109,26 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
         <NoticeBox key={says} tone="danger" title={toSentence(says)} />
       ))}
       <ProtectionControls form={form} />
+      <RunningControls form={form} />
+    </DraftForm>
+  );
+}
+
+function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
+  return (
+    <>
       <TickField
-        says="It may be restarted once. A running machine that was never protected needs that."
+        says="Restart it once if it runs. Without that it moves to the second node while it runs, and keeps its connections."
         {...form.bind("mayRestart")}
       />
-    </DraftForm>
+      {form.values.mayRestart === "" && (
+        <TextField
+          says="Longest pause of the move"
+          hint={`In milliseconds; ${MAX_PAUSE_MS_DEFAULT} if empty. A machine that changes much memory needs more.`}
+          {...form.bind("maxPauseMs")}
+        />
+      )}
+    </>
   );
 }
 

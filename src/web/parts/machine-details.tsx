@@ -8,6 +8,7 @@ import {
   listPlacementFields,
   listReportFields,
 } from "../../decide/operations/described-fields.ts";
+import { listLiveFields } from "../../decide/operations/live-progress.ts";
 import { type ShownPair, type ShownVm } from "../../decide/operations/shown-vms.ts";
 import { listVerificationFields } from "../../decide/operations/verification-text.ts";
 import { plainPaint } from "../../lib/paint.ts";
@@ -21,6 +22,7 @@ export function MachineDetails({ vm, nowMs }: { readonly vm: ShownVm; readonly n
     <div className="tw-details">
       <FactList facts={listHeadFields(vm, nowMs)} />
       <Fields says="Placement" fields={listPlacementFields(vm)} />
+      <Fields says="Live protection" fields={listLiveFields(vm, nowMs)} />
       <Fields says="Figures" fields={listFigureFields(vm)} />
       <Fields says="Verification" fields={listVerificationFields(verification, nowMs)} />
       <Fields says="Last failover" fields={listFailoverFields(vm, nowMs)} />

@@ -1,10 +1,21 @@
 /** Where the guest runs, where its copy is, and what goes between them. */
 import { type ReactNode } from "react";
-import { findSyncPercent, findBetweenSides, type ShownVm, type SideLink } from "../../decide/operations/shown-vms.ts";
+import { type LiveProtectionStatus } from "../../api/live-protection.ts";
+import {
+  findMigration,
+  findSyncPercent,
+  findBetweenSides,
+  type ShownVm,
+  type SideLink,
+} from "../../decide/operations/shown-vms.ts";
 import { type ShownMachine } from "../../decide/operations/protection-summary.ts";
 import { round } from "../../lib/round.ts";
 
 export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
+  const migration = findMigration(vm);
+  if (migration !== undefined) {
+    return <MigrationMap name={vm.metadata.name} migration={migration} />;
+  }
   const isWhole =
     vm.status?.standby !== undefined && (tone === "good" || vm.status.resync === undefined) && isInSync(vm);
   return (
@@ -19,6 +30,46 @@ export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
   );
 }
 
+const COPIED: Partial<Record<LiveProtectionStatus["phase"], string>> = {
+  Disks: "copying disks",
+  Memory: "copying memory",
+  Switch: "changing the node",
+};
+
+/** A guest on its way into its first protection has neither a primary nor a standby yet. */
+function MigrationMap({
+  name,
+  migration,
+}: {
+  readonly name: string;
+  readonly migration: LiveProtectionStatus;
+}): ReactNode {
+  const { phase, sourceNode = "—", targetNode = "—", percent } = migration;
+  const copied = COPIED[phase];
+  return (
+    <section className="tw-pair tw-pair--copying" aria-label={`The two sides of ${name}`}>
+      <div className="tw-side tw-side--runs">
+        <p>Has {name} now</p>
+        <p className="tw-side__node">{sourceNode}</p>
+        <p className="tw-side__fact">{phase === "Switch" ? "the guest stands still" : "the guest runs, unprotected"}</p>
+      </div>
+      <div className="tw-between">
+        {copied === undefined ? (
+          <p className="tw-between__none">Nothing is copied yet</p>
+        ) : (
+          <>
+            <p>{copied}</p>
+            <ul className="tw-links">
+              <LinkLine isBusy />
+            </ul>
+          </>
+        )}
+      </div>
+      <CopyingSide role="Will run it" node={targetNode} percent={percent} />
+    </section>
+  );
+}
+
 const isInSync = ({ status }: ShownVm): boolean =>
   status?.conditions?.some(({ type, status: is }) => type === "InSync" && is === "True") === true;
 
@@ -27,7 +78,7 @@ type SideProps = { readonly vm: ShownVm; readonly isWhole: boolean };
 function PrimarySide({ vm, isWhole }: SideProps): ReactNode {
   const { primary, checkpoint, guestState } = vm.status ?? {};
   if (primary === undefined) {
-    return <EmptySide role="Primary" fact="no node says that it runs the guest" />;
+    return <NoPrimary vm={vm} />;
   }
   const pause =
     checkpoint === undefined ? "" : `stands still for ${round(checkpoint.pause.p50Ms)} ms at each checkpoint`;
@@ -39,6 +90,12 @@ function PrimarySide({ vm, isWhole }: SideProps): ReactNode {
       <p className="tw-side__fact">{guestState === undefined ? fact : `the guest is ${guestState.toLowerCase()}`}</p>
     </div>
   );
+}
+
+function NoPrimary({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const isRefused = vm.status?.liveProtection?.phase === "Refused";
+  const fact = isRefused ? "the guest has not come under protection" : "no node says that it runs the guest";
+  return <EmptySide role="Primary" fact={fact} />;
 }
 
 function StandbySide({ vm, isWhole }: SideProps): ReactNode {
@@ -59,10 +116,16 @@ function StandbySide({ vm, isWhole }: SideProps): ReactNode {
       </div>
     );
   }
+  return <CopyingSide role="Standby, receives a copy" node={standby.node} percent={percent} />;
+}
+
+type CopyingProps = { readonly role: string; readonly node: string; readonly percent: number | undefined };
+
+function CopyingSide({ role, node, percent }: CopyingProps): ReactNode {
   return (
     <div className="tw-side tw-side--copies">
-      <p>Standby, receives a copy</p>
-      <p className="tw-side__node">{standby.node}</p>
+      <p>{role}</p>
+      <p className="tw-side__node">{node}</p>
       <p className="tw-side__fact">
         {percent === undefined ? "the copy has not begun" : `has ${Math.floor(percent)} % of it`}
       </p>

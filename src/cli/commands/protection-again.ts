@@ -1,0 +1,71 @@
+/** `protect` for a VM whose ProtectedVM is there already: it takes a remedy after a refusal, and follows a guest that migrates. */
+import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
+import { awaitsRestart } from "../../decide/operations/guest-changes.ts";
+import { findMaxPauseMs } from "../../decide/operations/live-progress.ts";
+import { findMigration, type ShownVm } from "../../decide/operations/shown-vms.ts";
+import { hasJson, type Json, mergeJson } from "../../lib/json-merge.ts";
+import { CliFailure } from "../shell/cli-failure.ts";
+import { type Invocation } from "../shell/command-line.ts";
+import { kinds, type Session } from "../shell/session.ts";
+import { parseLivePauseMs, parseSettings } from "./protection-draft.ts";
+import { addCommands, decideReady } from "./protection-wait.ts";
+import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+
+/**
+ * Gives the ProtectedVM what --allow-restart and --max-pause say. Throws Refused if it is past these, if the command line asks for
+ * another protection, or if a refusal stands that the command line does not answer.
+ */
+export async function amendProtection(session: Session, vm: ShownVm): Promise<void> {
+  const { invocation, cluster, terminal, call } = session;
+  const { name, namespace = "default", uid } = vm.metadata;
+  assertAmendable(invocation, vm);
+  const remedy = encodeRemedy(invocation, vm);
+  if (remedy === undefined) {
+    const step = addCommands(decideReady(vm), vm, invocation);
+    if (step.tag === "refused") {
+      throw new CliFailure("Refused", step.says);
+    }
+    terminal.print([`protectedvm.twinrun.dev/${name} unchanged`]);
+    return;
+  }
+  const dryRun = invocation.switches.has("dry-run");
+  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, mergeJson(remedy, { metadata: { uid } }), {
+    ...call,
+    fieldManager: CLI_FIELD_MANAGER,
+    dryRun,
+  });
+  terminal.print([`protectedvm.twinrun.dev/${name} configured${dryRun ? " (dry run)" : ""}`]);
+}
+
+/** The operator would refuse a second ProtectedVM too, in a condition of that one. */
+function assertAmendable(invocation: Invocation, vm: ShownVm): void {
+  const { name, namespace = "default", deletionTimestamp } = vm.metadata;
+  const machine = `VirtualMachine ${invocation.names[0] ?? ""}`;
+  const look = `kubectl twinrun describe ${name} -n ${namespace}`;
+  const isOpen = deletionTimestamp === undefined && (awaitsRestart(vm) || findMigration(vm) !== undefined);
+  if (!isOpen) {
+    throw new CliFailure("Refused", `${machine} is protected by ProtectedVM ${name} already: ${look}`);
+  }
+  const others = Object.entries(parseSettings(invocation)).flatMap(([field, value]) =>
+    hasJson(vm.spec, { [field]: value }) ? [] : [`spec.${field}`],
+  );
+  const differing = (invocation.texts.get("name") ?? name) === name ? others : ["name", ...others];
+  if (differing.length > 0) {
+    throw new CliFailure(
+      "Refused",
+      `${machine} has ProtectedVM ${name} already, with another ${differing.join(" and ")}; only --allow-restart and ` +
+        `--max-pause change it. Leave out the other flags, or begin anew after: kubectl twinrun unprotect ${name} -n ${namespace}`,
+    );
+  }
+}
+
+/** Undefined if the command line changes nothing. */
+function encodeRemedy(invocation: Invocation, vm: ShownVm): Json | undefined {
+  const maxPauseMs = parseLivePauseMs(invocation) ?? findMaxPauseMs(vm);
+  const annotations = { [ALLOW_RESTART_ANNOTATION]: "true" };
+  const remedy = {
+    ...(invocation.switches.has("allow-restart") ? { metadata: { annotations } } : {}),
+    ...(maxPauseMs === findMaxPauseMs(vm) ? {} : { spec: { liveProtection: { maxPauseMs } } }),
+  };
+  return Object.keys(remedy).length === 0 ? undefined : remedy;
+}

@@ -1,0 +1,32 @@
+/** Command lines that are offered to the user, as a shell takes them. */
+import { type Invocation } from "./command-line.ts";
+import { type FlagName, FLAGS } from "./command-table.ts";
+
+type FlagValues = Readonly<Partial<Record<FlagName, string | true>>>;
+
+/** These flags say which cluster is meant. */
+const CLUSTER_FLAGS: readonly FlagName[] = ["kubeconfig", "context", "system-namespace"];
+
+const quote = (word: string): string => (/^[-\w.,:=@/]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+const writeWords = (words: readonly string[]): string => ["kubectl", "twinrun", ...words].map(quote).join(" ");
+
+/** The command that the user gave, with `changes` in addition or in place of its own flags. */
+export function writeRepetition({ command, names, texts, numbers, switches }: Invocation, changes: FlagValues): string {
+  const flags = new Map<string, string | true>([
+    ...texts,
+    ...[...numbers].map(
+      ([name, value]) => [name, `${value}${FLAGS[name].kind.tag === "duration" ? "ms" : ""}`] as const,
+    ),
+    ...[...switches].map((name) => [name, true] as const),
+    ...Object.entries(changes),
+  ]);
+  const words = [...flags].flatMap(([name, value]) => (value === true ? [`--${name}`] : [`--${name}`, value]));
+  return writeWords([command, ...names, ...words]);
+}
+
+/** Another command for the cluster that the user's command was meant for. */
+export function writeRelatedCommand({ texts }: Invocation, words: readonly string[]): string {
+  const flags = [...texts].flatMap(([name, value]) => (CLUSTER_FLAGS.includes(name) ? [`--${name}`, value] : []));
+  return writeWords([...words, ...flags]);
+}

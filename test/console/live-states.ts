@@ -1,0 +1,53 @@
+/** The states of the pages of a machine that is protected while it runs. */
+import { type Json } from "../../src/lib/json-merge.ts";
+import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import type { PageState } from "./page-states.ts";
+import { buildLiveVm, changeSample } from "./sample-clusters.ts";
+import { ago, condition } from "./sample-installation.ts";
+
+const path = "machines/shop/billing";
+
+const withLive =
+  (live: Json, stalled?: string) =>
+  (api: PlayedApiServer): void => {
+    const since = ago(Date.now(), 2);
+    const conditions =
+      stalled === undefined
+        ? [condition("Ready", "False", since, "Creating", "the guest is being protected")]
+        : [
+            condition("Ready", "False", since, "Stalled", stalled),
+            condition("Stalled", "True", since, "RestartNeeded", stalled),
+          ];
+    api.put(
+      buildLiveVm({ conditions, liveProtection: { sourceNode: "node-b", targetNode: "node-c", since, ...live } }),
+    );
+  };
+
+export const liveStates = {
+  "live-copying": {
+    path,
+    arrange: withLive({ phase: "Disks", percent: 43.9, secondsLeft: 74 }),
+    says: "billing runs on node-b alone. The disks are copied to node-c: 43 %, about 74s left.",
+  },
+  "live-standing": {
+    path,
+    arrange: withLive({ phase: "Switch", percent: 100, message: "the quorum does not answer" }),
+    says: "The guest stands still for the switch to node-c: the quorum does not answer.",
+  },
+  "live-refused": {
+    path,
+    arrange: withLive(
+      { phase: "Refused", reason: "MemoryTooBusy", neededPauseMs: 1_800, sourceNode: undefined, targetNode: undefined },
+      "billing changes its memory faster than the link carries: allow a pause of 1800 ms, or one restart",
+    ),
+    says: "billing runs without a copy. It cannot be protected while it runs.",
+  },
+  "live-moved": {
+    path: "machines/shop/web",
+    arrange: (api) => {
+      const moved = { phase: "Moved", sourceNode: "node-c", targetNode: "node-b", pauseMs: 212 };
+      changeSample(api, "ProtectedVM", "web", { status: { liveProtection: { ...moved, since: ago(Date.now(), 40) } } });
+    },
+    says: "virtctl on VirtualMachine web now shows the standby on node-c.",
+  },
+} satisfies Record<string, PageState>;
