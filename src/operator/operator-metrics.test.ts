@@ -36,6 +36,14 @@ function buildGuest(pair: PairOn, reason: string, status: Partial<ProtectedVmSta
   return { pairs: [found], protectedVms: [protectedVm] };
 }
 
+/** A guest in this phase of its live protection, as the agent of node-a reports it. */
+function buildMigrating(phase: string): Partial<OperatorView> {
+  const { pairs: [pair] = [], ...view } = buildGuest({ isNew: true }, "Creating");
+  const sides = [{ node: "node-a", role: "starting", term: 0, liveProtection: { attempt: "1", phase } }];
+  const spec = { ...pair?.spec, liveProtection: { attempt: "1", sourceNode: "node-a", maxPauseMs: 300 } };
+  return { ...view, pairs: [{ ...pair, spec, status: { sides } }] as never };
+}
+
 const runsOn = "node-a";
 const primary = { node: runsOn, vmi: { namespace: "shop", name: "web" } };
 
@@ -46,6 +54,8 @@ test.each<[string, Partial<OperatorView>, readonly string[]]>([
   ["is not started anew yet", buildGuest({ runsOn }, "NotRunning", { primary }), ["shop web web-0a1b2c3d node-a 0"]],
   ["shut itself down", buildGuest({ rests: true }, "NotRunning"), []],
   ["was never started", buildGuest({ isNew: true }, "Creating", { term: undefined }), []],
+  ["is copied while it runs", buildMigrating("Memory"), []],
+  ["stands still in its switch", buildMigrating("Switch"), ["shop web web-0a1b2c3d node-a 0"]],
   ["is being deleted", buildGuest({ runsOn }, "Deleting"), []],
 ])("a guest that %s", (_what, view, expected) => {
   expect(read(view, "twinrun_protected_vm_running")).toEqual(expected);

@@ -8,6 +8,7 @@ import { type ClusterNode, type Pod } from "../decide/cluster/cluster-objects.ts
 import { findMaintenance } from "../decide/cluster/maintenance.ts";
 import { findNodeObstacle, type NodeObstacle } from "../decide/cluster/node-fitness.ts";
 import { listLatest, type PairLike, summarizePair } from "../decide/cluster/pair-brief.ts";
+import { findToldMigration } from "../decide/watchdog/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../telemetry/metrics.ts";
 
 type ProtectedVmView = {
@@ -146,10 +147,10 @@ export class OperatorMetrics {
     this.#running.remove({});
     for (const { metadata, status = {} } of protectedVms) {
       const pair = byGuest.get(status.guest ?? "");
-      if (pair !== undefined && isToRun(status, pair)) {
+      const found = pair && findRunning(status, pair);
+      if (found !== undefined) {
         const { namespace = "", name } = metadata;
-        const labels = { namespace, name, guest: pair.metadata.name, node: findLastNode(status, pair) };
-        this.#running.set(isRunning(status) ? 1 : 0, labels);
+        this.#running.set(found.runs ? 1 : 0, { namespace, name, guest: status.guest ?? "", node: found.node });
       }
     }
   }
@@ -226,6 +227,15 @@ class RecoveryGauges {
 /** Finds the reason of the condition Ready. */
 const findReason = (status: ProtectedVmStatus | undefined): string | undefined =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason;
+
+/** A guest that migrates into its first protection is like one that was not started yet, unless it stands still in the switch. */
+function findRunning(status: ProtectedVmStatus, pair: PairLike): { runs: boolean; node: string } | undefined {
+  const migration = findToldMigration(pair);
+  if (migration !== undefined) {
+    return migration.isStill ? { runs: false, node: migration.node } : undefined;
+  }
+  return isToRun(status, pair) ? { runs: isRunning(status), node: findLastNode(status, pair) } : undefined;
+}
 
 /** A guest that was never started has no term yet, and one that shut itself down is to stay so. */
 function isToRun(status: ProtectedVmStatus, pair: PairLike): boolean {
