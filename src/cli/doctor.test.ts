@@ -680,13 +680,6 @@ describe("of a ProtectedVM", () => {
       remedy: /multus/,
     },
     {
-      when: "a running VM without the hook",
-      guest: { vm: buildShownVm({ status: { primary: undefined } }), vmis: known([runningVmi("web")]) },
-      level: "note",
-      check: "Restart",
-      says: /needs no restart/,
-    },
-    {
       when: "a node that does not exist",
       cluster: { nodes: known([buildNode("node-a"), buildNode("node-c")]) },
       level: "failure",

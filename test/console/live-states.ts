@@ -26,13 +26,22 @@ const withLive =
 export const liveStates = {
   "live-copying": {
     path,
-    arrange: withLive({ phase: "Disks", percent: 43.9, secondsLeft: 74 }),
-    says: "billing runs on node-b alone. The disks are copied to node-c: 43 %, about 74s left.",
+    arrange: withLive({
+      phase: "Disks",
+      percent: 43.9,
+      secondsLeft: 74,
+      message: "waiting for the copy of the disks from node-b to node-c",
+    }),
+    says: "billing runs on node-b alone. Waiting for the copy of the disks from node-b to node-c: 43 %, about 74s left.",
   },
   "live-standing": {
     path,
-    arrange: withLive({ phase: "Switch", percent: 100, message: "the quorum does not answer" }),
-    says: "The guest stands still for the switch to node-c: the quorum does not answer.",
+    arrange: withLive({
+      phase: "Switch",
+      percent: 100,
+      message: "waiting for the switch from node-b to node-c: the quorum does not answer",
+    }),
+    says: "The guest stands still, waiting for the switch from node-b to node-c: the quorum does not answer.",
   },
   "live-refused": {
     path,

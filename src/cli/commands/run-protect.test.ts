@@ -71,6 +71,7 @@ const twinrun = (line: string, ...words: readonly string[]): Promise<Ran> => sta
 
 const PROTECT = "protect billing --nodes node-b,node-c";
 const nodes = { sourceNode: "node-b", targetNode: "node-c" };
+const DISKS = "waiting for the copy of the disks from node-b to node-c";
 const creating = [buildCondition("Ready", "False", "Creating", "the pair is being made")];
 const ready = [buildCondition("Ready", "True", "Protected", "the standby on node-b is in sync")];
 const side = (node: string): Json => ({ node, vmi: { namespace: "shop", name: "billing" } });
@@ -95,12 +96,12 @@ describe("protect of a VM that runs", () => {
     expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({
       spec: { liveProtection: { maxPauseMs: 1_000 } },
     });
-    report({ phase: "Disks", percent: 43.9, secondsLeft: 150 });
-    await see("the disks are copied to node-c: 43 %, about 2m30s left");
+    report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 150 });
+    await see(`${DISKS}: 43 %, about 2m30s left`);
     report({ phase: "Memory", percent: 97 });
-    await see("the memory is copied to node-c: 97 %");
-    report({ phase: "Switch", message: "the quorum does not answer" });
-    await see("the guest stands still for the switch to node-c: the quorum does not answer");
+    await see("phase Memory: 97 %");
+    report({ phase: "Switch", message: "waiting for the quorum" });
+    await see("the guest stands still, waiting for the quorum");
     const arrival = "the guest has moved to node-c without a restart, and stood still for 212 ms";
     report({ phase: "Moved", pauseMs: 212 });
     await see(`${arrival}; the pair is being made`);
@@ -167,8 +168,8 @@ describe("a guest on its way", () => {
   });
 
   test("has its progress in status, describe and doctor", async () => {
-    report({ phase: "Disks", percent: 43.9, secondsLeft: 74, leftBytes: 3 * 2 ** 30 });
-    const says = "the disks are copied to node-c: 43 %, about 74s left";
+    report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 74, leftBytes: 3 * 2 ** 30 });
+    const says = `${DISKS}: 43 %, about 74s left`;
     expect((await twinrun("status billing -o wide")).said).toMatch(
       new RegExp(`False +Creating,Disks .* 43% .*${says}`),
     );

@@ -21,24 +21,14 @@ export function findLongerPauseMs(vm: ShownVm): number | undefined {
   return helps && findPauseTrouble(neededPauseMs) === undefined ? neededPauseMs : undefined;
 }
 
-/** What goes on while the guest migrates, with percent and estimate; undefined before and after that. */
+/** What the operator waits for while the guest migrates, with percent and estimate; undefined before and after that. */
 export function writeMigration(vm: ShownVm): string | undefined {
   const migration = findMigration(vm);
   if (migration === undefined) {
     return undefined;
   }
-  const { phase, targetNode = "the second node", message = "" } = migration;
-  const waits = message === "" ? "" : `: ${message}`;
-  switch (phase) {
-    case "Disks":
-      return `the disks are copied to ${targetNode}${writeCopied(migration)}`;
-    case "Memory":
-      return `the memory is copied to ${targetNode}${writeCopied(migration)}`;
-    case "Switch":
-      return `the guest stands still for the switch to ${targetNode}${waits}`;
-    default:
-      return `the move to ${targetNode} is prepared${waits}`;
-  }
+  const { phase, message = `phase ${phase}` } = migration;
+  return phase === "Switch" ? `the guest stands still, ${message}` : `${message}${writeCopied(migration)}`;
 }
 
 function writeCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
