@@ -35,6 +35,7 @@ export type RunningMachine = {
 
 export class RunningMachineFailure extends Failure<{ readonly code: "MachineNotDescribable" | "DescriptionInvalid" }> {}
 
+const KNOWN_DEVICES = [...(DOMAIN_FACTS.children.get("devices")?.children.keys() ?? []), ...BACKEND_ELEMENTS];
 const VALUE_PATTERN = /^[\w.:+ -]{1,256}$/;
 /** The only value with commas, which separate QEMU's options; libvirt reads it as a set of numbers. */
 const CPU_SET_PATTERN = /^[0-9,^-]{1,256}$/;
@@ -46,11 +47,21 @@ const CPU_SET_PATTERN = /^[0-9,^-]{1,256}$/;
  */
 export function describeRunningMachine(domainXml: string): string {
   const domain = parseXml(domainXml);
+  requireMovable(domain);
+  const facts = collectFacts(domainXml, domain, DOMAIN_FACTS);
+  const text = JSON.stringify(facts);
+  const problem = findLengthProblem(text) ?? findMachineProblem(facts);
+  if (problem !== undefined) {
+    throw notDescribable(`the machine of the guest cannot be described: ${problem}`);
+  }
+  return text;
+}
+
+function requireMovable(domain: XmlElement): void {
   if (domain.name !== "domain") {
     throw notDescribable(`libvirt printed <${shorten(domain.name)}> in place of the guest's domain`);
   }
-  const known = [...(DOMAIN_FACTS.children.get("devices")?.children.keys() ?? []), ...BACKEND_ELEMENTS];
-  const unknown = findChild(domain, "devices")?.children.find(({ name }) => !known.includes(name));
+  const unknown = findChild(domain, "devices")?.children.find(({ name }) => !KNOWN_DEVICES.includes(name));
   if (unknown !== undefined) {
     throw notDescribable(`the guest runs with a device that cannot follow it: ${shorten(unknown.name)}`);
   }
@@ -59,13 +70,6 @@ export function describeRunningMachine(domainXml: string): string {
   if (mode !== "custom" && !(mode === "maximum" && isEmulated)) {
     throw notDescribable(`the guest runs with the processor of its node (${shorten(mode)}), not with a named model`);
   }
-  const facts = collectFacts(domainXml, domain, DOMAIN_FACTS);
-  const text = JSON.stringify(facts);
-  const problem = findLengthProblem(text) ?? findMachineProblem(facts);
-  if (problem !== undefined) {
-    throw notDescribable(`the machine of the guest cannot be described: ${problem}`);
-  }
-  return text;
 }
 
 /** Reads what {@link describeRunningMachine} wrote, and nothing else; throws a {@link RunningMachineFailure}. */

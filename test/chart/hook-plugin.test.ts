@@ -26,7 +26,11 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
   let objects: readonly ChartObject[];
 
   function admit(spec: Json = {}, labels: Json = { ...launcher, [HOOK_LABEL]: "plugin" }): Promise<ApiAnswer> {
-    const base = { containers: [{ name: "compute", image: "launcher" }], volumes: [sockets], automountServiceAccountToken: false };
+    const base = {
+      containers: [{ name: "compute", image: "launcher" }],
+      volumes: [sockets],
+      automountServiceAccountToken: false,
+    };
     const body = { metadata: { name: "launcher", labels }, spec: { ...base, ...spec } };
     return plane.admin.send("POST", "/api/v1/namespaces/default/pods?dryRun=All", { body });
   }

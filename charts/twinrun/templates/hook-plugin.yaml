@@ -1,7 +1,7 @@
 {{- if eq .Values.hook.mode "Plugin" }}
-# The hook as a Plugin of KubeVirt. KubeVirt calls a socket in the launcher's pod and leaves it to the plugin to put a container there,
-# which the admission policy does. Both apply only to instances with the label twinrun.dev/hook, which the operator sets in this mode:
-# instances that were made in another mode have their hook already.
+# The hook as a Plugin of KubeVirt. KubeVirt calls a socket in the launcher's pod and leaves it to the plugin to put a container
+# there, which the admission policy does. Both apply only to instances with the label twinrun.dev/hook, which the operator sets in
+# this mode: instances that were made in another mode have their hook already.
 {{- $policies := "" }}
 {{- range list "v1alpha1" "v1beta1" "v1" }}
 {{- if $.Capabilities.APIVersions.Has (printf "admissionregistration.k8s.io/%s/MutatingAdmissionPolicy" .) }}
@@ -59,8 +59,8 @@ spec:
     # figures are those that KubeVirt gives its own sidecars.
     - name: limited
       expression: >-
-        ['cpu', 'memory'].filter(name, object.spec.containers.exists(container,
-        container.name == 'compute' && has(container.resources) && has(container.resources.limits) && name in container.resources.limits))
+        ['cpu', 'memory'].filter(name, object.spec.containers.exists(container, container.name == 'compute'
+        && has(container.resources) && has(container.resources.limits) && name in container.resources.limits))
     - name: limits
       expression: >-
         {?'cpu': optional.ofNonZeroValue('cpu' in variables.limited ? '200m' : ''),

@@ -57,6 +57,10 @@ function checkHook(kubevirt: KubeVirt, workloads: readonly Workload[]): Finding 
   if (mode === "NetworkBinding" || (mode === undefined && hasBinding)) {
     return hasBinding ? checkBindingGate(kubevirt) : adviseBinding(kubevirt, workloads);
   }
+  return checkSidecarGate(kubevirt);
+}
+
+function checkSidecarGate(kubevirt: KubeVirt): Finding {
   return hasGate(kubevirt, "Sidecar")
     ? ok("HookAdmission", "the feature gate Sidecar is on")
     : failure(
