@@ -43,6 +43,8 @@ export type PlatformOptions = {
   readonly installChart?: (platform: Platform) => Promise<void>;
   /** Other releases whose images the nodes get; the first of them is installed instead of the present one. */
   readonly releases?: readonly Release[];
+  /** The cluster has what hook.mode=Plugin needs. */
+  readonly hasPlugins?: true;
   readonly say: (line: string) => void;
 };
 
@@ -78,7 +80,7 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
   for (const kind of containerDisks) {
     images.push(await provideContainerDisk(kind));
   }
-  const lab = await startLab({ images, say });
+  const lab = await startLab({ images, hasMutatingPolicies: options.hasPlugins, say });
   let kubevirt: LabKubevirt | undefined;
   let platform: Platform | undefined;
   try {
@@ -87,6 +89,7 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
       launcher,
       address: lab.network.machineAddress,
       images: disks,
+      featureGates: listFeatureGates(options),
       say,
     });
     platform = new Platform(lab, kubevirt);
@@ -98,6 +101,9 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
     throw cause;
   }
 }
+
+const listFeatureGates = ({ hasPlugins }: PlatformOptions): readonly string[] =>
+  hasPlugins === undefined ? ["Sidecar"] : ["Sidecar", "Plugins"];
 
 /** Twinrun on a cluster, as the API server shows it. */
 export class Installation {

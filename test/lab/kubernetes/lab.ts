@@ -26,6 +26,7 @@ export type KubernetesLabOptions = {
   readonly images?: readonly string[];
   /** Where disks of nodes are, several GiB. */
   readonly diskBase?: string;
+  readonly hasMutatingPolicies?: boolean | undefined;
   readonly say?: (line: string) => void;
 };
 
@@ -51,6 +52,7 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
       namespace: network.planeNamespace,
       address: network.planeAddress,
       with: ["kube-controller-manager", "kube-scheduler"],
+      hasMutatingPolicies: options.hasMutatingPolicies,
     });
     say("the control plane serves");
     lab = new KubernetesLab({ record, directory, network, plane, nodes, imageStore });

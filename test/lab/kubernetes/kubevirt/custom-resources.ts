@@ -8,6 +8,7 @@ type Definition = {
   readonly plural: string;
   readonly shortNames?: readonly string[];
   readonly hasStatus?: true;
+  readonly scope?: "Cluster";
   readonly columns?: Readonly<Record<string, string>>;
 };
 
@@ -50,6 +51,7 @@ export const customResourceDefinitions: readonly object[] = [
       },
     ],
   ),
+  ...define("plugin.kubevirt.io", ["v1alpha1"], [{ kind: "Plugin", plural: "plugins", scope: "Cluster" }]),
   ...define(
     "cdi.kubevirt.io",
     ["v1beta1"],
@@ -78,14 +80,14 @@ export const customResourceDefinitions: readonly object[] = [
 
 /** The first version is the stored one. */
 function define(group: string, versions: readonly string[], definitions: readonly Definition[]): object[] {
-  return definitions.map(({ kind, plural, shortNames, hasStatus, columns = {} }) => ({
+  return definitions.map(({ kind, plural, shortNames, hasStatus, scope = "Namespaced", columns = {} }) => ({
     apiVersion: "apiextensions.k8s.io/v1",
     kind: "CustomResourceDefinition",
     metadata: { name: `${plural}.${group}` },
     spec: {
       group,
-      scope: "Namespaced",
-      names: { kind, plural, singular: kind.toLowerCase(), shortNames, categories: ["all"] },
+      scope,
+      names: { kind, plural, singular: kind.toLowerCase(), shortNames, categories: scope === "Cluster" ? [] : ["all"] },
       versions: versions.map((name, index) => ({
         name,
         served: true,

@@ -26,6 +26,8 @@ export type PodOptions = {
   readonly suffix: string;
   /** Sidecars of network bindings, by the binding's name; they come after those of the annotation. */
   readonly bindingSidecars: ReadonlyMap<string, string>;
+  /** What the launcher calls of Plugins; undefined without the feature gate Plugins. */
+  readonly pluginSockets?: readonly string[] | undefined;
   /** Behind the VMI's volumes. */
   readonly claims: ReadonlyMap<string, { readonly volumeMode: string }>;
 };
@@ -80,12 +82,29 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
         ...planContainerDisks(vmi, isGuaranteed(resources)),
       ],
       containers: [
-        planCompute(vmi, options, { sidecarCount: sidecars.length, resources }),
+        withPlugins(planCompute(vmi, options, { sidecarCount: sidecars.length, resources }), options),
         ...sidecars.map((sidecar, index) => planSidecar(sidecar, index, isGuaranteed(resources))),
       ],
-      volumes: planVolumes(vmi),
+      volumes: [
+        ...planVolumes(vmi),
+        ...(options.pluginSockets === undefined ? [] : [{ name: pluginMount.name, emptyDir: {} }]),
+      ],
     },
   };
+}
+
+const pluginMount: Mount = { name: "kubevirt-plugin-sockets", mountPath: "/var/run/kubevirt-plugin" };
+
+/** KubeVirt tells the launcher of Plugins with each sync; the lab tells it once, by its arguments. */
+function withPlugins(compute: object, { pluginSockets }: PodOptions): object {
+  const { args, volumeMounts } = compute as { readonly args: string[]; readonly volumeMounts: Mount[] };
+  return pluginSockets === undefined
+    ? compute
+    : {
+        ...compute,
+        args: [...args, ...pluginSockets.flatMap((path) => ["--plugin-socket", path])],
+        volumeMounts: [...volumeMounts, pluginMount],
+      };
 }
 
 function listSidecars({ metadata, spec }: Vmi, bindings: PodOptions["bindingSidecars"]): HookSidecar[] {

@@ -10,6 +10,7 @@ import { planLauncherPod, unpausedGate } from "./launcher-pod.ts";
 import { type LauncherCommand, LauncherLink } from "./launcher-link.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { prepareNode } from "./node-part.ts";
+import { readPluginSockets } from "./plugins.ts";
 import { type LauncherProcess } from "./pod-processes.ts";
 import { type ClaimInfo, isDomainUp, isFinal, isPodOver, type LauncherPod, planVmiStatus } from "./vmi-status.ts";
 import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
@@ -103,7 +104,9 @@ export class VmiTurn {
       const bindingSidecars = await this.#readBindingSidecars();
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
-      await cluster.create(planLauncherPod(vmi, { launcherImage, suffix, bindingSidecars, claims }) as KubeObject);
+      const pluginSockets = await readPluginSockets(cluster, vmi);
+      const pod = planLauncherPod(vmi, { launcherImage, suffix, bindingSidecars, pluginSockets, claims });
+      await cluster.create(pod as KubeObject);
       this.#troubles.delete(vmi.metadata.uid);
     } catch (cause) {
       this.#troubles.set(vmi.metadata.uid, cause instanceof Error ? cause.message : String(cause));

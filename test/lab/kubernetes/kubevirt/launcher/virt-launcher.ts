@@ -2,6 +2,7 @@
  * virt-launcher of the lab: one domain of libvirt, started when it is told its VMI, and the pod ends with it.
  *
  * usage: node virt-launcher.ts --name NAME --namespace NAMESPACE --uid UID --hook-sidecars COUNT [--qemu-timeout SECONDS]
+ *                              [--plugin-socket PATH]...
  *
  * Where KubeVirt has gRPC on the command socket the lab has HTTP, for its controller, which is virt-handler as well:
  *
@@ -24,6 +25,7 @@ import { type DomainChoices, type DomainReport, parseChoices } from "../domain-r
 import { type Vmi, domainNameOf, migrationTargetAnnotation, podPaths } from "../vmi.ts";
 import { HookSidecars } from "./hook-sidecars.ts";
 import { readDomainState, runVirsh, startLibvirt, watchDomainEvents } from "./libvirt.ts";
+import { mutateDomain } from "./plugin-hooks.ts";
 import { writeVolumeFiles } from "./volume-files.ts";
 
 const flags = parseArgs({
@@ -32,6 +34,7 @@ const flags = parseArgs({
     namespace: { type: "string", default: "" },
     uid: { type: "string", default: "" },
     "hook-sidecars": { type: "string", default: "0" },
+    "plugin-socket": { type: "string", multiple: true, default: [] },
     "qemu-timeout": { type: "string", default: "240" },
   },
 }).values;
@@ -156,7 +159,7 @@ class Launcher {
       xml = await this.#hooks.onDefineDomain(xml, body);
     }
     const path = `${podPaths.private}/${domainNameOf(vmi)}.xml`;
-    writeFileSync(path, xml);
+    writeFileSync(path, await mutateDomain(flags["plugin-socket"], xml, body));
     const isPaused = vmi.spec.startStrategy === "Paused";
     this.#isKeptPaused = isPaused;
     await runVirsh("define", path);

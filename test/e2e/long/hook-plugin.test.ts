@@ -1,0 +1,85 @@
+/** hook.mode is changed to Plugin and back under a guest that runs: each new instance gets the hook of the mode, and takes over. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { GUEST_LABEL } from "../../../src/api/vmi-contract.ts";
+import { kindOf } from "../../../src/kube/kube-object.ts";
+import { present } from "../../../src/lib/assert.ts";
+import { readObjects, readText } from "../../../src/lib/json-merge.ts";
+import { chartValues, type Platform, startPlatform, systemNamespace } from "../platform.ts";
+import { component, coreFaults } from "../strikes.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "../witness.ts";
+
+const pods = kindOf("v1", "Pod");
+
+describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () => {
+  let platform: Platform;
+  let witness: ClusterWitness;
+
+  async function endure(what: string): Promise<void> {
+    const fault = coreFaults.find((each) => each.what === what);
+    await witness.endure(present(fault, what));
+  }
+
+  /** Resolves when no operator of the earlier mode is left. */
+  async function changeMode(mode: string): Promise<void> {
+    await platform.installChart({ ...chartValues("lease"), hook: { mode } }, say);
+    const scope = { namespace: systemNamespace, labelSelector: component("operator") };
+    const hasMode = (pod: object): boolean => JSON.stringify(pod).includes(`--hook-mode=${mode}`);
+    while (!(await platform.cluster.list(pods, scope)).items.every(hasMode)) {
+      await sleep(500);
+    }
+  }
+
+  /** The names of the hooks' containers in the launcher pods that run. */
+  async function listHooks(): Promise<readonly string[]> {
+    const scope = { labelSelector: `${GUEST_LABEL},kubevirt.io=virt-launcher`, fieldSelector: "status.phase=Running" };
+    return (await platform.cluster.list(pods, scope)).items
+      .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
+      .flatMap((pod) => [...readObjects(pod, "spec", "initContainers"), ...readObjects(pod, "spec", "containers")])
+      .map((container) => readText(container, "name") ?? "")
+      .filter((name) => name.includes("hook"))
+      .sort();
+  }
+
+  beforeAll(async () => {
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], hasPlugins: true, say });
+    const placement = { nodes: ["node-a", "node-b"] };
+    witness = await ClusterWitness.start(platform, { name: "web", kind: "busybox", address: "10.77.0.61", placement });
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    await platform.stop();
+  }, faultMsMax);
+
+  test(
+    "after the change the instances that run keep their sidecar, and a new standby gets the Plugin",
+    async () => {
+      await changeMode("Plugin");
+      expect(await listHooks()).toEqual(["hook-sidecar-0", "hook-sidecar-0"]);
+      await endure("the standby's VirtualMachineInstance is deleted by hand");
+      expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
+    },
+    2 * faultMsMax,
+  );
+
+  test(
+    "that standby takes over, and then both sides have the Plugin",
+    async () => {
+      await endure("the primary's node loses power");
+      expect(await listHooks()).toEqual(["twinrun-hook", "twinrun-hook"]);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "after the change back the guest goes on without the Plugin, and a new standby gets the sidecar",
+    async () => {
+      await changeMode("Sidecar");
+      await endure("a user asks for a switchover");
+      expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
+    },
+    2 * faultMsMax,
+  );
+
+  testNothingLost(() => witness);
+});
