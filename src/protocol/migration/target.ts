@@ -137,20 +137,32 @@ function ask(target: MigrationTarget, question: QuorumEffect): TargetStep {
 }
 
 function whileLooking(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (event.tag === "answered" && event.answer.tag === "granted") {
+    return end(target, "endArrived");
+  }
   if (event.tag !== "recordRead") {
     return ask(target, READ_LATER);
   }
   const { record } = event;
   if (record?.owner === target.identity.node) {
-    const isHandingBack = record.peerState === "InSync" && !isPastMigration(record);
-    // This host has lost its power since the switch, and cannot know whether its guest was seen. Its disks are whole.
-    return isHandingBack ? handBack(target, record) : end(target, "endArrived");
+    return whenFoundOwner(target, record);
   }
   if (target.callOff !== "no") {
     return end(target, "endDropped");
   }
   const step = ask({ ...target, phase: "receiving", hasQemu: true, isLinked: true }, READ_LATER);
   return { ...step, effects: [{ tag: "receive" }, ...step.effects] };
+}
+
+/** This host has lost its power since the switch. Its disks are whole, and only a hand-back shows that its guest was never seen. */
+function whenFoundOwner(target: MigrationTarget, record: QuorumRecord): TargetStep {
+  if (isPastMigration(record)) {
+    return end(target, "endArrived");
+  }
+  // The first request of a hand-back may still be on its way, and runAlone makes it void.
+  return record.peerState === "InSync"
+    ? handBack(target, record)
+    : ask(target, askOn(target.identity, record, { tag: "runAlone" }));
 }
 
 /** A QEMU that this side may have now is not the one that got the guest. */
