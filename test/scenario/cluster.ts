@@ -37,6 +37,7 @@ import {
 import { viewRecovered } from "../../src/decide/recovery/recovered-view.ts";
 import { describe, type Remembered, type ProtectedVmCluster } from "../../src/operator/protected-vm-reconciler.ts";
 
+import { parseOnce } from "./parse-once.ts";
 import { SimulatedRecoverySite } from "./recovery-site.ts";
 
 export class RefusedBySimulation extends Error {}
@@ -46,6 +47,9 @@ export const GUESTS = "twinrun-guests";
 /** On a claim of local storage that is not bound yet: where KubeVirt would start a guest that has no wish. */
 export const LOCAL_ANNOTATION = "simulated/local";
 const START_MS = Date.parse("2026-11-27T12:00:00Z");
+
+const readProtectedVm = parseOnce(parseProtectedVm);
+const readGuestPair = parseOnce(parseGuestPair);
 
 type Stored = { -readonly [Key in keyof ClusterObject]: ClusterObject[Key] } & { status?: Json };
 
@@ -257,7 +261,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (object === undefined) {
       return undefined;
     }
-    const given = parseProtectedVm(object, key);
+    const given = readProtectedVm(object, key);
     const protectedVm = viewRecovered(given);
     const guest = guestNameOf(name, protectedVm.metadata.uid ?? "");
     const vmName = { namespace, name: protectedVm.spec.virtualMachineRef?.name ?? "" };
@@ -329,7 +333,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   listPairs(): readonly GuestPair[] {
-    return this.listKind("GuestPair").map((pair) => parseGuestPair(pair, pair.metadata.name));
+    return this.listKind("GuestPair").map((pair) => readGuestPair(pair, pair.metadata.name));
   }
 
   #findSites({ spec }: ProtectedVm): SplitSitePair | undefined {
@@ -347,7 +351,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     for (const drPolicy of this.#listPolicies()) {
       const { name } = drPolicy.metadata;
       const guests = this.listKind("ProtectedVM")
-        .map((each) => parseProtectedVm(each, each.metadata.name))
+        .map((each) => readProtectedVm(each, each.metadata.name))
         .filter(({ spec }) => spec.disasterRecovery?.policyRef.name === name)
         .map(({ metadata, status }) => ({
           name: `${metadata.namespace ?? ""}/${metadata.name}`,
@@ -381,7 +385,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #listRivals(of: ProtectedVm): readonly ProtectedVm[] {
     const ref = of.spec.virtualMachineRef?.name;
     return this.listKind("ProtectedVM")
-      .map((each) => parseProtectedVm(each, each.metadata.name))
+      .map((each) => readProtectedVm(each, each.metadata.name))
       .filter(
         ({ metadata, spec }) =>
           metadata.uid !== of.metadata.uid && ref !== undefined && spec.virtualMachineRef?.name === ref,

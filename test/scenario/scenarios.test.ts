@@ -13,24 +13,30 @@ import { Story } from "./story.ts";
 const directory = import.meta.dirname;
 const names = readdirSync(directory).filter((name) => existsSync(join(directory, name, "commands")));
 
+async function tell(story: Story, commands: string): Promise<Story> {
+  await story.run(commands);
+  return story;
+}
+
 describe.each(names)("%s", (name) => {
   const commands = readFileSync(join(directory, name, "commands"), "utf8");
   const expectedPath = join(directory, name, "timeline.txt");
+  let told: Promise<Story> | undefined;
+  /** Both tests look at the same telling with an operator that lives. */
+  const tellCalmly = (): Promise<Story> => (told ??= tell(new Story(), commands));
 
   test("is told as expected", async () => {
-    const story = new Story();
-    await story.run(commands);
-    const told = `${story.lines.join("\n")}\n`;
+    const story = await tellCalmly();
+    const timeline = `${story.lines.join("\n")}\n`;
     if (process.env["UPDATE"] === "1") {
-      writeFileSync(expectedPath, told);
+      writeFileSync(expectedPath, timeline);
     }
-    expect(told).toBe(readFileSync(expectedPath, "utf8"));
+    expect(timeline).toBe(readFileSync(expectedPath, "utf8"));
   });
 
   test("ends the same with an operator that dies after every action", async () => {
-    const [calm, deadly] = [new Story(), new Story(true)];
-    await calm.run(commands);
-    await deadly.run(commands);
+    const calm = await tellCalmly();
+    const deadly = await tell(new Story(true), commands);
     expect(deadly.names()).toEqual(calm.names());
     expect(deadly.ends()).toEqual(calm.ends());
   });
