@@ -7,6 +7,7 @@ import { readPageFiles } from "../../src/console/page-files.ts";
 import { ConsoleServer } from "../../src/console/console-server.ts";
 import { LocalVisitor } from "../../src/console/local-visitor.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
+import { CHROMIUM_FLAGS } from "../fixtures/chromium-flags.ts";
 import { PlayedApiServer } from "../fixtures/played-api-server.ts";
 import { buildSampleCluster } from "./sample-clusters.ts";
 import { playWatchdog } from "./sample-installation.ts";
@@ -76,8 +77,7 @@ export class ConsoleBrowser {
     const visitor = new LocalVisitor({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
     const files = readPageFiles();
     const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, visitors: visitor, files, log: silentLog });
-    const quiet = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"];
-    const browser = await chromium.launch({ executablePath, args: [...quiet, "--disable-gpu", "--no-first-run"] });
+    const browser = await chromium.launch({ executablePath, args: [...CHROMIUM_FLAGS] });
     return new ConsoleBrowser({ api, server, visitor, browser, second });
   }
 
@@ -157,7 +157,10 @@ export async function listDefects(page: Page): Promise<readonly string[]> {
     await page.evaluate(axeSource);
   }
   await settleColours(page);
-  const found = await page.evaluate<readonly Finding[]>("axe.run().then(({ violations }) => violations)");
+  // All rules run on all elements; only the selectors of the elements that pass are not worked out.
+  const found = await page.evaluate<readonly Finding[]>(
+    "axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations)",
+  );
   const isTooWide = await page.evaluate<boolean>(
     "[...document.querySelectorAll('html, main')].some((each) => each.scrollWidth > each.clientWidth)",
   );

@@ -8,6 +8,7 @@ import { ConsoleServer } from "../../src/console/console-server.ts";
 import { LocalVisitor } from "../../src/console/local-visitor.ts";
 import { readPageFiles } from "../../src/console/page-files.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
+import { CHROMIUM_FLAGS } from "../fixtures/chromium-flags.ts";
 import { PlayedVolumes } from "../fixtures/played-volumes.ts";
 
 const CLUSTER = "plant-berlin";
@@ -42,7 +43,7 @@ export class TransferBench {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-transfer-"));
     const context = await chromium.launchPersistentContext(join(directory, "profile"), {
       executablePath,
-      args: ["--disable-background-networking", "--disable-component-update", "--disable-quic", "--disable-gpu"],
+      args: [...CHROMIUM_FLAGS],
       viewport: { width: 1_200, height: 860 },
       reducedMotion: "reduce",
       locale: "en-GB",
