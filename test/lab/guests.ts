@@ -66,11 +66,15 @@ export type GuestSpec = {
 
 export const qemuBinary = "qemu-system-x86_64";
 
+/** Self-tests, tracing and keys that no guest uses, and a fifth level of page tables: a seventh of an emulated boot. */
+export const quickBootOptions =
+  "cryptomgr.notests no5lvl initcall_blacklist=init_kprobe_trace,load_system_certificate_list,slab_sysfs_init,init_encrypted";
+
 /**
  * For the kernel of every guest. panic=1 turns a guest that fell over into a reboot that the clients see, instead of silence. Without
  * no_timer_check an emulated Linux panics when a busy host delays its first timer interrupts.
  */
-export const kernelOptions = "panic=1 no_timer_check random.trust_cpu=on";
+export const kernelOptions = `panic=1 no_timer_check random.trust_cpu=on ${quickBootOptions}`;
 
 /** The lab's guest network; clients and guests are in it, hosts are not. */
 export const guestNetworkBits = 24;
