@@ -16,6 +16,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { faultTable, judgeFault, type SeenTest } from "./fault-table.ts";
 import { describeFailures, type FailedTest, jestSummary, listFailedTests } from "./jest-summary.ts";
+import { fillCodeCache } from "./lab/code-cache.ts";
 import { killProcesses, listLeft, listLeftovers, runMarker } from "./leftovers.ts";
 
 type Stage = {
@@ -57,7 +58,6 @@ const kvmOnly = "/test/kvm/";
 const stages: readonly Stage[] = [
   { name: "lint", command: ["make", "--no-print-directory", "lint"] },
   { name: "unit", command: jest(`${root}/src/`, `${root}/test/${light}`, inPairs), countedBy: "jest" },
-  { name: "simulation", command: [node, "test/sim/main.ts", "--seeds", "10000"] },
   {
     name: "integration",
     command: jest(
@@ -68,6 +68,7 @@ const stages: readonly Stage[] = [
     ),
     countedBy: "jest",
   },
+  { name: "simulation", command: ["nice", node, "test/sim/main.ts", "--seeds", "10000"], isEarly: true },
   { name: "model", command: ["nice", node, "test/model/main.ts"], isEarly: true },
   // The same choices every time; make soak draws new ones.
   {
@@ -115,17 +116,17 @@ const print = (line: string): void => {
 };
 
 const run = randomUUID();
-const environment = { ...process.env, [runMarker]: run };
 const leftBefore = listLeft(run);
 const seenTests: SeenTest[] = [];
 const failedTests: FailedTest[] = [];
 const running = new Set<ChildProcess>();
 let isStopped = false;
-/** Where Jest writes what it counted. */
+/** Where Jest writes what it counted, and Node what it compiled. */
 const scratch = mkdtempSync(join(tmpdir(), "twinrun-test-"));
 process.once("exit", () => {
   rmSync(scratch, { recursive: true });
 });
+const environment = { ...process.env, ...(await fillCodeCache(join(scratch, "code"))), [runMarker]: run };
 
 type Ended = { readonly status: number; readonly output: string };
 

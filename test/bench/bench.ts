@@ -6,7 +6,7 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { runClient, type ClientOptions } from "../lab/clients/client-process.ts";
 import { type ConversationResult } from "../lab/clients/conversation.ts";
 import { waitForPostgres } from "../lab/clients/pgbench.ts";
-import { createCluster, type Cluster, type ClusterOptions } from "../lab/cluster.ts";
+import { createCluster, quickFailover, type Cluster, type ClusterOptions } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { type GuestImage, type GuestKind, type GuestOptions } from "../lab/guests.ts";
 import { type Lab } from "../lab/hosts.ts";
@@ -98,6 +98,7 @@ export class Bench {
     return createCluster(lab, {
       guests,
       firstPrimary: "a",
+      failover: quickFailover,
       environment: { TWINRUN_SAMPLES: engineSamplesPath(lab) },
       ...options,
     });

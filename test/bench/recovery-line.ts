@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/figures.ts";
 import { runPgbench } from "../lab/clients/pgbench.ts";
-import { createCluster } from "../lab/cluster.ts";
+import { createCluster, quickFailover } from "../lab/cluster.ts";
 import { type FarVault, orderPoints, startFarVault, vaultPort, waitForNewPoints } from "../lab/far-vault.ts";
 import { addressOf, type Lab, withLab } from "../lab/hosts.ts";
 import { type Bench } from "./bench.ts";
@@ -38,7 +38,12 @@ type LoggedPoint = { readonly time: string; readonly at: string; readonly change
 export function measureRecoveryLine(bench: Bench): Promise<Figure[]> {
   return withLab({ say: bench.say }, async (lab) => {
     const guest = bench.place(lab, "debian", "shop");
-    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", mode: "HighAvailability" });
+    const cluster = await createCluster(lab, {
+      guests: [guest],
+      firstPrimary: "a",
+      mode: "HighAvailability",
+      failover: quickFailover,
+    });
     const waitForPoint = (): Promise<void> => waitForNewPoints(cluster, guest.name, 1, patienceMs);
     cluster.start();
     const vault = await startFarVault(lab);

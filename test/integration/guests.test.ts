@@ -10,6 +10,11 @@ import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies 
 import { placeGuest, type GuestRequest, type PairHost, type PlacedGuest } from "../lab/placement.ts";
 
 const patienceMs = 300_000;
+/**
+ * Only the kill may move the guest: after a takeover while the firmware runs, A's variables stay half written. A full comparison keeps
+ * an engine from its heartbeats, too. A QEMU that dies is noticed at once, whatever this timeout is.
+ */
+const failover = { detectionTimeoutMs: 10_000 };
 
 type Variety = {
   readonly name: string;
@@ -40,13 +45,14 @@ test.each(varieties)(
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);
       const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, ...request }, "a");
-      const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", ...options });
+      const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", failover, ...options });
       cluster.start();
       await waitForGuest(guest, patienceMs);
       await cluster.waitUntilProtected(patienceMs);
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
       await waitForReplies(witnesses, 20, patienceMs / 4);
 
+      expect(await cluster.waitUntilProtected(patienceMs)).toMatchObject([{ primary: "a" }]);
       await cluster.killQemu("a", guest.name);
       await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs);
       await cluster.waitUntilProtected(patienceMs);

@@ -23,6 +23,7 @@ import {
 } from "../../src/protocol/assignment.ts";
 import { type AvailabilityMode } from "../../src/protocol/messages.ts";
 import { readAgentStatus, requestSwitchover, type AgentStatus } from "./agent-client.ts";
+import { chooseEngineCache } from "./code-cache.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
 import { addressOf, readStartTime, type Lab, withControlGroups } from "./hosts.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
@@ -36,6 +37,11 @@ export const shimPath = join(root, "build/twinrun-shim.so");
 const quorumPort = 7400;
 const heartbeatPort = 7401;
 const firstGuestPort = 7500;
+
+/** An engine that gets no processor for half a second is not lost: on a busy machine the guest would change sides by itself. */
+const patientFailover: FailoverTiming = { detectionTimeoutMs: 2_000 };
+/** For whoever measures or shows how soon a fault is noticed, and is prepared for a takeover at any time. */
+export const quickFailover: FailoverTiming = { detectionTimeoutMs: 500 };
 
 export type ClusterOptions = {
   readonly guests: readonly PlacedGuest[];
@@ -404,6 +410,12 @@ export class Cluster {
     return installation === undefined ? shimPath : join(installation, "node_modules/twinrun/build/twinrun-shim.so");
   }
 
+  /** An agent removes what was compiled from other code, so an installed one must not share the checkout's cache. */
+  #cacheDirectory(host: PairHost): string {
+    const disk = this.lab.diskDirectory(host);
+    return this.#options.installation === undefined ? chooseEngineCache(disk) : join(disk, "code-cache");
+  }
+
   #agentLog(host: PairHost): string {
     return join(this.lab.logDirectory, `agent-${host}.log`);
   }
@@ -421,7 +433,7 @@ export class Cluster {
       heartbeatPort,
       uplinks: this.#options.uplinks ?? [],
       watchdogs: this.#options.watchdogs,
-      cacheDirectory: join(this.lab.diskDirectory(host), "code-cache"),
+      cacheDirectory: this.#cacheDirectory(host),
       ...(this.#options.traceDirectory === undefined ? {} : { traceDirectory: this.#options.traceDirectory }),
     };
     writeFileSync(join(etc, "agent.json"), JSON.stringify(config, null, 2));
@@ -469,7 +481,7 @@ export class Cluster {
       disks: spec.disks.map(({ id, path }) => ({ id, path })),
       qemu: { binary: qemuBinary, args: listGuestArguments(spec) },
       checkpoint: this.#planCheckpoint({}),
-      failover: { detectionTimeoutMs: 500, ...failover },
+      failover: { ...patientFailover, ...failover },
       tracker,
     };
   }

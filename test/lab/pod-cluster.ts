@@ -14,6 +14,7 @@ import { present } from "../../src/lib/assert.ts";
 import { type GuestShape } from "../../src/protocol/assignment.ts";
 import { LauncherPod, QEMU_USER } from "../fixtures/launcher-pod.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
+import { chooseEngineCache } from "./code-cache.ts";
 import { addressOf, type HostName, type Lab, withControlGroups } from "./hosts.ts";
 import { type ControlPlane } from "./kubernetes/control-plane.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
@@ -286,7 +287,7 @@ export class PodCluster {
       kubernetes: { namespace, kubeconfig: this.plane.kubeconfigPath },
       quorum: [{ host: addressOf("q", "management"), port: quorumPort }],
       tls: this.#tls[host],
-      cacheDirectory: join(this.lab.diskDirectory(host), "code-cache"),
+      cacheDirectory: chooseEngineCache(this.lab.diskDirectory(host)),
       podLogsDirectory: this.#logsDirectoryOf(host),
     };
     const path = join(this.lab.diskDirectory(host), "agent.json");

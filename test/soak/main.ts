@@ -10,7 +10,7 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { assert } from "../../src/lib/assert.ts";
-import { checkTraces, createCluster, type Cluster } from "../lab/cluster.ts";
+import { checkTraces, createCluster, quickFailover, type Cluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
@@ -70,7 +70,7 @@ async function runSoak(lab: Lab, signal: AbortSignal): Promise<boolean> {
   const disks = await FaultyDisks.insert(lab, guests);
   lab.mountVolume(quorumVolumeOf({ lab }), quorumVolumeBytes);
   const options = { guests, firstPrimary: "a", uplinks: ["guest"], traceDirectory, environment } as const;
-  const cluster = await createCluster(lab, options);
+  const cluster = await createCluster(lab, { ...options, failover: quickFailover });
   try {
     return await soakCluster(cluster, disks, signal);
   } finally {

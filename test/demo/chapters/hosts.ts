@@ -7,7 +7,7 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { checkTraces, createCluster, type TraceVerdict } from "../../lab/cluster.ts";
+import { checkTraces, createCluster, quickFailover, type TraceVerdict } from "../../lab/cluster.ts";
 import { withLab, type Lab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { sumVerdicts } from "../../lab/load.ts";
@@ -39,7 +39,12 @@ async function runDemo(lab: Lab): Promise<readonly Check[]> {
   if (flags.traces === undefined) {
     rmSync(traceDirectory, { recursive: true, force: true });
   }
-  const cluster = await createCluster(lab, { guests: [shop, counter], firstPrimary: "a", traceDirectory });
+  const cluster = await createCluster(lab, {
+    guests: [shop, counter],
+    firstPrimary: "a",
+    failover: quickFailover,
+    traceDirectory,
+  });
   const story = new DemoStory({ cluster, shop, counter, narrator, measureMs: 1000 * Number(flags.measure) });
   try {
     const result = await story.tell();

@@ -7,7 +7,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cluster, createCluster } from "../../lab/cluster.ts";
+import { type Cluster, createCluster, quickFailover } from "../../lab/cluster.ts";
 import { createLab, type Lab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
@@ -29,7 +29,12 @@ beforeAll(async () => {
   lab = await createLab();
   const image = await provideImage("busybox", () => undefined);
   guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
-  cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", mode: "HighAvailability" });
+  cluster = await createCluster(lab, {
+    guests: [guest],
+    firstPrimary: "a",
+    mode: "HighAvailability",
+    failover: quickFailover,
+  });
   cluster.start();
   await waitForGuest(guest, patienceMs);
   await cluster.waitUntilProtected(patienceMs);

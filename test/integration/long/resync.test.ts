@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
 import { type EngineReport } from "../../../src/protocol/assignment.ts";
-import { type Cluster, createCluster } from "../../lab/cluster.ts";
+import { type Cluster, createCluster, quickFailover } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { createLab, type Lab } from "../../lab/hosts.ts";
@@ -29,7 +29,7 @@ beforeAll(async () => {
   lab = await createLab({});
   const image = await provideImage("busybox", () => undefined);
   guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
-  cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a" });
+  cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", failover: quickFailover });
   cluster.start();
   await waitForGuest(guest, patienceMs);
 }, 2 * patienceMs);

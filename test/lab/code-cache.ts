@@ -1,0 +1,31 @@
+/**
+ * Compiled code that all processes of a test run share. Node strips types and compiles at every start, about a second for an agent,
+ * and keeps the result in NODE_COMPILE_CACHE only when it ends in order. Tests kill what they start, so the cache is filled first.
+ */
+import { spawnSync } from "node:child_process";
+import { join } from "node:path";
+import { openEngineCache } from "../../src/agent/engine-process.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
+
+const programs = new URL("../../src/main/", import.meta.url).pathname;
+/** Each loads its code and ends when it is given a flag that it does not know. */
+const services = ["agent", "quorum", "operator", "prober", "vault", "vault-service", "watchdog"];
+const engineCacheVariable = "TWINRUN_TEST_ENGINE_CACHE";
+
+/** Fills `directory`, and returns the environment with which processes use it. */
+export async function fillCodeCache(directory: string): Promise<Readonly<Record<string, string>>> {
+  const environment = { NODE_COMPILE_CACHE: join(directory, "all"), [engineCacheVariable]: join(directory, "engine") };
+  for (const service of services) {
+    spawnSync(process.execPath, [join(programs, `${service}.ts`), "--no-such-flag"], {
+      env: { ...process.env, ...environment },
+      stdio: "ignore",
+      timeout: 60_000,
+    });
+  }
+  await openEngineCache(environment[engineCacheVariable], join(programs, "engine.ts"), silentLog);
+  return environment;
+}
+
+/** The `cacheDirectory` for an agent of this checkout: that of the run, or outside of one a folder on the host's disk. */
+export const chooseEngineCache = (diskDirectory: string): string =>
+  process.env[engineCacheVariable] ?? join(diskDirectory, "code-cache");
