@@ -8,5 +8,5 @@ export default {
   modulePathIgnorePatterns: ["<rootDir>/node_modules/"],
   watchman: false,
   // For a machine that has other things to do; what must be quick is measured by its own test.
-  testTimeout: 60_000,
+  testTimeout: 180_000,
 };

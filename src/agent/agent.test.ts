@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterEach, describe, expect, jest, test } from "@jest/globals";
+import { afterEach, describe, expect, test } from "@jest/globals";
 import { AgentHost, type HttpAnswer, issueShared, type NodeStatus, until } from "../../test/fixtures/agent-host.ts";
 import { buildReport } from "../../test/fixtures/engine-report.ts";
 import { buildAssignment } from "../../test/fixtures/guest-assignment.ts";
@@ -13,8 +13,6 @@ import { type FaultRecord } from "../decide/faults/fault-log.ts";
 import { type FoundGuest } from "../protocol/assignment.ts";
 import { type GuestStatus } from "./guest-runner.ts";
 import { readIdentity } from "./linux-process.ts";
-
-jest.setTimeout(60_000);
 
 const webQemu = {
   tag: "local",

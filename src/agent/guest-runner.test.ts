@@ -12,8 +12,6 @@ import { silentLog } from "../telemetry/log.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
 
-jest.setTimeout(60_000);
-
 const ENGINE = fileURLToPath(new URL("../../test/fixtures/fake-engine.ts", import.meta.url));
 let directory = "";
 const runners: GuestRunner[] = [];

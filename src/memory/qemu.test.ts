@@ -194,7 +194,7 @@ test("a copy kept by scans equals the guest's memory, also as QEMU itself writes
   expect(full.subarray(from, from + 0x70000).equals(readFileSync(join(directory, "dump")))).toBe(true);
   await qmp.execute("cont");
   memory.close();
-}, 20_000);
+});
 
 test("packets of QEMU are held and released through its tap", async () => {
   shim.gate.setMode("held");

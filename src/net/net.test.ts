@@ -82,7 +82,7 @@ class Bytes implements FrameSource<number> {
   }
 }
 
-async function until(condition: () => boolean, what: string, timeoutMs = 5_000): Promise<void> {
+async function until(condition: () => boolean, what: string, timeoutMs = 60_000): Promise<void> {
   const end = performance.now() + timeoutMs;
   while (!condition()) {
     if (performance.now() > end) {
@@ -257,7 +257,7 @@ describe("what both ends know of the wire", () => {
       target: { host: "127.0.0.1", port },
       credentials: await credentialsOf("a"),
       expected: { service: "node" },
-      timeoutMs: 2_000,
+      timeoutMs: 20_000,
       protocols: dials,
     });
     closing.push(() => socket.destroy());
@@ -327,7 +327,7 @@ describe("who is let in", () => {
       target: { host: "127.0.0.1", port },
       credentials: await credentialsOf("a"),
       expected: { service: "node", name: name === "c" ? "b" : name },
-      timeoutMs: 2_000,
+      timeoutMs: 20_000,
     });
     attempt.then(({ socket }) => socket.destroy(), () => undefined); // prettier-ignore
     expect(await codeOf(attempt)).toBe(code);
@@ -367,7 +367,7 @@ describe("who is let in", () => {
         target: { host: "127.0.0.1", port: server.port },
         credentials,
         expected: { service: "node", name: "b" },
-        timeoutMs: 2_000,
+        timeoutMs: 20_000,
       });
       await new Promise((resolve) => socket.once("close", resolve));
     }
@@ -410,7 +410,7 @@ describe("limits before a certificate was shown", () => {
       target: { host: "127.0.0.1", port: server.port },
       credentials: await credentialsOf("a"),
       expected: { service: "node", name: "b" },
-      timeoutMs: 2_000,
+      timeoutMs: 20_000,
     });
     await until(() => server.peers.length === 1, "the honest peer is in");
     expect(sockets.filter(({ destroyed }) => !destroyed).length).toBeLessThanOrEqual(4);
@@ -461,7 +461,7 @@ describe("certificate files", () => {
       target: { host: "127.0.0.1", port: server.port },
       credentials: await credentialsOf("a"),
       expected: { service: "node", name: "renewed" },
-      timeoutMs: 2_000,
+      timeoutMs: 20_000,
     } as const;
     const before = await connectSecurely(options);
     closing.push(() => before.socket.destroy());

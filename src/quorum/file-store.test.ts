@@ -90,7 +90,7 @@ describe("a killed process", () => {
       await expectKept(directory, seen);
     }
     expect(seen.size).toBe(3);
-  }, 30_000);
+  });
 
   test("at random: the same", async () => {
     const directory = await newDirectory();
@@ -165,7 +165,7 @@ describe("a disk that loses power", () => {
       }
     }
     expect(survivors).toBeGreaterThan(1_000);
-  }, 30_000);
+  });
 
   test("the check can fail: a disk whose sync does nothing loses acknowledged changes", async () => {
     let losses = 0;

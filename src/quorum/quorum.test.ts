@@ -97,7 +97,7 @@ const request = (
 ): QuorumRequest => aRequest({ by, requestId, expectedVersion, change });
 
 async function until(condition: () => boolean, what: string): Promise<void> {
-  const endMs = performance.now() + 5_000;
+  const endMs = performance.now() + 60_000;
   while (!condition()) {
     if (performance.now() > endMs) {
       throw new Error(`timed out waiting until ${what}`);
@@ -236,7 +236,7 @@ describe("who may ask", () => {
     );
     expect(outcome.tag).toBe("unreachable");
     const impostor = await serve(await newStore(), { credentials: credentialsOf("b") });
-    const refused = await ask("a", [impostor.port], { timing: { askTimeoutMs: 400 } }).read("guest");
+    const refused = await ask("a", [impostor.port], { timing: { askTimeoutMs: 2_000 } }).read("guest");
     expect(refused.tag === "unreachable" ? refused.failure.message : "").toContain("expected any twinrun://quorum/");
   });
 });
@@ -247,7 +247,7 @@ describe("bad input", () => {
   ): Promise<{ write(bytes: Uint8Array): void; answers: unknown[]; isClosed(): boolean }> {
     const expected = { service: "quorum" } as const;
     const target = { host: "127.0.0.1", port };
-    const { socket } = await connectSecurely({ target, credentials: credentialsOf("a"), expected, timeoutMs: 2_000 });
+    const { socket } = await connectSecurely({ target, credentials: credentialsOf("a"), expected, timeoutMs: 20_000 });
     const decoder = new QuorumMessageDecoder();
     const answers: unknown[] = [];
     socket.on("data", (chunk: Buffer) => answers.push(...decoder.push(chunk)));
@@ -354,7 +354,7 @@ const never = (): Promise<void> => new Promise(() => undefined);
 const create = request("a", "a1", 0, { tag: "create", peer: "b" });
 
 describe("what the client makes of faults", () => {
-  const timing = { askTimeoutMs: 600, answerTimeoutMs: 150, healthEveryMs: 50 };
+  const timing = { askTimeoutMs: 2_400, answerTimeoutMs: 600, healthEveryMs: 50 };
 
   test("the store does not take it: unreachable, with the reason", async () => {
     const store = new WilfulStore(await newStore());

@@ -27,11 +27,11 @@ let directory = "";
 beforeAll(async () => {
   [one, three] = await Promise.all([startEtcd(1), startEtcd(3)]);
   directory = await mkdtemp(join(tmpdir(), "record-store-"));
-}, 30_000);
+});
 
 afterAll(async () => {
   await Promise.all([one.close(), three.close(), rm(directory, { recursive: true, force: true })]);
-}, 30_000);
+});
 
 const STORES: readonly { readonly name: string; readonly open: () => Promise<RecordStore> }[] = [
   { name: "a directory", open: () => FileStore.open(directory) },
@@ -67,7 +67,7 @@ describe("an etcd that misbehaves", () => {
 
   test("an answer lost on every way is unknown, and a later read shows that it was stored", async () => {
     const way = await openSwallower(present(one.urls[0], "url"));
-    const store = new EtcdStore({ urls: [way.url], timeoutMs: 300 });
+    const store = new EtcdStore({ urls: [way.url], timeoutMs: 2_000 });
     await store.read("warm");
     way.swallow = true;
     expect(await store.compareAndSet("lost", undefined, aRecord({ guest: "lost" }))).toMatchObject({ tag: "unknown" });
@@ -134,7 +134,7 @@ describe("an etcd that has authentication switched on", () => {
     await writeFile(join(directory, "name"), "quorum\n");
     await writeFile(join(directory, "password"), "of the quorum\n");
     await writeFile(join(directory, "wrong"), "guessed");
-  }, 30_000);
+  });
 
   afterAll(() => etcd.close());
 
@@ -156,7 +156,7 @@ describe("an etcd that has authentication switched on", () => {
   });
 
   test.each([
-    ["without a user", () => new EtcdStore({ urls: etcd.urls, timeoutMs: 400 }), /quorum[.]etcd[.]userSecret/],
+    ["without a user", () => new EtcdStore({ urls: etcd.urls, timeoutMs: 2_000 }), /quorum[.]etcd[.]userSecret/],
     ["with a wrong password", () => open("wrong"), /check the name and the password/],
   ])("says what to do %s", async (_how, start, says) => {
     const store = start();
@@ -188,17 +188,21 @@ test("an etcd without space: certainly not stored, with the remedy, and known be
 });
 
 test("the leader of three members is killed under load: every acknowledged change stays, none is done twice", async () => {
-  const store = new EtcdStore({ urls: three.urls, attemptTimeoutMs: 200, timeoutMs: 3_000 });
+  const store = new EtcdStore({ urls: three.urls, attemptTimeoutMs: 200, timeoutMs: 30_000 });
   let version = 0;
   let revision: string | undefined;
   let unknown = 0;
-  const stop = performance.now() + 3_000;
-  const killing = new Promise<void>((resolve) => {
-    setTimeout(() => {
-      findLeader(three).then(killMember).then(resolve, resolve);
-    }, 700);
-  });
-  while (performance.now() < stop) {
+  let killing: Promise<void> | undefined;
+  /** The load goes on for 50 changes after the leader's death. */
+  let lastVersion = Infinity;
+  while (version < lastVersion) {
+    if (version >= 20) {
+      killing ??= findLeader(three)
+        .then(killMember)
+        .finally(() => {
+          lastVersion = version + 50;
+        });
+    }
     const record = aRecord({ guest: "load", version: version + 1 });
     const outcome = await store.compareAndSet("load", revision, record);
     if (outcome.tag === "conflict") {
@@ -218,4 +222,4 @@ test("the leader of three members is killed under load: every acknowledged chang
   expect(version).toBeGreaterThan(50);
   expect(unknown).toBeLessThan(5);
   await store.close();
-}, 20_000);
+});

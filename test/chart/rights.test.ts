@@ -17,6 +17,7 @@ import { mergeJson, readObjects } from "../../src/lib/json-merge.ts";
 import { createAuthority, issueCertificate } from "../../src/net/pki.ts";
 import { buildReportedSide } from "../fixtures/guest-pair-rows.ts";
 import { buildReport } from "../fixtures/engine-report.ts";
+import { findFreePort, waitForListener } from "../fixtures/free-port.ts";
 import { viewShop } from "../fixtures/probed-shop.ts";
 import { buildGuestPair, buildProtectedVm, buildTemplate } from "../fixtures/resources.ts";
 import { type ApiAnswer, applyPatch } from "../lab/kubernetes/api-client.ts";
@@ -923,12 +924,15 @@ async function waitForPolicies(): Promise<void> {
       return ["--cert", files.certPath, "--key", files.keyPath, "--ca", files.caPath];
     };
     await createAuthority(directory);
-    const listen = ["--listen", "127.0.0.1:17999", "--store", `file:${join(directory, "store")}`];
+    const port = await findFreePort();
+    const address = `127.0.0.1:${port}`;
+    const listen = ["--listen", address, "--store", `file:${join(directory, "store")}`];
     const quorumArgs = ["src/main/quorum.ts", ...listen, ...(await tls({ service: "quorum", name: "q" }))];
     const service = spawn(process.execPath, quorumArgs, { cwd: root, stdio: "ignore" });
     try {
+      await waitForListener(port);
       const args = ["installation", "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath];
-      const asked = [...args, "--quorum", "127.0.0.1:17999", ...(await tls({ service: "operator", name: "twinrun" }))];
+      const asked = [...args, "--quorum", address, ...(await tls({ service: "operator", name: "twinrun" }))];
       const check = spawn(process.execPath, ["src/main/preflight.ts", ...asked, "--patience-ms=1000"], { cwd: root });
       let said = "";
       check.stdout.setEncoding("utf8").on("data", (part: string) => (said += part));
@@ -937,7 +941,7 @@ async function waitForPolicies(): Promise<void> {
       expect(said.trim().split("\n")).toEqual([
         expect.stringMatching(/^WRONG: Deployment twinrun-operator: 0 of 2 pods are ready/),
         expect.stringMatching(/^WRONG: DaemonSet twinrun-agent: 0 of 0 pods are ready/),
-        "good: quorum 127.0.0.1:17999 answers, and so does its store",
+        `good: quorum ${address} answers, and so does its store`,
       ]);
     } finally {
       service.kill("SIGKILL");

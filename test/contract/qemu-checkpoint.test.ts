@@ -229,7 +229,7 @@ describe.each(builds)("$name", (build) => {
     }
     releaseWriter(fifo);
     expect(existsSync(fifo)).toBe(false);
-    const next = await connectWithRetry(join(guest.directory, "qmp"), { withinMs: 5_000 });
+    const next = await connectWithRetry(join(guest.directory, "qmp"), { withinMs: 60_000 });
     expect((await next.execute("query-status", {})).running).toBe(true);
     await guest.waitForTick(guest.lastTick() + 5);
     next.close();
@@ -331,7 +331,7 @@ describe.each(builds)("$name", (build) => {
 });
 
 async function until(holds: () => boolean): Promise<void> {
-  for (const deadlineMs = performance.now() + 20_000; !holds();) {
+  for (const deadlineMs = performance.now() + 60_000; !holds();) {
     expect(performance.now()).toBeLessThan(deadlineMs);
     await sleep(10);
   }

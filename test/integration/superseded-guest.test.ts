@@ -9,7 +9,15 @@ import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import { countReplies, isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
+import {
+  countLastReplies,
+  countReplies,
+  isFlawless,
+  startWitnesses,
+  stopWitnesses,
+  sumVerdicts,
+  waitForReplies,
+} from "../lab/load.ts";
 import { pairHosts, placeGuest } from "../lab/placement.ts";
 
 const patienceMs = 300_000;
@@ -50,8 +58,7 @@ test(
             ),
           patienceMs / 4,
         );
-        await sleep(2_000); // Clients report their last replies late on a busy machine.
-        const before = countReplies(witnesses);
+        const before = await countLastReplies(witnesses);
         await sleep(2_500);
         expect(countReplies(witnesses)).toBe(before);
       };

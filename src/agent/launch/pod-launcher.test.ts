@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { until } from "../../../test/fixtures/agent-host.ts";
 import { buildAssignment } from "../../../test/fixtures/guest-assignment.ts";
 import { LauncherPod, type PodOptions, QEMU_USER } from "../../../test/fixtures/launcher-pod.ts";
@@ -12,8 +12,6 @@ import { type GuestShape } from "../../protocol/assignment.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type LaunchedGuest } from "./guest-launcher.ts";
 import { PodLauncher } from "./pod-launcher.ts";
-
-jest.setTimeout(60_000);
 
 const disks = [{ id: "root", device: "ua-root" }];
 /** Of this run alone: other tests look for their QEMUs in the same /proc. */

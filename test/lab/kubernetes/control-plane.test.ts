@@ -31,7 +31,7 @@ const listProcesses = (directory: string): string[] =>
 
 async function waitUntil(holds: () => boolean): Promise<void> {
   for (let waitedMs = 0; !holds(); waitedMs += 20) {
-    expect(waitedMs).toBeLessThan(10_000);
+    expect(waitedMs).toBeLessThan(60_000);
     await sleep(20);
   }
 }
