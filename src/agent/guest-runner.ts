@@ -451,6 +451,10 @@ export class GuestRunner {
     const { ownsGuests } = this.#options.launcher;
     const { outputMode, role } = this.#report ?? {};
     const isSeen = this.#supervision === "released" || outputMode === "open";
+    if (this.#supervision === "migrating") {
+      this.#supervision = "stopping";
+      await this.#migration.finish();
+    }
     await this.#stop({ timeoutMs, handOver: ownsGuests, mayStay: false });
     // If the guest comes back here later, this state would be out of date.
     removeStateFile(this.#endedPath);
@@ -473,6 +477,7 @@ export class GuestRunner {
 
   /** To be called every few seconds: an engine that hangs neither ends nor speaks. */
   checkEngine(): void {
+    this.#migration.check();
     if (this.#engine !== undefined && this.#engine.silentMs > ENGINE_SILENCE_MS_MAX) {
       this.#log.error({ silentMs: this.#engine.silentMs, pid: this.#engine.pid }, "the engine hangs; killing it");
       this.#engine.kill();

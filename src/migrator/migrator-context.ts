@@ -29,6 +29,7 @@ export type MigratorOptions = {
 export type MigrationNews = Omit<MigrationReport, "attempt" | "override">;
 
 const READ_AGAIN_MS = 250;
+const BEAT_MS = 1_000;
 const TEXT_MAX = 1_024;
 
 export class MigratorContext {
@@ -56,6 +57,7 @@ export class MigratorContext {
     const mark = readMigrationMark(config.runDirectory);
     this.found = mark?.order.attempt === config.order.attempt ? mark : undefined;
     this.#mark = this.found ?? { order: config.order, stage: "none", qemu: null };
+    setInterval(() => void options.tellAgent({ tag: "beat" }), BEAT_MS);
   }
 
   get stage(): MigrationMark["stage"] {

@@ -1,7 +1,7 @@
 /**
  * Sends a running guest to the target, up to the moment in which the target has all of it and the source's QEMU waits for the end.
  *
- *   disks    one mirror job for each, in the background, so that no write of the guest waits for the link
+ *   disks    one mirror job after the other, in the background, so that no write of the guest waits for the link
  *   memory   QEMU's own migration, which stops the guest and then waits (`pre-switchover`)
  *   switch   the mirrors complete, and the migration goes on with the rest of the memory and the state of the devices
  */
@@ -23,6 +23,7 @@ import { type LibvirtMonitor } from "../qemu/libvirt-monitor.ts";
 import { compareMachineFacts, listMachineFacts } from "../qemu/machine-comparison.ts";
 import { type MachineDisk, parseDisks } from "../qemu/machine.ts";
 import { type QmpEvent } from "../qemu/qmp-client.ts";
+import { QmpFailure } from "../qemu/qmp-failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { type ControlLink } from "./control-link.ts";
@@ -46,6 +47,17 @@ const LOOK_MS = 250;
 const NO_LIMIT = 2 ** 40;
 /** The guest stands still for at most this long, and four times its pause, until the target has it. */
 const SWITCH_SLACK_MS = 5_000;
+/** What even a slow volume takes in a millisecond of the pause. */
+const BACKLOG_BYTES_PER_MS = 32 * 1024;
+
+type CopiedDisk = MachineDisk & { readonly name: string };
+type Sample = CopySample & {
+  /** Whether all mirrors that were started have caught up once. */
+  readonly isReady: boolean;
+  /** Whether a mirror still zeroes its target, of which QEMU tells no progress. */
+  readonly isZeroing: boolean;
+  readonly backlogBytes: number;
+};
 
 export class OutgoingCopy {
   /** When QEMU stopped the guest, in ms of Unix time. */
@@ -61,9 +73,11 @@ export class OutgoingCopy {
   #link: ControlLink | undefined;
   #relay: MemoryRelay | undefined;
   #facts: readonly string[] = [];
-  #disks: readonly (MachineDisk & { readonly name: string })[] = [];
+  #disks: readonly CopiedDisk[] = [];
   #memoryBytes = 0;
   #track: CopyTrack | undefined;
+  #hasMigrated = false;
+  #pauseLimitMs = 0;
   #isSwitching = false;
   #stopSwitchTimer = (): void => undefined;
 
@@ -205,7 +219,7 @@ export class OutgoingCopy {
     const { device, status, error } = data;
     const mirror = typeof device === "string" ? this.#mirrors.get(device) : undefined;
     if (event === "STOP") {
-      this.stoppedAtMs = atMs;
+      this.#takeStop(atMs);
     } else if (event === "MIGRATION") {
       this.#takeMigrationStatus(status);
     } else if (mirror !== undefined && ["BLOCK_JOB_COMPLETED", "BLOCK_JOB_CANCELLED"].includes(event)) {
@@ -220,8 +234,21 @@ export class OutgoingCopy {
     }
   }
 
+  /** QEMU flushes the mirrors before it tells of the switch, so a target that hangs keeps the guest standing from here on. */
+  #takeStop(atMs: number): void {
+    const patienceMs = SWITCH_SLACK_MS + 4 * this.#options.context.config.order.maxPauseMs;
+    this.stoppedAtMs = atMs;
+    this.#stopSwitchTimer();
+    this.#stopSwitchTimer = startLateTimer(patienceMs, () => {
+      this.#fail("TargetLost", `the other node did not have the guest ${patienceMs} ms after it was stopped`);
+    });
+  }
+
   #takeMigrationStatus(status: unknown): void {
-    if (status === "pre-switchover") {
+    if (!this.#hasMigrated) {
+      // QEMU aborts if a migration ends while a mirror of ours still writes.
+      this.#fail("MigrationBlocked", "another migration of the guest has begun");
+    } else if (status === "pre-switchover") {
       this.#isSwitching = true;
       this.#stopped.resolve();
     } else if (status === "failed") {
@@ -231,39 +258,42 @@ export class OutgoingCopy {
     }
   }
 
+  /** The start of a mirror holds QEMU up until the others have no request under way, which is long while one zeroes its target. */
   async #copyDisks(): Promise<void> {
-    const { context, qemu, monitor } = this.#options;
-    const { bytesPerSecond = 0 } = context.config;
+    const { context } = this.#options;
+    await this.#assertMigratable();
     context.keepStage("disks");
-    for (const [index, disk] of this.#disks.entries()) {
-      const name = `${MIRROR_PREFIX}${index}`;
-      const socket = qemu.placeSocket(`disk-${index}.sock`);
-      const far = await this.#dialer.connect("disks");
-      await acceptOnce(socket.own, this.#over.signal, (near) => {
-        joinSockets(near, far);
-      });
-      const server = { type: "unix", path: socket.inQemu };
-      const options = { server, export: disk.name, discard: "unmap", "detect-zeroes": "unmap", "reconnect-delay": 0 };
-      await monitor.execute("blockdev-add", { driver: "nbd", "node-name": name, ...options });
-      this.#mirrors.set(name, Promise.withResolvers());
-      const speed = Math.ceil(bytesPerSecond / this.#disks.length);
-      await monitor.execute("blockdev-mirror", {
-        "job-id": name,
-        device: disk.node,
-        target: name,
-        sync: "full",
-        speed,
-      });
+    for (const disk of this.#disks.toSorted((one, other) => one.bytes - other.bytes)) {
+      await this.#startMirror(disk);
+      await context.passPoint("disks");
+      while (!(await this.#look("Disks"))) {
+        await this.#unlessOver(sleep(LOOK_MS));
+      }
     }
-    await context.passPoint("disks");
-    while (!(await this.#look("Disks"))) {
-      await this.#unlessOver(sleep(LOOK_MS));
-    }
+  }
+
+  #nameMirror(disk: CopiedDisk): string {
+    return `${MIRROR_PREFIX}${this.#disks.indexOf(disk)}`;
+  }
+
+  async #startMirror(disk: CopiedDisk): Promise<void> {
+    const { context, qemu, monitor } = this.#options;
+    const name = this.#nameMirror(disk);
+    const socket = qemu.placeSocket(`${name}.sock`);
+    const far = await this.#dialer.connect("disks");
+    await acceptOnce(socket.own, this.#over.signal, (near) => {
+      joinSockets(near, far);
+    });
+    const server = { type: "unix", path: socket.inQemu };
+    const options = { server, export: disk.name, discard: "unmap", "detect-zeroes": "unmap", "reconnect-delay": 0 };
+    await monitor.execute("blockdev-add", { driver: "nbd", "node-name": name, ...options });
+    this.#mirrors.set(name, Promise.withResolvers());
+    const speed = Math.ceil(context.config.bytesPerSecond ?? 0);
+    await monitor.execute("blockdev-mirror", { "job-id": name, device: disk.node, target: name, sync: "full", speed });
   }
 
   async #copyMemory(): Promise<void> {
     const { context, qemu, monitor } = this.#options;
-    const { bytesPerSecond = NO_LIMIT, order } = context.config;
     // QEMU refuses changes of the machine only while it migrates, so one may have come during the copy of the disks.
     await this.#assertMigratable();
     const change = compareMachineFacts(await listMachineFacts(monitor), this.#facts);
@@ -275,20 +305,37 @@ export class OutgoingCopy {
     await acceptOnce(socket.own, this.#over.signal, (near) => {
       this.#relay = new MemoryRelay(near, far);
     });
-    context.keepStage("memory");
     for (const device of this.#mirrors.keys()) {
       await monitor.execute("block-job-set-speed", { device, speed: 0 }); // What a mirror lacks in the end lengthens the pause.
     }
-    const capabilities = [...SWITCH_CAPABILITIES, "events"].map((capability) => ({ capability, state: true }));
-    await monitor.execute("migrate-set-capabilities", { capabilities });
-    const limits = { "downtime-limit": order.maxPauseMs, "max-bandwidth": Math.ceil(bytesPerSecond) };
-    await monitor.execute("migrate-set-parameters", limits);
     this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
     this.#over.signal.throwIfAborted();
+    context.keepStage("memory");
+    const capabilities = [...SWITCH_CAPABILITIES, "events"].map((capability) => ({ capability, state: true }));
+    await monitor.execute("migrate-set-capabilities", { capabilities }).catch((error: unknown) => {
+      if (error instanceof QmpFailure) {
+        context.keepStage("disks"); // Another migration has come first, and must not be cancelled as ours.
+      }
+      throw error;
+    });
+    await this.#limitPause((await this.#readSample("Disks")).backlogBytes);
+    this.#over.signal.throwIfAborted();
+    this.#hasMigrated = true;
     await monitor.execute("migrate", { uri: `unix:${socket.inQemu}` });
     await context.passPoint("memory");
     // A look that is under way when the guest stops must not delay the switch.
     await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory()]));
+  }
+
+  /** QEMU chooses the moment of the switch by memory alone. It gets next to no pause while the mirrors lack more than one carries. */
+  async #limitPause(backlogBytes: number): Promise<void> {
+    const { bytesPerSecond = NO_LIMIT, order } = this.#options.context.config;
+    const limitMs = backlogBytes > order.maxPauseMs * BACKLOG_BYTES_PER_MS ? 1 : order.maxPauseMs;
+    if (limitMs !== this.#pauseLimitMs && !this.#over.signal.aborted) {
+      this.#pauseLimitMs = limitMs;
+      const limits = { "downtime-limit": limitMs, "max-bandwidth": Math.ceil(bytesPerSecond) };
+      await this.#options.monitor.execute("migrate-set-parameters", limits);
+    }
   }
 
   async #followMemory(): Promise<void> {
@@ -300,7 +347,7 @@ export class OutgoingCopy {
 
   /** Reports the progress, and returns whether the mirrors have caught up. Throws if the copy cannot end. */
   async #look(phase: "Disks" | "Memory"): Promise<boolean> {
-    const { isReady, ...sample } = await this.#readSample(phase);
+    const { isReady, isZeroing, backlogBytes, ...sample } = await this.#readSample(phase);
     const { status } = await this.#options.monitor.execute("query-status", {});
     if (this.#isSwitching || status === "finish-migrate") {
       return isReady;
@@ -308,39 +355,44 @@ export class OutgoingCopy {
     if (status !== "running") {
       throw this.#giveUp("MigrationBlocked", `the guest has stopped running (${status})`);
     }
-    this.#track = trackCopy(this.#track, sample);
+    this.#track = trackCopy(isZeroing ? undefined : this.#track, sample);
     this.#options.onNews({ phase, message: undefined, ...tellProgress(this.#track) });
     const hopeless = judgeCopy(this.#track);
     if (hopeless !== undefined) {
       throw this.#giveUp(hopeless.reason, hopeless.message, hopeless);
     }
+    await (phase === "Memory" ? this.#limitPause(backlogBytes) : undefined);
     return isReady;
   }
 
-  async #readSample(phase: "Disks" | "Memory"): Promise<CopySample & { readonly isReady: boolean }> {
+  async #readSample(phase: "Disks" | "Memory"): Promise<Sample> {
     const { monitor } = this.#options;
     const jobs = (await monitor.execute("query-block-jobs", {})).filter(({ device }) => this.#mirrors.has(device));
     const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
     const { ram } = phase === "Memory" ? await monitor.execute("query-migrate", {}) : { ram: undefined };
     const unsent = { remaining: this.#memoryBytes, transferred: 0, "dirty-sync-count": 0 };
     const { remaining, transferred, "dirty-sync-count": pass } = ram ?? unsent;
+    const counted = jobs.filter(({ len, ready }) => ready || len > 0);
+    const uncounted = this.#disks.filter((disk) => !counted.some(({ device }) => device === this.#nameMirror(disk)));
+    const backlogBytes = sum([
+      ...counted.map(({ len, offset }) => len - offset),
+      ...uncounted.map(({ bytes }) => bytes),
+    ]);
     return {
       atMs: monotonicMs(),
       totalBytes: this.#memoryBytes + sum(this.#disks.map(({ bytes }) => bytes)),
-      leftBytes: remaining + sum(jobs.map(({ len, offset }) => len - offset)),
+      leftBytes: remaining + backlogBytes,
       sentBytes: phase === "Disks" ? sum(jobs.map(({ offset }) => offset)) : transferred,
       pass: phase === "Disks" ? 0 : Math.max(1, pass),
       isReady: jobs.length === this.#mirrors.size && jobs.every(({ ready }) => ready),
+      isZeroing: counted.length < jobs.length,
+      backlogBytes,
     };
   }
 
   async #switch(): Promise<void> {
     const { context, monitor, onNews } = this.#options;
-    const patienceMs = SWITCH_SLACK_MS + 4 * context.config.order.maxPauseMs;
     await context.passPoint("preSwitchover");
-    this.#stopSwitchTimer = startLateTimer(patienceMs, () => {
-      this.#fail("TargetLost", `the other node did not have the guest ${patienceMs} ms after it was stopped`);
-    });
     // Cancelling a mirror that is ready completes it, and leaves the guest on its own disk.
     const cancels = [...this.#mirrors.keys()].map((device) => monitor.execute("block-job-cancel", { device }));
     await this.#unlessOver(Promise.all([...cancels, ...[...this.#mirrors.values()].map(({ promise }) => promise)]));

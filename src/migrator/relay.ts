@@ -39,6 +39,9 @@ export async function acceptOnce(name: string, signal: AbortSignal, onSocket: (n
   }
 }
 
+/** A real return path carries a few dozen bytes; what a pod sends beyond this would pile up in the migrator. */
+const RETURN_PATH_BYTES_MAX = 64 * 1024;
+
 /** The source's end of the memory's connection; protocol/migration/qemu-stream.ts says what is changed on the way. */
 export class MemoryRelay {
   readonly #near: Socket;
@@ -75,7 +78,10 @@ export class MemoryRelay {
     const near = this.#near;
     let rest = Buffer.alloc(0);
     far.on("data", (chunk: Buffer) => {
-      if (this.#isShut) {
+      if (far.bytesRead > RETURN_PATH_BYTES_MAX) {
+        far.destroy();
+      }
+      if (this.#isShut || far.destroyed) {
         return;
       }
       rest = Buffer.concat([rest, chunk]);

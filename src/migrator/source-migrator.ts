@@ -25,7 +25,6 @@ import { SourceQemu } from "./source-qemu.ts";
 const CALLED_OFF: Stay = { reason: "CalledOff", message: "the migration was called off" };
 const AGENT_STOPS: Stay = { reason: "Interrupted", message: "the agent of the guest's node was stopped" };
 const TELL_MS = 1_000;
-const RESTORE_TRIES = 3;
 
 export class SourceMigrator {
   readonly #context: MigratorContext;
@@ -36,8 +35,6 @@ export class SourceMigrator {
   /** Resolves when neither the copy nor the freezing does anything to QEMU any more. */
   #settled: Promise<void> = Promise.resolve();
   #pauseMs: number | undefined;
-  /** What could not be taken out of QEMU. */
-  #leftover = "";
 
   constructor(context: MigratorContext) {
     this.#context = context;
@@ -175,33 +172,35 @@ export class SourceMigrator {
     }
   }
 
+  /** A QEMU that waits for the switch goes on only by a command, so this is tried for as long as QEMU lives. */
   async #restore(): Promise<void> {
     const [context, qemu] = [this.#context, this.#qemu];
     qemu?.process.sendSignal("SIGCONT");
     await this.#settled;
-    for (let tries = 1; qemu?.process.dead === false && tries <= RESTORE_TRIES; tries += 1) {
+    while (qemu?.process.dead === false && context.stage !== "none") {
       try {
         if (context.stage === "frozen") {
           context.keepStage("memory");
         }
-        await (context.stage === "none" ? undefined : qemu.restore(context.stage === "memory"));
-        this.#copy?.dismissGuard();
-        this.#leftover = "";
+        await qemu.restore(context.stage === "memory");
         break;
       } catch (error) {
         context.log.error({ error }, "cannot take the migration out of the guest's QEMU");
-        this.#leftover = `; its QEMU keeps parts of the migration (${messageOf(error)})`;
+        this.#news = {
+          ...this.#news,
+          message: `the migration cannot be taken out of the guest's QEMU: ${messageOf(error)}`,
+        };
         await sleep(TELL_MS);
       }
     }
+    this.#copy?.dismissGuard();
     this.#post({ tag: "restored" });
   }
 
   async #end(effect: Extract<SourceEffect, { readonly tag: "endStayed" | "endMoved" }>): Promise<void> {
     const { machine } = this.#news;
     if (effect.tag === "endStayed") {
-      const { stay } = effect;
-      await this.#context.end({ ...stay, phase: "Stayed", message: stay.message + this.#leftover, machine });
+      await this.#context.end({ ...effect.stay, phase: "Stayed", machine });
       return;
     }
     this.#copy?.dismissGuard();

@@ -15,6 +15,7 @@ const PROCEDURES = {
   open: { name: "the connection", program: REMOTE, number: 1 },
   describe: { name: "the description of the domain", program: REMOTE, number: 14 },
   lookUp: { name: "the search for the domain", program: REMOTE, number: 23 },
+  authenticate: { name: "the ways to authenticate", program: REMOTE, number: 66 },
   command: { name: "a command to QEMU", program: QEMU, number: 1 },
   watch: { name: "the events of QEMU", program: QEMU, number: 4 },
   event: { name: "an event", program: QEMU, number: 6 },
@@ -44,6 +45,8 @@ export class LibvirtMonitor {
   static async open({ socketPath, isSystem, domain }: LibvirtPlace): Promise<LibvirtMonitor> {
     const connection = new LibvirtConnection(socketPath);
     try {
+      // A daemon that runs as root lets root in without polkit, but only after this question.
+      await connection.call(PROCEDURES.authenticate, encodeXdr());
       await connection.call(PROCEDURES.open, encodeXdr(1, isSystem ? "qemu:///system" : "qemu:///session", 0));
       const found = await connection.call(PROCEDURES.lookUp, encodeXdr(domain));
       return new LibvirtMonitor(connection, found.bytes);

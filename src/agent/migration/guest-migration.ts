@@ -54,6 +54,8 @@ type Migrator = {
 
 const MARKER = "TWINRUN_MIGRATOR";
 const RESTART_MS = 1_000;
+/** A migrator that hangs may keep its guest standing, and only its death calls the guard. */
+const SILENCE_MS_MAX = 20_000;
 const MIB = 2 ** 20;
 
 export class GuestMigration {
@@ -85,7 +87,7 @@ export class GuestMigration {
   follow(order: MigrationOrder | undefined): boolean {
     if (this.#migrator === undefined && this.#resting === undefined) {
       const next = this.#findOpen(order);
-      this.#migrator = next && this.#start(next);
+      this.#migrator = next && this.#tryToStart(next);
     }
     const migrator = this.#migrator;
     if (migrator?.isCalledOff === false && isToCallOff(migrator.order, order)) {
@@ -99,6 +101,26 @@ export class GuestMigration {
     this.#migrator?.process.send({ tag: "force", override });
   }
 
+  /** To be called every few seconds. */
+  check(): void {
+    const { process } = this.#migrator ?? {};
+    if (process !== undefined && process.silentMs > SILENCE_MS_MAX) {
+      this.#options.log.error({ pid: process.pid }, "the migrator hangs; killing it");
+      process.kill();
+    }
+  }
+
+  /**
+   * Calls an open attempt off, and resolves with its outcome, however long that takes: nobody else would let a frozen
+   * guest go on.
+   */
+  async finish(): Promise<void> {
+    while (this.follow(undefined)) {
+      this.check();
+      await sleep(RESTART_MS / 4);
+    }
+  }
+
   /** The source gets `timeoutMs` to let its guest go on. The target keeps what it has for the next agent. */
   async stop(timeoutMs: number): Promise<void> {
     const migrator = this.#migrator;
@@ -109,6 +131,7 @@ export class GuestMigration {
     migrator?.process.kill();
     await migrator?.ended.promise;
     clearTimeout(this.#resting);
+    this.#resting = undefined;
   }
 
   /** The attempt that has no outcome yet, if any. */
@@ -120,6 +143,23 @@ export class GuestMigration {
     this.#report = mark?.outcome ?? this.#report;
     const report = this.readReport(order);
     return report === undefined || hasOutcome(report) ? undefined : order;
+  }
+
+  #tryToStart(order: MigrationOrder): Migrator | undefined {
+    try {
+      return this.#start(order);
+    } catch (error) {
+      this.#options.log.error({ error }, "cannot start a migrator");
+      this.#rest(RESTART_MS);
+      return undefined;
+    }
+  }
+
+  #rest(forMs: number): void {
+    this.#resting = setTimeout(() => {
+      this.#resting = undefined;
+      this.#options.onChanged();
+    }, forMs);
   }
 
   #start(order: MigrationOrder): Migrator {
@@ -172,8 +212,12 @@ export class GuestMigration {
     if (message.tag === "report") {
       this.#report = message.report;
       this.#options.onChanged();
-      return;
+    } else if (message.tag === "targetWanted") {
+      this.#provideTarget(migrator);
     }
+  }
+
+  #provideTarget(migrator: Migrator): void {
     this.#options.supply.provide({
       as: "standby",
       fresh: true,
@@ -196,11 +240,7 @@ export class GuestMigration {
     if (mark?.order.attempt !== migrator.order.attempt || mark.outcome === undefined) {
       log.warn({ says }, "the migrator has ended without an outcome");
       // A guest that is frozen waits for the next migrator.
-      const afterMs = mark?.stage === "frozen" && says.startsWith("SIG") ? 0 : RESTART_MS;
-      this.#resting = setTimeout(() => {
-        this.#resting = undefined;
-        onChanged();
-      }, afterMs);
+      this.#rest(mark?.stage === "frozen" && says.startsWith("SIG") ? 0 : RESTART_MS);
     }
     migrator.ended.resolve();
     onChanged();

@@ -8,6 +8,7 @@
  *   agent    -> callOff        the guest is to stay where it is, unless the quorum has given it to the target already
  *   agent    -> force          a person makes this side the owner
  *   migrator -> report         whenever there is news; a report with an outcome is the last message
+ *   migrator -> beat           every second: one that is silent for long hangs, and is killed
  *
  * A migrator ends with its channel. The next one finds what it left, and never goes on with a copy.
  */
@@ -112,4 +113,6 @@ export type ToMigrator =
   | { readonly tag: "force"; readonly override: Override };
 
 export type FromMigrator =
-  { readonly tag: "targetWanted" } | { readonly tag: "report"; readonly report: MigrationReport };
+  | { readonly tag: "targetWanted" }
+  | { readonly tag: "beat" }
+  | { readonly tag: "report"; readonly report: MigrationReport };
