@@ -11,8 +11,8 @@ import { placeGuest, type GuestRequest, type PairHost, type PlacedGuest } from "
 
 const patienceMs = 300_000;
 /**
- * Only the kill may move the guest: after a takeover while the firmware runs, A's variables stay half written. A full comparison keeps
- * an engine from its heartbeats, too. A QEMU that dies is noticed at once, whatever this timeout is.
+ * Only the kill may move the guest: after a takeover while the firmware runs, A's variables stay half written. A full comparison
+ * keeps an engine from its heartbeats, too. A QEMU that dies is noticed at once, whatever this timeout is.
  */
 const failover = { detectionTimeoutMs: 10_000 };
 
