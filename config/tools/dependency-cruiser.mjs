@@ -87,6 +87,7 @@ const roomsMayUse = {
     probing: ["monitoring", "guest", "cluster", "faults"],
     watchdog: ["cluster", "faults"],
     sides: ["pair", "guest", "cluster", "faults"],
+    live: ["sides", "pair", "guest", "cluster", "faults"],
     recovery: ["pair", "guest", "cluster", "faults"],
     // What people are shown and can ask for: the command line and the web console say the same.
     operations: ["cluster", "faults", "guest", "monitoring", "objective-record.ts"],

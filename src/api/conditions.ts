@@ -91,7 +91,7 @@ export const PROTECTED_VM_REASONS = {
   Ready: [
     /** The guest runs and its standby is in sync. */
     "Protected",
-    /** Volumes, guests and the pair are being made; nothing runs yet. */
+    /** Volumes, guests and the pair are being made; nothing runs yet, or only the ordinary instance that the guest migrates from. */
     "Creating",
     /** The guest runs and its standby receives the first or a new whole copy. */
     "Synchronising",
@@ -141,7 +141,7 @@ export const PROTECTED_VM_REASONS = {
     "VirtualMachineReplaced",
     /** Somebody deleted the GuestPair of a guest that has run. */
     "PairLost",
-    /** The VirtualMachine runs without Twinrun's hook and has to be restarted once, which its owner has to allow. */
+    /** The VirtualMachine cannot be protected while it runs; its owner has to allow one restart, or do what the message says. */
     "RestartNeeded",
     /** The guest has something that cannot be copied, such as a passed-through device; the message names it. */
     "NotProtectable",

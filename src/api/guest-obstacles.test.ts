@@ -186,12 +186,14 @@ describe("a guest that cannot, or less well", () => {
       spec: withDisk(asDisk, { persistentVolumeClaim: { claimName: "system", hotpluggable: true } }),
       field: `${devices}.disks[0]`,
       code: "DiskIsPluggedIn",
+      severity: "limited",
     },
     {
       when: "a disk that is plugged in, by CDI",
       spec: withDisk(asDisk, { dataVolume: { name: "system", hotpluggable: true } }),
       field: `${devices}.disks[0]`,
       code: "DiskIsPluggedIn",
+      severity: "limited",
     },
     {
       when: "an ephemeral disk",

@@ -30,6 +30,7 @@ export type GuestObstacle = {
     | "DiskLivesInPod"
     /** The guest can be protected, but this disk is empty on its second side. */
     | "DiskIsNotCopied"
+    /** The guest can be protected, but this disk cannot be unplugged meanwhile. */
     | "DiskIsPluggedIn"
     /** The guest can be protected, but a reboot does not end its instance. */
     | "RebootStaysInPlace"
@@ -298,12 +299,13 @@ function findVolumeObstacle(volume: Json, isWritten: boolean): Omit<GuestObstacl
     };
   }
   const claim = { ...objectAt(volume, "persistentVolumeClaim"), ...objectAt(volume, "dataVolume") };
-  if (claim["hotpluggable"] === true) {
+  if (claim["hotpluggable"] === true && isWritten) {
     return {
       code: "DiskIsPluggedIn",
-      severity: "refused",
-      message: "is plugged into the guest while it runs (hotpluggable), and the other side's QEMU would not have it",
-      remedy: "leave out hotpluggable, so that the guest starts with it",
+      severity: "limited",
+      message:
+        "is hotpluggable; while the guest is protected both sides have it as an ordinary disk, which cannot be unplugged",
+      remedy: "leave out hotpluggable, or unplug it before the guest is protected",
     };
   }
   if (!isWritten) {

@@ -5,8 +5,9 @@ import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
 /** QEMU's own default for the pause of a live migration. */
 export const MAX_PAUSE_MS_DEFAULT = 300;
+export const MAX_PAUSE_MS_MAX = 60_000;
 
-const maxPauseMs = wholeNumber(10, 60_000)
+const maxPauseMs = wholeNumber(10, MAX_PAUSE_MS_MAX)
   .default(MAX_PAUSE_MS_DEFAULT)
   .describe(
     "The guest is stopped for the switch once the rest of its memory can be sent in this many milliseconds. A guest " +
@@ -80,7 +81,17 @@ const REFUSAL_REASONS = [
   "LauncherOlder",
   /** The instance on the second node does not start. */
   "TargetNotStarted",
+  /** The node that runs the guest cannot have a side of it. */
+  "SourceNodeUnfit",
+  /** The second node would have an empty disk in place of a read-only one. */
+  "DiskNotCopied",
+  /** An agent is of a release that cannot migrate guests. */
+  "AgentOutdated",
 ] as const;
+
+/** docs/troubleshooting.md says what to do about each; a test compares them. */
+export const LIVE_PROTECTION_REASONS = [...STAY_REASONS, ...REFUSAL_REASONS] as const;
+export type LiveProtectionReason = (typeof LIVE_PROTECTION_REASONS)[number];
 
 export const liveProtectionStatus = struct({
   phase: oneOf(["Preparing", "Disks", "Memory", "Switch", "Moved", "Refused"]).describe(
@@ -99,7 +110,7 @@ export const liveProtectionStatus = struct({
   neededPauseMs: counter()
     .optional()
     .describe("With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the guest could have moved."),
-  reason: oneOf([...STAY_REASONS, ...REFUSAL_REASONS])
+  reason: oneOf(LIVE_PROTECTION_REASONS)
     .optional()
     .describe("With Refused: why the guest cannot be protected without a restart."),
   message: text(2_048).optional().describe("What is waited for, or why the guest stayed."),

@@ -3,19 +3,12 @@
  * can still change is where the volumes of an adopted VirtualMachine are: KubeVirt may be starting it in the same moment, on a
  * node of its own choice. So it is reserved first, and only then placed.
  */
-import {
-  findStranger,
-  isReserved,
-  mayHaveGuest,
-  mayRestart,
-  planReservation,
-  planReturn,
-  sayRestart,
-} from "./sides/adoption.ts";
+import { findStranger, isReserved, mayHaveGuest, mayRestart, planReservation, planReturn } from "./sides/adoption.ts";
 import { type Vmi } from "./cluster/cluster-objects.ts";
+import { decideLiveBeginning } from "./live/live-beginning.ts";
 import { viewGroup } from "./pair/guest-group.ts";
 import { listFullLinks } from "./cluster/link-room.ts";
-import { encodeNewPair, type Placed, type Subject } from "./pair/pair-spec.ts";
+import { encodeNewPair, type Placed, sayNoPort, type Subject } from "./pair/pair-spec.ts";
 import { listOwnQuorums } from "./pair/pair-quorum.ts";
 import { ORIGINAL_ANNOTATION } from "./guest/original-spec.ts";
 import { listFaults } from "./guest/pair-view.ts";
@@ -36,8 +29,28 @@ export function planCreation(subject: Subject): PartialPlan {
   const { observed, source, identity } = subject;
   const stranger = findStranger(observed, source, identity.guest);
   if (stranger !== undefined && mayHaveGuest(stranger) && !mayRestart(observed)) {
-    return stall(sayRestart(stranger), planRelinquish(subject));
+    return planLive(subject, stranger);
   }
+  const plan = planStart(subject, stranger);
+  return { ...plan, findings: { ...plan.findings, liveProtection: undefined } };
+}
+
+function planLive(subject: Subject, stranger: Vmi): PartialPlan {
+  const beginning = decideLiveBeginning(subject, stranger, encodeFirstPlacement(subject, stranger));
+  if (beginning.tag === "waiting") {
+    return beginning.plan;
+  }
+  const { findings } = beginning;
+  if (beginning.tag === "refused") {
+    return { actions: planRelinquish(subject), findings, events: [] };
+  }
+  // A record that an earlier pair has left may name the target as the owner, which would then boot its empty disks.
+  return { actions: [forgetRecord(subject), { tag: "applyPair", pair: beginning.pair }], findings, events: [] };
+}
+
+/** The guest is started under protection, after a restart if it runs. */
+function planStart(subject: Subject, stranger: Vmi | undefined): PartialPlan {
+  const { observed, source } = subject;
   const placement = decidePlacement(encodeFirstPlacement(subject, stranger));
   if (placement.tag === "stalled") {
     return stall(placement, planRelinquish(subject));
@@ -86,19 +99,20 @@ function planPair(subject: Subject, placement: Placed): PartialPlan {
   const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
   const pair = encodeNewPair(subject, placement);
   if (pair === undefined) {
-    const { low, high } = subject.observed.settings.ports;
-    const message =
-      `${first} and ${second} have no port from ${low} to ${high} that is free on both: install Twinrun with a larger ` +
-      "range (agent.enginePorts), or place the guest on other nodes";
-    return stall({ reason: "PortsMissing", message });
+    return stall(sayNoPort(subject, placement));
   }
-  const { observed, source, identity } = subject;
   // If an earlier pair was given up, the quorum may still have its record, which names another node as the owner.
-  const quorums = listOwnQuorums(observed);
-  const forgets = isReserved(source) ? [{ tag: "deleteRecord", guest: identity.guest, quorums } as const] : [];
+  const hadPair = isReserved(subject.source) || subject.observed.previous?.liveProtection?.attempt !== undefined;
+  const forgets = hadPair ? [forgetRecord(subject)] : [];
   return {
     actions: [...forgets, { tag: "applyPair", pair }],
     findings: { waitsFor: "the GuestPair" },
     events: [{ type: "Normal", reason: "Placed", message: `the guest starts on ${first}, its standby on ${second}` }],
   };
 }
+
+const forgetRecord = ({ observed, identity }: Subject): Action => ({
+  tag: "deleteRecord",
+  guest: identity.guest,
+  quorums: listOwnQuorums(observed),
+});

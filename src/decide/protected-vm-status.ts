@@ -15,6 +15,8 @@ import { isSameJson, readText } from "../lib/json-merge.ts";
 import { type PairReport } from "./cluster/cluster-objects.ts";
 import { judgeComponents, listFaultEvents } from "./fault-report.ts";
 import { addHardwareVerdict, listHardwareEvents } from "./hardware-report.ts";
+import { listLiveEvents, reportMoved } from "./live/live-status.ts";
+import { viewMigration } from "./live/migration-view.ts";
 import { reportMonitoring } from "./monitoring-report.ts";
 import { encodeGroup, viewGroup } from "./pair/guest-group.ts";
 import { judgePlacement } from "./pair/misplacement.ts";
@@ -45,6 +47,8 @@ export type Findings = {
   readonly deleting?: string | undefined;
   /** Left out where nothing is being recovered. */
   readonly recovery?: RecoveryStatus | undefined;
+  /** Left out where nothing new is known of a migration. */
+  readonly liveProtection?: ProtectedVmStatus["liveProtection"];
   /** The condition Ready of a guest that is not meant to be protected. */
   readonly ready?: Verdict<ReadyReason> | undefined;
 };
@@ -74,7 +78,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const { generation } = observed.protectedVm.metadata;
   const { previous, nowMs } = observed;
   // Remembered when the pair is gone, until the record is, too.
-  const quorum = view === undefined ? previous?.quorum : view.pair.spec.quorum;
+  const quorum = observed.pair === undefined ? previous?.quorum : observed.pair.spec.quorum;
   const monitoring = reportMonitoring(observed);
   const status: ProtectedVmStatus = {
     ...(generation === undefined ? {} : { observedGeneration: generation }),
@@ -86,6 +90,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...(quorum === undefined ? {} : { quorum }),
     ...(view === undefined ? {} : encodePairStatus(view, previous)),
     ...(groupStatus === undefined ? {} : { group: groupStatus }),
+    ...encodeLiveProtection(observed, findings),
     ...encodeRecovery(observed, findings),
     ...encodeFaultLists(faults, hardwareFaults),
     ...encodeRecoveryStatus(recovery),
@@ -109,6 +114,14 @@ function encodeHistory(
   const [news] = listSideEvents(previous, status, protectedVm.spec.mode);
   const history = recordTurn(previous?.history, status, { view, nodes, news: news?.message, nowMs });
   return history.length === 0 ? {} : { history };
+}
+
+/** How a migration has ended stays in the status. The pair tells of it for the last time when its guest has arrived. */
+function encodeLiveProtection(observed: Observed, findings: Findings): Pick<ProtectedVmStatus, "liveProtection"> {
+  const arrived = findings.view && viewMigration(findings.view);
+  const known = arrived === undefined ? observed.previous?.liveProtection : reportMoved(observed, arrived);
+  const liveProtection = "liveProtection" in findings ? findings.liveProtection : known;
+  return liveProtection === undefined ? {} : { liveProtection };
 }
 
 function encodeRecovery(observed: Observed, findings: Findings): Pick<ProtectedVmStatus, "recovery"> {
@@ -470,6 +483,7 @@ export function planStatusEvents(
   return [
     ...listFaultEvents(previous?.faults ?? [], status.faults ?? []),
     ...listHardwareEvents(previous?.hardwareFaults, status.hardwareFaults),
+    ...listLiveEvents(previous?.liveProtection, status.liveProtection),
     ...listSideEvents(previous, status, protectedVm.spec.mode),
     ...listReadyEvents(findIn(previous, "Ready"), findIn(status, "Ready")),
     ...listStalledEvents(findIn(previous, "Stalled"), findIn(status, "Stalled")),

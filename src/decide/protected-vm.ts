@@ -7,6 +7,8 @@
  *                             |                                                 +------+ a side is lost, or moves
  *                             +--deletion--> (handed back, released) --> nothing left
  *
+ * A VirtualMachine that runs migrates into its pair first; see live/migration-plan.ts.
+ *
  * A failover needs none of this: agents and quorum see to it, and here it is only reported. What the operator does is give
  * them the places to work in: two nodes, two sets of volumes, two instances, and new ones when they are gone.
  */
@@ -20,6 +22,9 @@ import { findAnySource, findSource, type GuestSource, type SourceChoice } from "
 import { hasJustLostPair, isPairLost, sayPairLost } from "./guest/lost-pair.ts";
 import { isAilingSide, isStandbyShunned, listAilingNodes } from "./pair/ailing-nodes.ts";
 import { findWhyToFollow, type Group, listNodesBeside, viewGroup } from "./pair/guest-group.ts";
+import { pinRunningMachine } from "./guest/running-twin.ts";
+import { planMigration } from "./live/migration-plan.ts";
+import { hasArrived, type Migration, viewMigration } from "./live/migration-view.ts";
 import { planDrainCancelled } from "./sides/cancelled-drain.ts";
 import { planMarks } from "./sides/marks.ts";
 import { findMisplacement, type Misplacement } from "./pair/misplacement.ts";
@@ -73,9 +78,34 @@ const TURN_RECHECK_MS = 1_000;
 const STALLED_RECHECK_MS = 30_000;
 
 export function planProtectedVm(observed: Observed): Plan {
+  const view = observed.pair === undefined ? undefined : viewPair(observed, observed.pair);
+  const migration = view && viewMigration(view);
+  return migration === undefined || hasArrived(migration)
+    ? planGuest(observed, view)
+    : planMigrating(observed, migration);
+}
+
+/** Until its guest has arrived the pair says nothing of roles, terms and faults: the status is that of a guest that is being made. */
+function planMigrating(observed: Observed, migration: Migration): Plan {
+  const identity = identify(observed);
+  const choice = findSource(observed);
+  const source = choice.tag === "found" ? pinRunningMachine(choice.source, migration.view.notes.running) : undefined;
+  const { actions, findings, events } = planMigration({ observed, identity, migration }, source);
+  const says = `waiting for ${findings.waitsFor ?? "the end of the migration"}`;
+  const deleting = isGoing(observed.protectedVm) ? says : undefined;
+  const all = { guest: identity.guest, view: undefined, faults: listFaults(observed, []), deleting, ...findings };
+  const plan = conclude(observed, [...planFinalizer(observed.protectedVm.metadata), ...actions], all, events);
+  return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, RECHECK_MS) };
+}
+
+function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const { metadata } = observed.protectedVm;
   const identity = identify(observed);
-  const view = observed.pair === undefined ? undefined : viewPair(observed, observed.pair);
+  const subjectOf = (source: GuestSource): Subject => ({
+    observed,
+    source: pinRunningMachine(source, view?.notes.running),
+    identity,
+  });
   const faults = view?.faults ?? listFaults(observed, []);
   const finalizer = planFinalizer(metadata);
   const recovery = planRecovery(observed, identity);
@@ -86,7 +116,7 @@ export function planProtectedVm(observed: Observed): Plan {
   const back = planReturnHome(observed, view);
   if (isToEnd(observed, back)) {
     const known = findAnySource(observed);
-    return planEnd(observed, view, known.tag === "found" ? { observed, source: known.source, identity } : undefined);
+    return planEnd(observed, view, known.tag === "found" ? subjectOf(known.source) : undefined);
   }
   const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
@@ -94,7 +124,7 @@ export function planProtectedVm(observed: Observed): Plan {
     const stalled = { reason: choice.reason, message: choice.message };
     return concludeWithReturn(observed, { actions: [], findings: { ...base, stalled }, events: [] }, back);
   }
-  const subject = { observed, source: choice.source, identity };
+  const subject = subjectOf(choice.source);
   const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
   const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings }];
   return concludeWithReturn(observed, { actions, findings, events: plan.events }, back);
@@ -240,9 +270,17 @@ function planSide(subject: Subject, view: PairView, side: PairSide): SidePlan {
 /**
  * A VirtualMachine that still runs as it did before it was adopted is prepared, then ended; KubeVirt starts it again for us. It may
  * also have been started since, by what KubeVirt had read of it before: nobody has been asked about that one's end yet.
+ * After a migration nobody is asked: such an instance is the dead source, or a second guest on old disks.
  */
 function planRestart(subject: Subject, view: PairView, stranger: Vmi): SidePlan {
   const preparation = planAdoption(subject, view);
+  if (view.notes.running !== undefined) {
+    const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, "the guest has migrated to its other side")];
+    return {
+      actions: [...preparation, ...ends],
+      waitsFor: `the end of ${stranger.metadata.name}, which the guest has left`,
+    };
+  }
   const waitsFor = `the end of ${stranger.metadata.name}, which is restarted once`;
   if (preparation.length > 0 || isGoing(stranger)) {
     return { actions: preparation, waitsFor };

@@ -21,11 +21,12 @@ import {
   VMI_CONDITION_TYPES,
   type Volume,
 } from "../decide/cluster/cluster-objects.ts";
+import { outlineInstance } from "../decide/cluster/instance-outline.ts";
 import { isNodeProblem } from "../decide/cluster/node-problems.ts";
 import { claimNameOf } from "../decide/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../decide/pair/volume-places.ts";
 import { type KubeObject } from "../kube/kube-object.ts";
-import { type Json, readObjects, readText } from "../lib/json-merge.ts";
+import { type Json, readObject, readObjects, readText } from "../lib/json-merge.ts";
 
 /** An object as the API server gives it. */
 export type Given = KubeObject & ClusterObject;
@@ -47,10 +48,15 @@ export function keepWhole<T extends KubeObject>(object: T): T {
   };
 }
 
-/** The status of a VirtualMachine is not kept: nothing reads it, and KubeVirt writes it often. */
+/** Little of the status of a VirtualMachine is kept, because KubeVirt writes it often. */
 export function keepMachine(object: Given): VirtualMachine {
   const { apiVersion, kind, metadata, spec } = keepWhole(object);
-  return { apiVersion, kind, metadata, spec };
+  const { desiredGeneration, runStrategy, conditions = [] } = (object as VirtualMachine).status ?? {};
+  const kept = conditions
+    .filter(({ type }) => type === "RestartRequired")
+    .map(({ type, status }) => ({ type, status }));
+  const status: Kept<VirtualMachine>["status"] = { desiredGeneration, runStrategy, conditions: kept };
+  return { apiVersion, kind, metadata, spec, status };
 }
 
 const keepMetadata = ({ metadata }: KubeObject): KubeObject["metadata"] => {
@@ -78,7 +84,8 @@ const pick = (texts: Texts | undefined, isKept: (name: string) => boolean): Text
   Object.fromEntries(Object.entries(texts ?? {}).filter(([name]) => isKept(name)));
 
 export function keepVmi(object: Given): Kept<Vmi> {
-  const { phase, nodeName, evacuationNodeName, fsFreezeStatus, conditions } = (object as Vmi).status ?? {};
+  const { phase, nodeName, evacuationNodeName, fsFreezeStatus, launcherContainerImageVersion, conditions } =
+    (object as Vmi).status ?? {};
   const told = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
   const kept = told.map(({ type, status, message }): Every<VmiCondition> => ({ type, status, message }));
   const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
@@ -87,8 +94,17 @@ export function keepVmi(object: Given): Kept<Vmi> {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: keepMarks(object, { labels: [OUTDATED_LABEL] }),
+    outline: isProtected ? undefined : outlineInstance(object.spec ?? {}, readObject(object, "status")),
     spec: isProtected ? keepVmiSpec(object.spec) : {},
-    status: { phase, nodeName, evacuationNodeName, fsFreezeStatus, conditions: kept, interfaces },
+    status: {
+      phase,
+      nodeName,
+      evacuationNodeName,
+      fsFreezeStatus,
+      launcherContainerImageVersion,
+      conditions: kept,
+      interfaces,
+    },
   };
 }
 

@@ -12,6 +12,7 @@ import { type Fault } from "../../src/protocol/faults.ts";
 import { encodeCourierStatus } from "../../src/decide/node/courier-status.ts";
 import { type QuorumSeat } from "../../src/protocol/quorum-record.ts";
 import { nameOf, type SimulatedCluster } from "./cluster.ts";
+import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
 
 type Record = {
@@ -76,9 +77,11 @@ export class SimulatedAgents {
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
   readonly vault = new SimulatedVault();
+  readonly migrators: SimulatedMigrators;
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
+    this.migrators = new SimulatedMigrators(cluster);
   }
 
   run(): void {
@@ -86,12 +89,22 @@ export class SimulatedAgents {
       this.#offSeconds.set(node, this.#cluster.isOff(node) ? (this.#offSeconds.get(node) ?? 0) + 1 : 0);
     }
     for (const pair of this.#cluster.listPairs()) {
+      this.#migrate(pair);
       this.#moveRecord(pair);
       this.#override(pair);
       for (const { node } of pair.spec.sides) {
         this.#wake(pair, node);
         this.#runSide(pair, node);
       }
+    }
+  }
+
+  #migrate(pair: GuestPair): void {
+    if (this.migrators.run(pair)) {
+      const peer = pair.spec.roles.primary;
+      const owner = pair.spec.sides.find(({ node }) => node !== peer)?.node ?? "";
+      this.#records.set(pair.spec.guest, encodeRecord(pair, { term: 2, owner, peer }));
+      this.#start(pair, owner, this.#sideOf(pair, owner), "runs the guest that has migrated");
     }
   }
 
@@ -214,7 +227,10 @@ export class SimulatedAgents {
     }
     this.#watchPeer(pair, node, side);
     const record = this.#records.get(pair.spec.guest);
-    if (record === undefined) {
+    if ((this.migrators.report(pair, node)?.phase ?? "Moved") !== "Moved") {
+      const wanted = this.migrators.wantsTarget(pair, node) ? "standby" : undefined;
+      Object.assign(side, { role: "starting", state: "migrating", wanted });
+    } else if (record === undefined) {
       this.#begin(pair, node, side);
     } else if (record.owner === node) {
       this.#own(pair, { node, side, record });
@@ -278,16 +294,7 @@ export class SimulatedAgents {
     side.wanted = undefined;
     if (isFirst) {
       const peer = pair.spec.sides.find((each) => each.node !== node)?.node ?? "";
-      this.#records.set(pair.spec.guest, {
-        term: 1,
-        owner: node,
-        peer,
-        isInSync: false,
-        syncSeconds: 0,
-        mode: pair.spec.mode,
-        raisedSeconds: 0,
-        movingSeconds: 0,
-      });
+      this.#records.set(pair.spec.guest, encodeRecord(pair, { term: 1, owner: node, peer }));
       this.#start(pair, node, side);
     }
   }
@@ -439,6 +446,7 @@ export class SimulatedAgents {
       takeoversCount: 0,
       ...(side.takeover === undefined ? {} : { lastTakeover: side.takeover }),
       faults: side.faults,
+      liveProtection: this.migrators.report(pair, node),
       ...this.#listHardware(node),
       ...this.#sendPoints(pair, node, { side, record }),
       conditions: this.#listConditions(pair, node, record),
@@ -525,3 +533,12 @@ export class SimulatedAgents {
 }
 
 const outputModeOf = (record: Record | undefined): string => (record?.mode === "HighAvailability" ? "leased" : "held");
+
+const encodeRecord = ({ spec }: GuestPair, roles: Pick<Record, "term" | "owner" | "peer">): Record => ({
+  ...roles,
+  isInSync: false,
+  syncSeconds: 0,
+  mode: spec.mode,
+  raisedSeconds: 0,
+  movingSeconds: 0,
+});

@@ -78,6 +78,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   ports = { low: 7_100, high: 8_099 };
   /** What is in the Secrets of DRPolicies, where that is not usable. */
   readonly badCredentials = new Map<string, PolicyCredentials>();
+  /** What KubeVirt tells of the VirtualMachines that it has read: all, no generation, or nothing new. */
+  machineStatus = "all";
   /** What the operator did last. */
   lastAct = "";
 
@@ -417,6 +419,17 @@ export class SimulatedCluster implements ProtectedVmCluster {
     const before = object.status;
     object.status = status;
     this.#sayStatus(before, status);
+    this.#sayMigration(readObject(before, "liveProtection"), status.liveProtection ?? {});
+  }
+
+  #sayMigration(before: Json, now: Json): void {
+    const shown = ["phase", "attempt", "reason", "percent", "secondsLeft", "pauseMs", "neededPauseMs"];
+    const [old, news] = [before, now].map((each) =>
+      shown.flatMap((field) => (each[field] === undefined ? [] : [`${field}=${each[field] as string}`])).join(" "),
+    );
+    if (old !== news) {
+      this.say("status", `liveProtection ${news === "" ? "is gone" : (news ?? "")}`);
+    }
   }
 
   #sayStatus(before: Json | undefined, status: ProtectedVmStatus): void {
@@ -464,7 +477,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         this.put({ apiVersion: "v1", kind: action.kind, metadata: { ...action.target, ...action.metadata } });
         return;
       case "patchObject":
-        this.#patch(action.kind, action.name, action.patch);
+        this.patch(action.kind, action.name, action.patch);
         return;
       case "deleteObject":
         this.remove(action.kind, action.name);
@@ -499,7 +512,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         mib === undefined ? [] : [`${node}:${mib}`],
       );
       const carries = declared.length === 0 ? "" : ` carries ${declared.join(",")}`;
-      return `${places} roles ${roles.term}:${roles.primary}${intent === "Release" ? " Release" : ""}${links}${carries}`;
+      return `${places} roles ${roles.term}:${roles.primary}${intent === "Release" ? " Release" : ""}${links}${carries}${sayOrder(action.pair.spec)}`;
     }
     if (action.tag === "createObject") {
       const shape = action.object.metadata.annotations?.["twinrun.dev/started-as"];
@@ -528,14 +541,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  #patch(kind: string, name: ObjectName, patch: Json): void {
+  patch(kind: string, name: ObjectName, patch: Json): void {
     const object = this.get(kind, name);
     if (object !== undefined) {
       const { metadata, ...others } = mergeJson(object, patch);
       this.put({ ...(others as unknown as Stored), metadata: metadata as Stored["metadata"] });
       const stored = this.get(kind, name);
       if (stored !== undefined) {
-        stored.metadata = metadata as Stored["metadata"];
+        stored.metadata = { ...(metadata as Stored["metadata"]), generation: stored.metadata.generation };
       }
     }
   }
@@ -620,6 +633,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
     const strategy = readText(machine.spec, "runStrategy");
     if (["Once", "Always"].includes(strategy ?? "")) {
       this.#makeInstance(machine, machine.spec);
+    }
+    if (this.machineStatus !== "stale") {
+      const desiredGeneration = this.machineStatus === "all" ? machine.metadata.generation : null;
+      this.#setStatus(machine, { runStrategy: strategy, desiredGeneration });
     }
   }
 
@@ -739,3 +756,11 @@ export const nameOf = ({ metadata }: ClusterObject): ObjectName => ({
   namespace: metadata.namespace ?? "",
   name: metadata.name,
 });
+
+function sayOrder({ liveProtection: order, recovery }: GuestPair["spec"]): string {
+  if (order === undefined) {
+    return "";
+  }
+  const more = `${order.calledOff === true ? ", called off" : ""}${recovery === undefined ? "" : ", with recovery points"}`;
+  return ` migrates from ${order.sourceNode} within ${order.maxPauseMs} ms${more}`;
+}

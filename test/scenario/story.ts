@@ -4,6 +4,13 @@
  *   node NAME [label=value...] [models=A,B] [links=NAME:HOST,...]   a node that is there from the start, or comes later
  *   vm NAME [stopped] [lun] [local=NODE] [on=NODE]   a VirtualMachine with one disk, as a user has it; on local storage it is
  *                                                on NODE already, or where KubeVirt starts it first if nobody says where
+ *     [lan] [plugged]                            it is on a multus network, not on the pod's; its disk is hotpluggable
+ *   edit vm|vmi NAMESPACE/NAME-PREFIX JSON       merges a patch into a VirtualMachine or its instance, the status included
+ *   migrations busy|differs|interrupted|garbled|well   what becomes of migrations from here on
+ *   hold [PHASE]                                 migrations stay in this phase; without one they go on
+ *   old-agent NODE, new-agent NODE               its agent knows no migrations, or does
+ *   vm-status all|no-generation|stale            what KubeVirt tells of the VirtualMachines that it has read
+ *   twins                                        prints what machine each instance is
  *   sites NAME [SITE=label=value SITE=label=value [quorum=HOST:PORT,HOST:PORT]]   a SplitSitePair; without sites it is deleted
  *   policy NAME [objective=SECONDS]              a DRPolicy; without options it is deleted
  *   credentials NAME missing|expired|usable      what is in its Secret
@@ -27,6 +34,7 @@
  *   annotate NAME ANNOTATION [VALUE]             without a value the annotation goes
  *   delete NAME | delete-vmi NAMESPACE/NAME-PREFIX
  *   delete-pair NAME, restore-pair NAME          somebody deletes the GuestPair, and applies it again from a backup
+ *   erase-vmi NAMESPACE/NAME-PREFIX              the instance is gone at once, as after a forced deletion
  *   delete-vm NAME                               with its instance and its claim
  *   overwrite NAME                               allows that the VirtualMachine of this name is overwritten
  *   delete-volume NAMESPACE/NAME-PREFIX          a claim, with its DataVolume
@@ -84,7 +92,7 @@ import {
   judgeNode,
   type MaintenanceFacts,
 } from "../../src/decide/operations/node-maintenance.ts";
-import { diffJson, type Json, mergeJson, readObject, readObjects } from "../../src/lib/json-merge.ts";
+import { diffJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { type FaultCode, type FaultComponent } from "../../src/protocol/faults.ts";
 import { ProtectedVmReconciler } from "../../src/operator/protected-vm-reconciler.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
@@ -139,6 +147,33 @@ function encodeSource({ recover, use = "Test", at, ref, source }: Json, virtualM
   const point = at === undefined ? {} : { at: `${at as number}` };
   const takeover = use === "Takeover" ? { reason: "fire", ...(source === undefined ? {} : { source }) } : {};
   return { recoverFrom: { guest: recover, use, ...point, ...takeover } };
+}
+
+function encodeMachineSpec(name: string, options: readonly string[]): Json {
+  const disk = options.includes("lun") ? { name: "system", lun: {} } : { name: "system", disk: { bus: "virtio" } };
+  const plugged = options.includes("plugged") ? { hotpluggable: true } : {};
+  const spec = {
+    domain: { memory: { guest: "1Gi" }, devices: { disks: [disk] } },
+    volumes: [{ name: "system", persistentVolumeClaim: { claimName: `${name}-disk`, ...plugged } }],
+  };
+  const lan = {
+    domain: { devices: { interfaces: [{ name: "lan", bridge: {} }] } },
+    networks: [{ name: "lan", multus: { networkName: "lan" } }],
+  };
+  return options.includes("lan") ? mergeJson(spec, lan) : spec;
+}
+
+function sayTwin({ metadata: { name, annotations = {} }, spec }: ClusterObject): string {
+  const { machine, cpu, firmware, devices } = readObject(spec, "domain");
+  const facts = {
+    type: readText(machine, "type"),
+    model: readText(cpu, "model"),
+    firmware,
+    macs: readObjects(devices, "interfaces").map(({ macAddress }) => macAddress),
+    isPlugged: JSON.stringify(spec).includes("hotpluggable"),
+    isDescribed: vmiAnnotations.runningMachine in annotations,
+  };
+  return `${name} ${JSON.stringify(facts)}`;
 }
 
 export class Story {
@@ -213,6 +248,27 @@ export class Story {
       vm: ([name = "", ...options]) => {
         this.#addMachine(name, options);
       },
+      edit: ([kind = "", name = "", json = "{}"]) => {
+        const full = kind === "vm" ? "VirtualMachine" : "VirtualMachineInstance";
+        this.#cluster.patch(full, nameOf(this.#findByPrefix(full, name)), JSON.parse(json) as Json);
+        this.#cluster.say("cluster", `${full} ${name} changes: ${json}`);
+      },
+      migrations: ([trouble]) => {
+        this.#agents.migrators.trouble = trouble;
+      },
+      hold: ([phase]) => {
+        this.#agents.migrators.heldIn = phase;
+      },
+      "old-agent": ([node = ""]) => void this.#agents.migrators.outdated.add(node),
+      "new-agent": ([node = ""]) => void this.#agents.migrators.outdated.delete(node),
+      "vm-status": ([told = "all"]) => {
+        this.#cluster.machineStatus = told;
+      },
+      twins: () => {
+        for (const vmi of this.#cluster.listKind("VirtualMachineInstance")) {
+          this.#cluster.say("twin", sayTwin(vmi));
+        }
+      },
       "start-late": ([name = "", node]) => {
         this.#cluster.startLate(name, this.#machines.get(name) ?? {}, node);
       },
@@ -257,6 +313,11 @@ export class Story {
       },
       "delete-vmi": ([prefix = ""]) => {
         this.#deleteInstance(prefix);
+      },
+      "erase-vmi": ([prefix = ""]) => {
+        const { kind, metadata } = this.#findByPrefix("VirtualMachineInstance", prefix);
+        this.#cluster.erase(kind, metadata);
+        this.#cluster.say("person", `removes VirtualMachineInstance ${metadata.name} by force`);
       },
       "delete-pair": ([name = ""]) => {
         const { apiVersion, kind, metadata, spec } = this.#findByPrefix("GuestPair", `${SYSTEM}/${name}`);
@@ -499,7 +560,6 @@ export class Story {
   }
 
   #addMachine(name: string, options: readonly string[]): void {
-    const disk = options.includes("lun") ? { name: "system", lun: {} } : { name: "system", disk: { bus: "virtio" } };
     const [local, on] = ["local=", "on="].map((key) => options.find((each) => each.startsWith(key))?.slice(key.length));
     const chosen = on ?? local;
     const claim = this.#cluster.put({
@@ -523,10 +583,7 @@ export class Story {
         runStrategy: options.includes("stopped") ? "Halted" : "Always",
         template: {
           metadata: { labels: { app: name } },
-          spec: {
-            domain: { memory: { guest: "1Gi" }, devices: { disks: [disk] } },
-            volumes: [{ name: "system", persistentVolumeClaim: { claimName: `${name}-disk` } }],
-          },
+          spec: encodeMachineSpec(name, options),
         },
       },
     });

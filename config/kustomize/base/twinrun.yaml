@@ -4072,6 +4072,9 @@ spec:
                         - NoTargetNode
                         - LauncherOlder
                         - TargetNotStarted
+                        - SourceNodeUnfit
+                        - DiskNotCopied
+                        - AgentOutdated
                     message:
                       description: What is waited for, or why the guest stayed.
                       type: string

@@ -7,6 +7,7 @@
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type ObjectMeta } from "../../api/object-meta.ts";
 import { type Json } from "../../lib/json-merge.ts";
+import { type InstanceOutline } from "./instance-outline.ts";
 
 export type ClusterObject = {
   readonly apiVersion: string;
@@ -70,7 +71,16 @@ export type LauncherPod = ObjectHead & {
 };
 
 /** Kept whole, but for the status. */
-export type VirtualMachine = ClusterObject;
+export type VirtualMachine = ClusterObject & {
+  readonly status?: {
+    /** The generation that KubeVirt has read last, while the VirtualMachine had an instance. */
+    readonly desiredGeneration?: number | undefined;
+    /** The strategy that KubeVirt has read last. */
+    readonly runStrategy?: string | undefined;
+    /** Only RestartRequired is kept. */
+    readonly conditions?: readonly { readonly type: string; readonly status: string }[] | undefined;
+  };
+};
 
 export const VMI_CONDITION_TYPES = ["Ready", "Synchronized", "PodScheduled", "AgentConnected"] as const;
 
@@ -89,6 +99,8 @@ export type VmiInterface = {
 };
 
 export type Vmi = ObjectHead & {
+  /** Only of an instance that is no side of a guest. */
+  readonly outline?: InstanceOutline | undefined;
   /** Only networks, volumes on claims and tolerations are kept, and only of protected guests. */
   readonly spec?: Json | undefined;
   readonly status?: {
@@ -97,6 +109,7 @@ export type Vmi = ObjectHead & {
     readonly phase?: string | undefined;
     readonly nodeName?: string | undefined;
     readonly evacuationNodeName?: string | undefined;
+    readonly launcherContainerImageVersion?: string | undefined;
     /** `frozen` while the agent in the guest has its file systems frozen; absent once they are thawed. */
     readonly fsFreezeStatus?: string | undefined;
     readonly conditions?: readonly VmiCondition[] | undefined;

@@ -4,17 +4,29 @@
  * The state of one QEMU is loaded into the other, so both have to be told the same. An alias such as q35 means another machine
  * after an upgrade of one node, and host-model another processor on each node; so both are replaced by what they stand for.
  */
+import { type RunningMachine } from "../../api/running-machine.ts";
 import { type Json, readText } from "../../lib/json-merge.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
+import { type InstanceOutline } from "./instance-outline.ts";
 
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
-export type MachineModel = { readonly type?: string | undefined; readonly cpuModel?: string | undefined };
+export type MachineModel = {
+  readonly type?: string | undefined;
+  readonly cpuModel?: string | undefined;
+  /** Of a guest that was started with host-model before it was protected: the model that it got. The hook keeps it. */
+  readonly hostModel?: string | undefined;
+  /** Of a guest that ran before it was protected: features beyond its model that its nodes need. */
+  readonly cpuFeatures?: readonly string[] | undefined;
+};
 
 export type MachineChoice =
   { readonly tag: "chosen"; readonly machine: MachineModel } | { readonly tag: "none"; readonly says: string };
 
 const MODEL_LABEL = "cpu-model.node.kubevirt.io/";
 const HOST_MODEL_LABEL = "host-model-cpu.node.kubevirt.io/";
+const MIGRATION_MODEL_LABEL = "cpu-model-migration.node.kubevirt.io/";
+const HOST_FEATURE_LABEL = "host-model-required-features.node.kubevirt.io/";
+const FEATURE_LABEL = "cpu-feature.node.kubevirt.io/";
 const TYPE_LABEL = "machine-type.node.kubevirt.io/";
 
 /** Models of KubeVirt's list that are known to be older than others of their maker; what is not in it counts as newest. */
@@ -128,8 +140,49 @@ function listLabels({ metadata }: ClusterNode, prefix: string): readonly string[
 }
 
 /** Whether a node can be what a guest is already. */
-export function canBe(node: ClusterNode, { type, cpuModel }: MachineModel): boolean {
+export function canBe(node: ClusterNode, machine: MachineModel): boolean {
+  const { type, cpuModel } = machine;
   const [types, models] = [listLabels(node, TYPE_LABEL), listLabels(node, MODEL_LABEL)];
   const hasType = type === undefined || types.length === 0 || types.includes(type);
-  return hasType && (cpuModel === undefined || models.length === 0 || models.includes(cpuModel));
+  return (
+    hasType &&
+    hasProcessor(node, machine) &&
+    (cpuModel === undefined || models.length === 0 || models.includes(cpuModel))
+  );
+}
+
+/** The rule by which KubeVirt chooses the target of its own migrations. */
+function hasProcessor(node: ClusterNode, { hostModel, cpuFeatures = [] }: MachineModel): boolean {
+  const models = [MIGRATION_MODEL_LABEL, HOST_MODEL_LABEL, MODEL_LABEL].flatMap((label) => listLabels(node, label));
+  const features = listLabels(node, FEATURE_LABEL);
+  const hasModel = hostModel === undefined || models.length === 0 || models.includes(hostModel);
+  return hasModel && (features.length === 0 || cpuFeatures.every((feature) => features.includes(feature)));
+}
+
+/** The machine of an ordinary instance on `node`, as far as KubeVirt tells it. */
+export function readRunningModel({ machineType, cpuModel }: InstanceOutline, node: ClusterNode): MachineModel {
+  const type = machineType !== undefined && isVersioned(machineType) ? machineType : undefined;
+  if (cpuModel !== undefined && !cpuModel.startsWith("host-")) {
+    return { type, cpuModel };
+  }
+  const [hostModel] = listLabels(node, HOST_MODEL_LABEL);
+  return { type, hostModel, cpuFeatures: listLabels(node, HOST_FEATURE_LABEL) };
+}
+
+/**
+ * The same by the guest's own domain, which may have been started on another node than `node`. A feature that `node` is not labelled
+ * with is one that the hypervisor emulates.
+ */
+export function refineRunningModel(
+  known: MachineModel,
+  running: RunningMachine,
+  node: ClusterNode | undefined,
+): MachineModel {
+  const labelled = node === undefined ? [] : listLabels(node, FEATURE_LABEL);
+  return {
+    type: running.type,
+    cpuModel: known.cpuModel,
+    hostModel: known.hostModel && running.cpuModel,
+    cpuFeatures: running.cpuFeatures.filter((feature) => labelled.includes(feature)),
+  };
 }

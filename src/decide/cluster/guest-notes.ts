@@ -4,6 +4,7 @@
  */
 import { isJson, type Json, readObject, readPath, readText } from "../../lib/json-merge.ts";
 import { type MachineModel } from "./common-machine.ts";
+import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningNote } from "./migration-notes.ts";
 
 /** Where a group of guests was last together, and which of them were there. */
 export type GroupNote = { readonly node: string; readonly guests: readonly string[] };
@@ -45,6 +46,10 @@ export type GuestNotes = {
   readonly unfetched?: readonly string[] | undefined;
   /** Disks that have an address to be fetched from, and are empty on a side all the same. Doctor warns of them. */
   readonly blank?: readonly string[] | undefined;
+  /** Only while the guest migrates out of its ordinary instance; see live/migration-plan.ts. */
+  readonly migration?: MigrationNote | undefined;
+  /** Only of a guest that ran before it was protected; see guest/running-twin.ts. */
+  readonly running?: RunningNote | undefined;
 };
 
 export const encodeNotes = (notes: GuestNotes): string => JSON.stringify(notes);
@@ -64,7 +69,12 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     first,
     origin: readText(parsed, "origin"),
     port: typeof port === "number" ? port : undefined,
-    machine: { type: readText(machine, "type"), cpuModel: readText(machine, "cpuModel") },
+    machine: {
+      type: readText(machine, "type"),
+      cpuModel: readText(machine, "cpuModel"),
+      hostModel: readText(machine, "hostModel"),
+      cpuFeatures: readTexts(machine["cpuFeatures"]),
+    },
     inSyncTerm: typeof term === "number" ? term : undefined,
     rolesAt: readText(parsed, "rolesAt"),
     quorumAt: readText(parsed, "quorumAt"),
@@ -78,6 +88,8 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     fled: parseFled(readObject(parsed, "fled")),
     unfetched: readTexts(readPath(parsed, "unfetched")),
     blank: readTexts(readPath(parsed, "blank")),
+    migration: parseMigrationNote(readPath(parsed, "migration")),
+    running: parseRunningNote(readPath(parsed, "running")),
   };
 }
 

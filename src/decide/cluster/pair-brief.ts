@@ -83,11 +83,11 @@ function isStandbyEnding({ spec }: PairLike, primary: string, findVmi: FindVmi):
   return vmi !== undefined && isGoing(vmi);
 }
 
-/** A guest rests if it shut itself down, or if both sides have reported and neither has ever read a record. */
+/** A guest rests if it shut itself down, or if both sides have reported and neither has ever read a record. One that migrates runs. */
 function rests(pair: PairLike): boolean {
   const reports = pair.status?.sides ?? [];
   const isNew = reports.length === pair.spec?.sides?.length && reports.every(({ term }) => term === 0);
-  return isNew || listLatest(pair).some(({ role }) => role === "ended");
+  return (isNew && pair.spec?.liveProtection === undefined) || listLatest(pair).some(({ role }) => role === "ended");
 }
 
 const findInSync = (report: PairReport | undefined): PairReport["conditions"][number] | undefined =>

@@ -4,7 +4,7 @@ import { findPresetObstacle } from "../../api/guest-obstacles.ts";
 import { completeInstance } from "../../api/kubevirt-defaults.ts";
 import { isWrittenDisk } from "../../api/written-disk.ts";
 import { present } from "../../lib/assert.ts";
-import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
+import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { type VirtualMachine } from "../cluster/cluster-objects.ts";
 import { listTemplateObstacles, sayRefusal } from "../cluster/template-obstacles.ts";
 import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
@@ -53,11 +53,22 @@ function found(spec: unknown, virtualMachine: VirtualMachine | undefined): Sourc
     source: {
       labels: readTexts(spec, "template", "metadata", "labels"),
       annotations: readTexts(spec, "template", "metadata", "annotations"),
-      spec: completeInstance(readObject(spec, "template", "spec")),
+      spec: fixVolumes(completeInstance(readObject(spec, "template", "spec"))),
       dataVolumeTemplates: readObjects(spec, "dataVolumeTemplates"),
       virtualMachine,
     },
   };
+}
+
+/** KubeVirt plugs a hotpluggable volume in after the start. A standby's QEMU needs all of its disks from the start. */
+function fixVolumes(spec: Json): Json {
+  const volumes = readObjects(spec, "volumes").map((volume) => {
+    const kind = ["persistentVolumeClaim", "dataVolume"].find(
+      (each) => readPath(volume, each, "hotpluggable") === true,
+    );
+    return kind === undefined ? volume : mergeJson(volume, { [kind]: { hotpluggable: null } });
+  });
+  return volumes.length === 0 ? spec : { ...spec, volumes };
 }
 
 function readTexts(value: unknown, ...path: readonly string[]): Readonly<Record<string, string>> {

@@ -14,9 +14,11 @@ export const isPairLost = ({ pair, previous }: Observed, guest: string): boolean
   previous?.guest === guest &&
   previous.conditions?.some(({ type, reason }) => type === "Stalled" && reason === "PairLost") === true;
 
-/** Whether the last status was that of a guest with a pair and a record in the quorum. */
+/** Whether the last status was that of a guest with a pair and a record in the quorum. A guest that migrated may have moved since. */
 export const hasJustLostPair = ({ pair, previous }: Observed, guest: string): boolean =>
-  pair === undefined && previous?.guest === guest && previous.term !== undefined;
+  pair === undefined &&
+  previous?.guest === guest &&
+  (previous.term ?? previous.liveProtection?.targetNode) !== undefined;
 
 export function sayPairLost(observed: Observed, guest: string): PairLoss {
   const { previous, settings, claims, dataVolumes } = observed;

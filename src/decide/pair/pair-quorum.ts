@@ -39,7 +39,11 @@ export function isNamedQuorum(splitSitePair: SplitSitePair | undefined, replicas
  * the SplitSitePair may name others by now.
  */
 export function listOwnQuorums({ previous }: Observed): readonly PairQuorum["preferred"][] {
-  const own = previous?.quorum;
+  return listQuorumsOf(previous?.quorum);
+}
+
+/** The replicas of each of a guest's own quorums; none where it has the installation's. */
+export function listQuorumsOf(own: PairQuorum | undefined): readonly PairQuorum["preferred"][] {
   return own === undefined ? [] : [own.preferred, ...(own.alternate === undefined ? [] : [own.alternate])];
 }
 

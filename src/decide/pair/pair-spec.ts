@@ -28,6 +28,7 @@ import { type Placement } from "./placement.ts";
 import { type Work } from "./planned-work.ts";
 import { type DesiredPair, type Observed } from "../guest/plan-vocabulary.ts";
 import { planFetchNotes } from "../guest/fetch-notes.ts";
+import { planMachineNotes } from "../guest/running-twin.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-turn.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-recipe.ts";
@@ -179,7 +180,7 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
       first: replacement?.lost.place === "first" ? replacement.node.metadata.name : notes.first,
       origin: replacement?.lost.isOrigin === true ? undefined : notes.origin,
       port,
-      machine: notes.machine,
+      ...planMachineNotes(subject.source, view),
       inSyncTerm: view.isInSync ? view.term : notes.inSyncTerm,
       rolesAt: rolePlan.rolesAt,
       quorumAt,
@@ -250,6 +251,7 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
     !hasLeftover &&
     hasJson(pair.spec, desired.spec) &&
     isSameJson(pair.spec.recovery, desired.spec.recovery) && // A limit or the whole of it may be taken away.
+    isSameJson(pair.spec.liveProtection, desired.spec.liveProtection) &&
     hasJson(pair.metadata.labels ?? {}, desired.metadata.labels) &&
     hasJson(pair.metadata.annotations ?? {}, desired.metadata.annotations)
   );
@@ -263,4 +265,16 @@ export function findReplaceable(view: PairView, isGivenUp: (side: PairSide) => b
   const { primary } = view;
   const peer = primary === undefined || isHandingOver(primary) ? undefined : peerOf(view, primary);
   return peer !== undefined && !peer.isVirtualMachine && isGivenUp(peer) ? peer : undefined;
+}
+
+/** Why {@link encodeNewPair} has made no pair. */
+export function sayNoPort(
+  { observed }: Subject,
+  { first, second }: Placed,
+): { readonly reason: "PortsMissing"; readonly message: string } {
+  const { low, high } = observed.settings.ports;
+  const message =
+    `${first.metadata.name} and ${second.metadata.name} have no port from ${low} to ${high} that is free on both: ` +
+    "install Twinrun with a larger range (agent.enginePorts), or place the guest on other nodes";
+  return { reason: "PortsMissing", message };
 }

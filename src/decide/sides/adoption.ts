@@ -6,7 +6,7 @@
  * `runStrategy: Manual`, for with another one KubeVirt starts a lost guest again from its own disk. To get an instance the
  * strategy is `Once` until there is one.
  *
- * A guest that runs without Twinrun's hook in its QEMU has to be restarted once. That is the owner's to allow.
+ * A guest that runs without Twinrun's hook in its QEMU migrates first (live/), or is restarted once. A restart is the owner's to allow.
  */
 import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
@@ -97,6 +97,15 @@ function planStartsReserved(virtualMachine: VirtualMachine, nowMs: number): read
   const annotations = { [RESERVED_ANNOTATION]: new Date(nowMs).toISOString() };
   // The patch does not name a version, so that it cannot lose against KubeVirt, which writes often while it starts an instance.
   return patch === undefined ? [] : [patchAnyVersion(virtualMachine, mergeJson(patch, { metadata: { annotations } }))];
+}
+
+/** Changes nothing but the strategy, so that KubeVirt starts no other instance when the present one ends; empty when that is done. */
+export function planHold(virtualMachine: VirtualMachine): readonly Action[] {
+  const unreserve = { metadata: { annotations: { [RESERVED_ANNOTATION]: null } } };
+  const patch =
+    planPatch(virtualMachine, leaveRunning(virtualMachine.spec ?? {}), "Manual") ??
+    (isReserved({ virtualMachine }) ? unreserve : undefined);
+  return patch === undefined ? [] : [patchAnyVersion(virtualMachine, patch)];
 }
 
 export const isReserved = ({ virtualMachine }: Pick<GuestSource, "virtualMachine">): boolean =>

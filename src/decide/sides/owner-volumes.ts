@@ -25,10 +25,10 @@ function listWrittenClaims({ observed, source, identity }: Subject, side: PairSi
     });
 }
 
-/** Notes the claims of each of `sides` that is seen to have the guest's data. Nothing is noted before the first copy. */
+/** Notes the claims of each of `sides` that is seen to have the guest's data. Nothing is noted before the first copy, which may be a migration. */
 export function planClaimNotes(subject: Subject, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
   const { notes, primary } = view;
-  if (notes.inSyncTerm === undefined && !view.isInSync) {
+  if (notes.inSyncTerm === undefined && !view.isInSync && notes.running === undefined) {
     return undefined;
   }
   const entries = sides.flatMap((side) => {

@@ -1,0 +1,200 @@
+/**
+ * The migrators of a simulated cluster: two seconds of disks, two of memory, one of switch. What they really do is for the simulator
+ * of the protocol (test/sim). They throw when the operator endangers a guest.
+ */
+import { type GuestPair } from "../../src/api/guest-pair.ts";
+import { type SideLiveProtection } from "../../src/api/live-protection.ts";
+import { parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
+import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
+import { assert, present } from "../../src/lib/assert.ts";
+import { readText } from "../../src/lib/json-merge.ts";
+import { type ObjectName } from "../../src/decide/cluster/cluster-objects.ts";
+import { type SimulatedCluster } from "./cluster.ts";
+
+type Report = Omit<SideLiveProtection, "attempt">;
+type Place = { readonly node: string; readonly vmi: ObjectName };
+
+type Attempt = {
+  readonly attempt: string;
+  readonly source: Place;
+  readonly target: Place;
+  readonly instanceUid: string | undefined;
+  /** An index into STEPS. */
+  step: number;
+  ofSource: Report;
+  ofTarget: Report;
+};
+
+const STEPS = ["Waiting", "Disks", "Disks", "Memory", "Memory", "Switch"] as const;
+
+const MACHINE = JSON.stringify({
+  os: [{ type: [{ "@machine": "pc-q35-rhel9.4.0" }] }],
+  memory: [{ "#text": "1048576" }],
+  vcpu: [{ "#text": "1" }],
+  cpu: [{ "@mode": "custom", model: [{ "#text": "Skylake-Server" }] }],
+  devices: [{ interface: [{ alias: [{ "@name": "ua-lan" }], mac: [{ "@address": "52:54:00:12:34:56" }] }] }],
+});
+
+const TROUBLES: Readonly<Record<string, Report>> = {
+  busy: { phase: "Stayed", reason: "MemoryTooBusy", message: "it changes its memory too fast", neededPauseMs: 900 },
+  differs: { phase: "Stayed", reason: "MachineDiffers", message: "device ua-lan has another address" },
+  interrupted: { phase: "Stayed", reason: "Interrupted", message: "the agent of the guest's node was restarted" },
+};
+
+const isOver = ({ phase }: Report): boolean => phase === "Moved" || phase === "Stayed";
+
+export class SimulatedMigrators {
+  /** A key of TROUBLES, which strikes in the phase Memory; or `garbled` for a description that is none. */
+  trouble: string | undefined;
+  /** Migrations stay in this phase. */
+  heldIn: string | undefined;
+  /** Nodes whose agents know no migrations. */
+  readonly outdated = new Set<string>();
+  readonly #cluster: SimulatedCluster;
+  readonly #attempts = new Map<string, Attempt>();
+
+  constructor(cluster: SimulatedCluster) {
+    this.#cluster = cluster;
+  }
+
+  /** What the agent of the node says of the migration; undefined if it knows of none. */
+  report({ spec }: GuestPair, node: string): SideLiveProtection | undefined {
+    const known = this.#attempts.get(spec.guest);
+    return known === undefined || spec.liveProtection === undefined || this.outdated.has(node)
+      ? undefined
+      : { attempt: known.attempt, ...(node === known.source.node ? known.ofSource : known.ofTarget) };
+  }
+
+  /** Whether the target of a migration waits for a QEMU. */
+  wantsTarget({ spec }: GuestPair, node: string): boolean {
+    const known = this.#attempts.get(spec.guest);
+    return known?.target.node === node && known.ofTarget.phase === "Waiting";
+  }
+
+  /** One second passes. Returns whether the guest has come to run on the target in it. */
+  run(pair: GuestPair): boolean {
+    const { guest, liveProtection: order } = pair.spec;
+    const before = this.#attempts.get(guest);
+    if (before?.attempt !== order?.attempt) {
+      const isFrozen = before?.ofSource.phase === "Switch" && !isOver(before.ofTarget);
+      assert(!isFrozen, "a frozen guest keeps its migrators");
+    }
+    if (order === undefined) {
+      this.#attempts.delete(guest);
+      return false;
+    }
+    if (before?.attempt !== order.attempt) {
+      this.#attempts.set(guest, this.#begin(pair, order));
+      return false;
+    }
+    const hadArrived = before.ofTarget.phase === "Moved";
+    this.#step(pair, before);
+    return !hadArrived && before.ofTarget.phase === "Moved";
+  }
+
+  #begin({ spec: { sides } }: GuestPair, { attempt, sourceNode }: { attempt: string; sourceNode: string }): Attempt {
+    const [source, target] = [true, false].map((isSource) =>
+      sides.find(({ node }) => (node === sourceNode) === isSource),
+    );
+    assert(source !== undefined && target !== undefined, "the source is one of two sides");
+    return {
+      attempt,
+      source,
+      target,
+      instanceUid: this.#findQemu(source)?.metadata.uid,
+      step: 0,
+      ofSource: { phase: "Waiting", machine: this.trouble === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE },
+      ofTarget: { phase: "Waiting" },
+    };
+  }
+
+  #findQemu({ node, vmi: name }: Place): ReturnType<SimulatedCluster["get"]> {
+    const vmi = this.#cluster.get("VirtualMachineInstance", name);
+    return vmi !== undefined && !this.#cluster.isOff(node) && this.#cluster.hasQemu(vmi) ? vmi : undefined;
+  }
+
+  #step(pair: GuestPair, known: Attempt): void {
+    if (isOver(known.ofSource)) {
+      return;
+    }
+    const hasSource =
+      known.instanceUid !== undefined && this.#findQemu(known.source)?.metadata.uid === known.instanceUid;
+    if (STEPS[known.step] === "Switch") {
+      this.#switch(pair, known, hasSource);
+      return;
+    }
+    const stay = hasSource ? this.#findStay(pair, known) : ({ phase: "Stayed", reason: "SourceNotFound" } as const);
+    if (stay === undefined) {
+      this.#copy(known);
+    } else {
+      this.#stay(known, stay);
+    }
+  }
+
+  #findStay({ spec }: GuestPair, { step, target }: Attempt): Report | undefined {
+    if (spec.liveProtection?.calledOff === true) {
+      return { phase: "Stayed", reason: "CalledOff" };
+    }
+    if (step > 0 && this.#findQemu(target) === undefined) {
+      return { phase: "Stayed", reason: "TargetLost", message: `the QEMU on ${target.node} has ended` };
+    }
+    const isMild = this.trouble === "busy" && (spec.liveProtection?.maxPauseMs ?? 0) >= 900;
+    return STEPS[step] === "Memory" && !isMild ? TROUBLES[this.trouble ?? ""] : undefined;
+  }
+
+  #copy(known: Attempt): void {
+    const qemu = this.#findQemu(known.target);
+    const isReady = known.step > 0 || (readText(qemu?.status, "qemu") === "fresh" && this.outdated.size === 0);
+    if (!isReady || STEPS[known.step] === this.heldIn) {
+      return;
+    }
+    assert(
+      qemu?.metadata.annotations?.[vmiAnnotations.runningMachine] === MACHINE,
+      "the target is the machine that runs",
+    );
+    this.#cluster.setStatus("VirtualMachineInstance", known.target.vmi, { qemu: "taken" });
+    known.step += 1;
+    const phase = present(STEPS[known.step], "a step before the switch has a next one");
+    const secondsLeft = STEPS.length - 1 - known.step;
+    known.ofSource = { phase, percent: known.step * 20, leftBytes: secondsLeft * 2 ** 30, secondsLeft };
+    known.ofTarget = { phase };
+  }
+
+  /** The record says InSync from the beginning of this phase. If the target is lost in it, only a person can decide. */
+  #switch({ metadata }: GuestPair, known: Attempt, hasSource: boolean): void {
+    const { source, target } = known;
+    if (known.ofTarget.phase !== "Moved" && this.#findQemu(target) === undefined) {
+      const forced = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
+      known.ofSource = { ...known.ofSource, message: `${target.node} does not answer; a person has to decide` };
+      if (forced?.node === source.node) {
+        this.#stay(known, { phase: "Stayed", reason: "TargetLost", message: `${target.node} was lost in the switch` });
+      }
+    } else if (this.heldIn !== "Switch" || !hasSource) {
+      this.#move(known, hasSource);
+    }
+  }
+
+  #move(known: Attempt, hasSource: boolean): void {
+    const { node, vmi } = known.source;
+    known.ofTarget = { phase: "Moved" };
+    if (hasSource) {
+      const strategy = readText(this.#cluster.get("VirtualMachine", vmi)?.status, "runStrategy");
+      assert(strategy === "Manual", "KubeVirt does not boot the old disks when the source ends");
+      this.#cluster.setStatus("VirtualMachineInstance", vmi, { qemu: "dead" });
+    }
+    if (!this.#cluster.isOff(node)) {
+      known.ofSource = { phase: "Moved", ...(hasSource ? { pauseMs: 210 } : {}) };
+    }
+  }
+
+  #stay(known: Attempt, stay: Report): void {
+    known.ofTarget = { phase: "Stayed", reason: stay.reason };
+    if (known.step > 0) {
+      this.#cluster.setStatus("VirtualMachineInstance", known.target.vmi, { qemu: "dead" });
+    }
+    if (!this.#cluster.isOff(known.source.node)) {
+      known.ofSource = stay;
+      this.#cluster.say(known.source.node, `keeps the guest in its ordinary instance: ${stay.reason ?? ""}`);
+    }
+  }
+}
