@@ -90,7 +90,7 @@ sim: modules ## Simulate 10,000 lives of a pair (1 min); SEED=N replays one of t
 	@$(NODEJS) test/sim/main.ts $(if $(SEED),--seed $(SEED),--seeds 10000)
 
 model: modules ## Explore every order of events of a small pair and its quorum (5 min)
-	@$(NODEJS) test/model/main.ts
+	@$(NODEJS) test/model/main.ts --long
 
 traces: modules ## Replay the traces of make soak and make demo through the state machine (1 min)
 	@$(NODEJS) test/traces/main.ts build
