@@ -175,6 +175,11 @@ const seen: number[][] = Array.from({ length: CLASSES_COUNT }, () => []);
 export function fingerprintWorld(world: World): Fingerprint {
   const text = writeWorld(world);
   rename(text);
+  return hashText(text);
+}
+
+/** Marks in `text` count by the names that `rename` gave them last; a text without marks needs no `rename`. */
+export function hashText(text: string): Fingerprint {
   let low = 0x811c9dc5 | 0;
   let high = 0x2545f491 | 0;
   for (let index = 0; index < text.length; index += 1) {

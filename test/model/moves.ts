@@ -9,7 +9,8 @@ import { type Holding } from "../../src/protocol/messages.ts";
 import { startSide } from "../../src/protocol/side.ts";
 import { type QuorumRecord, type QuorumRequest } from "../../src/protocol/quorum-record.ts";
 import { type QuorumOutcome, type TimerName } from "../../src/protocol/side-state.ts";
-import { Shell, type Rules, Violation } from "./shell.ts";
+import { Violation } from "./search.ts";
+import { Shell, type Rules } from "./shell.ts";
 import {
   type Budget,
   type Call,

@@ -12,6 +12,7 @@ import {
   type SideEvent,
   type Step,
 } from "../../src/protocol/side-state.ts";
+import { Violation } from "./search.ts";
 import {
   type Content,
   type Engine,
@@ -34,10 +35,6 @@ export type Rules = {
 };
 
 export const productionRules: Rules = { step, decide: decideQuorumRequest };
-
-export class Violation extends Error {
-  override readonly name = "Violation";
-}
 
 export class Shell {
   readonly world: World;

@@ -1,0 +1,258 @@
+/**
+ * Breadth-first search of every world that can be reached, to the end.
+ *
+ * Worlds are told apart by a 64-bit hash of their encoding: with a million worlds the chance that any two of them fall
+ * together is below 1 in 30 million. Only hashes, labels, predecessors and fair moves are kept; worlds live as long as they wait to
+ * be explored. A shortest path to a world is made anew from the predecessors.
+ *
+ * Afterwards the search can go backwards over the fair moves alone, to find worlds that never reach a goal without another fault.
+ */
+import { type Fingerprint } from "./fingerprint.ts";
+
+/** A rule that must always hold is broken. */
+export class Violation extends Error {
+  override readonly name = "Violation";
+}
+
+/** A fair move is one that happens sooner or later once it is possible. */
+type AnyMove = { readonly says: string; readonly isFair: boolean };
+
+export type Space<World, Move extends AnyMove> = {
+  readonly start: World;
+  readonly worldsMax: number;
+  readonly listMoves: (world: World) => Iterable<Move>;
+  /** Leaves `world` as it is. Throws a Violation. */
+  readonly makeMove: (world: World, move: Move) => World;
+  readonly fingerprint: (world: World) => Fingerprint;
+  /** One of a few texts, by which goals are named afterwards. */
+  readonly label: (world: World) => string;
+  /** A world in a line of a trace. */
+  readonly describe: (world: World) => string;
+};
+
+export type Finding = { readonly says: string; readonly trace: readonly string[] };
+
+export type Searched = {
+  readonly worldsCount: number;
+  readonly movesCount: number;
+  readonly depth: number;
+  readonly isComplete: boolean;
+  readonly violation: Finding | undefined;
+};
+
+/** Growing arrays of numbers: plain ones cost eight times as much. */
+class Numbers {
+  #items = new Int32Array(1 << 16);
+  length = 0;
+
+  push(item: number): void {
+    if (this.length === this.#items.length) {
+      const grown = new Int32Array(this.#items.length * 2);
+      grown.set(this.#items);
+      this.#items = grown;
+    }
+    this.#items[this.length] = item;
+    this.length += 1;
+  }
+
+  at(index: number): number {
+    return this.#items[index] ?? -1;
+  }
+}
+
+/** Number of a world by the 64-bit hash of its encoding. */
+class WorldNumbers {
+  #slots = new Int32Array(1 << 18).fill(-1);
+  #low = new Numbers();
+  #high = new Numbers();
+
+  get size(): number {
+    return this.#low.length;
+  }
+
+  /** The number of the world, and whether it is new. */
+  add({ low, high }: Fingerprint): { readonly number: number; readonly isNew: boolean } {
+    let slot = (low ^ high) & (this.#slots.length - 1);
+    for (;;) {
+      const number = this.#slots[slot] ?? -1;
+      if (number === -1) {
+        return { number: this.#insert(slot, low, high), isNew: true };
+      }
+      if (this.#low.at(number) === low && this.#high.at(number) === high) {
+        return { number, isNew: false };
+      }
+      slot = (slot + 1) & (this.#slots.length - 1);
+    }
+  }
+
+  #insert(slot: number, low: number, high: number): number {
+    const number = this.size;
+    this.#low.push(low);
+    this.#high.push(high);
+    this.#slots[slot] = number;
+    if (number * 2 > this.#slots.length) {
+      this.#grow();
+    }
+    return number;
+  }
+
+  #grow(): void {
+    const slots = new Int32Array(this.#slots.length * 2).fill(-1);
+    for (let number = 0; number < this.size; number += 1) {
+      let slot = (this.#low.at(number) ^ this.#high.at(number)) & (slots.length - 1);
+      while (slots[slot] !== -1) {
+        slot = (slot + 1) & (slots.length - 1);
+      }
+      slots[slot] = number;
+    }
+    this.#slots = slots;
+  }
+}
+
+export class Search<World, Move extends AnyMove> {
+  /** How many worlds have each label. */
+  readonly labelCounts = new Map<string, number>();
+  readonly #space: Space<World, Move>;
+  readonly #numbers = new WorldNumbers();
+  readonly #parents = new Numbers();
+  readonly #fairFrom = new Numbers();
+  readonly #fairTo = new Numbers();
+  readonly #labels: string[] = [];
+  #movesCount = 0;
+  #depth = 0;
+
+  constructor(space: Space<World, Move>) {
+    this.#space = space;
+  }
+
+  run(): Searched {
+    const { start, worldsMax } = this.#space;
+    this.#number(start, -1);
+    let level: World[] = [start];
+    let from = 0;
+    let violation: Finding | undefined;
+    let isCut = false;
+    while (level.length > 0 && violation === undefined && !isCut) {
+      const next: World[] = [];
+      for (const world of level) {
+        violation = this.#expand(world, from, next);
+        from += 1;
+        isCut = this.#numbers.size > worldsMax;
+        if (violation !== undefined || isCut) {
+          break;
+        }
+      }
+      level = next;
+      this.#depth += Number(level.length > 0);
+    }
+    return {
+      worldsCount: this.#numbers.size,
+      movesCount: this.#movesCount,
+      depth: this.#depth,
+      isComplete: violation === undefined && !isCut,
+      violation,
+    };
+  }
+
+  /** After a complete run: the nearest world from which no fair moves lead to a goal. `says` is what that means. */
+  findDeadlock(isGoal: (label: string) => boolean, says: string): Finding | undefined {
+    const count = this.#numbers.size;
+    const edges = this.#fairFrom.length;
+    // Predecessors over fair moves, grouped by target.
+    const starts = new Int32Array(count + 1);
+    for (let edge = 0; edge < edges; edge += 1) {
+      const to = this.#fairTo.at(edge) + 1;
+      starts[to] = (starts[to] ?? 0) + 1;
+    }
+    for (let number = 0; number < count; number += 1) {
+      starts[number + 1] = (starts[number + 1] ?? 0) + (starts[number] ?? 0);
+    }
+    const filled = starts.slice();
+    const before = new Int32Array(edges);
+    for (let edge = 0; edge < edges; edge += 1) {
+      const to = this.#fairTo.at(edge);
+      const place = filled[to] ?? 0;
+      before[place] = this.#fairFrom.at(edge);
+      filled[to] = place + 1;
+    }
+    const reaches = new Uint8Array(count);
+    const queue = new Numbers();
+    this.#labels.forEach((label, number) => {
+      if (isGoal(label)) {
+        reaches[number] = 1;
+        queue.push(number);
+      }
+    });
+    for (let head = 0; head < queue.length; head += 1) {
+      const number = queue.at(head);
+      for (let edge = starts[number] ?? 0; edge < (starts[number + 1] ?? 0); edge += 1) {
+        const parent = before[edge] ?? 0;
+        if (reaches[parent] === 0) {
+          reaches[parent] = 1;
+          queue.push(parent);
+        }
+      }
+    }
+    const stuck = reaches.indexOf(0);
+    return stuck === -1
+      ? undefined
+      : { says: `${says} (${count - queue.length} such worlds)`, trace: this.#trace(stuck) };
+  }
+
+  #expand(world: World, from: number, next: World[]): Finding | undefined {
+    const { listMoves, makeMove } = this.#space;
+    for (const move of listMoves(world)) {
+      let after: World;
+      try {
+        after = makeMove(world, move);
+      } catch (error) {
+        if (error instanceof Violation) {
+          return { says: error.message, trace: [...this.#trace(from), move.says] };
+        }
+        process.stderr.write([...this.#trace(from), move.says].join("\n"));
+        throw error;
+      }
+      this.#movesCount += 1;
+      const { number, isNew } = this.#number(after, from);
+      if (move.isFair) {
+        this.#fairFrom.push(from);
+        this.#fairTo.push(number);
+      }
+      if (isNew) {
+        next.push(after);
+      }
+    }
+    return undefined;
+  }
+
+  #number(world: World, parent: number): { readonly number: number; readonly isNew: boolean } {
+    const result = this.#numbers.add(this.#space.fingerprint(world));
+    if (result.isNew) {
+      const label = this.#space.label(world);
+      this.#parents.push(parent);
+      this.#labels.push(label);
+      this.labelCounts.set(label, (this.labelCounts.get(label) ?? 0) + 1);
+    }
+    return result;
+  }
+
+  /** What happened on the shortest way to a world: the way is made again, for only its numbers were kept. */
+  #trace(to: number): string[] {
+    const path: number[] = [];
+    for (let number = to; number > 0; number = this.#parents.at(number)) {
+      path.unshift(number);
+    }
+    const { listMoves, makeMove, fingerprint, describe } = this.#space;
+    let world = this.#space.start;
+    return path.map((wanted) => {
+      for (const move of listMoves(world)) {
+        const after = makeMove(world, move);
+        if (this.#numbers.add(fingerprint(after)).number === wanted) {
+          world = after;
+          return `${move.says}   [${describe(after)}]`;
+        }
+      }
+      throw new Error("a path cannot be made again: the model is not deterministic");
+    });
+  }
+}
