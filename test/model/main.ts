@@ -1,18 +1,42 @@
-/** Explores every configuration to its end and prints what it found; exits with 1 when a rule was broken. */
+/**
+ * Explores configurations to their end and prints what it found; exits with 1 when a rule was broken.
+ *
+ * usage: node test/model/main.ts [--long | NAME...]    all but the long ones; all; those that are named
+ */
 import { configurations, runConfiguration } from "./configurations.ts";
+import { type Finding, type Searched } from "./search.ts";
+import { exploreSwitch, switchConfigurations } from "./switch/explore.ts";
+
+type Run = {
+  readonly name: string;
+  readonly isLong?: true;
+  readonly explore: () => Searched & { readonly deadlock: Finding | undefined; readonly more?: string };
+};
+
+const runs: readonly Run[] = [
+  ...configurations.map((configuration) => ({
+    name: configuration.name,
+    explore: () => {
+      const found = runConfiguration(configuration);
+      return { ...found, more: `, ${found.protectedCount} protected, ${found.coldBootsCount} cold boots` };
+    },
+  })),
+  ...switchConfigurations.map((configuration) => ({ ...configuration, explore: () => exploreSwitch(configuration) })),
+];
 
 const wanted = process.argv.slice(2);
+const isWanted = ({ name, isLong }: Run): boolean =>
+  wanted.length === 0 ? isLong !== true : wanted.includes("--long") || wanted.includes(name);
+
 let failed = 0;
-for (const configuration of configurations.filter(({ name }) => wanted.length === 0 || wanted.includes(name))) {
+for (const { name, explore } of runs.filter(isWanted)) {
   const startedMs = performance.now();
-  const found = runConfiguration(configuration);
+  const found = explore();
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-  const { worldsCount, movesCount, depth, isComplete, protectedCount, coldBootsCount } = found;
-  const counts = `${worldsCount} states, ${movesCount} transitions, depth ${depth}, ${protectedCount} protected, ${coldBootsCount} cold boots`;
+  const { worldsCount, movesCount, depth, isComplete, more = "" } = found;
+  const counts = `${worldsCount} states, ${movesCount} transitions, depth ${depth}${more}`;
   const memory = Math.round(process.memoryUsage().rss / 1e6);
-  process.stdout.write(
-    `${configuration.name}: ${counts}, ${seconds} s, ${memory} MB${isComplete ? "" : ", NOT TO THE END"}\n`,
-  );
+  process.stdout.write(`${name}: ${counts}, ${seconds} s, ${memory} MB${isComplete ? "" : ", NOT TO THE END"}\n`);
   const bad = found.violation ?? found.deadlock;
   if (bad !== undefined || !isComplete) {
     failed += 1;

@@ -1,5 +1,6 @@
 /**
- * Runs simulations. Each seed is the life of a pair (world.ts), and that of its recovery points (point-world.ts).
+ * Runs simulations. Each seed is the life of a pair (world.ts), that of its recovery points (point-world.ts), and the
+ * switch of a live protection (switch-life.ts).
  *
  * usage: node test/sim/main.ts --seed N                              one run, with a log to read
  *        node test/sim/main.ts --seeds N [--from M] [--workers W]    many; prints the first failing seeds and how to replay
@@ -10,6 +11,7 @@ import { isMainThread, parentPort, Worker, workerData } from "node:worker_thread
 import { parseArgs } from "node:util";
 import { type Counts, zeroCounts } from "./checks.ts";
 import { PointWorld } from "./point-world.ts";
+import { simulateSwitch, type SwitchLife } from "./switch-life.ts";
 import { type Outcome, World, type WorldOptions } from "./world.ts";
 
 type Totals = Counts & { seeds: number; events: number; faults: number; replies: number; virtualMs: number };
@@ -17,6 +19,7 @@ type Failed = { readonly seed: number; readonly violation: string };
 type Batch = {
   readonly totals: Totals;
   readonly points: readonly PointWorld["counts"][];
+  readonly switches: readonly SwitchLife[];
   readonly failed: readonly Failed[];
   readonly slowestMs: number;
   readonly outageMs: number;
@@ -41,6 +44,7 @@ async function runSeeds({ from, count }: Range): Promise<Batch> {
   const totals = zeroTotals();
   const failed: Failed[] = [];
   const points: PointWorld["counts"][] = [];
+  const switches: SwitchLife[] = [];
   let slowestMs = 0;
   let outageMs = 0;
   for (let seed = from; seed < from + count; seed += 1) {
@@ -49,13 +53,15 @@ async function runSeeds({ from, count }: Range): Promise<Batch> {
     slowestMs = Math.max(slowestMs, outcome.recoveredMs ?? 0);
     outageMs = Math.max(outageMs, outcome.outageMs);
     const pointWorld = new PointWorld(seed);
-    const violation = outcome.violation ?? pointWorld.run();
+    const switchLife = simulateSwitch(seed);
+    const violation = outcome.violation ?? pointWorld.run() ?? switchLife.violation;
+    switches.push(switchLife);
     points.push(pointWorld.counts);
     if (violation !== undefined) {
       failed.push({ seed, violation });
     }
   }
-  return { totals, points, failed, slowestMs, outageMs };
+  return { totals, points, switches, failed, slowestMs, outageMs };
 }
 
 function zeroTotals(): Totals {
@@ -133,8 +139,15 @@ function report(batches: readonly Batch[], seconds: number): number {
   const sum = (key: keyof PointWorld["counts"]): number => points.reduce((all, counts) => all + counts[key], 0);
   print(`  ${sum("points")} recovery points through ${sum("faults")} faults of pair, line and vault;`);
   print(`  ${sum("Refused")} couriers refused for their term, ${sum("Superseded")} told that the guest runs elsewhere`);
+  print(`  ${describeSwitches(batches.flatMap((batch) => batch.switches))}`);
   print(failed.length === 0 ? "all hold" : `${failed.length} seeds FAILED`);
   return failed.length === 0 ? 0 : 1;
+}
+
+function describeSwitches(lives: readonly SwitchLife[]): string {
+  const faults = lives.reduce((all, life) => all + life.faults, 0);
+  const fates = [...Map.groupBy(lives, ({ fate }) => fate)].map(([fate, { length }]) => `${fate} in ${length}`);
+  return `${lives.length} switches of live protection through ${faults} faults; the guest\n  ${fates.sort().join(", ")}`;
 }
 
 function inSeconds(ms: number): string {
@@ -144,8 +157,9 @@ function inSeconds(ms: number): string {
 async function runOne(seed: number): Promise<number> {
   const { violation: ofPair, ...figures } = await worldOf(seed, { log: print }).run();
   const pointWorld = new PointWorld(seed);
-  const violation = ofPair ?? pointWorld.run();
-  print(JSON.stringify({ ...figures, traces: undefined, recovery: pointWorld.counts }));
+  const switchLife = simulateSwitch(seed, { log: print });
+  const violation = ofPair ?? pointWorld.run() ?? switchLife.violation;
+  print(JSON.stringify({ ...figures, traces: undefined, recovery: pointWorld.counts, switch: switchLife }));
   if (violation !== undefined) {
     print(`seed ${seed} FAILED: ${violation}`);
     return 1;

@@ -1,0 +1,14 @@
+/** A model that finds nothing proves little. `make model` explores the switch with the product's rules. */
+import { describe, expect, test } from "@jest/globals";
+import { exploreSwitch } from "./explore.ts";
+import { switchMutants } from "./mutants.ts";
+import { productionSwitchRules } from "./world.ts";
+
+describe("the model of the switch finds that", () => {
+  test.each(switchMutants)("$rule", ({ rules, faults, faultsMax = faults.length, finds }) => {
+    const found = exploreSwitch({ faults, faultsMax, attemptsMax: 1 }, { ...productionSwitchRules, ...rules });
+    const bad = found.violation ?? found.deadlock;
+    expect(bad?.says).toMatch(finds);
+    expect(bad?.trace.length).toBeGreaterThan(0);
+  });
+});

@@ -1,0 +1,67 @@
+/** What must hold in the switch, whatever fails. Each check throws a Violation. */
+import { Violation } from "../search.ts";
+import { hasMemory, isSeenAtSource, type Role, type SwitchWorld } from "./world.ts";
+
+/** After every move. A guest that can be seen writes, so the other side falls behind. */
+export function checkGuests(world: SwitchWorld): void {
+  const isAtSource = isSeenAtSource(world);
+  const isAtTarget = world.target.qemu === "seen";
+  if (isAtSource && isAtTarget) {
+    throw new Violation("two guests can be seen");
+  }
+  if (isAtSource || isAtTarget) {
+    const role = isAtSource ? "source" : "target";
+    if (!hasEveryWrite(world, role)) {
+      throw new Violation(`the guest goes on at the ${role} without a write that a client has seen`);
+    }
+    if ((world.record?.owner ?? "source") !== role) {
+      throw new Violation(`the guest is seen at the ${role} while the record names the other side`);
+    }
+    world.latest = role;
+  }
+  if (world.hasArrived && world.outcome === "Stayed") {
+    throw new Violation("the target keeps a guest of which the source says that it stayed");
+  }
+}
+
+const hasEveryWrite = ({ latest, target }: SwitchWorld, role: Role): boolean =>
+  (latest === role || latest === "both") && (role === "source" || target.hasDisks);
+
+export function checkBoot(world: SwitchWorld, role: Role): void {
+  if (!hasEveryWrite(world, role)) {
+    throw new Violation(`the guest boots from the ${role}'s disks, which lack a write that a client has seen`);
+  }
+  if (!world.mayBoot) {
+    throw new Violation("the guest boots although its memory could have been kept");
+  }
+}
+
+export function checkKill(world: SwitchWorld, role: Role): void {
+  if (role === "source" && world.source.qemu !== "none" && !world.hasArrived) {
+    throw new Violation("the source is killed although the target's guest cannot have been seen and does not boot");
+  }
+  if (role === "target" && world.target.qemu === "seen") {
+    throw new Violation("the target kills a guest that is seen");
+  }
+}
+
+export function checkOutcome(world: SwitchWorld, outcome: "Moved" | "Stayed"): void {
+  if (world.outcome !== undefined && world.outcome !== outcome) {
+    throw new Violation(`the source reports ${outcome} after ${world.outcome}`);
+  }
+  if (outcome === "Stayed" && world.source.qemu !== "none" && !isSeenAtSource(world)) {
+    throw new Violation("the source reports Stayed and leaves the guest standing still");
+  }
+}
+
+/** Before a QEMU dies by a fault: notes whether the guest may lose its memory by that. */
+export function noteDeath(world: SwitchWorld, role: Role): void {
+  const { source, target, record } = world;
+  if (role === "source") {
+    const mayTargetRun = hasMemory(target) && (record?.peerState === "InSync" || record?.owner === "target");
+    world.mayBoot ||= source.qemu !== "none" && !mayTargetRun;
+  } else {
+    // A target that has started its guest may open the output before it hears of the death.
+    world.mayBoot ||= hasMemory(target) && (source.qemu === "none" || target.qemu !== "loaded");
+  }
+}

@@ -1,0 +1,90 @@
+/** What becomes of the guest after one fault at a given moment: exactly these fates can be, in every order of what follows. */
+import { expect, test } from "@jest/globals";
+import { listFates } from "./explore.ts";
+import { type SwitchFault } from "./moves.ts";
+import { type Fate, type SwitchWorld } from "./world.ts";
+
+const isDeclared = ({ record }: SwitchWorld): boolean => record?.owner === "source" && record.peerState === "InSync";
+const isHandedOver = ({ record }: SwitchWorld): boolean => record?.owner === "target";
+
+const moments = {
+  "before the source has a record": ({ source, record }) => source.qemu === "runs" && record === undefined,
+  "during the copy": ({ source, target }) => source.link === "open" && target.qemu === "empty",
+  "while the last of the state is sent": ({ target }) => target.qemu === "filling",
+  "when the target has everything, before the freeze": ({ source, target }) =>
+    target.qemu === "loaded" && source.qemu === "waits" && !source.isFrozen,
+  "after the freeze, before declareInSync is sent": ({ source }) =>
+    source.isFrozen && source.machine?.phase === "freezing",
+  "while declareInSync is on its way": ({ source }) =>
+    source.machine?.phase === "declaring" && source.question?.tag === "ask",
+  "after declareInSync, before handOver": isDeclared,
+  "after handOver, before the target's guest is started": (world) =>
+    isHandedOver(world) && world.target.qemu === "loaded",
+  "when the target's guest is seen": ({ source, target }) => target.qemu === "seen" && source.isFrozen,
+} satisfies Record<string, (world: SwitchWorld) => boolean>;
+
+type Row = readonly [fault: SwitchFault, moment: keyof typeof moments, fates: readonly Fate[]];
+
+const STAYS = "goes on at the source";
+const MOVES = "goes on at the target";
+
+const whileAway: readonly Row[] = [
+  ["the source's agent dies", "during the copy", [STAYS]],
+  ["the source's agent dies", "while the last of the state is sent", [STAYS]],
+  ["the source's agent dies", "when the target has everything, before the freeze", [STAYS]],
+  ["the source's agent dies", "after the freeze, before declareInSync is sent", ["stands still"]],
+  ["the source's agent dies", "after declareInSync, before handOver", [MOVES]],
+  ["the source's agent dies", "after handOver, before the target's guest is started", [MOVES]],
+  ["the source's node dies", "during the copy", ["is down"]],
+  ["the source's node dies", "after declareInSync, before handOver", [MOVES]],
+  ["the target's agent dies", "after handOver, before the target's guest is started", ["stands still"]],
+  ["the target's node dies", "during the copy", [STAYS]],
+  ["the target's node dies", "after declareInSync, before handOver", [STAYS, "stands still"]],
+  ["the target's node dies", "after handOver, before the target's guest is started", ["stands still"]],
+  ["the quorum goes away", "before the source has a record", [STAYS]],
+  ["the quorum goes away", "during the copy", [STAYS]],
+  ["the quorum goes away", "while declareInSync is on its way", [STAYS]],
+  ["the quorum goes away", "after declareInSync, before handOver", ["stands still"]],
+];
+
+const inTheEnd: readonly Row[] = [
+  ["the target's QEMU dies", "during the copy", [STAYS]],
+  ["the target's QEMU dies", "while the last of the state is sent", [STAYS]],
+  ["the target's QEMU dies", "when the target has everything, before the freeze", [STAYS]],
+  ["the target's QEMU dies", "after declareInSync, before handOver", [STAYS]],
+  ["the target's QEMU dies", "after handOver, before the target's guest is started", [STAYS]],
+  ["the target's QEMU dies", "when the target's guest is seen", ["boots at the target"]],
+  ["the link breaks", "during the copy", [STAYS]],
+  ["the link breaks", "after declareInSync, before handOver", [STAYS, MOVES]],
+  ["the link breaks", "after handOver, before the target's guest is started", [MOVES]],
+  ["the source's agent dies", "after the freeze, before declareInSync is sent", [STAYS]],
+  ["the source's agent dies", "while declareInSync is on its way", [STAYS, MOVES]],
+  ["the source's node dies", "during the copy", ["boots at the source"]],
+  ["the source's node dies", "after the freeze, before declareInSync is sent", ["boots at the source"]],
+  ["the source's node dies", "after declareInSync, before handOver", [MOVES]],
+  ["the target's agent dies", "after handOver, before the target's guest is started", [MOVES]],
+  ["the target's node dies", "after declareInSync, before handOver", ["boots at the target", STAYS]],
+  ["the target's node dies", "after handOver, before the target's guest is started", ["boots at the target"]],
+  ["the quorum goes away", "before the source has a record", [MOVES]],
+  ["the quorum goes away", "after declareInSync, before handOver", [STAYS, MOVES]],
+  ["the operator calls the source off", "after handOver, before the target's guest is started", [MOVES]],
+];
+
+const once = ([fault, moment]: Row) => ({ faults: [fault], when: moments[moment], faultsMax: 1, attemptsMax: 1 });
+
+test.each(whileAway)("%s %s, and stays away: the guest %j", (...row) => {
+  expect(listFates({ ...once(row), isForGood: true })).toEqual(row[2]);
+});
+
+test.each(inTheEnd)("%s %s: in the end the guest %j", (...row) => {
+  expect(listFates(once(row))).toEqual(row[2]);
+});
+
+test("a person lets the guest go on at the source if the target's node is lost for good after handOver", () => {
+  const row: Row = ["the target's node dies", "after handOver, before the target's guest is started", [STAYS]];
+  expect(listFates({ ...once(row), isForGood: true, hasPerson: true })).toEqual(row[2]);
+});
+
+test("without a fault the guest moves with its memory", () => {
+  expect(listFates({ faults: [], faultsMax: 0, attemptsMax: 1 })).toEqual([MOVES]);
+});

@@ -1,0 +1,427 @@
+/** Everything that can happen next in the world of the switch: the steps of all parties, and the faults. */
+import { type QuorumEvent } from "../../../src/protocol/migration/switch.ts";
+import { type QuorumChange, type QuorumDecision } from "../../../src/protocol/quorum-record.ts";
+import { checkBoot, checkGuests, noteDeath } from "./checks.ts";
+import {
+  abandonQuestion,
+  carryOutAct,
+  deliver,
+  endMigrator,
+  hangUp,
+  readRecord,
+  startMigrator,
+  tell,
+} from "./shell.ts";
+import { type Request, type Role, type SwitchRules, type SwitchWorld } from "./world.ts";
+
+export type SwitchMove = {
+  readonly says: string;
+  /** Whether it happens sooner or later once it is possible. */
+  readonly isFair: boolean;
+  readonly isFault: boolean;
+  readonly change: (world: SwitchWorld, rules: SwitchRules) => void;
+};
+
+export type Circumstances = {
+  readonly faults: readonly SwitchFault[];
+  readonly attemptsMax: number;
+  /** Faults happen only in worlds of which this holds. */
+  readonly when?: (world: SwitchWorld) => boolean;
+  /** Whether an agent, a node or a quorum that has failed never returns. */
+  readonly isForGood?: boolean;
+  /** Whether a person gives the guest back to the source while the target's node is down, knowing that it never ran there. */
+  readonly hasPerson?: boolean;
+};
+
+type Change = SwitchMove["change"];
+type Possible = SwitchMove & { readonly isPossible: (world: SwitchWorld, circumstances: Circumstances) => boolean };
+
+const fair = (says: string, isPossible: Possible["isPossible"], change: Change): Possible => ({
+  says,
+  isFair: true,
+  isFault: false,
+  isPossible,
+  change,
+});
+
+/** Need not happen, and does not count as a fault. */
+const optional = (...move: Parameters<typeof fair>): Possible => ({ ...fair(...move), isFair: false });
+
+const ROLES = ["source", "target"] as const;
+
+/** Changes `world` by the move, and checks it. Throws a Violation. */
+export function makeSwitchMove(world: SwitchWorld, move: SwitchMove, rules: SwitchRules): void {
+  move.change(world, rules);
+  world.faultsLeft -= Number(move.isFault);
+  const { record, strays } = world;
+  if (strays.length > 0) {
+    // A request is forgotten once the record has moved on and the quorum would not carry it out.
+    world.strays = strays.filter((request) => {
+      const decision = rules.decide(record, request);
+      return request.expectedVersion === (record?.version ?? 0) || (decision.tag === "granted" && decision.changed);
+    });
+  }
+  checkGuests(world);
+}
+
+export function listSwitchSteps(world: SwitchWorld, circumstances: Circumstances): SwitchMove[] {
+  const moves: SwitchMove[] = STEPS.filter(({ isPossible }) => isPossible(world, circumstances));
+  for (const role of ROLES) {
+    addMigratorSteps(moves, world, role);
+  }
+  for (const request of world.isQuorumAway ? [] : world.strays) {
+    const says = `the quorum gets a late ${request.change.tag} of the ${request.by}`;
+    moves.push({ says, isFair: false, isFault: false, change: (after, rules) => void decide(after, request, rules) });
+  }
+  return moves;
+}
+
+export function listSwitchFaults(world: SwitchWorld, circumstances: Circumstances): SwitchMove[] {
+  const { faults, when } = circumstances;
+  return world.faultsLeft === 0 || when?.(world) === false
+    ? []
+    : faults.map((name) => FAULTS[name]).filter(({ isPossible }) => isPossible(world, circumstances));
+}
+
+function addMigratorSteps(moves: SwitchMove[], world: SwitchWorld, role: Role): void {
+  const add = (says: string, change: Change): number => moves.push({ says, isFair: true, isFault: false, change });
+  const { acts, news, question } = world[role];
+  const [act] = acts;
+  if (typeof act === "string") {
+    add(`${role}: ${act}`, (after) => carryOutAct(after, role));
+    return;
+  }
+  for (const event of news) {
+    add(`the ${role} hears ${event}`, (after, rules) => deliver(after, role, event, rules));
+  }
+  if (question?.tag === "answer") {
+    add(`the ${role} gets the quorum's answer`, (after, rules) => {
+      after[role].question = undefined;
+      deliver(after, role, question.event, rules);
+    });
+  }
+}
+
+// The quorum.
+
+function decide(world: SwitchWorld, request: Request, rules: SwitchRules): QuorumDecision {
+  const decision = rules.decide(world.record, request);
+  if (decision.tag === "granted" && decision.changed) {
+    world.record = decision.record;
+    // A source that has not heard of its QEMU's death yet takes the guest back in good faith.
+    world.mayBoot ||=
+      request.change.tag === "runAlone" && request.trustsQemu && world[request.by as Role].qemu === "none";
+  }
+  return decision;
+}
+
+/** A change that an engine or a person asks for. Its faults are the matter of the pair's model. */
+function changeRecord(world: SwitchWorld, by: Role, change: QuorumChange, rules: SwitchRules): void {
+  const expectedVersion = world.record?.version ?? 0;
+  decide(
+    world,
+    { guest: "g", by, requestId: `other-${expectedVersion}`, expectedVersion, change, trustsQemu: false },
+    rules,
+  );
+}
+
+function serveRequest(world: SwitchWorld, role: Role, rules: SwitchRules): void {
+  const { question } = world[role];
+  if (question?.tag === "ask") {
+    world[role].question = {
+      tag: "answer",
+      event: { tag: "answered", answer: decide(world, question.request, rules) },
+    };
+  }
+}
+
+const isUnserved = (world: SwitchWorld, role: Role): boolean => world[role].question?.tag === "ask";
+
+function findReading(world: SwitchWorld, role: Role): Extract<QuorumEvent, { readonly tag: "recordRead" }> | undefined {
+  const { question } = world[role];
+  return question?.tag === "answer" && question.event.tag === "recordRead" ? question.event : undefined;
+}
+
+function isReadingOld(world: SwitchWorld, role: Role): boolean {
+  const reading = findReading(world, role);
+  return reading !== undefined && reading.record !== world.record;
+}
+
+function turnAway(world: SwitchWorld, role: Role): void {
+  const event: QuorumEvent = isUnserved(world, role)
+    ? { tag: "answered", answer: { tag: "unreachable" } }
+    : { tag: "recordUnread" };
+  world[role].question = { tag: "answer", event };
+}
+
+function awaitsDecision(world: SwitchWorld, role: Role): boolean {
+  const { question } = world[role];
+  return (
+    question?.tag === "ask" ||
+    (question?.tag === "answer" && question.event.tag === "answered" && "record" in question.event.answer)
+  );
+}
+
+function timeOut(world: SwitchWorld, role: Role): void {
+  abandonQuestion(world, role);
+  world[role].question = { tag: "answer", event: { tag: "answered", answer: { tag: "unknown" } } };
+}
+
+// The nodes.
+
+function isMigratorDue(world: SwitchWorld, role: Role, isForGood = false): boolean {
+  const { machine, outcome, attempt, away } = world[role];
+  const isWanted =
+    (outcome === undefined || attempt !== world.attempt) && (role === "target" || world.order !== "removed");
+  return machine === undefined && isWanted && (away === undefined || !isForGood);
+}
+
+function tellLinkLost({ source, target }: SwitchWorld, role: Role): void {
+  if (role === "source") {
+    tell(source, "failed");
+  } else {
+    tell(target, "linkLost");
+  }
+}
+
+function loseAgent(world: SwitchWorld, role: Role): void {
+  endMigrator(world, role);
+  world[role].away = "agent";
+}
+
+function loseQemu(world: SwitchWorld, role: Role): void {
+  noteDeath(world, role);
+  world[role].qemu = "none";
+  world.source.isFrozen &&= role !== "source";
+  tell<string>(world[role], "qemuDied");
+}
+
+function loseNode(world: SwitchWorld, role: Role): void {
+  loseQemu(world, role);
+  loseAgent(world, role);
+  world[role].away = "node";
+  world[role].mark = "none";
+  world[role].outcome = undefined;
+  world.target.isAlone &&= role !== "target";
+}
+
+function resumeSource({ source }: SwitchWorld): void {
+  source.qemu = "runs";
+  tell(source, "failed");
+}
+
+function boot(world: SwitchWorld, role: Role): void {
+  checkBoot(world, role);
+  world.hasBooted = true;
+  if (role === "source") {
+    world.source.qemu = "runs";
+    world.source.away = undefined;
+  } else {
+    world.target.qemu = "seen";
+  }
+}
+
+/** What the link carries, as opposed to what a migrator hears of its own node. */
+const MESSAGES = { source: ["loaded", "targetRuns"], target: ["granted"] };
+
+const listSideSteps = (role: Role): readonly Possible[] => [
+  fair(
+    `the ${role}'s migrator starts`,
+    (world, { isForGood }) => isMigratorDue(world, role, isForGood),
+    (world, rules) => startMigrator(world, role, rules),
+  ),
+  fair(
+    `the quorum serves the ${role}`,
+    (world) => isUnserved(world, role) && !world.isQuorumAway,
+    (world, rules) => serveRequest(world, role, rules),
+  ),
+  optional(
+    `the ${role}'s read reaches the quorum only now`,
+    (world) => isReadingOld(world, role),
+    (world) => readRecord(world, role),
+  ),
+  fair(
+    `the ${role} finds the quorum away`,
+    (world) => isUnserved(world, role) && world.isQuorumAway,
+    (world) => turnAway(world, role),
+  ),
+  fair(
+    `the ${role} notices that the link is broken`,
+    (world) => world[role].link === "broken",
+    (world) => {
+      hangUp(world, role);
+      tellLinkLost(world, role);
+    },
+  ),
+  optional(
+    `what was on the link to the ${role} is lost`,
+    (world) => world[role].link === "broken" && world[role].news.some((news) => MESSAGES[role].includes(news)),
+    (world) => {
+      const side: { news: readonly string[] } = world[role];
+      side.news = side.news.filter((news) => !MESSAGES[role].includes(news));
+    },
+  ),
+];
+
+const COPY_STEPS: readonly Possible[] = [
+  fair(
+    "the link comes up, and the copy begins",
+    ({ source, target }) => source.link === "waiting" && target.link === "waiting" && source.attempt === target.attempt,
+    ({ source, target }) => {
+      source.link = "open";
+      target.link = "open";
+      target.mark = "receiving";
+      target.hasDisks = false;
+    },
+  ),
+  fair(
+    "the source's QEMU stops the guest and sends the rest",
+    ({ source, target }) =>
+      source.link === "open" && source.qemu === "runs" && !source.isFrozen && target.qemu === "empty",
+    (world) => {
+      world.source.qemu = "waits";
+      world.target.qemu = "filling";
+      world.latest = "both";
+    },
+  ),
+  fair(
+    "the target's QEMU has it all",
+    ({ target }) => target.qemu === "filling" && target.link !== "closed",
+    ({ target }) => {
+      target.qemu = "loaded";
+      target.hasDisks = true;
+      tell(target, "loaded");
+    },
+  ),
+  fair(
+    "the source's QEMU goes on by itself",
+    ({ source }) => source.qemu === "waits" && !source.isFrozen && source.link !== "open",
+    resumeSource,
+  ),
+];
+
+const OVERRIDE = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z" };
+
+const AFTERMATH_STEPS: readonly Possible[] = [
+  fair(
+    "the target's engine runs alone",
+    ({ target, record, isQuorumAway }) =>
+      target.outcome === "Moved" && !target.isAlone && record?.owner === "target" && !isQuorumAway,
+    (world, rules) => {
+      changeRecord(world, "target", { tag: "runAlone" }, rules);
+      world.target.isAlone = true;
+    },
+  ),
+  fair(
+    "the target's engine boots the guest",
+    ({ target }) => target.isAlone && (target.qemu === "none" || target.qemu === "empty"),
+    (world) => boot(world, "target"),
+  ),
+  fair(
+    "the operator removes the order",
+    ({ outcome, order }) => outcome !== undefined && order !== "removed",
+    (world) => {
+      world.order = "removed";
+      tell(world.target, "calledOff");
+    },
+  ),
+  optional(
+    "the operator begins another attempt",
+    ({ outcome, order, attempt }, { attemptsMax }) =>
+      outcome === "Stayed" && order !== "removed" && attempt < attemptsMax,
+    (world) => {
+      world.attempt += 1;
+      world.outcome = undefined;
+      world.order = "stands";
+      tell(world.target, "calledOff");
+    },
+  ),
+  fair(
+    "the guest is booted where it stayed",
+    ({ source, order, outcome }) =>
+      order === "removed" && outcome === "Stayed" && source.qemu === "none" && source.machine === undefined,
+    (world) => boot(world, "source"),
+  ),
+  fair(
+    "a person gives the guest to the source",
+    ({ source, target, record, hasArrived, isQuorumAway }, { hasPerson = false }) =>
+      hasPerson &&
+      target.away === "node" &&
+      record?.owner === "target" &&
+      source.isFrozen &&
+      !hasArrived &&
+      !isQuorumAway,
+    (world, rules) =>
+      changeRecord(world, "source", { tag: "force", peer: "target", term: 0, override: OVERRIDE }, rules),
+  ),
+  fair(
+    "the quorum returns",
+    ({ isQuorumAway }, { isForGood = false }) => isQuorumAway && !isForGood,
+    (world) => (world.isQuorumAway = false),
+  ),
+];
+
+const STEPS = [...ROLES.flatMap(listSideSteps), ...COPY_STEPS, ...AFTERMATH_STEPS];
+
+// The faults.
+
+type Fault = readonly [isPossible: Possible["isPossible"], change: Change];
+
+const listSideFaults = <Name extends Role>(role: Name) =>
+  [
+    [`the ${role}'s agent dies`, (world) => world[role].machine !== undefined, (world) => loseAgent(world, role)],
+    [`the ${role}'s QEMU dies`, (world) => world[role].qemu !== "none", (world) => loseQemu(world, role)],
+    [`the ${role}'s node dies`, (world) => world[role].away !== "node", (world) => loseNode(world, role)],
+    [
+      `the ${role}'s question is not delivered`,
+      (world) => isUnserved(world, role) || findReading(world, role) !== undefined,
+      (world) => turnAway(world, role),
+    ],
+    [`the ${role}'s request times out`, (world) => awaitsDecision(world, role), (world) => timeOut(world, role)],
+    [
+      `the ${role} takes the link for lost`,
+      (world) => world[role].link === "open",
+      (world) => tellLinkLost(world, role),
+    ],
+  ] as const satisfies readonly (readonly [string, ...Fault])[];
+
+const FAULT_ROWS = [
+  ...listSideFaults("source"),
+  ...listSideFaults("target"),
+  [
+    "the link breaks",
+    ({ source }) => source.link === "open",
+    ({ source, target }) => {
+      source.link = "broken";
+      target.link = "broken";
+    },
+  ],
+  ["the quorum goes away", ({ isQuorumAway }) => !isQuorumAway, (world) => (world.isQuorumAway = true)],
+  ["somebody cancels the migration in QEMU", ({ source }) => source.qemu === "waits" && !source.isFrozen, resumeSource],
+  [
+    "the operator calls the source off",
+    ({ order, outcome }) => order === "stands" && outcome === undefined,
+    (world) => {
+      world.order = "sourceCalledOff";
+      tell(world.source, "failed");
+    },
+  ],
+  [
+    "the operator calls the target off too early",
+    ({ order, outcome }) => order !== "targetCalledOff" && outcome === undefined,
+    (world) => {
+      world.order = "targetCalledOff";
+      // The target may then kill the QEMU on which the source counts.
+      world.mayBoot = true;
+      tell(world.target, "calledOff");
+    },
+  ],
+] as const satisfies readonly (readonly [string, ...Fault])[];
+
+export type SwitchFault = (typeof FAULT_ROWS)[number][0];
+
+export const SWITCH_FAULTS: readonly SwitchFault[] = FAULT_ROWS.map(([says]) => says);
+
+const FAULTS = Object.fromEntries(
+  FAULT_ROWS.map(([says, isPossible, change]) => [says, { ...optional(says, isPossible, change), isFault: true }]),
+) as Record<SwitchFault, Possible>;

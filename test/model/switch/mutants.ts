@@ -1,0 +1,235 @@
+/** Rules of the switch that are broken on purpose. Model and simulation have to find each of them. */
+import {
+  type MigrationSource,
+  type SourceEffect,
+  type SourceEvent,
+  type SourceStep,
+  startSource,
+  stepSource,
+} from "../../../src/protocol/migration/source.ts";
+import { askOn } from "../../../src/protocol/migration/switch.ts";
+import {
+  type MigrationTarget,
+  startTarget,
+  stepTarget,
+  type TargetEffect,
+  type TargetEvent,
+  type TargetStep,
+} from "../../../src/protocol/migration/target.ts";
+import { decideQuorumRequest, type QuorumChange } from "../../../src/protocol/quorum-record.ts";
+import { type SwitchFault } from "./moves.ts";
+import { type SwitchRules } from "./world.ts";
+
+export type SwitchMutant = {
+  readonly rule: string;
+  readonly rules: Partial<SwitchRules>;
+  /** The faults that bring it to light. */
+  readonly faults: readonly SwitchFault[];
+  /** How many of them it takes, if not one of each. */
+  readonly faultsMax?: number;
+  /** What the model says of it then. */
+  readonly finds: RegExp;
+};
+
+type Effects = { readonly effects: readonly (SourceEffect | TargetEffect)[] };
+
+const asksFor = ({ effects }: Effects, tag: QuorumChange["tag"]): boolean =>
+  effects.some((effect) => effect.tag === "ask" && effect.request.change.tag === tag);
+
+const hasEffect = ({ effects }: Effects, tag: Effects["effects"][number]["tag"]): boolean =>
+  effects.some((effect) => effect.tag === tag);
+
+const killSource = ({ source }: SourceStep): SourceStep => ({
+  source: { ...source, phase: "ended" },
+  effects: [{ tag: "endMoved" }],
+});
+
+const BOTH_RUN = /two guests|without a write|while the record names the other side/;
+
+export const switchMutants: readonly SwitchMutant[] = [
+  {
+    rule: "the source is not frozen before declareInSync",
+    rules: {
+      stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
+        const done = stepSource(source, event);
+        return hasEffect(done, "freeze") ? stepSource(done.source, { tag: "frozen" }) : done;
+      },
+    },
+    faults: ["the source's agent dies"],
+    finds: BOTH_RUN,
+  },
+  {
+    rule: "a source that has gone on before it was frozen is handed over",
+    rules: {
+      stepSource: (source, event) =>
+        stepSource(source, source.phase === "freezing" && event.tag === "failed" ? { tag: "frozen" } : event),
+    },
+    faults: ["somebody cancels the migration in QEMU"],
+    finds: /without a write/,
+  },
+  {
+    rule: "the source is let go on a record that names it, without runAlone",
+    rules: {
+      stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
+        const done = stepSource(source, event);
+        return source.phase === "settling" && asksFor(done, "runAlone")
+          ? { source: { ...done.source, phase: "restoring" }, effects: [{ tag: "restore" }] }
+          : done;
+      },
+    },
+    faults: ["the source's request times out"],
+    finds: BOTH_RUN,
+  },
+  {
+    rule: "a request that has timed out counts as not delivered",
+    rules: {
+      stepSource: (source, event) =>
+        stepSource(
+          source,
+          event.tag === "answered" && event.answer.tag === "unknown"
+            ? { ...event, answer: { tag: "unreachable" } }
+            : event,
+        ),
+    },
+    faults: ["the source's request times out"],
+    finds: BOTH_RUN,
+  },
+  {
+    rule: "a new migrator lets a frozen source go without asking",
+    rules: { startSource: (identity, found) => startSource(identity, found === "frozen" ? "begun" : found) },
+    faults: ["the source's agent dies"],
+    finds: BOTH_RUN,
+  },
+  {
+    rule: "the source is killed right after handOver",
+    rules: {
+      stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
+        const done = stepSource(source, event);
+        return hasEffect(done, "tellGranted") ? killSource(done) : done;
+      },
+    },
+    faults: [],
+    finds: /the source is killed although/,
+  },
+  {
+    rule: "the source is killed as soon as it reads that the record names the target",
+    rules: {
+      stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
+        const done = stepSource(source, event);
+        return event.tag === "recordRead" && event.record?.owner === source.identity.peer ? killSource(done) : done;
+      },
+    },
+    faults: [],
+    finds: /the source is killed although/,
+  },
+  {
+    rule: "a source without a QEMU takes the guest back from a target that has its memory",
+    rules: {
+      stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
+        const done = stepSource(source, event);
+        return event.tag === "recordRead" && asksFor(done, "handOver")
+          ? { ...done, effects: [askOn(source.identity, event.record, { tag: "runAlone" })] }
+          : done;
+      },
+    },
+    faults: ["the source's node dies"],
+    finds: /its memory could have been kept/,
+  },
+  {
+    rule: "a source without a QEMU gives the guest to a target that has no copy",
+    rules: {
+      stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
+        const done = stepSource(source, event);
+        return event.tag === "recordRead" && event.record !== undefined && !source.hasQemu && asksFor(done, "runAlone")
+          ? stepSource({ ...done.source, record: event.record, phase: "freezing", stay: undefined }, { tag: "frozen" })
+          : done;
+      },
+    },
+    faults: ["the source's node dies"],
+    finds: /boots from the target's disks, which lack a write/,
+  },
+  {
+    rule: "a target that has lost the link runs on InSync, without takeOver",
+    rules: {
+      stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
+        const done = stepTarget(target, event);
+        return asksFor(done, "takeOver") ? stepTarget({ ...done.target, isAsking: false }, { tag: "granted" }) : done;
+      },
+    },
+    faults: ["the link breaks"],
+    finds: BOTH_RUN,
+  },
+  {
+    rule: "a new migrator takes a loaded guest for one that has arrived",
+    rules: {
+      startTarget: (identity, stage, hasQemu) => startTarget(identity, stage === "loaded" ? "arrived" : stage, hasQemu),
+    },
+    faults: ["the target's agent dies"],
+    finds: /the target keeps a guest of which the source says that it stayed/,
+  },
+  {
+    rule: "a new migrator drops a loaded guest",
+    rules: {
+      startTarget: (identity, stage, hasQemu) =>
+        startTarget(identity, stage === "loaded" ? "receiving" : stage, hasQemu),
+    },
+    faults: ["the target's agent dies"],
+    finds: /never ends/,
+  },
+  {
+    rule: "a target whose QEMU has died boots the guest instead of handing it back",
+    rules: {
+      stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
+        const done = stepTarget(target, event);
+        return asksFor(done, "declareInSync") ? startTarget(target.identity, "arrived", false) : done;
+      },
+    },
+    faults: ["the target's QEMU dies"],
+    finds: /its memory could have been kept/,
+  },
+  {
+    rule: "a target does not look at the record while it receives",
+    rules: {
+      stepTarget: (target, event) =>
+        stepTarget(
+          target,
+          target.phase === "receiving" && event.tag === "recordRead" ? { tag: "recordUnread" } : event,
+        ),
+    },
+    faults: ["the target's node dies"],
+    finds: /never ends/,
+  },
+  {
+    rule: "a target whose node was booted keeps a guest that it had begun to hand back",
+    rules: {
+      stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
+        const done = stepTarget(target, event);
+        return target.phase === "looking" && asksFor(done, "handOver")
+          ? startTarget(target.identity, "arrived", false)
+          : done;
+      },
+    },
+    faults: ["the target's QEMU dies", "the target's node dies"],
+    finds: /says that it stayed|its memory could have been kept/,
+  },
+  {
+    rule: "a target whose node was booted keeps the guest without runAlone",
+    rules: {
+      stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
+        const done = stepTarget(target, event);
+        return asksFor(done, "runAlone") ? startTarget(target.identity, "arrived", false) : done;
+      },
+    },
+    faults: ["the target's QEMU dies", "the target's node dies"],
+    faultsMax: Infinity,
+    finds: /says that it stayed/,
+  },
+  {
+    rule: "the quorum ignores the version that a request was made on",
+    rules: {
+      decide: (record, request) => decideQuorumRequest(record, { ...request, expectedVersion: record?.version ?? 0 }),
+    },
+    faults: ["the source's request times out"],
+    finds: BOTH_RUN,
+  },
+];

@@ -1,0 +1,90 @@
+/**
+ * A simulated life of the switch of live protection: a seed picks one way through the world that test/model/switch explores, with the
+ * same checks. Unlike the model it takes no two worlds for the same, and it has to come to an end in a number of steps.
+ */
+import { present } from "../../src/lib/assert.ts";
+import { Random } from "../../src/lib/random.ts";
+import { Violation } from "../model/search.ts";
+import {
+  type Circumstances,
+  listSwitchFaults,
+  listSwitchSteps,
+  makeSwitchMove,
+  SWITCH_FAULTS,
+  type SwitchFault,
+  type SwitchMove,
+} from "../model/switch/moves.ts";
+import {
+  createSwitchWorld,
+  describeSwitch,
+  type Fate,
+  isEndForfeited,
+  isSettled,
+  productionSwitchRules,
+  type SwitchRules,
+  tellFate,
+} from "../model/switch/world.ts";
+
+export type SwitchLife = { readonly fate: Fate; readonly faults: number; readonly violation: string | undefined };
+
+export type SwitchLifeOptions = {
+  readonly rules?: SwitchRules;
+  /** Without them the seed picks some. */
+  readonly faults?: readonly SwitchFault[];
+  readonly log?: (line: string) => void;
+};
+
+const FAULTS_MAX = 8;
+/** About as many as a switch without faults has. The first fault comes anywhere among them. */
+const CALM_STEPS_MAX = 60;
+const STEPS_WITH_FAULTS = 200;
+const STEPS_MAX = 5_000;
+/** Moves that name the seed's slow party are mostly put off, which makes late answers and long absences common. */
+const PARTIES = ["source", "target", "quorum", "starts", "notices", "nobody"];
+
+export function simulateSwitch(
+  seed: number,
+  { rules = productionSwitchRules, faults: given, log }: SwitchLifeOptions = {},
+): SwitchLife {
+  const random = new Random(seed);
+  const pick = <Item>(items: readonly Item[]): Item | undefined => items[random.below(items.length)];
+  const faults = given ?? SWITCH_FAULTS.filter(() => random.chance(0.4));
+  const circumstances: Circumstances = { faults, attemptsMax: 3, hasPerson: random.chance(0.3) };
+  const faultsMax = random.between(1, FAULTS_MAX);
+  const firstFaultStep = random.below(CALM_STEPS_MAX);
+  const slowParty = present(pick(PARTIES), "a party");
+  const world = createSwitchWorld(faultsMax);
+  const end = (violation?: string): SwitchLife => ({
+    fate: tellFate(world),
+    faults: faultsMax - world.faultsLeft,
+    violation,
+  });
+
+  const chooseMove = (step: number): SwitchMove | undefined => {
+    const isFaultDue = step >= firstFaultStep && step < STEPS_WITH_FAULTS && random.chance(0.12);
+    const fault = isFaultDue ? pick(listSwitchFaults(world, circumstances)) : undefined;
+    const moves = listSwitchSteps(world, circumstances);
+    const move = fault ?? pick(moves);
+    return move?.isFault === false && move.says.includes(slowParty) ? pick(moves) : move;
+  };
+
+  for (let step = 0; !isSettled(world); step += 1) {
+    const isForfeited = isEndForfeited(world);
+    const move = step < (isForfeited ? STEPS_WITH_FAULTS : STEPS_MAX) ? chooseMove(step) : undefined;
+    if (move === undefined) {
+      return end(
+        isForfeited ? undefined : `the switch never ends with one guest and both outcomes: ${describeSwitch(world)}`,
+      );
+    }
+    try {
+      makeSwitchMove(world, move, rules);
+    } catch (error) {
+      if (error instanceof Violation) {
+        return end(`in the switch, after "${move.says}": ${error.message}`);
+      }
+      throw error;
+    }
+    log?.(`switch: ${move.says}   [${describeSwitch(world)}]`);
+  }
+  return end();
+}
