@@ -91,7 +91,7 @@ const roomsMayUse = {
     recovery: ["pair", "guest", "cluster", "faults"],
     // What people are shown and can ask for: the command line and the web console say the same.
     operations: ["cluster", "faults", "guest", "monitoring", "objective-record.ts"],
-    checks: ["operations", "watchdog", "cluster", "faults"],
+    checks: ["operations", "watchdog", "live", "guest", "cluster", "faults"],
   },
   operator: { certificates: [], recovery: ["certificates"], streams: ["object-caches.ts", "operator-endpoint.ts"] },
   protocol: {

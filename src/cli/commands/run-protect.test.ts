@@ -116,6 +116,29 @@ describe("protect of a VM that runs", () => {
     ]);
   });
 
+  test.each<[string, Json, string]>([
+    ["is paused", { status: { conditions: [{ type: "Paused", status: "True" }] } }, "it is paused"],
+    ["has lost a disk", { spec: { volumes: [] } }, "it runs without volume system (billing-system)"],
+    [
+      "was given back",
+      { metadata: { annotations: { "twinrun.dev/guest": "old" } } },
+      "it was started under an earlier",
+    ],
+    [
+      "runs on a third node",
+      { status: { nodeName: "node-d" } },
+      "it runs on node-d, which is neither node-b nor node-c",
+    ],
+  ])("that %s makes nothing, and offers the restart", async (_what, change, why) => {
+    changeSample(api, "VirtualMachineInstance", "billing", change);
+    const before = api.objects.length;
+    const { status, said } = await twinrun(PROTECT);
+    expect([status, api.objects.length]).toEqual([3, before]);
+    expect(said).toContain(`the VM cannot be protected while it runs: ${why}`);
+    expect(said.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
+    expect([(await twinrun(`${PROTECT} --allow-restart`)).status, api.objects.length]).toEqual([0, before + 1]);
+  });
+
   test("offers commands after a refusal, and they work on the ProtectedVM that is there", async () => {
     const first = start(`${PROTECT} --wait --timeout 5m`);
     await first.see("protectedvm.twinrun.dev/billing created");

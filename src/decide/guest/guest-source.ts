@@ -47,18 +47,19 @@ export function findAnySource(observed: Observed): SourceChoice {
   return template === undefined ? findVirtualMachine(observed, ref?.name ?? "") : found(template.spec, undefined);
 }
 
-function found(spec: unknown, virtualMachine: VirtualMachine | undefined): SourceChoice {
-  return {
-    tag: "found",
-    source: {
-      labels: readTexts(spec, "template", "metadata", "labels"),
-      annotations: readTexts(spec, "template", "metadata", "annotations"),
-      spec: fixVolumes(completeInstance(readObject(spec, "template", "spec"))),
-      dataVolumeTemplates: readObjects(spec, "dataVolumeTemplates"),
-      virtualMachine,
-    },
-  };
-}
+const found = (spec: unknown, virtualMachine: VirtualMachine | undefined): SourceChoice => ({
+  tag: "found",
+  source: readGuestSource(spec, virtualMachine),
+});
+
+/** `spec` is that of the VirtualMachine, or of the ProtectedVM's template of one. */
+export const readGuestSource = (spec: unknown, virtualMachine: VirtualMachine | undefined): GuestSource => ({
+  labels: readTexts(spec, "template", "metadata", "labels"),
+  annotations: readTexts(spec, "template", "metadata", "annotations"),
+  spec: fixVolumes(completeInstance(readObject(spec, "template", "spec"))),
+  dataVolumeTemplates: readObjects(spec, "dataVolumeTemplates"),
+  virtualMachine,
+});
 
 /** KubeVirt plugs a hotpluggable volume in after the start. A standby's QEMU needs all of its disks from the start. */
 function fixVolumes(spec: Json): Json {

@@ -77,7 +77,12 @@ export type ShownVirtualMachine = ObjectHead & {
     readonly dataVolumeTemplates?: readonly { readonly metadata?: { readonly name?: string } }[];
     readonly template?: { readonly metadata?: Partial<ObjectMeta>; readonly spec?: Json };
   };
-  readonly status?: { readonly printableStatus?: string; readonly created?: boolean; readonly ready?: boolean };
+  readonly status?: {
+    readonly printableStatus?: string;
+    readonly created?: boolean;
+    readonly ready?: boolean;
+    readonly conditions?: readonly KubeCondition[];
+  };
 };
 
 /** events.k8s.io/v1; what older recorders write stands in the deprecated fields. */

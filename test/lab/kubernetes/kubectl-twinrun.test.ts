@@ -504,6 +504,26 @@ async function readMark(node: string): Promise<string> {
       await send("DELETE", `${vmPath}/mail`);
     });
 
+    test("protect gives a refused ProtectedVM the longer pause, and does not take the old refusal for a new one", async () => {
+      await createVirtualMachine("busy", {});
+      const protect = ["protect", "busy", "-n", "shop"];
+      expect(await twinrun(...protect, "--nodes", "node-a,node-b")).toMatchObject({ status: 0 });
+      const report = (status: Json): Promise<Json> =>
+        setStatus(`${vmPath}/busy`, { ...buildProtectedVm(), metadata: { name: "busy" }, status });
+      await report({
+        observedGeneration: 1,
+        conditions: [condition("Stalled", "True", "RestartNeeded", "its memory changes too fast")],
+        liveProtection: { phase: "Refused", reason: "MemoryTooBusy", neededPauseMs: 1_800, generation: 1 },
+      });
+      const waiting = startKubectl("twinrun", ...protect, "--max-pause", "1800ms", "--wait");
+      await waitFor(() => waiting.readSaid().includes("waiting for the operator\n"));
+      expect(await send("GET", `${vmPath}/busy`)).toMatchObject({ spec: { liveProtection: { maxPauseMs: 1_800 } } });
+      const liveProtection = { phase: "Moved", targetNode: "node-b", pauseMs: 1_500 };
+      await report({ observedGeneration: 2, conditions: [ready], liveProtection });
+      expect(await waiting.ended).toMatchObject({ status: 0, out: expect.stringContaining("stood still for 1500 ms") });
+      await send("DELETE", `${vmPath}/busy`);
+    });
+
     test("switchover writes the annotation and waits until the sides have changed", async () => {
       const asked = answerRequest("twinrun.dev/switchover-to", async () => {
         const status = { ...calmStatus, primary: side("node-b"), standby: side("node-a") };
