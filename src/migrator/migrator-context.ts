@@ -14,6 +14,7 @@ import {
 } from "../protocol/migration/order.ts";
 import { type QuorumEffect, type QuorumEvent, type SwitchIdentity } from "../protocol/migration/switch.ts";
 import { type Override, type QuorumRecord } from "../protocol/quorum-record.ts";
+import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
 
 export type MigratorOptions = {
@@ -30,6 +31,7 @@ export type MigrationNews = Omit<MigrationReport, "attempt" | "override">;
 
 const READ_AGAIN_MS = 250;
 const BEAT_MS = 1_000;
+const CONNECTED_WITHIN_MS = 3_000;
 const TEXT_MAX = 1_024;
 
 export class MigratorContext {
@@ -44,6 +46,7 @@ export class MigratorContext {
   readonly #options: MigratorOptions;
   readonly #seats: QuorumSeats;
   #mark: MigrationMark;
+  readonly #startedAtMs = monotonicMs();
   #told = "";
 
   constructor(options: MigratorOptions) {
@@ -64,9 +67,10 @@ export class MigratorContext {
     return this.#mark.stage;
   }
 
-  /** Why the quorum cannot be asked; undefined while it can. */
+  /** Why the quorum cannot be asked; undefined while it can, or has not had the time to answer. */
   get quorumProblem(): string | undefined {
-    return this.#seats.reachable ? undefined : (this.#seats.problem ?? "it does not answer");
+    const isEarly = monotonicMs() - this.#startedAtMs < CONNECTED_WITHIN_MS;
+    return this.#seats.reachable || isEarly ? undefined : (this.#seats.problem ?? "it does not answer");
   }
 
   /** Throws if the mark cannot be written. */

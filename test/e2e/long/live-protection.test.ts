@@ -13,8 +13,8 @@ import { SenderWatch } from "../sender-watch.ts";
 import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
-/** The guest rewrites more in a second than this carries, and the switch may take only 0.3 s. */
-const slowLink = { checkpoint: { resyncMiBPerSecond: 8 } };
+/** Also an emulated guest on a busy host rewrites more in a second than this carries, and the switch may take only 0.3 s. */
+const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
 const churnedMiB = 16;
 
 describeOnCluster(import.meta.filename)("live protection", () => {
