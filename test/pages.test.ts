@@ -7,6 +7,7 @@ import { existsSync } from "node:fs";
 import { dirname, join, posix } from "node:path";
 import { parse } from "yaml";
 import { DR_POLICY_REASONS, PROTECTED_VM_REASONS, SPLIT_SITE_PAIR_REASONS } from "../src/api/conditions.ts";
+import { LIVE_PROTECTION_REASONS } from "../src/api/live-protection.ts";
 import { customResources } from "../src/api/custom-resources.ts";
 import { parseWatchdogConfig } from "../src/api/watchdog-config.ts";
 import { EXIT_STATUSES } from "../src/cli/shell/cli-failure.ts";
@@ -322,6 +323,12 @@ describe("the page about troubleshooting", () => {
     const own = reasons.filter((reason) => reason !== "NotReported");
     expect([...listReasons(readSection(type))].sort()).toEqual([...own].sort());
     expect(readSection("Conditions of a ProtectedVM")).toContain("`NotReported`");
+  });
+
+  test("has a remedy for every reason for which a migration is refused", () => {
+    expect(listReasons(readSection("A migration that is refused")).toSorted()).toEqual(
+      LIVE_PROTECTION_REASONS.toSorted(),
+    );
   });
 
   test.each([

@@ -103,7 +103,9 @@ export class SimulatedAgents {
     if (this.migrators.run(pair)) {
       const peer = pair.spec.roles.primary;
       const owner = pair.spec.sides.find(({ node }) => node !== peer)?.node ?? "";
-      this.#records.set(pair.spec.guest, encodeRecord(pair, { term: 2, owner, peer }));
+      const record = encodeRecord(pair, { term: 2, owner, peer });
+      const override = parseOverrideRequest(pair.metadata.annotations?.[requestAnnotations.forceOwner]);
+      this.#records.set(pair.spec.guest, override === undefined ? record : { ...record, override });
       this.#start(pair, owner, this.#sideOf(pair, owner), "runs the guest that has migrated");
     }
   }

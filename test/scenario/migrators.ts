@@ -44,7 +44,7 @@ const TROUBLES: Readonly<Record<string, Report>> = {
 const isOver = ({ phase }: Report): boolean => phase === "Moved" || phase === "Stayed";
 
 export class SimulatedMigrators {
-  /** A key of TROUBLES, which strikes in the phase Memory; or `garbled` for a description that is none. */
+  /** A key of TROUBLES, which strikes in the phase Memory; `garbled` for a description that is none; or `undeclared`. */
   trouble: string | undefined;
   /** Migrations stay in this phase. */
   heldIn: string | undefined;
@@ -119,6 +119,10 @@ export class SimulatedMigrators {
     }
     const hasSource =
       known.instanceUid !== undefined && this.#findQemu(known.source)?.metadata.uid === known.instanceUid;
+    if (this.trouble === "undeclared" && !hasSource) {
+      this.#hold(pair, known);
+      return;
+    }
     if (STEPS[known.step] === "Switch") {
       this.#switch(pair, known, hasSource);
       return;
@@ -128,6 +132,13 @@ export class SimulatedMigrators {
       this.#copy(known);
     } else {
       this.#stay(known, stay);
+    }
+  }
+
+  /** The source has died when the target had everything, and before the record said so. */
+  #hold({ metadata }: GuestPair, known: Attempt): void {
+    if (parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner])?.node === known.target.node) {
+      known.ofTarget = { phase: "Moved" };
     }
   }
 
@@ -188,8 +199,9 @@ export class SimulatedMigrators {
   }
 
   #stay(known: Attempt, stay: Report): void {
-    known.ofTarget = { phase: "Stayed", reason: stay.reason };
+    // A target that the source has never reached goes on waiting.
     if (known.step > 0) {
+      known.ofTarget = { phase: "Stayed", reason: stay.reason };
       this.#cluster.setStatus("VirtualMachineInstance", known.target.vmi, { qemu: "dead" });
     }
     if (!this.#cluster.isOff(known.source.node)) {

@@ -6,7 +6,7 @@
  *                                                on NODE already, or where KubeVirt starts it first if nobody says where
  *     [lan] [plugged]                            it is on a multus network, not on the pod's; its disk is hotpluggable
  *   edit vm|vmi NAMESPACE/NAME-PREFIX JSON       merges a patch into a VirtualMachine or its instance, the status included
- *   migrations busy|differs|interrupted|garbled|well   what becomes of migrations from here on
+ *   migrations busy|differs|interrupted|garbled|undeclared|well   what becomes of migrations from here on
  *   hold [PHASE]                                 migrations stay in this phase; without one they go on
  *   old-agent NODE, new-agent NODE               its agent knows no migrations, or does
  *   vm-status all|no-generation|stale            what KubeVirt tells of the VirtualMachines that it has read

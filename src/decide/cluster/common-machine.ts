@@ -182,7 +182,7 @@ export function refineRunningModel(
   return {
     type: running.type,
     cpuModel: known.cpuModel,
-    hostModel: known.hostModel && running.cpuModel,
+    hostModel: known.hostModel === undefined ? undefined : running.cpuModel,
     cpuFeatures: running.cpuFeatures.filter((feature) => labelled.includes(feature)),
   };
 }

@@ -83,11 +83,12 @@ function isStandbyEnding({ spec }: PairLike, primary: string, findVmi: FindVmi):
   return vmi !== undefined && isGoing(vmi);
 }
 
-/** A guest rests if it shut itself down, or if both sides have reported and neither has ever read a record. One that migrates runs. */
+/** A guest rests if it shut itself down, or if it does not migrate and both sides report that they have never read a record. */
 function rests(pair: PairLike): boolean {
   const reports = pair.status?.sides ?? [];
+  const isMigrating = pair.spec?.liveProtection !== undefined;
   const isNew = reports.length === pair.spec?.sides?.length && reports.every(({ term }) => term === 0);
-  return (isNew && pair.spec?.liveProtection === undefined) || listLatest(pair).some(({ role }) => role === "ended");
+  return (isNew && !isMigrating) || listLatest(pair).some(({ role }) => role === "ended");
 }
 
 const findInSync = (report: PairReport | undefined): PairReport["conditions"][number] | undefined =>

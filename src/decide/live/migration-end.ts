@@ -1,6 +1,6 @@
 /**
- * What becomes of a pair whose guest has stayed in its ordinary instance. It gets another attempt with a new instance on the target, or
- * it is taken apart. The pair goes last, because its notes say why; so an operator that dies meanwhile goes on where it was.
+ * What becomes of a pair whose guest has stayed in its ordinary instance. It gets another attempt with a new instance on the target,
+ * or it is taken apart. The pair goes last, because its notes say why; so an operator that dies meanwhile goes on where it was.
  */
 import { isGoing } from "../cluster/cluster-objects.ts";
 import { type Setback } from "../cluster/migration-notes.ts";

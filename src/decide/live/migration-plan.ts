@@ -19,9 +19,9 @@ import { type SidePlan } from "../sides/side-recipe.ts";
 import { encodeLiveStatus, type LiveFindings, type LivePlan, nameAttempt, reportMoved } from "./live-status.ts";
 import { planMigratingPair } from "./migrating-pair.ts";
 import { type Migrating, planDismantling, planRetry } from "./migration-end.ts";
-import { type Answers, planAnswers } from "./migration-requests.ts";
+import { type RequestAnswers, planAnswers } from "./migration-requests.ts";
 import { decideDescription, planTargetInstance } from "./migration-target.ts";
-import { hasMoved, hasStayed, isAway, type Migration } from "./migration-view.ts";
+import { hasMoved, hasStayed, isAway, isTargetHolding, type Migration } from "./migration-view.ts";
 import { decideSequel, findCallOff, findOverdue } from "./setbacks.ts";
 
 /** `source` is undefined if the VirtualMachine is gone, or cannot be protected any more. */
@@ -60,7 +60,11 @@ function planArrival({ observed, identity, migration }: Migrating, source: Guest
   return { actions: [...planAdoption({ observed, source, identity }, view), ...ends], findings, events: [] };
 }
 
-function planAttempt(given: Migrating, source: GuestSource | undefined, { override, rolesAt }: Answers): LivePlan {
+function planAttempt(
+  given: Migrating,
+  source: GuestSource | undefined,
+  { override, rolesAt }: RequestAnswers,
+): LivePlan {
   const { observed, identity, migration } = given;
   const { view, note } = migration;
   const described = decideDescription(migration);
@@ -132,9 +136,13 @@ function sayAwaited({ source, target, ofSource, ofTarget }: Migration, { waitsFo
   return `${COPIES[phase]} from ${source.node} to ${target.node}${message === undefined ? "" : `: ${message}`}`;
 }
 
-function findLostSource({ source }: Migration, nowMs: number): SidePlan["trouble"] {
+function findLostSource(migration: Migration, nowMs: number): SidePlan["trouble"] {
+  const { source, target } = migration;
+  const remedy = isTargetHolding(migration)
+    ? `let the guest go on from its copy, which may be older (kubectl twinrun failover --force-owner ${target.node})`
+    : "delete its Node";
   const message =
     `${source.node} had the guest in its ordinary instance, and is away for more than ${LOSS_GRACE_MS / 1_000} s; ` +
-    "bring it back, or delete its Node if it is off for good";
+    `bring it back, or, if it is off for good, ${remedy}`;
   return isLost(source, nowMs) ? { reason: "NodesMissing", message } : undefined;
 }

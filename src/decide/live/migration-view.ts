@@ -75,7 +75,7 @@ export const knowsMigrations = ({ report }: PairSide): boolean =>
 
 /** Whether it is certain that the source is not frozen, and that the target will never run the guest. */
 export function hasStayed(migration: Migration, nowMs: number): boolean {
-  const { view, note, source, target, ofSource, ofTarget, instance } = migration;
+  const { view, note, source, target, ofSource, instance } = migration;
   if (ofSource?.phase === "Stayed") {
     return true;
   }
@@ -86,5 +86,14 @@ export function hasStayed(migration: Migration, nowMs: number): boolean {
   if (hadNoTarget) {
     return !knowsMigrations(source) || isLost(source, nowMs);
   }
-  return instance === undefined && isLost(source, nowMs) && ofTarget?.phase === "Stayed";
+  return instance === undefined && isLost(source, nowMs) && lacksGuest(migration);
 }
+
+/** A target that waits for a source which is dead never reports an outcome. */
+function lacksGuest({ target, ofTarget }: Migration): boolean {
+  return ofTarget?.phase === "Stayed" || (ofTarget?.phase === "Waiting" && !isAway(target));
+}
+
+/** A target that loses its source gives up at once, unless it has all of the guest. Then only a person can let it run. */
+export const isTargetHolding = ({ source, ofTarget }: Migration): boolean =>
+  isAway(source) && ["Disks", "Memory", "Switch"].includes(ofTarget?.phase ?? "");

@@ -78,7 +78,7 @@ function findSourceSetback(
 function findUnfitTarget({ nowMs }: Observed, { target }: Migration): Setback | undefined {
   const { node, state, vmi, isEvacuated } = target;
   const isClosed = state.node?.spec?.unschedulable === true && vmi?.status?.phase !== "Running";
-  const isUnfit = isLost(target, nowMs) || isMaintained(target) || isEvacuated || isClosed;
+  const isUnfit = [isLost(target, nowMs), isMaintained(target), isEvacuated, isClosed].includes(true);
   const message = `${node} cannot take it: ${state.obstacle ?? "it is drained"}`;
   return isUnfit ? { reason: "TargetLost", message, sequel: "beginAnew" } : undefined;
 }
@@ -98,7 +98,9 @@ function findTargetSetback(observed: Observed, { target, instance }: Migration):
   const { dataVolumes, launchers, nowMs } = observed;
   const unfetched = dataVolumes.find((volume) => hasFetchFailed(volume, nowMs));
   if (unfetched !== undefined) {
-    const message = `${target.node} cannot fetch volume ${unfetched.metadata.name} from its address, and the guest would read zeros from it`;
+    const message =
+      `${target.node} cannot fetch volume ${unfetched.metadata.name} from its address, ` +
+      "and the guest would read zeros from it";
     return { reason: "DiskNotCopied", message, sequel: "refuse" };
   }
   const { vmi, node } = target;
@@ -123,7 +125,9 @@ function findOlderLauncher(source: Vmi | undefined, target: Vmi | undefined, nod
   if (own === undefined || other === undefined || other.localeCompare(own, "en", { numeric: true }) >= 0) {
     return undefined;
   }
-  const message = `it runs in a launcher of KubeVirt ${own}, and ${node} has started one of ${other}; upgrade KubeVirt, then ${TRY_AGAIN}`;
+  const message =
+    `it runs in a launcher of KubeVirt ${own}, and ${node} has started one of ${other}; ` +
+    `upgrade KubeVirt, then ${TRY_AGAIN}`;
   return { reason: "LauncherOlder", message, sequel: "refuse" };
 }
 

@@ -6,7 +6,7 @@
  * `runStrategy: Manual`, for with another one KubeVirt starts a lost guest again from its own disk. To get an instance the
  * strategy is `Once` until there is one.
  *
- * A guest that runs without Twinrun's hook in its QEMU migrates first (live/), or is restarted once. A restart is the owner's to allow.
+ * A guest that runs without Twinrun's hook migrates first (live/), or is restarted once. A restart is the owner's to allow.
  */
 import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";

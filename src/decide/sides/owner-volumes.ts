@@ -25,7 +25,7 @@ function listWrittenClaims({ observed, source, identity }: Subject, side: PairSi
     });
 }
 
-/** Notes the claims of each of `sides` that is seen to have the guest's data. Nothing is noted before the first copy, which may be a migration. */
+/** Notes the claims of each of `sides` that is seen to have the guest's data. Nothing is noted before a copy or a migration. */
 export function planClaimNotes(subject: Subject, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
   const { notes, primary } = view;
   if (notes.inSyncTerm === undefined && !view.isInSync && notes.running === undefined) {
