@@ -35,6 +35,7 @@ function createRunner(launcher: Partial<GuestLauncher>): GuestRunner {
     settings: { node: "host-a", runDirectory: directory, quorum: [], tls },
     program: { path: ENGINE, cacheDirectory: join(directory, "cache"), logLevel: "silent" },
     launcher: { ownsGuests: false, kill: () => Promise.resolve(), ...launcher } as GuestLauncher,
+    migration: { migratorPath: "", findSource: () => undefined },
     listener: silentListener,
     log: silentLog,
     onChanged: ignore,

@@ -56,7 +56,7 @@ export class SourceMigrator {
 
   takeAgentMessage(message: ToMigrator): void {
     if (message.tag === "callOff") {
-      this.#post({ tag: "failed", stay: message.isAgentStopping === true ? AGENT_STOPS : CALLED_OFF });
+      this.#post({ tag: "failed", stay: message.why === "agentStops" ? AGENT_STOPS : CALLED_OFF });
     } else if (message.tag === "force" && this.#source.phase === "settling") {
       void this.#context.force(message.override);
     }

@@ -1,4 +1,5 @@
 /** Carries out what the target's machine decides (protocol/migration/target.ts). */
+import { setTimeout as sleep } from "node:timers/promises";
 import { type TLSSocket } from "node:tls";
 import { isAlive, killProcess } from "../agent/linux-process.ts";
 import { present, unreachable } from "../lib/assert.ts";
@@ -20,6 +21,9 @@ import { ControlLink } from "./control-link.ts";
 import { type MigratorContext } from "./migrator-context.ts";
 import { joinSockets } from "./relay.ts";
 import { TargetQemu } from "./target-qemu.ts";
+
+/** A source notices the loss of the link well within this time, and hands nothing over afterwards. */
+const SOURCE_NOTICES_MS = 15_000;
 
 export class TargetMigrator {
   readonly #context: MigratorContext;
@@ -47,13 +51,22 @@ export class TargetMigrator {
 
   takeAgentMessage(message: ToMigrator): void {
     if (message.tag === "callOff") {
-      this.#post({ tag: "calledOff" });
+      void this.#callOff(message.why !== "replaced");
     } else if (message.tag === "targetFound" && this.#target.phase === "receiving") {
       this.#attach(message.qemu);
       this.#guard(this.#listen());
     } else if (message.tag === "force" && this.#target.phase === "holding") {
       void this.#context.force(message.override);
     }
+  }
+
+  /** A source that may still hand the guest over is waited for: a guest that is given to a target that has ended would stand still. */
+  async #callOff(isSourceOpen: boolean): Promise<void> {
+    if (isSourceOpen && this.#context.stage !== "none") {
+      await this.#link?.closed;
+      await sleep(SOURCE_NOTICES_MS);
+    }
+    this.#post({ tag: "calledOff" });
   }
 
   #post(event: TargetEvent): void {
@@ -183,6 +196,9 @@ export class TargetMigrator {
     void link.closed.then((why) => {
       this.#trouble ??= why;
       this.#post({ tag: "linkLost" });
+      if (this.#target.phase === "holding" && this.#target.hasQemu) {
+        context.report({ phase: "Switch" });
+      }
     });
     const loaded = qemu.whenLoaded();
     const obstacle = await qemu.prepare(offer, context.config.disks).catch(messageOf);

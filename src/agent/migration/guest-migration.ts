@@ -45,11 +45,13 @@ export type GuestMigrationOptions = MigrationMeans & {
   readonly onChanged: () => void;
 };
 
+type CallOff = Extract<ToMigrator, { readonly tag: "callOff" }>["why"];
+
 type Migrator = {
   readonly process: HelperProcess<ToMigrator, FromMigrator>;
   readonly order: MigrationOrder;
   readonly ended: PromiseWithResolvers<void>;
-  isCalledOff: boolean;
+  calledOff: CallOff | undefined;
 };
 
 const MARKER = "TWINRUN_MIGRATOR";
@@ -90,9 +92,10 @@ export class GuestMigration {
       this.#migrator = next && this.#tryToStart(next);
     }
     const migrator = this.#migrator;
-    if (migrator?.isCalledOff === false && isToCallOff(migrator.order, order)) {
-      migrator.isCalledOff = true;
-      migrator.process.send({ tag: "callOff" });
+    const why = migrator && findCallOff(migrator.order, order);
+    if (migrator !== undefined && why !== undefined && why !== migrator.calledOff) {
+      migrator.calledOff = why;
+      migrator.process.send({ tag: "callOff", why });
     }
     return migrator !== undefined || this.#resting !== undefined || this.isOrdered(order);
   }
@@ -125,7 +128,7 @@ export class GuestMigration {
   async stop(timeoutMs: number): Promise<void> {
     const migrator = this.#migrator;
     if (migrator?.order.role === "source") {
-      migrator.process.send({ tag: "callOff", isAgentStopping: true });
+      migrator.process.send({ tag: "callOff", why: "agentStops" });
       await Promise.race([migrator.ended.promise, sleep(timeoutMs, undefined, { ref: false })]);
     }
     migrator?.process.kill();
@@ -169,7 +172,7 @@ export class GuestMigration {
       MARKER,
       runDirectory,
     );
-    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), isCalledOff: false };
+    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), calledOff: undefined };
     process.onMessage = (message) => {
       if (this.#migrator === migrator) {
         this.#take(migrator, message);
@@ -247,8 +250,12 @@ export class GuestMigration {
   }
 }
 
-const isToCallOff = (running: MigrationOrder, order: MigrationOrder | undefined): boolean =>
-  running.attempt !== order?.attempt || (running.role === "source" && order.isCalledOff);
+function findCallOff(running: MigrationOrder, order: MigrationOrder | undefined): CallOff | undefined {
+  if (running.attempt !== order?.attempt) {
+    return "replaced";
+  }
+  return order.isCalledOff ? "asked" : undefined;
+}
 
 /** Removes migrators of an earlier agent with this run directory: they end by themselves unless they hang. */
 export const killStrayMigrators = (runDirectory: string, log: Log): Promise<void> =>

@@ -25,7 +25,7 @@ export type MigrationOrder = {
   readonly instance: { readonly namespace: string; readonly name: string };
   /** The guest is stopped once the rest of its memory can be sent in this time. */
   readonly maxPauseMs: number;
-  /** Whether the source is to give up. The target goes on until the order is gone, because the guest may be on its way. */
+  /** Whether the source is to give up. The target does only once no source can be sending it the guest. */
   readonly isCalledOff: boolean;
   /** Whether this side has reported `Moved` for the attempt. That outlasts a boot of the node, which the run directory does not. */
   readonly hasMoved: boolean;
@@ -109,7 +109,8 @@ export type MigratorConfig = {
 export type ToMigrator =
   | { readonly tag: "configure"; readonly config: MigratorConfig }
   | { readonly tag: "targetFound"; readonly qemu: MigrationQemu }
-  | { readonly tag: "callOff"; readonly isAgentStopping?: boolean }
+  /** `asked`: the order says so. `replaced`: the order is gone, so the source has its outcome. */
+  | { readonly tag: "callOff"; readonly why: "asked" | "replaced" | "agentStops" }
   | { readonly tag: "force"; readonly override: Override };
 
 export type FromMigrator =

@@ -54,3 +54,14 @@ test("the target's next agent starts the guest that the record has given it", ()
     expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
     await story.cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
   }));
+
+test("a target gives up when the migration is called off and its source is gone", () =>
+  tellMigration(async (story) => {
+    const { cluster } = story;
+    await story.strikeAt("a", "loaded", () => story.killAgent("a"));
+    await cluster.waitFor("the target holds", ({ b }) => b?.liveProtection?.phase === "Switch", MIGRATION_PATIENCE_MS);
+    const liveProtection = { attempt: "1", sourceNode: "host-a", maxPauseMs: 300, calledOff: true };
+    await cluster.patchPair({ spec: { liveProtection } });
+    await cluster.waitFor("it gives up", ({ b }) => b?.liveProtection?.phase === "Stayed", MIGRATION_PATIENCE_MS);
+    expect(cluster.podOf("b").isOver).toBe(true);
+  }));
