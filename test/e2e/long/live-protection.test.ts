@@ -142,7 +142,8 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       "it moves while it runs, and its agent answers at the new place",
       async () => {
         expect(machine.qemu.read("cmdline")).toContain("pflash0=");
-        expect(await askGuestAgent(platform, machine.instance.metadata)).toEqual(thawed);
+        const { metadata } = machine.instance;
+        expect(await waitUntil("the guest agent answers", () => askGuestAgent(platform, metadata))).toEqual(thawed);
         await expectProtectedLive();
         const { vmi } = present((await machine.waitUntilProtected()).status?.primary, "a primary");
         expect(await waitUntil("the guest agent answers", () => askGuestAgent(platform, vmi))).toEqual(thawed);
