@@ -328,7 +328,8 @@ certManager:
 
 # ValidatingAdmissionPolicies. Without them a stolen token of an agent can write the reports of other nodes. Users can then
 # live-migrate a protected guest or change its devices, which ends its protection; they can take a snapshot of one side, which
-# may be incomplete; and they can override the quorum in the name of another user.
+# may be incomplete; they can boot the old disks of a guest that has just migrated; and they can override the quorum in the name of
+# another user.
 admissionPolicies:
   enabled: true
 

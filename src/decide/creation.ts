@@ -5,11 +5,11 @@
  */
 import { findStranger, isReserved, mayHaveGuest, mayRestart, planReservation, planReturn } from "./sides/adoption.ts";
 import { type Vmi } from "./cluster/cluster-objects.ts";
-import { decideLiveBeginning } from "./live/live-beginning.ts";
+import { decideLiveBeginning, recallRestartNeeded } from "./live/live-beginning.ts";
 import { viewGroup } from "./pair/guest-group.ts";
 import { listFullLinks } from "./cluster/link-room.ts";
 import { encodeNewPair, type Placed, sayNoPort, type Subject } from "./pair/pair-spec.ts";
-import { listOwnQuorums } from "./pair/pair-quorum.ts";
+import { listOwnQuorums, listQuorumsOf } from "./pair/pair-quorum.ts";
 import { ORIGINAL_ANNOTATION } from "./guest/original-spec.ts";
 import { listFaults } from "./guest/pair-view.ts";
 import { planRemains } from "./sides/placed-anew.ts";
@@ -29,7 +29,8 @@ export function planCreation(subject: Subject): PartialPlan {
   const { observed, source, identity } = subject;
   const stranger = findStranger(observed, source, identity.guest);
   if (stranger !== undefined && mayHaveGuest(stranger) && !mayRestart(observed)) {
-    return planLive(subject, stranger);
+    const unasked = recallRestartNeeded(observed, stranger);
+    return unasked === undefined ? planLive(subject, stranger) : stall(unasked, planRelinquish(subject));
   }
   const plan = planStart(subject, stranger);
   return { ...plan, findings: { ...plan.findings, liveProtection: undefined } };
@@ -45,7 +46,13 @@ function planLive(subject: Subject, stranger: Vmi): PartialPlan {
     return { actions: planRelinquish(subject), findings, events: [] };
   }
   // A record that an earlier pair has left may name the target as the owner, which would then boot its empty disks.
-  return { actions: [forgetRecord(subject), { tag: "applyPair", pair: beginning.pair }], findings, events: [] };
+  const { pair } = beginning;
+  const forget: Action = {
+    tag: "deleteRecord",
+    guest: subject.identity.guest,
+    quorums: listQuorumsOf(pair.spec.quorum),
+  };
+  return { actions: [forget, { tag: "applyPair", pair }], findings, events: [] };
 }
 
 /** The guest is started under protection, after a restart if it runs. */
@@ -70,6 +77,13 @@ const stall = (stalled: NonNullable<Findings["stalled"]>, actions: readonly Acti
   findings: { stalled },
   events: [],
 });
+
+/** For a guest without a pair that cannot be protected. Its VirtualMachine may have been held for a migration before. */
+export function planUnprotectable(subject: Subject, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
+  const before = subject.observed.previous?.liveProtection;
+  const liveProtection = before?.phase === "Preparing" ? undefined : before;
+  return { actions: planRelinquish(subject), findings: { stalled, liveProtection }, events: [] };
+}
 
 /** Gives back a VirtualMachine that was reserved for nothing, so that its owner can start it. */
 function planRelinquish({ observed, source, identity }: Subject): readonly Action[] {

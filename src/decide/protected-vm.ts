@@ -17,7 +17,7 @@ import { guestNameOf } from "./cluster/guest-names.ts";
 import { type ClusterNode, isGoing, type Vmi } from "./cluster/cluster-objects.ts";
 import { findFreePort, isFree } from "./cluster/engine-ports.ts";
 import { findStranger, isReserved, mayHaveGuest, mayRestart, planAdoption, sayRestart } from "./sides/adoption.ts";
-import { type PartialPlan, planCreation } from "./creation.ts";
+import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts";
 import { findAnySource, findSource, type GuestSource, type SourceChoice } from "./guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, sayPairLost } from "./guest/lost-pair.ts";
 import { isAilingSide, isStandbyShunned, listAilingNodes } from "./pair/ailing-nodes.ts";
@@ -121,13 +121,24 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
   if (choice.tag === "stalled") {
-    const stalled = { reason: choice.reason, message: choice.message };
-    return concludeWithReturn(observed, { actions: [], findings: { ...base, stalled }, events: [] }, back);
+    const plan = planStalled(observed, identity, { reason: choice.reason, message: choice.message });
+    return concludeWithReturn(observed, { ...plan, findings: { ...base, ...plan.findings } }, back);
   }
   const subject = subjectOf(choice.source);
   const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
   const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings }];
   return concludeWithReturn(observed, { actions, findings, events: plan.events }, back);
+}
+
+function planStalled(
+  observed: Observed,
+  identity: GuestIdentity,
+  stalled: NonNullable<Findings["stalled"]>,
+): PartialPlan {
+  const known = findAnySource(observed);
+  return stalled.reason === "NotProtectable" && observed.pair === undefined && known.tag === "found"
+    ? planUnprotectable({ observed, source: known.source, identity }, stalled)
+    : { actions: [], findings: { stalled }, events: [] };
 }
 
 /** A deletion goes by the status, so it also waits until that says how a return has ended. */

@@ -19,7 +19,7 @@ import { buildReportedSide } from "../fixtures/guest-pair-rows.ts";
 import { buildReport } from "../fixtures/engine-report.ts";
 import { findFreePort, waitForListener } from "../fixtures/free-port.ts";
 import { viewShop } from "../fixtures/probed-shop.ts";
-import { buildGuestPair, buildProtectedVm, buildTemplate } from "../fixtures/resources.ts";
+import { buildGuestPair, buildProtectedVm, buildSide, buildTemplate } from "../fixtures/resources.ts";
 import { type ApiAnswer, applyPatch } from "../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findPrograms, findRemedy } from "../lab/kubernetes/programs.ts";
@@ -230,6 +230,7 @@ async function waitForPolicies(): Promise<void> {
       "guest-marks",
       "guest-migrations",
       "guest-snapshots",
+      "guest-starts",
       "one-protection",
       "guest-records",
       "guest-template",
@@ -661,6 +662,57 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(administrator, "POST", migrations, { body: migration("web-node-a") }), says);
       expectRefused(await send(virtController, "POST", migrations, { body: migration("web-node-a") }), says);
       expectDone(await send(administrator, "POST", `${migrations}?dryRun=All`, { body: migration("other") }));
+    });
+
+    test("boots the old disks of a guest that migrates; once it has stayed, or its pair is gone, it may be started", async () => {
+      const sides = ["node-a", "node-b"].map((node) =>
+        buildSide(node, { vmi: { namespace: shop, name: `till-${node}` } }),
+      );
+      const liveProtection = { attempt: "2", sourceNode: "node-a", maxPauseMs: 300 };
+      const pair = { ...buildGuestPair({ guest: "till", sides, liveProtection }), metadata: { name: "till" } };
+      const start = (name: string, marks: Json = {}): Promise<ApiAnswer> =>
+        send(virtController, "POST", `${vmis(shop)}?dryRun=All`, { body: vmi(name, marks) });
+      // The API server reads the pairs from a cache, which is a moment behind.
+      const awaitStart = async (status: number): Promise<ApiAnswer> => {
+        for (;;) {
+          const answer = await start("till-node-a");
+          if (answer.status === status) {
+            return answer;
+          }
+          await sleep(50);
+        }
+      };
+      const tell = async (outcome: Json): Promise<void> => {
+        const body = {
+          status: { sides: [{ ...sideA, liveProtection: { attempt: "2", phase: "Stayed", ...outcome } }] },
+        };
+        expectDone(await send(operator, "PATCH", `${pairs}/till/status`, { body, type: jsonMergePatch }));
+      };
+      await ask("POST", pairs, pair);
+      expectRefused(await awaitStart(403), "till-node-a cannot be started while Twinrun migrates its guest");
+      expectDone(await start("till-node-a", guestMarks));
+      expectDone(await start("web-node-a"));
+      for (const doubt of [{ reason: "OwnedElsewhere" }, { attempt: "1" }, { phase: "Moved" }]) {
+        await tell({ reason: "MemoryTooBusy" });
+        await awaitStart(201);
+        await tell(doubt);
+        await awaitStart(403);
+      }
+      await ask("DELETE", `${pairs}/till`);
+      await awaitStart(201);
+    });
+
+    test("plugs anything into a VirtualMachine that is held for its migration; once it is given back, anybody may", async () => {
+      const patch = (caller: Caller, body: Json): Promise<ApiAnswer> =>
+        send(caller, "PATCH", `${vms}/held-m`, { body, type: jsonMergePatch });
+      const plugged = { spec: { template: { spec: { volumes: [{ name: "b" }] } } } };
+      expectDone(await send(administrator, "POST", vms, { body: vm("held-m") }));
+      expectDone(await patch(operator, { metadata: { annotations: { "twinrun.dev/original": "{}" } } }));
+      expectRefused(await patch(administrator, plugged), "no volume can be plugged into a guest");
+      expectDone(await patch(administrator, { spec: { runStrategy: "Halted" } }));
+      expectDone(await patch(operator, { metadata: { annotations: { "twinrun.dev/original": null } } }));
+      expectDone(await patch(administrator, plugged));
+      expectDone(await send(administrator, "DELETE", `${vms}/held-m`));
     });
 
     test("plugs a disk or a network card into a protected guest, or one out of it; others may have them", async () => {

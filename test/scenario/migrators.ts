@@ -21,11 +21,15 @@ type Attempt = {
   readonly instanceUid: string | undefined;
   /** An index into STEPS. */
   step: number;
+  /** For so long the target has held the guest without its source. */
+  heldSeconds: number;
   ofSource: Report;
   ofTarget: Report;
 };
 
 const STEPS = ["Waiting", "Disks", "Disks", "Memory", "Memory", "Switch"] as const;
+/** A target that has all of the guest gives up no sooner than this after it has lost its source. */
+const HOLD_SECONDS = 15;
 
 const MACHINE = JSON.stringify({
   os: [{ type: [{ "@machine": "pc-q35-rhel9.4.0" }] }],
@@ -38,13 +42,17 @@ const MACHINE = JSON.stringify({
 const TROUBLES: Readonly<Record<string, Report>> = {
   busy: { phase: "Stayed", reason: "MemoryTooBusy", message: "it changes its memory too fast", neededPauseMs: 900 },
   differs: { phase: "Stayed", reason: "MachineDiffers", message: "device ua-lan has another address" },
+  owned: { phase: "Stayed", reason: "OwnedElsewhere", message: "the quorum's record gives the guest to node-b" },
   interrupted: { phase: "Stayed", reason: "Interrupted", message: "the agent of the guest's node was restarted" },
 };
 
 const isOver = ({ phase }: Report): boolean => phase === "Moved" || phase === "Stayed";
 
 export class SimulatedMigrators {
-  /** A key of TROUBLES, which strikes in the phase Memory; `garbled` for a description that is none; or `undeclared`. */
+  /**
+   * A key of TROUBLES, which strikes in the phase Memory; `garbled` for a description that is none; `undeclared` for a target that
+   * holds the guest when its source dies; or `unheard` for a source that does not learn that its guest has moved.
+   */
   trouble: string | undefined;
   /** Migrations stay in this phase. */
   heldIn: string | undefined;
@@ -103,6 +111,7 @@ export class SimulatedMigrators {
       target,
       instanceUid: this.#findQemu(source)?.metadata.uid,
       step: 0,
+      heldSeconds: 0,
       ofSource: { phase: "Waiting", machine: this.trouble === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE },
       ofTarget: { phase: "Waiting" },
     };
@@ -114,6 +123,7 @@ export class SimulatedMigrators {
   }
 
   #step(pair: GuestPair, known: Attempt): void {
+    this.#obeyCallOff(pair, known);
     if (isOver(known.ofSource)) {
       return;
     }
@@ -135,11 +145,22 @@ export class SimulatedMigrators {
     }
   }
 
-  /** The source has died when the target had everything, and before the record said so. */
-  #hold({ metadata }: GuestPair, known: Attempt): void {
-    if (parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner])?.node === known.target.node) {
-      known.ofTarget = { phase: "Moved" };
+  #obeyCallOff({ spec }: GuestPair, known: Attempt): void {
+    const isAlone = known.step === 0 || known.heldSeconds >= HOLD_SECONDS;
+    const isAsked = spec.liveProtection?.calledOff === true && !this.#cluster.isOff(known.target.node);
+    if (isAsked && isAlone && !isOver(known.ofTarget)) {
+      known.ofTarget = { phase: "Stayed", reason: "CalledOff" };
     }
+  }
+
+  /** The source has died before the record said that the target has everything. In the phase Disks the target has not noticed it. */
+  #hold({ metadata }: GuestPair, known: Attempt): void {
+    if (isOver(known.ofTarget) || STEPS[known.step] !== "Memory") {
+      return;
+    }
+    const forced = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
+    known.heldSeconds += 1;
+    known.ofTarget = { phase: forced?.node === known.target.node ? "Moved" : "Switch" };
   }
 
   #findStay({ spec }: GuestPair, { step, target }: Attempt): Report | undefined {
@@ -174,12 +195,15 @@ export class SimulatedMigrators {
   /** The record says InSync from the beginning of this phase. If the target is lost in it, only a person can decide. */
   #switch({ metadata }: GuestPair, known: Attempt, hasSource: boolean): void {
     const { source, target } = known;
-    if (known.ofTarget.phase !== "Moved" && this.#findQemu(target) === undefined) {
+    const isUnheard = this.trouble === "unheard";
+    if ((isUnheard || known.ofTarget.phase !== "Moved") && this.#findQemu(target) === undefined) {
       const forced = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
       known.ofSource = { ...known.ofSource, message: `${target.node} does not answer; a person has to decide` };
       if (forced?.node === source.node) {
         this.#stay(known, { phase: "Stayed", reason: "TargetLost", message: `${target.node} was lost in the switch` });
       }
+    } else if (isUnheard) {
+      known.ofTarget = { phase: "Moved" };
     } else if (this.heldIn !== "Switch" || !hasSource) {
       this.#move(known, hasSource);
     }
@@ -199,7 +223,7 @@ export class SimulatedMigrators {
   }
 
   #stay(known: Attempt, stay: Report): void {
-    // A target that the source has never reached goes on waiting.
+    // A target that the source has never reached goes on waiting until the attempt is called off.
     if (known.step > 0) {
       known.ofTarget = { phase: "Stayed", reason: stay.reason };
       this.#cluster.setStatus("VirtualMachineInstance", known.target.vmi, { qemu: "dead" });

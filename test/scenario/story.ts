@@ -6,7 +6,8 @@
  *                                                on NODE already, or where KubeVirt starts it first if nobody says where
  *     [lan] [plugged]                            it is on a multus network, not on the pod's; its disk is hotpluggable
  *   edit vm|vmi NAMESPACE/NAME-PREFIX JSON       merges a patch into a VirtualMachine or its instance, the status included
- *   migrations busy|differs|interrupted|garbled|undeclared|well   what becomes of migrations from here on
+ *   migrations busy|differs|interrupted|garbled|undeclared|unheard|owned|well   what becomes of migrations from here on
+ *   await-restart NAME                           its status is that of a release which asks for a restart of every guest that runs
  *   hold [PHASE]                                 migrations stay in this phase; without one they go on
  *   old-agent NODE, new-agent NODE               its agent knows no migrations, or does
  *   vm-status all|no-generation|stale            what KubeVirt tells of the VirtualMachines that it has read
@@ -255,6 +256,12 @@ export class Story {
       },
       migrations: ([trouble]) => {
         this.#agents.migrators.trouble = trouble;
+      },
+      "await-restart": ([name = ""]) => {
+        const { metadata } = this.#find("ProtectedVM", name);
+        const stalled = { type: "Stalled", status: "True", reason: "RestartNeeded", message: "restart it" };
+        const conditions = [{ ...stalled, lastTransitionTime: this.#cluster.iso() }];
+        this.#cluster.setStatus("ProtectedVM", metadata, { observedGeneration: metadata.generation, conditions });
       },
       hold: ([phase]) => {
         this.#agents.migrators.heldIn = phase;

@@ -6743,11 +6743,14 @@ spec:
         resources: [virtualmachineinstances, virtualmachines]
         operations: [UPDATE]
   matchConditions:
+    # A VirtualMachine whose guest migrates has no marks in its template yet. One with held-at does not run, and may be changed.
     - name: is-of-a-guest
       expression: >-
         request.resource.resource == 'virtualmachineinstances' ?
         'twinrun.dev/guest' in oldObject.metadata.?annotations.orValue({}) :
         'twinrun.dev/guest' in oldObject.spec.?template.?metadata.?annotations.orValue({})
+        || ('twinrun.dev/original' in oldObject.metadata.?annotations.orValue({})
+        && !('twinrun.dev/held-at' in oldObject.metadata.?annotations.orValue({})))
     - name: not-by-twinrun
       expression: request.userInfo.username != 'system:serviceaccount:twinrun:twinrun-operator'
     - name: not-kubevirt-writing-a-machine
@@ -6954,6 +6957,49 @@ spec:
         'VirtualMachine ' + variables.machine + ' is protected by Twinrun (ProtectedVM ' + params.metadata.name
         + '), and this would see one of its two sides only: copy its disks with kubectl twinrun export ' + params.metadata.name
         + ' --live, or end the protection first (kubectl twinrun unprotect)'
+      reason: Forbidden
+---
+# Source: twinrun/templates/policies/guest-starts.yaml
+# When a guest has migrated, the disks of its VirtualMachine are old, and only the operator changes the template. An instance that is
+# made from the template before that would be a second guest. Asked for each GuestPair there is.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-guest-starts
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+spec:
+  failurePolicy: Fail
+  paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [kubevirt.io]
+        apiVersions: ["*"]
+        resources: [virtualmachineinstances]
+        operations: [CREATE]
+    objectSelector:
+      matchExpressions:
+        - { key: twinrun.dev/guest, operator: DoesNotExist }
+  matchConditions:
+    - name: is-of-a-guest-that-migrates
+      expression: >-
+        params != null && has(params.spec.liveProtection)
+        && params.spec.sides.exists(side, side.vmi.namespace == request.namespace
+        && side.vmi.name == object.metadata.?name.orValue(''))
+  validations:
+    # A guest that has stayed in this attempt has its newest disks where they were, however long its pair takes to go.
+    - expression: >-
+        params.?status.?sides.orValue([]).exists(side, side.node == params.spec.liveProtection.sourceNode
+        && has(side.liveProtection) && side.liveProtection.attempt == params.spec.liveProtection.attempt
+        && side.liveProtection.phase == 'Stayed' && side.liveProtection.?reason.orValue('') != 'OwnedElsewhere')
+      messageExpression: >-
+        'VirtualMachineInstance ' + object.metadata.name + ' cannot be started while Twinrun migrates its guest, which may run on '
+        + 'its other node by now: see status.liveProtection of its ProtectedVM'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-template.yaml
@@ -7347,6 +7393,26 @@ spec:
   policyName: twinrun-guest-snapshots
   # In the namespace of what is made.
   paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/guest-starts.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-guest-starts
+  labels:
+    helm.sh/chart: twinrun-0.1.0
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/name: twinrun
+spec:
+  policyName: twinrun-guest-starts
+  paramRef:
+    namespace: twinrun
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]

@@ -59,13 +59,19 @@ function assertAmendable(invocation: Invocation, vm: ShownVm): void {
   }
 }
 
+/** The ProtectedVM has waited for a restart since a release without migrations. Any change of its spec starts one. */
+const wasNeverAsked = (vm: ShownVm): boolean =>
+  awaitsRestart(vm) && vm.status?.liveProtection === undefined && vm.spec?.liveProtection === undefined;
+
 /** Undefined if the command line changes nothing. */
 function encodeRemedy(invocation: Invocation, vm: ShownVm): Json | undefined {
   const maxPauseMs = parseLivePauseMs(invocation) ?? findMaxPauseMs(vm);
   const annotations = { [ALLOW_RESTART_ANNOTATION]: "true" };
+  const mayRestart = invocation.switches.has("allow-restart");
+  const isChanged = maxPauseMs !== findMaxPauseMs(vm) || (!mayRestart && wasNeverAsked(vm));
   const remedy = {
-    ...(invocation.switches.has("allow-restart") ? { metadata: { annotations } } : {}),
-    ...(maxPauseMs === findMaxPauseMs(vm) ? {} : { spec: { liveProtection: { maxPauseMs } } }),
+    ...(mayRestart ? { metadata: { annotations } } : {}),
+    ...(isChanged ? { spec: { liveProtection: { maxPauseMs } } } : {}),
   };
   return Object.keys(remedy).length === 0 ? undefined : remedy;
 }

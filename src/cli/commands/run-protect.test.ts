@@ -168,6 +168,14 @@ describe("protect of a VM that runs", () => {
     expect((await third.ended).status).toBe(0);
   });
 
+  test("starts the migration of a guest that has waited for its restart since an earlier release", async () => {
+    await twinrun(PROTECT);
+    refuse();
+    changeSample(api, "ProtectedVM", "billing", { status: { liveProtection: null } });
+    expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("configured") });
+    expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({ spec: { liveProtection: { maxPauseMs: 300 } } });
+  });
+
   test.each([
     ["protect billing", 3, "kubectl twinrun protect billing --allow-restart"],
     ["protect billing --max-pause 300ms", 3, "its memory changes too fast"],

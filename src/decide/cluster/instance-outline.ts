@@ -33,6 +33,10 @@ export const readPluggableParts = (spec: Json): PluggableParts => ({
   interfaces: readObjects(spec, "domain", "devices", "interfaces").map((each) => readText(each, "name") ?? ""),
 });
 
+/** A text that changes whenever a volume or an interface is plugged in or out. */
+export const nameDevices = ({ volumes, interfaces }: PluggableParts): string =>
+  `${volumes.toSorted().join(", ")}; ${interfaces.toSorted().join(", ")}`;
+
 function nameVolume(volume: Json): string {
   const claim = readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
   return `${readText(volume, "name") ?? ""}${claim === undefined ? "" : ` (${claim})`}`;

@@ -24,6 +24,8 @@ export type MigrationNote = {
   readonly since: string;
   /** The uid of the ordinary instance. */
   readonly instanceUid: string;
+  /** The volumes and interfaces that the instance had when the pair was made; see nameDevices. */
+  readonly devices?: string | undefined;
   /** The ProtectedVM's generation when the attempt began. */
   readonly generation: number;
   readonly maxPauseMs: number;
@@ -58,7 +60,17 @@ export function parseMigrationNote(value: unknown): MigrationNote | undefined {
   const [callOff, end] = ["callOff", "end"].map((field) => parseSetback(readPath(value, field)));
   return number === undefined || generation === undefined || maxPauseMs === undefined
     ? undefined
-    : { attempt, number, since, instanceUid, generation, maxPauseMs, callOff, end };
+    : {
+        attempt,
+        number,
+        since,
+        instanceUid,
+        devices: readText(value, "devices"),
+        generation,
+        maxPauseMs,
+        callOff,
+        end,
+      };
 }
 
 function parseSetback(value: unknown): Setback | undefined {

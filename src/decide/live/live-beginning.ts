@@ -6,10 +6,12 @@
  * The migration ends with the death of the ordinary instance. With another strategy KubeVirt would then boot the old disks, while the
  * guest runs on the other node.
  */
+import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { present } from "../../lib/assert.ts";
 import { isGoing, type VirtualMachine, type Vmi } from "../cluster/cluster-objects.ts";
 import { type MachineModel, readRunningModel } from "../cluster/common-machine.ts";
 import { parseNotes } from "../cluster/guest-notes.ts";
+import { nameDevices } from "../cluster/instance-outline.ts";
 import { type Hindrance } from "../cluster/migration-notes.ts";
 import { readNodeState } from "../cluster/node-fitness.ts";
 import { type DesiredPair, type Observed } from "../guest/plan-vocabulary.ts";
@@ -61,6 +63,19 @@ export function decideLiveBeginning(subject: Subject, stranger: Vmi, input: Plac
         pair: addFirstAttempt(subject, stranger, pair),
         findings: reportPreparing(observed, "the GuestPair", about),
       };
+}
+
+/** Who protected a guest under a release without migrations has asked for none. A change of the spec asks for one. */
+export function recallRestartNeeded({ previous, protectedVm }: Observed, { metadata }: Vmi): LiveFindings["stalled"] {
+  const { liveProtection, observedGeneration, conditions = [] } = previous ?? {};
+  const hasWaited = conditions.some(({ type, reason }) => type === "Stalled" && reason === "RestartNeeded");
+  const message =
+    `${metadata.name} has waited for a restart since an earlier release. To protect it while it runs, repeat kubectl twinrun ` +
+    `protect ${metadata.name}, or change the ProtectedVM's spec. Or shut it down, or annotate the ProtectedVM with ` +
+    `${ALLOW_RESTART_ANNOTATION}=true`;
+  return hasWaited && liveProtection === undefined && observedGeneration === protectedVm.metadata.generation
+    ? { reason: "RestartNeeded", message }
+    : undefined;
 }
 
 function sayAwaitedInstance(stranger: Vmi): string | undefined {
@@ -141,10 +156,11 @@ export function sayNoTarget({ type, cpuModel, hostModel, cpuFeatures = [] }: Mac
 function addFirstAttempt({ observed, identity }: Subject, stranger: Vmi, pair: DesiredPair): DesiredPair {
   const { firmwareUuid: uuid, firmwareSerial: serial } = stranger.outline ?? {};
   const number = (countAttempts(observed, stranger) ?? 0) + 1;
+  const devices = stranger.outline && nameDevices(stranger.outline);
   const notes = {
     ...present(parseNotes(pair), "a new pair has notes"),
     running: { uuid, serial },
-    migration: encodeAttempt(observed, stranger.metadata.uid ?? "", number),
+    migration: encodeAttempt(observed, { instanceUid: stranger.metadata.uid ?? "", devices }, number),
   };
   return encodeMigratingPair(identity, pair, { notes });
 }

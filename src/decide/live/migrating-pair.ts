@@ -11,12 +11,17 @@ import { isApplied } from "../pair/pair-spec.ts";
 export type MigratingNotes = GuestNotes & { readonly migration: MigrationNote };
 
 /** The note of an attempt that begins now. */
-export function encodeAttempt({ protectedVm, nowMs }: Observed, instanceUid: string, number: number): MigrationNote {
+export function encodeAttempt(
+  { protectedVm, nowMs }: Observed,
+  { instanceUid, devices }: Pick<MigrationNote, "instanceUid" | "devices">,
+  number: number,
+): MigrationNote {
   return {
     attempt: `${number}-${nowMs}`,
     number,
     since: new Date(nowMs).toISOString(),
     instanceUid,
+    devices,
     generation: protectedVm.metadata.generation ?? 0,
     maxPauseMs: protectedVm.spec.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT,
   };

@@ -26,7 +26,7 @@ export function planRetry({ observed, identity, migration }: Migrating, { messag
   const notes = {
     ...view.notes,
     running: { ...view.notes.running, description: undefined },
-    migration: encodeAttempt(observed, note.instanceUid, note.number + 1),
+    migration: encodeAttempt(observed, note, note.number + 1),
   };
   const ends = vmi === undefined || isGoing(vmi) ? [] : [deleteInstance(vmi, "the next attempt needs a new one")];
   const waitsFor = `another attempt, because ${message}`;

@@ -19,16 +19,16 @@ import { type SidePlan } from "../sides/side-recipe.ts";
 import { encodeLiveStatus, type LiveFindings, type LivePlan, nameAttempt, reportMoved } from "./live-status.ts";
 import { planMigratingPair } from "./migrating-pair.ts";
 import { type Migrating, planDismantling, planRetry } from "./migration-end.ts";
-import { type RequestAnswers, planAnswers } from "./migration-requests.ts";
+import { type RequestAnswers, planAnswers, planLateAnswers } from "./migration-requests.ts";
 import { decideDescription, planTargetInstance } from "./migration-target.ts";
-import { hasMoved, hasStayed, isAway, isTargetHolding, type Migration } from "./migration-view.ts";
+import { hasMoved, hasStayed, isAway, isOwnedElsewhere, isTargetHolding, type Migration } from "./migration-view.ts";
 import { decideSequel, findCallOff, findOverdue } from "./setbacks.ts";
 
 /** `source` is undefined if the VirtualMachine is gone, or cannot be protected any more. */
 export function planMigration(given: Migrating, source: GuestSource | undefined): LivePlan {
   const { observed, migration } = given;
   if (hasMoved(migration) && !isAbandoned(given)) {
-    return planArrival(given, source);
+    return addLateAnswers(given, planArrival(given, source));
   }
   const answers = planAnswers(observed, migration);
   const { end } = migration.note;
@@ -42,6 +42,17 @@ export function planMigration(given: Migrating, source: GuestSource | undefined)
 /** Who deletes both the ProtectedVM and its VirtualMachine wants no guest, wherever it is. */
 const isAbandoned = ({ observed }: Migrating): boolean =>
   isGoing(observed.protectedVm) && observed.virtualMachine === undefined;
+
+function addLateAnswers({ observed, identity, migration }: Migrating, plan: LivePlan): LivePlan {
+  const answers = planLateAnswers(observed, migration);
+  if (answers === undefined) {
+    return plan;
+  }
+  const { view, note } = migration;
+  const { actions, events, override, rolesAt } = answers;
+  const asking = planMigratingPair(identity, view, { notes: { ...view.notes, rolesAt, migration: note }, override });
+  return { ...plan, actions: [...actions, ...asking, ...plan.actions], events: [...events, ...plan.events] };
+}
 
 /** The template is adopted at once, so that whoever starts the VirtualMachine from now on does not boot its old disks. */
 function planArrival({ observed, identity, migration }: Migrating, source: GuestSource | undefined): LivePlan {
@@ -113,7 +124,7 @@ const isCopying = (phase: SideLiveProtection["phase"] | undefined): phase is key
 function reportAttempt({ observed, migration }: Migrating, plan: SidePlan): LiveFindings {
   const { phase: reported, percent, leftBytes, secondsLeft } = migration.ofSource ?? {};
   const phase = isCopying(reported) ? reported : "Preparing";
-  const waitsFor = sayAwaited(migration, plan);
+  const waitsFor = isOwnedElsewhere(migration) ? sayOwnedElsewhere(migration) : sayAwaited(migration, plan);
   const message = waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
   const status = { phase, ...nameAttempt(migration), percent, leftBytes, secondsLeft, message } as const;
   return {
@@ -122,6 +133,9 @@ function reportAttempt({ observed, migration }: Migrating, plan: SidePlan): Live
     waitsFor,
   };
 }
+
+const sayOwnedElsewhere = ({ target }: Migration): string =>
+  `${target.node} to run the guest, because the quorum's record gives it to that node (OwnedElsewhere); its copy is kept`;
 
 /** The words have no figures, so that conditions change only with the phase. */
 function sayAwaited({ source, target, ofSource, ofTarget }: Migration, { waitsFor }: SidePlan): string | undefined {
@@ -139,7 +153,8 @@ function sayAwaited({ source, target, ofSource, ofTarget }: Migration, { waitsFo
 function findLostSource(migration: Migration, nowMs: number): SidePlan["trouble"] {
   const { source, target } = migration;
   const remedy = isTargetHolding(migration)
-    ? `let the guest go on from its copy, which may be older (kubectl twinrun failover --force-owner ${target.node})`
+    ? `let the guest go on from its copy, which may be older (kubectl twinrun failover --force-owner ${target.node}); ` +
+      "deleting its Node gives that copy up"
     : "delete its Node";
   const message =
     `${source.node} had the guest in its ordinary instance, and is away for more than ${LOSS_GRACE_MS / 1_000} s; ` +

@@ -51,8 +51,9 @@ function guessNote({ pair: { spec, metadata }, sides: [source] }: PairView): Mig
  * Whether the guest is the target's. The source's word counts first: a person may have given the guest back to it after the target,
  * which is silent now, had reported.
  */
-export function hasMoved({ view, note, target, ofSource, ofTarget }: Migration): boolean {
-  const isKept = ofSource?.phase === "Stayed" && ofSource.reason !== "OwnedElsewhere";
+export function hasMoved(migration: Migration): boolean {
+  const { view, note, target, ofSource, ofTarget } = migration;
+  const isKept = ofSource?.phase === "Stayed" && !isOwnedElsewhere(migration);
   const isThere = ofSource?.phase === "Moved" || ofTarget?.phase === "Moved" || view.primary === target;
   return isThere && !isKept && note.end === undefined;
 }
@@ -63,9 +64,15 @@ export function hasMoved({ view, note, target, ofSource, ofTarget }: Migration):
  */
 export function hasArrived(migration: Migration): boolean {
   const { view, source, target, ofSource } = migration;
-  const isSourceDone = ofSource?.phase === "Moved" || (isAway(source) && view.primary === target);
-  return hasMoved(migration) && view.term > 0 && isSourceDone && (view.primary !== undefined || isAway(target));
+  const hasRun = view.primary === target || view.hasEnded;
+  const isSourceDone = ofSource?.phase === "Moved" || (hasRun && (isAway(source) || isOwnedElsewhere(migration)));
+  const isTakenUp = [view.primary !== undefined, view.hasEnded, isAway(target)].includes(true);
+  return hasMoved(migration) && view.term > 0 && isSourceDone && isTakenUp;
 }
+
+/** The source has given up because the record names the target. Then the target may have the newest copy of the guest. */
+export const isOwnedElsewhere = ({ ofSource }: Migration): boolean =>
+  ofSource?.phase === "Stayed" && ofSource.reason === "OwnedElsewhere";
 
 export const isAway = ({ state }: PairSide): boolean => state.awaySinceMs !== undefined;
 
@@ -77,7 +84,7 @@ export const knowsMigrations = ({ report }: PairSide): boolean =>
 export function hasStayed(migration: Migration, nowMs: number): boolean {
   const { view, note, source, target, ofSource, instance } = migration;
   if (ofSource?.phase === "Stayed") {
-    return true;
+    return !isOwnedElsewhere(migration);
   }
   if (note.callOff === undefined) {
     return false;
@@ -89,11 +96,9 @@ export function hasStayed(migration: Migration, nowMs: number): boolean {
   return instance === undefined && isLost(source, nowMs) && lacksGuest(migration);
 }
 
-/** A target that waits for a source which is dead never reports an outcome. */
-function lacksGuest({ target, ofTarget }: Migration): boolean {
-  return ofTarget?.phase === "Stayed" || (ofTarget?.phase === "Waiting" && !isAway(target));
-}
+/** A target whose source is gone gives up when the attempt is called off. */
+const lacksGuest = ({ ofTarget }: Migration): boolean => ofTarget?.phase === "Stayed";
 
-/** A target that loses its source gives up at once, unless it has all of the guest. Then only a person can let it run. */
+/** The source is away, and the target says that it has all of the guest. Then a person can let it run. */
 export const isTargetHolding = ({ source, ofTarget }: Migration): boolean =>
-  isAway(source) && ["Disks", "Memory", "Switch"].includes(ofTarget?.phase ?? "");
+  isAway(source) && ofTarget?.phase === "Switch";

@@ -1,7 +1,8 @@
 /** Why the operator calls an attempt off, and what follows from an attempt after which the guest has stayed. */
 import { MAX_PAUSE_MS_MAX, type SideLiveProtection } from "../../api/live-protection.ts";
 import { isFinal, isGoing, type Vmi } from "../cluster/cluster-objects.ts";
-import { type Setback } from "../cluster/migration-notes.ts";
+import { nameDevices } from "../cluster/instance-outline.ts";
+import { type Hindrance, type Setback } from "../cluster/migration-notes.ts";
 import { hasFetchFailed } from "../guest/fetch-notes.ts";
 import { type GuestSource } from "../guest/guest-source.ts";
 import { isLost, isMaintained } from "../guest/pair-view.ts";
@@ -67,11 +68,18 @@ function findSourceSetback(
   if (instance === undefined) {
     return isLost(migration.source, nowMs) ? SOURCE_ENDED : undefined;
   }
-  const obstacle = source && findLiveObstacle(source, instance);
+  const obstacle = findPlugging(migration, instance) ?? (source && findLiveObstacle(source, instance));
   // KubeVirt may take the stop before the switch for a pause.
   const isOwnPause =
     obstacle?.reason === "GuestPaused" && ["Memory", "Switch"].includes(migration.ofSource?.phase ?? "");
   return obstacle === undefined || isOwnPause ? undefined : { ...obstacle, sequel: "beginAnew" };
+}
+
+/** What is plugged into both the VirtualMachine and its instance is no obstacle, but the pair and the description are without it. */
+function findPlugging({ note: { devices } }: Migration, { outline }: Vmi): Hindrance | undefined {
+  return devices === undefined || outline === undefined || nameDevices(outline) === devices
+    ? undefined
+    : { reason: "InstanceDiffers", message: "a volume or an interface was plugged in or out during the migration" };
 }
 
 /** Work on the source's node is no reason: the migration takes the guest away from there. */
@@ -105,7 +113,7 @@ function findTargetSetback(observed: Observed, { target, instance }: Migration):
   }
   const { vmi, node } = target;
   if (vmi === undefined || !isFinal(vmi)) {
-    return findOlderLauncher(instance, vmi, node);
+    return findDeletedTarget(vmi, node) ?? findOlderLauncher(instance, vmi, node);
   }
   const failure = findStartFailure(launchers, vmi);
   return failure?.gaveUpAtMs === undefined
@@ -116,6 +124,12 @@ function findTargetSetback(observed: Observed, { target, instance }: Migration):
         sequel: "retry",
       };
 }
+
+/** The QEMU of a deleted instance lives on for a while, and would take the guest with it. */
+const findDeletedTarget = (vmi: Vmi | undefined, node: string): Setback | undefined =>
+  vmi !== undefined && isGoing(vmi)
+    ? { reason: "TargetLost", message: `its instance on ${node} was deleted`, sequel: "retry" }
+    : undefined;
 
 /** A QEMU may not load the state of a later one. Images that are named by their digests are left for QEMU to judge. */
 function findOlderLauncher(source: Vmi | undefined, target: Vmi | undefined, node: string): Setback | undefined {

@@ -62,6 +62,17 @@ describe("maintenance may begin", () => {
     });
   });
 
+  test("not while a guest migrates into its protection", () => {
+    const liveProtection = { attempt: "1", sourceNode: "node-b", maxPauseMs: 300 };
+    const pair = mergeJson(buildPairOn("web", { isNew: true }), { spec: { liveProtection } }) as ShownPair;
+    expect(decideBeginning(facts([pair]))).toEqual({
+      tag: "refused",
+      says:
+        "shop/web migrates from node-b to node-a, to be protected without a restart: wait until it is protected " +
+        "(kubectl twinrun status web -n shop --watch)",
+    });
+  });
+
   test("not while clients could not reach a guest on its other node", () => {
     const says =
       "shop/web cannot do without node-a: it has to wait for a way to its clients on node-b (eth0 of node-b is down); " +

@@ -56,6 +56,9 @@ type Place = {
 
 const isReady = ({ status }: Node): boolean => isTrue(status?.conditions, "Ready");
 
+const nameGuest = ({ metadata }: PairLike): string =>
+  metadata.annotations?.[vmiAnnotations.protectedVm] ?? metadata.name;
+
 function viewGuest(place: Place, pair: PairLike): GuestOnNode {
   const { name, places } = place;
   const brief = summarizePair(pair);
@@ -65,7 +68,7 @@ function viewGuest(place: Place, pair: PairLike): GuestOnNode {
   const lacks = isHere ? brief.lacksToMove : brief.lacks;
   const otherNode = places.find((each) => each !== name) ?? "";
   return {
-    guest: pair.metadata.annotations?.[vmiAnnotations.protectedVm] ?? pair.metadata.name,
+    guest: nameGuest(pair),
     here: rests ? "resting" : isHere ? "primary" : "standby",
     runsOn: primary,
     otherNode,
@@ -151,7 +154,27 @@ export function decideBeginning(facts: MaintenanceFacts): Beginning {
   if (findMaintenance(node) !== undefined) {
     return { tag: "begun" };
   }
-  const guests = listGuestsOn(facts);
+  const migration = sayMigration(facts);
+  return migration === undefined ? judgeGuests(name, listGuestsOn(facts)) : { tag: "refused", says: migration };
+}
+
+function sayMigration({ node, pairs }: MaintenanceFacts): string | undefined {
+  const pair = pairs.find(
+    ({ spec }) => spec?.liveProtection !== undefined && spec.sides?.some((side) => side.node === node.metadata.name),
+  );
+  const { liveProtection, sides = [] } = pair?.spec ?? {};
+  if (pair === undefined || liveProtection === undefined) {
+    return undefined;
+  }
+  const { sourceNode } = liveProtection;
+  const [guest, target] = [nameGuest(pair), sides.find((side) => side.node !== sourceNode)];
+  return (
+    `${guest} migrates from ${sourceNode} to ${target?.node ?? ""}, to be protected without a restart: wait until it is ` +
+    `protected (${statusOf(guest)} --watch)`
+  );
+}
+
+function judgeGuests(name: string, guests: readonly GuestOnNode[]): Beginning {
   const kept = guests.find(({ here, isInSync }) => here === "primary" && !isInSync);
   const lost = guests.find(({ here, runsOn }) => here !== "resting" && runsOn === undefined);
   if (kept !== undefined || lost !== undefined) {

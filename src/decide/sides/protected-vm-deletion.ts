@@ -14,7 +14,7 @@
  * Each pass takes away one thing, and the next one when that is gone.
  */
 import { DISCARD_DISKS_ANNOTATION, requestAnnotations } from "../../api/requests.ts";
-import { isStranger, isToBeHalted, planHalt, planNoRestart, planReturn } from "./adoption.ts";
+import { isStranger, isToBeHalted, mayHaveGuest, planHalt, planNoRestart, planReturn } from "./adoption.ts";
 import { isGoing, type VirtualMachine, type Vmi } from "../cluster/cluster-objects.ts";
 import { findAnySource, listWrittenVolumes } from "../guest/guest-source.ts";
 import { findCourier, findReturnOrder, isSuperseded } from "../guest/courier-view.ts";
@@ -118,9 +118,17 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
   if (!isDiscarded(observed)) {
     return { tag: "remove", actions: [], says: stalled.message, stalled };
   }
-  const actions = planHalt(observed, "its GuestPair was deleted");
+  const actions = hasNeverLeft(observed) ? [] : planHalt(observed, "its GuestPair was deleted");
   const says = "the VirtualMachine is given back Halted, for its disks may be stale";
   return actions.length === 0 ? undefined : { tag: "remove", actions, says, stalled };
+}
+
+/** The ordinary instance from which the guest was to migrate still runs, and no other one does. Then its disks are not stale. */
+function hasNeverLeft(observed: Observed): boolean {
+  const { phase, instanceUid } = observed.previous?.liveProtection ?? {};
+  const [only, ...others] = observed.vmis.filter(mayHaveGuest);
+  const isSource = only !== undefined && instanceUid !== undefined && only.metadata.uid === instanceUid;
+  return isSource && others.length === 0 && phase !== "Moved" && !isToBeHalted(observed);
 }
 
 const isDiscarded = ({ protectedVm }: Observed): boolean =>

@@ -138,16 +138,11 @@ describeOnCluster(import.meta.filename)("users", () => {
           `${own},${other}`,
           "--detection-timeout",
           "5s",
+          "--allow-restart",
         );
-        const stalled = await platform.waitForProtectedVm(machine, ({ status }) =>
-          (status?.conditions ?? []).some(({ type, status: value }) => type === "Stalled" && value === "True"),
-        );
-        expect(JSON.stringify(stalled.status)).toContain("RestartNeeded");
-        await expectHealth(machine, "Degraded");
-        expect((await readInstance())?.metadata.uid).toBe(before.metadata.uid);
-        await request(machine, "twinrun.dev/allow-restart", "true");
         const { primary, standby } = await readSides(machine);
         expect([primary.node, standby.node].toSorted()).toEqual([own, other].toSorted());
+        expect((await readInstance())?.metadata.uid).not.toBe(before.metadata.uid);
         client = await ClusterWitness.watch(platform, { name: machine, address });
       },
       faultMsMax,

@@ -19,11 +19,14 @@ spec:
         resources: [virtualmachineinstances, virtualmachines]
         operations: [UPDATE]
   matchConditions:
+    # A VirtualMachine whose guest migrates has no marks in its template yet. One with held-at does not run, and may be changed.
     - name: is-of-a-guest
       expression: >-
         request.resource.resource == 'virtualmachineinstances' ?
         'twinrun.dev/guest' in oldObject.metadata.?annotations.orValue({}) :
         'twinrun.dev/guest' in oldObject.spec.?template.?metadata.?annotations.orValue({})
+        || ('twinrun.dev/original' in oldObject.metadata.?annotations.orValue({})
+        && !('twinrun.dev/held-at' in oldObject.metadata.?annotations.orValue({})))
     - name: not-by-twinrun
       expression: request.userInfo.username != '{{ include "twinrun.username" (list . "twinrun-operator") }}'
     - name: not-kubevirt-writing-a-machine
