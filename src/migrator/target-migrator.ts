@@ -60,7 +60,7 @@ export class TargetMigrator {
     }
   }
 
-  /** A source that may still hand the guest over is waited for: a guest that is given to a target that has ended would stand still. */
+  /** A source that may still hand the guest over is waited for: a guest that is given to an ended target would stand still. */
   async #callOff(isSourceOpen: boolean): Promise<void> {
     if (isSourceOpen && this.#context.stage !== "none") {
       await this.#link?.closed;
