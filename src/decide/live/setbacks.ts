@@ -69,11 +69,12 @@ function findSourceSetback(
     return isLost(migration.source, nowMs) ? SOURCE_ENDED : undefined;
   }
   const obstacle = findPlugging(migration, instance) ?? (source && findLiveObstacle(source, instance));
-  // KubeVirt may take the stop before the switch for a pause.
-  const isOwnPause =
-    obstacle?.reason === "GuestPaused" && ["Memory", "Switch"].includes(migration.ofSource?.phase ?? "");
-  return obstacle === undefined || isOwnPause ? undefined : { ...obstacle, sequel: "beginAnew" };
+  return obstacle === undefined || isOwnPause(migration, obstacle) ? undefined : { ...obstacle, sequel: "beginAnew" };
 }
+
+/** KubeVirt may take the stop before the switch for a pause. */
+const isOwnPause = ({ ofSource }: Migration, { reason }: Hindrance): boolean =>
+  reason === "GuestPaused" && ["Memory", "Switch"].includes(ofSource?.phase ?? "");
 
 /** What is plugged into both the VirtualMachine and its instance is no obstacle, but the pair and the description are without it. */
 function findPlugging({ note: { devices } }: Migration, { outline }: Vmi): Hindrance | undefined {

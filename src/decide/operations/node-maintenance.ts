@@ -160,7 +160,8 @@ export function decideBeginning(facts: MaintenanceFacts): Beginning {
 
 function sayMigration({ node, pairs }: MaintenanceFacts): string | undefined {
   const pair = pairs.find(
-    ({ spec }) => spec?.liveProtection !== undefined && spec.sides?.some((side) => side.node === node.metadata.name),
+    ({ spec }) =>
+      spec?.liveProtection !== undefined && spec.sides?.some((side) => side.node === node.metadata.name) === true,
   );
   const { liveProtection, sides = [] } = pair?.spec ?? {};
   if (pair === undefined || liveProtection === undefined) {
