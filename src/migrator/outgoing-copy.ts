@@ -1,10 +1,11 @@
 /**
  * Sends a running guest to the target, up to the moment in which the target has all of it and the source's QEMU waits for the end.
  *
- *   disks    one mirror job after the other, in the background, so that no write of the guest waits for the link
+ *   disks    one mirror job after the other (disk-mirrors.ts)
  *   memory   QEMU's own migration, which stops the guest and then waits (`pre-switchover`)
  *   switch   the mirrors complete, and the migration goes on with the rest of the memory and the state of the devices
  */
+import { type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeRunningMachine } from "../api/running-machine.ts";
 import { messageOf } from "../lib/failure.ts";
@@ -21,16 +22,17 @@ import {
 } from "../protocol/migration/progress.ts";
 import { type LibvirtMonitor } from "../qemu/libvirt-monitor.ts";
 import { compareMachineFacts, listMachineFacts } from "../qemu/machine-comparison.ts";
-import { type MachineDisk, parseDisks } from "../qemu/machine.ts";
+import { parseDisks } from "../qemu/machine.ts";
 import { type QmpEvent } from "../qemu/qmp-client.ts";
 import { QmpFailure } from "../qemu/qmp-failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { type ControlLink } from "./control-link.ts";
+import { type CopiedDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
 import { startGuard } from "./guard.ts";
 import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
-import { acceptOnce, joinSockets, MemoryRelay } from "./relay.ts";
-import { isMigrating, MIRROR_PREFIX, type SourceQemu, SWITCH_CAPABILITIES } from "./source-qemu.ts";
+import { acceptOnce, MemoryRelay } from "./relay.ts";
+import { isMigrating, type SourceQemu, SWITCH_CAPABILITIES } from "./source-qemu.ts";
 import { TargetDialer } from "./target-dialer.ts";
 
 export type OutgoingCopyOptions = {
@@ -50,15 +52,6 @@ const SWITCH_SLACK_MS = 5_000;
 /** What even a slow volume takes in a millisecond of the pause. */
 const BACKLOG_BYTES_PER_MS = 32 * 1024;
 
-type CopiedDisk = MachineDisk & { readonly name: string };
-type Sample = CopySample & {
-  /** Whether all mirrors that were started have caught up once. */
-  readonly isReady: boolean;
-  /** Whether a mirror still zeroes its target, of which QEMU tells no progress. */
-  readonly isZeroing: boolean;
-  readonly backlogBytes: number;
-};
-
 export class OutgoingCopy {
   /** When QEMU stopped the guest, in ms of Unix time. */
   stoppedAtMs: number | undefined;
@@ -68,8 +61,6 @@ export class OutgoingCopy {
   readonly #over = new AbortController();
   readonly #dialer: TargetDialer;
   readonly #stopped: PromiseWithResolvers<void> = Promise.withResolvers();
-  /** Resolves for each mirror when it has completed. */
-  readonly #mirrors = new Map<string, PromiseWithResolvers<void>>();
   #link: ControlLink | undefined;
   #relay: MemoryRelay | undefined;
   #facts: readonly string[] = [];
@@ -94,10 +85,10 @@ export class OutgoingCopy {
   /** Never rejects. Once it has resolved this copy sends no more commands to QEMU. */
   async run(): Promise<void> {
     try {
-      await this.#prepare();
-      await this.#copyDisks();
-      await this.#copyMemory();
-      await this.#switch();
+      const mirrors = await this.#prepare();
+      await this.#copyDisks(mirrors);
+      await this.#copyMemory(mirrors);
+      await this.#switch(mirrors);
     } catch (error) {
       this.#fail("Interrupted", messageOf(error));
     }
@@ -141,8 +132,8 @@ export class OutgoingCopy {
     });
   }
 
-  async #prepare(): Promise<void> {
-    const { context, monitor, onNews } = this.#options;
+  async #prepare(): Promise<DiskMirrors> {
+    const { context, qemu, monitor, onNews } = this.#options;
     await this.#assertMigratable();
     const domain = await monitor.readDomain();
     try {
@@ -173,9 +164,12 @@ export class OutgoingCopy {
     void monitor.closed.then((why) => {
       this.#fail("Interrupted", `the connection to libvirt has ended: ${why}`);
     });
+    const connect = (): Promise<Socket> => this.#dialer.connect("disks");
+    const mirrors = new DiskMirrors({ qemu, monitor, disks: this.#disks, connect, signal: this.#over.signal });
     await monitor.watch((event) => {
-      this.#takeEvent(event);
+      this.#takeEvent(event, mirrors);
     });
+    return mirrors;
   }
 
   async #assertMigratable(): Promise<void> {
@@ -215,22 +209,14 @@ export class OutgoingCopy {
     return { tag: "offer", attempt: context.config.order.attempt, facts: this.#facts, disks };
   }
 
-  #takeEvent({ event, data, atMs }: QmpEvent): void {
-    const { device, status, error } = data;
-    const mirror = typeof device === "string" ? this.#mirrors.get(device) : undefined;
-    if (event === "STOP") {
-      this.#takeStop(atMs);
-    } else if (event === "MIGRATION") {
-      this.#takeMigrationStatus(status);
-    } else if (mirror !== undefined && ["BLOCK_JOB_COMPLETED", "BLOCK_JOB_CANCELLED"].includes(event)) {
-      if (event === "BLOCK_JOB_COMPLETED" && error === undefined && this.#isSwitching) {
-        mirror.resolve();
-      } else {
-        this.#fail(
-          "TargetLost",
-          `the copy of a disk has ended: ${typeof error === "string" ? error : "it was cancelled"}`,
-        );
-      }
+  #takeEvent(event: QmpEvent, mirrors: DiskMirrors): void {
+    const failure = mirrors.takeEvent(event);
+    if (failure !== undefined) {
+      this.#fail("TargetLost", `the copy of a disk has ended: ${failure}`);
+    } else if (event.event === "STOP") {
+      this.#takeStop(event.atMs);
+    } else if (event.event === "MIGRATION") {
+      this.#takeMigrationStatus(event.data["status"]);
     }
   }
 
@@ -259,40 +245,20 @@ export class OutgoingCopy {
   }
 
   /** The start of a mirror holds QEMU up until the others have no request under way, which is long while one zeroes its target. */
-  async #copyDisks(): Promise<void> {
+  async #copyDisks(mirrors: DiskMirrors): Promise<void> {
     const { context } = this.#options;
     await this.#assertMigratable();
     context.keepStage("disks");
     for (const disk of this.#disks.toSorted((one, other) => one.bytes - other.bytes)) {
-      await this.#startMirror(disk);
+      await mirrors.start(disk, context.config.bytesPerSecond ?? 0);
       await context.passPoint("disks");
-      while (!(await this.#look("Disks"))) {
+      while (!(await this.#look("Disks", mirrors))) {
         await this.#unlessOver(sleep(LOOK_MS));
       }
     }
   }
 
-  #nameMirror(disk: CopiedDisk): string {
-    return `${MIRROR_PREFIX}${this.#disks.indexOf(disk)}`;
-  }
-
-  async #startMirror(disk: CopiedDisk): Promise<void> {
-    const { context, qemu, monitor } = this.#options;
-    const name = this.#nameMirror(disk);
-    const socket = qemu.placeSocket(`${name}.sock`);
-    const far = await this.#dialer.connect("disks");
-    await acceptOnce(socket.own, this.#over.signal, (near) => {
-      joinSockets(near, far);
-    });
-    const server = { type: "unix", path: socket.inQemu };
-    const options = { server, export: disk.name, discard: "unmap", "detect-zeroes": "unmap", "reconnect-delay": 0 };
-    await monitor.execute("blockdev-add", { driver: "nbd", "node-name": name, ...options });
-    this.#mirrors.set(name, Promise.withResolvers());
-    const speed = Math.ceil(context.config.bytesPerSecond ?? 0);
-    await monitor.execute("blockdev-mirror", { "job-id": name, device: disk.node, target: name, sync: "full", speed });
-  }
-
-  async #copyMemory(): Promise<void> {
+  async #copyMemory(mirrors: DiskMirrors): Promise<void> {
     const { context, qemu, monitor } = this.#options;
     // QEMU refuses changes of the machine only while it migrates, so one may have come during the copy of the disks.
     await this.#assertMigratable();
@@ -305,9 +271,7 @@ export class OutgoingCopy {
     await acceptOnce(socket.own, this.#over.signal, (near) => {
       this.#relay = new MemoryRelay(near, far);
     });
-    for (const device of this.#mirrors.keys()) {
-      await monitor.execute("block-job-set-speed", { device, speed: 0 }); // What a mirror lacks in the end lengthens the pause.
-    }
+    await mirrors.liftLimits(); // What a mirror lacks in the end lengthens the pause.
     this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
     this.#over.signal.throwIfAborted();
     context.keepStage("memory");
@@ -318,13 +282,13 @@ export class OutgoingCopy {
       }
       throw error;
     });
-    await this.#limitPause((await this.#readSample("Disks")).backlogBytes);
+    await this.#limitPause((await mirrors.readProgress()).backlogBytes);
     this.#over.signal.throwIfAborted();
     this.#hasMigrated = true;
     await monitor.execute("migrate", { uri: `unix:${socket.inQemu}` });
     await context.passPoint("memory");
     // A look that is under way when the guest stops must not delay the switch.
-    await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory()]));
+    await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory(mirrors)]));
   }
 
   /** QEMU chooses the moment of the switch by memory alone. It gets next to no pause while the mirrors lack more than one carries. */
@@ -338,16 +302,18 @@ export class OutgoingCopy {
     }
   }
 
-  async #followMemory(): Promise<void> {
+  async #followMemory(mirrors: DiskMirrors): Promise<void> {
     while (!this.#isSwitching) {
-      await this.#look("Memory");
+      await this.#look("Memory", mirrors);
       await this.#unlessOver(sleep(LOOK_MS));
     }
   }
 
   /** Reports the progress, and returns whether the mirrors have caught up. Throws if the copy cannot end. */
-  async #look(phase: "Disks" | "Memory"): Promise<boolean> {
-    const { isReady, isZeroing, backlogBytes, ...sample } = await this.#readSample(phase);
+  async #look(phase: "Disks" | "Memory", mirrors: DiskMirrors): Promise<boolean> {
+    const disks = await mirrors.readProgress();
+    const { isReady, isZeroing, backlogBytes } = disks;
+    const sample = await this.#readSample(phase, disks);
     const { status } = await this.#options.monitor.execute("query-status", {});
     if (this.#isSwitching || status === "finish-migrate") {
       return isReady;
@@ -365,37 +331,23 @@ export class OutgoingCopy {
     return isReady;
   }
 
-  async #readSample(phase: "Disks" | "Memory"): Promise<Sample> {
-    const { monitor } = this.#options;
-    const jobs = (await monitor.execute("query-block-jobs", {})).filter(({ device }) => this.#mirrors.has(device));
-    const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
-    const { ram } = phase === "Memory" ? await monitor.execute("query-migrate", {}) : { ram: undefined };
+  async #readSample(phase: "Disks" | "Memory", disks: MirrorProgress): Promise<CopySample> {
+    const { ram } = phase === "Memory" ? await this.#options.monitor.execute("query-migrate", {}) : { ram: undefined };
     const unsent = { remaining: this.#memoryBytes, transferred: 0, "dirty-sync-count": 0 };
     const { remaining, transferred, "dirty-sync-count": pass } = ram ?? unsent;
-    const counted = jobs.filter(({ len, ready }) => ready || len > 0);
-    const uncounted = this.#disks.filter((disk) => !counted.some(({ device }) => device === this.#nameMirror(disk)));
-    const backlogBytes = sum([
-      ...counted.map(({ len, offset }) => len - offset),
-      ...uncounted.map(({ bytes }) => bytes),
-    ]);
     return {
       atMs: monotonicMs(),
-      totalBytes: this.#memoryBytes + sum(this.#disks.map(({ bytes }) => bytes)),
-      leftBytes: remaining + backlogBytes,
-      sentBytes: phase === "Disks" ? sum(jobs.map(({ offset }) => offset)) : transferred,
+      totalBytes: this.#memoryBytes + disks.totalBytes,
+      leftBytes: remaining + disks.backlogBytes,
+      sentBytes: phase === "Disks" ? disks.sentBytes : transferred,
       pass: phase === "Disks" ? 0 : Math.max(1, pass),
-      isReady: jobs.length === this.#mirrors.size && jobs.every(({ ready }) => ready),
-      isZeroing: counted.length < jobs.length,
-      backlogBytes,
     };
   }
 
-  async #switch(): Promise<void> {
+  async #switch(mirrors: DiskMirrors): Promise<void> {
     const { context, monitor, onNews } = this.#options;
     await context.passPoint("preSwitchover");
-    // Cancelling a mirror that is ready completes it, and leaves the guest on its own disk.
-    const cancels = [...this.#mirrors.keys()].map((device) => monitor.execute("block-job-cancel", { device }));
-    await this.#unlessOver(Promise.all([...cancels, ...[...this.#mirrors.values()].map(({ promise }) => promise)]));
+    await this.#unlessOver(mirrors.complete());
     const stoppedMs = Math.max(0, Math.round(Date.now() - (this.stoppedAtMs ?? Date.now())));
     this.tellTarget({ tag: "switching", stoppedMs });
     await monitor.execute("migrate-continue", { state: "pre-switchover" });

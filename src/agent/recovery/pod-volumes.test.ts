@@ -122,6 +122,7 @@ async function startAgent(): Promise<void> {
     settings: { node, runDirectory, quorum: [], tls },
     program: programOf("../../../test/fixtures/fake-engine.ts"),
     launcher,
+    migration: { migratorPath: "", findSource: () => undefined },
     listener: silentListener,
     log: silentLog,
     onChanged: ignore,
