@@ -10,12 +10,12 @@ import { acceptOnce, joinSockets } from "./relay.ts";
 import { MIRROR_PREFIX, type SourceQemu } from "./source-qemu.ts";
 
 /** `name` is the disk's device, by which the target knows it. */
-export type SourceDisk = MachineDisk & { readonly name: string };
+export type OutgoingDisk = MachineDisk & { readonly name: string };
 
 export type DiskMirrorsOptions = {
   readonly qemu: SourceQemu;
   readonly monitor: LibvirtMonitor;
-  readonly disks: readonly SourceDisk[];
+  readonly disks: readonly OutgoingDisk[];
   /** Opens a connection to the disks of the target. */
   readonly connect: () => Promise<Socket>;
   /** Ends all connections. */
@@ -46,7 +46,7 @@ export class DiskMirrors {
   }
 
   /** `bytesPerSecond` 0 is no limit. */
-  async start(disk: SourceDisk, bytesPerSecond: number): Promise<void> {
+  async start(disk: OutgoingDisk, bytesPerSecond: number): Promise<void> {
     const { qemu, monitor, connect, signal } = this.#options;
     const name = this.#nameOf(disk);
     const socket = qemu.placeSocket(`${name}.sock`);
@@ -107,7 +107,7 @@ export class DiskMirrors {
     return typeof error === "string" ? error : "it was cancelled";
   }
 
-  #nameOf(disk: SourceDisk): string {
+  #nameOf(disk: OutgoingDisk): string {
     return `${MIRROR_PREFIX}${this.#options.disks.indexOf(disk)}`;
   }
 }

@@ -28,7 +28,7 @@ import { QmpFailure } from "../qemu/qmp-failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { type ControlLink } from "./control-link.ts";
-import { type SourceDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
+import { type OutgoingDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
 import { startGuard } from "./guard.ts";
 import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
 import { acceptOnce, MemoryRelay } from "./relay.ts";
@@ -64,7 +64,7 @@ export class OutgoingCopy {
   #link: ControlLink | undefined;
   #relay: MemoryRelay | undefined;
   #facts: readonly string[] = [];
-  #disks: readonly SourceDisk[] = [];
+  #disks: readonly OutgoingDisk[] = [];
   #memoryBytes = 0;
   #track: CopyTrack | undefined;
   #hasMigrated = false;

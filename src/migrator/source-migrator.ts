@@ -83,7 +83,7 @@ export class SourceMigrator {
       case "freeze":
         return void (this.#settled = Promise.all([this.#settled, this.#freeze()]).then(() => undefined));
       case "tellGranted":
-        return void this.#tellGranted();
+        return this.#copy?.tellTarget({ tag: "granted" });
       case "hangUp":
         return this.#copy?.hangUp();
       case "restore":
@@ -97,15 +97,11 @@ export class SourceMigrator {
   }
 
   async #askQuorum(effect: QuorumEffect): Promise<void> {
-    if (effect.tag === "ask" && this.#source.phase === "handingOver") {
-      await this.#context.passPoint("declared");
-    }
-    this.#post(await this.#context.askQuorum(effect));
-  }
-
-  async #tellGranted(): Promise<void> {
-    await this.#context.passPoint("handedOver");
-    this.#copy?.tellTarget({ tag: "granted" });
+    const isHandOver = this.#source.phase === "handingOver";
+    await (isHandOver ? this.#context.passPoint("declared") : undefined);
+    const answer = await this.#context.askQuorum(effect);
+    await (isHandOver ? this.#context.passPoint("handedOver") : undefined);
+    this.#post(answer);
   }
 
   #fail(stay: HopelessCopy): void {
@@ -151,6 +147,7 @@ export class SourceMigrator {
     } else if (tag === "runs") {
       const stoppedAtMs = this.#copy?.stoppedAtMs;
       this.#pauseMs = stoppedAtMs === undefined ? undefined : Math.max(0, Math.round(Date.now() - stoppedAtMs));
+      await this.#context.passPoint("handedOver"); // The target may have found out by itself that the guest is its own.
       this.#post({ tag: "targetRuns" });
     }
   }
