@@ -90,7 +90,7 @@ test("a guest that is held back stands still in short stops, between which its d
   expect(qemu.holds).toContain(0);
   expect(brake.stoodMs).toBeGreaterThanOrEqual(stops.reduce((sum, ms) => sum + ms, 0));
   brake.hold(0);
-  await sleep(30);
+  await brake.drainDisks(); // It comes after a stop that is still under way.
   const { length } = qemu.holds;
   await sleep(100);
   expect(qemu.holds).toHaveLength(length);
