@@ -8,6 +8,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readProcText } from "../agent/linux-process.ts";
 import { LibvirtMonitor, type LibvirtPlace } from "../qemu/libvirt-monitor.ts";
+import { ANNOUNCE } from "../qemu/standby.ts";
 import { type Log } from "../telemetry/log.ts";
 
 /** libvirt drops the command of a client that has hung up, so the shell stays for a moment. */
@@ -19,7 +20,11 @@ const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
 export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log): Promise<() => void> {
   const monitor = await LibvirtMonitor.open(place);
   try {
-    const { socket, bytes } = monitor.prepareCommand("migrate_cancel", {});
+    const { socket, bytes } = monitor.prepareCommands([
+      { command: "migrate_cancel", args: {} },
+      // The target may have told switches that the guest is there. QEMU keeps these packets until the guest runs.
+      { command: "announce-self", args: ANNOUNCE },
+    ]);
     const escaped = [...bytes].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
     // Without the agent's environment the next agent does not take it for a migrator that was left over.
     const guard = spawn("sh", ["-c", SCRIPT, escaped], {

@@ -32,6 +32,7 @@ export type MigrationNews = Omit<MigrationReport, "attempt" | "override">;
 const READ_AGAIN_MS = 250;
 const BEAT_MS = 1_000;
 const CONNECTED_WITHIN_MS = 3_000;
+const SETTLE_MS = 3_000;
 const TEXT_MAX = 1_024;
 
 export class MigratorContext {
@@ -117,6 +118,14 @@ export class MigratorContext {
 
   wantTarget(): void {
     void this.#options.tellAgent({ tag: "targetWanted" });
+  }
+
+  /**
+   * Waits until the guest has warmed up in its new QEMU. What follows a move needs much processor time (engines start, a pod ends,
+   * another one is made), and on a host that is short of it the guest would stay silent for seconds after its pause.
+   */
+  letGuestSettle(): Promise<void> {
+    return sleep(SETTLE_MS);
   }
 
   /** Ends the process with an outcome, which is kept first: no migrator runs in this attempt again. */

@@ -105,8 +105,11 @@ export class SourceMigrator {
   }
 
   #fail(stay: HopelessCopy): void {
-    this.#context.log.warn({ ...stay, phase: this.#source.phase }, "the migration has met an obstacle");
-    this.#post({ tag: "failed", stay });
+    const { phase } = this.#source;
+    if (phase !== "ended") {
+      this.#context.log.warn({ ...stay, phase }, "the migration has met an obstacle");
+      this.#post({ tag: "failed", stay });
+    }
   }
 
   async #startCopy(): Promise<void> {
@@ -201,6 +204,7 @@ export class SourceMigrator {
       return;
     }
     this.#copy?.dismissGuard();
+    await (this.#pauseMs === undefined ? undefined : this.#context.letGuestSettle());
     if (this.#qemu !== undefined) {
       await killProcess(this.#qemu.process, this.#context.log);
     }

@@ -8,6 +8,7 @@ import { makeDirectoryFor, statPinned } from "../pod/pinned-files.ts";
 import { type MigrationOrder } from "../protocol/migration/order.ts";
 import { LibvirtMonitor, type LibvirtPlace } from "../qemu/libvirt-monitor.ts";
 import { type MigrationInfo } from "../qemu/qmp-commands.ts";
+import { announceGuest } from "../qemu/standby.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 
 /** Begins the names of the jobs and block nodes that a migrator adds to QEMU. */
@@ -98,6 +99,7 @@ async function waitUntil(what: string, isDone: () => Promise<boolean>): Promise<
 async function cancelMigration(monitor: LibvirtMonitor): Promise<void> {
   await monitor.execute("migrate_cancel", {});
   await waitUntil("its migration", async () => !isMigrating(await monitor.execute("query-migrate", {})));
+  await announceGuest(monitor); // The target may have told switches that the guest is there.
   const capabilities = SWITCH_CAPABILITIES.map((capability) => ({ capability, state: false }));
   await monitor.execute("migrate-set-capabilities", { capabilities });
   await monitor.execute("migrate-set-parameters", QEMU_DEFAULTS);

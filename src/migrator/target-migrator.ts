@@ -227,6 +227,7 @@ export class TargetMigrator {
       const opened = (await this.#qemu)?.openOutput();
       this.#link?.send({ tag: "runs" });
       await opened;
+      await (opened === undefined ? undefined : context.letGuestSettle());
     } catch (error) {
       context.log.error({ error }, "the guest is this side's, and its engine has to look after its QEMU");
     }

@@ -119,19 +119,27 @@ export class TargetQemu {
     });
   }
 
-  /** To be called when the disks are complete, and the guest has stood still for `stoppedMs`. */
+  /**
+   * To be called when the disks are complete, and the guest has stood still for `stoppedMs`. Switches learn its new place now, so that
+   * what clients send again waits here and is answered at once. A source that goes on after all announces the guest again.
+   */
   async beginSwitch(stoppedMs: number): Promise<void> {
     this.#shim.setStateTakenAt(monotonicMs() - stoppedMs);
-    this.#useTaps((taps) => taps.discard());
+    const taps = StandbyTaps.open(this.#pid);
+    try {
+      taps.discard();
+      taps.announce(this.#nics);
+    } finally {
+      taps.close();
+    }
     await this.#qmp.execute("nbd-server-stop", {});
     for (const node of this.#writers) {
       await this.#qmp.execute("blockdev-del", { "node-name": node });
     }
   }
 
-  /** Lets the guest run with its output held. Switches learn its new place first, so that what clients send again arrives here. */
+  /** Lets the guest run with its output held. */
   async start(): Promise<void> {
-    this.#useTaps((taps) => taps.announce(this.#nics));
     this.#shim.setMayRun(true);
     await this.#qmp.execute("cont", {});
   }
@@ -141,15 +149,6 @@ export class TargetQemu {
     this.#shim.gate.openAndRelease();
     await announceGuest(this.#qmp);
     await tellSizes(this.#qmp, this.#resized);
-  }
-
-  #useTaps(use: (taps: StandbyTaps) => unknown): void {
-    const taps = StandbyTaps.open(this.#pid);
-    try {
-      use(taps);
-    } finally {
-      taps.close();
-    }
   }
 }
 

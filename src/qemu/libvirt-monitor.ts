@@ -5,7 +5,7 @@
 import { type Socket } from "node:net";
 import { encodeCall, encodeXdr, LibvirtConnection, type Procedure, type XdrReader } from "./libvirt-rpc.ts";
 import { type QmpEvent } from "./qmp-client.ts";
-import { type QmpCommandName, type QmpCommands } from "./qmp-commands.ts";
+import { type QmpCommandName, type QmpCommands, type QmpRequest } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 
 /** From libvirt's remote_protocol.x and qemu_protocol.x. */
@@ -95,15 +95,12 @@ export class LibvirtMonitor {
     await this.#connection.call(PROCEDURES.watch, encodeXdr(1, this.#domain, 0, 0));
   }
 
-  /** For another process, which runs the command by writing `bytes` to `socket`. Nothing else may use this monitor then. */
-  prepareCommand<Name extends QmpCommandName>(
-    command: Name,
-    args: QmpCommands[Name]["args"],
-  ): { readonly socket: Socket; readonly bytes: Buffer } {
-    return {
-      socket: this.#connection.socket,
-      bytes: encodeCall(PROCEDURES.command, 0, this.#encodeCommand(command, args)),
-    };
+  /** For another process, which runs the commands by writing `bytes` to `socket`. Nothing else may use this monitor then. */
+  prepareCommands(requests: readonly QmpRequest[]): { readonly socket: Socket; readonly bytes: Buffer } {
+    const calls = requests.map(({ command, args }, serial) =>
+      encodeCall(PROCEDURES.command, serial, this.#encodeCommand(command, args)),
+    );
+    return { socket: this.#connection.socket, bytes: Buffer.concat(calls) };
   }
 
   close(): void {

@@ -52,7 +52,7 @@ export type ResizedNode = { readonly node: string; readonly bytes: number };
 
 const LOAD_TIMEOUT_MS = 10_000;
 /** Five announcements within half a second: switches learn the new place of the guest's addresses from the first. */
-const ANNOUNCE = { initial: 20, max: 200, rounds: 5, step: 50 };
+export const ANNOUNCE = { initial: 20, max: 200, rounds: 5, step: 50 };
 /** A device state has 0.1 to 0.5 MiB. */
 const BOOT_STATE_BYTES_MAX = 64 * 1024 * 1024;
 const HEADER_BYTES = 8;
@@ -180,7 +180,7 @@ export async function tellSizes(qmp: QmpClient, resized: readonly ResizedNode[])
 }
 
 /** Tells the network where the guest is. Call it once the guest runs: QEMU keeps the packets until then. */
-export async function announceGuest(qmp: QmpClient): Promise<void> {
+export async function announceGuest(qmp: QmpCommander): Promise<void> {
   await qmp.execute("announce-self", ANNOUNCE);
 }
 
