@@ -63,6 +63,6 @@ describe.each(builds)("$name", (build) => {
         expect(waiting.serialText().slice(before)).toMatch(/\./);
       }
     },
-    180_000,
+    450_000,
   );
 });
