@@ -5,7 +5,6 @@ import { isAlive, killProcess } from "../agent/linux-process.ts";
 import { present, unreachable } from "../lib/assert.ts";
 import { messageOf } from "../lib/failure.ts";
 import { openGuestProcess } from "../memory/guest-process.ts";
-import { SecureListener } from "../net/secure-listener.ts";
 import { LINK_TEXT_MAX, type LinkMessage, MIGRATION_CHANNELS } from "../protocol/migration/link-messages.ts";
 import { type MigrationQemu, type ToMigrator } from "../protocol/migration/order.ts";
 import {
@@ -20,6 +19,7 @@ import {
 import { ControlLink } from "./control-link.ts";
 import { type MigratorContext } from "./migrator-context.ts";
 import { joinSockets } from "./relay.ts";
+import { listenForSource } from "./target-listener.ts";
 import { TargetQemu } from "./target-qemu.ts";
 
 /** A source notices the loss of the link well within this time, and hands nothing over afterwards. */
@@ -141,21 +141,9 @@ export class TargetMigrator {
   }
 
   async #listen(): Promise<void> {
-    const { config, credentials, log } = this.#context;
     const qemu = await present(this.#qemu, "a QEMU");
-    await SecureListener.open({
-      hosts: [...new Set(config.links.map(({ localHost }) => localHost))],
-      port: config.port,
-      credentials,
-      expected: { service: "node", name: config.peerNode },
-      protocols: Object.values(MIGRATION_CHANNELS),
-      limits: { connectionsPerPeerMax: config.disks.length + 8 },
-      onSocket: (socket) => {
-        this.#accept(socket, qemu);
-      },
-      onProblem: (error) => {
-        log.debug({ error }, "a connection was refused");
-      },
+    await listenForSource(this.#context, (socket) => {
+      this.#accept(socket, qemu);
     });
   }
 

@@ -120,8 +120,8 @@ export class TargetQemu {
   }
 
   /**
-   * To be called when the disks are complete, and the guest has stood still for `stoppedMs`. Switches learn its new place now, so that
-   * what clients send again waits here and is answered at once. A source that goes on after all announces the guest again.
+   * To be called when the disks are complete, and the guest has stood still for `stoppedMs`. Switches learn its new place now, so
+   * that what clients send again waits here and is answered at once. A source that goes on after all announces the guest again.
    */
   async beginSwitch(stoppedMs: number): Promise<void> {
     this.#shim.setStateTakenAt(monotonicMs() - stoppedMs);

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { LocalEndpoint, type NodeControl } from "../../src/agent/local-endpoint.ts";
 import { NodeHeartbeats } from "../../src/agent/node-heartbeat.ts";
 import { present } from "../../src/lib/assert.ts";
+import { listenForSource } from "../../src/migrator/target-listener.ts";
 import { openFiguresEndpoint } from "../../src/net/figures-endpoint.ts";
 import { type PeerService } from "../../src/net/peer-identity.ts";
 import { PeerListener } from "../../src/net/peer-links.ts";
@@ -79,6 +80,16 @@ test.each<[string, (log: Log) => Promise<number>]>([
       const options = { links, port, credentials: of("node"), peerNode: NAME, onProblem };
       keep(await PeerListener.open({ ...options, createDecoder: refuse, onConnected: refuse }));
       return port;
+    },
+  ],
+  [
+    "the target of a migration",
+    async (log) => {
+      const config = { links, port: 0, peerNode: NAME, disks: [] };
+      const refuse = (): never => {
+        throw new Error("the prober was let in");
+      };
+      return keep(await listenForSource({ config, credentials: of("node"), log }, refuse)).port;
     },
   ],
   [
@@ -159,6 +170,7 @@ test("no further server takes client certificates without being tried with a pro
   expect(servers.sort()).toEqual([
     "agent/local-endpoint.ts",
     "agent/node-heartbeat.ts",
+    "migrator/target-listener.ts",
     "net/figures-endpoint.ts",
     "net/peer-links.ts",
     "net/secure-listener.ts",
