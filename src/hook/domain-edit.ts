@@ -6,7 +6,7 @@
  *
  *   memoryBacking source memfd, access shared    guest memory that the engine can open and whose dirty pages it can track
  *   memAccess shared on every NUMA cell          a cell's own setting would win over the one above
- *   memballoon freePageReporting off             pages given back count as dirty, all the time
+ *   memballoon freePageReporting off             no tracker sees a page go, so the shim would have to keep each
  *   interface driver qemu                        vhost would write memory, and send, past the shim; queues stay
  *   disk driver error_policy stop                an error stops the guest, which goes on where its disk works
  *   pm suspend-to-mem, suspend-to-disk off       a desktop that sleeps when idle is a server nobody reaches; what somebody set stays
@@ -17,7 +17,7 @@
  *   TWINRUN_GUEST, TWINRUN_NODE                  how the agent finds this QEMU
  *
  * A guest that was started without the hook keeps the machine that it runs as (machine-edit.ts), and with it free page reporting:
- * its driver has agreed on that feature with the balloon.
+ * its driver has agreed on that feature with the balloon. The shim then keeps the pages that are reported.
  *
  * TWINRUN_RUN_DIRECTORY is left out on purpose: by it a local launcher knows the QEMUs that it may kill.
  */

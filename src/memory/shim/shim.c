@@ -1,5 +1,5 @@
 /*
- * The preload shim: the part of Twinrun that has to sit inside QEMU. It is loaded with LD_PRELOAD and does six things that
+ * The preload shim: the part of Twinrun that has to sit inside QEMU. It is loaded with LD_PRELOAD and does seven things that
  * no outside process can do:
  *
  *   1. the output gate: a packet QEMU writes to a tap passes, waits in a ring of shared memory, or is dropped (`mode`). The
@@ -10,6 +10,7 @@
  *   4. refuses, while `button_only` is set, to let libvirt shut the guest down through the agent in it.
  *   5. keeps the guest's clocks right through checkpoints and takeovers: guest-clock.c.
  *   6. refuses, while `may_run` says no, to let libvirt resume the guest.
+ *   7. keeps the pages that a guest with free page reporting gives back.
  *
  * Everything is shared through a memfd called "twinrun-shim", found by the engine in /proc/PID/fd. shim.h has its format;
  * src/memory/shim.ts and output-gate.ts are the other side.
@@ -55,6 +56,10 @@
 
 struct shared *shared;
 static uint8_t *ring;
+/* The balloon has free page reporting. */
+static bool keeps_pages;
+/* The file behind each of `shared->mappings`; zeros for anonymous memory. */
+static struct { dev_t device; ino_t inode; } mapped_files[MAPPINGS];
 
 /* UFFD_USER_MODE_ONLY lets a QEMU without capabilities do it. It costs nothing: with WP_ASYNC the kernel resolves faults itself. */
 static void open_userfaultfd(void) {
@@ -78,10 +83,27 @@ static bool is_wanted(void) {
   return strncmp(name, "qemu-system", 11) == 0 || strncmp(name, "qemu-kvm", 8) == 0 || (env && strcmp(env, "1") == 0);
 }
 
-__attribute__((constructor)) static void start(void) {
+/* Whether an argument names the property of the balloon without switching it off, as an option or in libvirt's JSON. */
+static bool has_page_reporting(char **arguments) {
+  static const char name[] = "free-page-reporting";
+  for (; *arguments != NULL; arguments++) {
+    for (const char *at = strstr(*arguments, name); at != NULL; at = strstr(at, name)) {
+      at += sizeof name - 1;
+      at += strspn(at, "\": =");
+      if (strncmp(at, "false", 5) != 0 && strncmp(at, "off", 3) != 0) {
+        return true;
+      }
+    }
+  }
+  return false;
+}
+
+/* glibc gives a constructor the arguments of main. */
+__attribute__((constructor)) static void start(int count, char **arguments) {
   if (!is_wanted()) {
     return;
   }
+  keeps_pages = count > 0 && has_page_reporting(arguments);
   unsetenv("TWINRUN_SHIM"); /* QEMU's helper programs are not QEMU. */
   const char *output = getenv("TWINRUN_OUTPUT"), *size = getenv("TWINRUN_RING_BYTES");
   uint32_t ring_bytes = size ? (uint32_t)strtoul(size, NULL, 10) : RING_BYTES_DEFAULT;
@@ -224,7 +246,7 @@ ssize_t write(int fd, const void *from, size_t bytes) {
 /* ---- 2. guest memory ---- */
 
 /* QEMU first reserves address space and then maps each RAM block into it with MAP_FIXED; that tells blocks from everything else. */
-static void note_mapping(void *address, size_t bytes, int prot, int flags) {
+static void note_mapping(void *address, size_t bytes, int prot, int flags, int fd) {
   if (!shared || !(flags & MAP_FIXED) || !(prot & PROT_WRITE)) {
     return;
   }
@@ -247,6 +269,10 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags) {
   if (kind && syscall(SYS_madvise, address, bytes, MADV_NOHUGEPAGE) == 0) {
     kind |= MAPPING_NEVER_HUGE;
   }
+  struct stat file;
+  bool has_file = !(flags & MAP_ANONYMOUS) && fstat(fd, &file) == 0;
+  mapped_files[slot].device = has_file ? file.st_dev : 0;
+  mapped_files[slot].inode = has_file ? file.st_ino : 0;
   shared->mappings[slot] = (struct mapping){ (uintptr_t)address, bytes, kind,
     __atomic_add_fetch(&order, 1, __ATOMIC_RELAXED) };
   if (slot == count) {
@@ -257,22 +283,30 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags) {
 void *mmap(void *address, size_t bytes, int prot, int flags, int fd, off_t offset) {
   void *at = (void *)syscall(SYS_mmap, address, bytes, prot, flags, fd, offset);
   if (at != MAP_FAILED) {
-    note_mapping(at, bytes, prot, flags);
+    note_mapping(at, bytes, prot, flags, fd);
   }
   return at;
 }
 void *mmap64(void *address, size_t bytes, int prot, int flags, int fd, off_t offset) __attribute__((alias("mmap")));
 
+static const struct mapping *find_mapping(const void *address) {
+  for (uint32_t slot = 0; shared && slot < shared->mapping_count; slot++) {
+    if ((uintptr_t)address - shared->mappings[slot].address < shared->mappings[slot].bytes) {
+      return &shared->mappings[slot];
+    }
+  }
+  return NULL;
+}
+
 /*
  * QEMU asks for huge pages for all guest memory. In shared memory one would make 2 MiB dirty by the first write to a page, at each
- * checkpoint, and some kernels miss writes to them altogether (src/memory/huge-pages.ts).
+ * checkpoint, and some kernels miss writes to them altogether (src/memory/huge-pages.ts). Part 7 says why pages are kept.
  */
 int madvise(void *address, size_t bytes, int advice) {
-  for (uint32_t slot = 0; shared && advice == MADV_HUGEPAGE && slot < shared->mapping_count; slot++) {
-    const struct mapping *mapping = &shared->mappings[slot];
-    if (mapping->flags & MAPPING_SHARED && (uintptr_t)address - mapping->address < mapping->bytes) {
-      return 0;
-    }
+  const struct mapping *mapping = find_mapping(address);
+  bool is_discard = advice == MADV_DONTNEED || advice == MADV_REMOVE;
+  if (mapping != NULL && (advice == MADV_HUGEPAGE ? mapping->flags & MAPPING_SHARED : is_discard && keeps_pages)) {
+    return 0;
   }
   return (int)syscall(SYS_madvise, address, bytes, advice);
 }
@@ -464,3 +498,34 @@ ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
   errno = EAGAIN; /* As if nothing had come. */
   return -1;
 }
+
+/* ---- 7. free page reporting ---- */
+
+/*
+ * QEMU discards a reported page by a hole in the file behind guest memory and by madvise. That takes the page out of the page
+ * table, and with it the only note of a write since the last checkpoint: soft-dirty bits are lost on every kernel, and
+ * userfaultfd's state where the kernel frees the empty page table and PAGEMAP_SCAN passes over what has none. A guest that clears
+ * pages when it frees them (init_on_free) relies on their zeros, and the standby would keep the bytes of before. So nothing is
+ * discarded, which a guest has to expect of any host. The pages of a mere balloon are let go, because no guest relies on what
+ * they hold.
+ */
+static bool is_guest_memory(int fd) {
+  struct stat file;
+  if (!shared || fstat(fd, &file) != 0) {
+    return false;
+  }
+  for (uint32_t slot = 0; slot < shared->mapping_count; slot++) {
+    if (shared->mappings[slot].bytes != 0 && mapped_files[slot].device == file.st_dev && mapped_files[slot].inode == file.st_ino) {
+      return true;
+    }
+  }
+  return false;
+}
+
+int fallocate(int fd, int mode, off_t offset, off_t bytes) {
+  if (keeps_pages && (mode & FALLOC_FL_PUNCH_HOLE) && is_guest_memory(fd)) {
+    return 0;
+  }
+  return (int)syscall(SYS_fallocate, fd, mode, offset, bytes);
+}
+int fallocate64(int fd, int mode, off_t offset, off_t bytes) __attribute__((alias("fallocate")));
