@@ -3,12 +3,14 @@ import { isJson, type Json, readObjects, readPath, readText } from "../../lib/js
 import { readMemorySize, readSockets } from "./guest-size.ts";
 import { parseQuantity } from "./quantity.ts";
 
-/** The parts of a spec that KubeVirt changes in a guest that runs, and that are equal in an instance and its template otherwise. */
+/** The parts of a spec that are equal in an instance and its template, unless one of the two was changed after the start. */
 export type PluggableParts = {
   readonly sockets: number;
+  readonly threadsPerSocket: number;
   readonly memoryBytes: number | undefined;
-  /** The names of the volumes, each with its claim if it has one. */
+  /** The names of the volumes, each with its claim or its container image if it has one. */
   readonly volumes: readonly string[];
+  /** The names of the interfaces, each with its network attachment if it has one. */
   readonly interfaces: readonly string[];
 };
 
@@ -28,10 +30,15 @@ export type InstanceOutline = PluggableParts & {
 /** `spec` is that of an instance or of a template. */
 export const readPluggableParts = (spec: Json): PluggableParts => ({
   sockets: readSockets(spec),
+  threadsPerSocket: countInCpu(spec, "cores") * countInCpu(spec, "threads"),
   memoryBytes: parseQuantity(readMemorySize(spec) ?? ""),
   volumes: readObjects(spec, "volumes").map(nameVolume),
-  interfaces: readObjects(spec, "domain", "devices", "interfaces").map((each) => readText(each, "name") ?? ""),
+  interfaces: readObjects(spec, "domain", "devices", "interfaces").map((each) => nameInterface(each, spec)),
 });
+
+/** KubeVirt takes 1 for a count that is absent or 0. */
+const countInCpu = (spec: Json, field: string): number =>
+  Math.max(1, Number(readPath(spec, "domain", "cpu", field) ?? 1));
 
 /** A text that changes whenever a volume or an interface is plugged in or out. */
 export const nameDevices = ({ volumes, interfaces }: PluggableParts): string =>
@@ -39,8 +46,16 @@ export const nameDevices = ({ volumes, interfaces }: PluggableParts): string =>
 
 function nameVolume(volume: Json): string {
   const claim = readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
-  return `${readText(volume, "name") ?? ""}${claim === undefined ? "" : ` (${claim})`}`;
+  return nameWith(volume, claim ?? readText(volume, "containerDisk", "image"));
 }
+
+function nameInterface(device: Json, spec: Json): string {
+  const network = readObjects(spec, "networks").find(({ name }) => name === device["name"]);
+  return nameWith(device, readText(network, "multus", "networkName"));
+}
+
+const nameWith = (part: Json, origin: string | undefined): string =>
+  `${readText(part, "name") ?? ""}${origin === undefined ? "" : ` (${origin})`}`;
 
 /** `spec` and `status` are those of a VirtualMachineInstance, as the API server gives them. */
 export function outlineInstance(spec: Json, status: Json): InstanceOutline {

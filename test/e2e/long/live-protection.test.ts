@@ -66,6 +66,10 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     expect(await machine.readSpec()).toEqual(original);
     expect((await machine.readInstance())?.status).toMatchObject({ phase: "Running", nodeName: machine.source });
     await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
+  }
+
+  async function expectNothingLostInTheEnd(): Promise<void> {
+    await expectGivenBack();
     await witness.expectNothingLost();
     await machine.remove();
   }
@@ -122,7 +126,19 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       faultMsMax,
     );
 
-    test("it is given back without a restart, and no reply was ever lost", expectGivenBack, faultMsMax);
+    test("it is given back without a restart", expectGivenBack, faultMsMax);
+
+    test(
+      "it is protected again without a restart, out of the QEMU that Twinrun has left",
+      async () => {
+        machine = await machine.findAgain();
+        expect(machine.qemu.read("cmdline")).toContain("id=twinrun");
+        await expectProtectedLive();
+      },
+      faultMsMax,
+    );
+
+    test("it is given back once more, and no reply was ever lost", expectNothingLostInTheEnd, faultMsMax);
   });
 
   describe("of a machine with UEFI, a guest agent and a hot-plugged disk", () => {
@@ -151,6 +167,10 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       faultMsMax,
     );
 
-    test("it is given back without a restart, with all that it wrote to both disks", expectGivenBack, faultMsMax);
+    test(
+      "it is given back without a restart, with all that it wrote to both disks",
+      expectNothingLostInTheEnd,
+      faultMsMax,
+    );
   });
 });
