@@ -112,3 +112,9 @@ export const SETTLED_ANNOTATION = "twinrun.dev/settled-for";
 
 /** On the ProtectedVM: "true" allows one restart of a VirtualMachine that runs. */
 export const ALLOW_RESTART_ANNOTATION = "twinrun.dev/allow-restart";
+
+/**
+ * On the ProtectedVM, and never taken away: the `status.liveProtection.since` of a refusal after which the migration is to be tried
+ * again. It says nothing about a later refusal.
+ */
+export const TRY_AGAIN_ANNOTATION = "twinrun.dev/try-again";

@@ -1,5 +1,5 @@
 /** `protect` for a VM whose ProtectedVM is there already: it takes a remedy after a refusal, and follows a guest that migrates. */
-import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
+import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../api/requests.ts";
 import { awaitsRestart } from "../../decide/operations/guest-changes.ts";
 import { findMaxPauseMs } from "../../decide/operations/live-progress.ts";
 import { findMigration, type ShownVm } from "../../decide/operations/shown-vms.ts";
@@ -12,14 +12,14 @@ import { addCommands, decideReady } from "./protection-wait.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 
 /**
- * Gives the ProtectedVM what --allow-restart and --max-pause say. Throws Refused if it is past these, if the command line asks for
- * another protection, or if a refusal stands that the command line does not answer.
+ * Gives the ProtectedVM what --allow-restart and --max-pause say, or else has a migration that failed tried again. Throws Refused
+ * if it is past these, if the command line asks for another protection, or if an obstacle stands that it does not answer.
  */
 export async function amendProtection(session: Session, vm: ShownVm): Promise<void> {
   const { invocation, cluster, terminal, call } = session;
   const { name, namespace = "default", uid } = vm.metadata;
   assertAmendable(invocation, vm);
-  const remedy = encodeRemedy(invocation, vm);
+  const remedy = encodeRemedy(invocation, vm) ?? encodeRetry(vm);
   if (remedy === undefined) {
     const step = addCommands(decideReady(vm), vm, invocation);
     if (step.tag === "refused") {
@@ -74,4 +74,11 @@ function encodeRemedy(invocation: Invocation, vm: ShownVm): Json | undefined {
     ...(isChanged ? { spec: { liveProtection: { maxPauseMs } } } : {}),
   };
   return Object.keys(remedy).length === 0 ? undefined : remedy;
+}
+
+/** Undefined unless an attempt was refused. The operator judges every other refusal anew by itself. */
+function encodeRetry({ status }: ShownVm): Json | undefined {
+  const { phase, generation, since } = status?.liveProtection ?? {};
+  const isHeld = phase === "Refused" && generation !== undefined && since !== undefined;
+  return isHeld ? { metadata: { annotations: { [TRY_AGAIN_ANNOTATION]: since } } } : undefined;
 }

@@ -1,5 +1,6 @@
 /** The wait for a new protection: its progress, how it ended, and the commands that go on from there. */
 import { writeCondition } from "../../decide/checks/guest-checks.ts";
+import { isAskedAgain } from "../../decide/live/live-status.ts";
 import { awaitsRestart, isRestartAllowed } from "../../decide/operations/guest-changes.ts";
 import {
   findLeftNode,
@@ -39,8 +40,10 @@ export function decideReady(vm: ShownVm | undefined): WaitStep {
 
 /** The status keeps a refusal until the operator has seen the remedy. */
 function isRefusalAnswered(vm: ShownVm): boolean {
-  const { generation = vm.metadata.generation } = vm.status?.liveProtection ?? {};
-  return isStatusBehind(vm) || (awaitsRestart(vm) && (isRestartAllowed(vm) || generation !== vm.metadata.generation));
+  const live = vm.status?.liveProtection;
+  const isRetried =
+    live?.generation !== undefined && (live.generation !== vm.metadata.generation || isAskedAgain(vm.metadata, live));
+  return isStatusBehind(vm) || (awaitsRestart(vm) && (isRestartAllowed(vm) || isRetried));
 }
 
 function writeCreation(vm: ShownVm): string {

@@ -142,7 +142,9 @@ describe("protect of a VM that runs", () => {
 
   test("that was given back needs no restart either", async () => {
     changeSample(api, "VirtualMachineInstance", "billing", givenBack);
-    changeSample(api, "VirtualMachine", "billing", { status: { conditions: [{ type: "RestartRequired", status: "True" }] } });
+    changeSample(api, "VirtualMachine", "billing", {
+      status: { conditions: [{ type: "RestartRequired", status: "True" }] },
+    });
     expect(await twinrun(PROTECT)).toEqual({ status: 0, said: expect.stringContaining("needs no restart") });
   });
 
@@ -173,6 +175,18 @@ describe("protect of a VM that runs", () => {
     });
     changeSample(api, "ProtectedVM", "billing", { status: { conditions: ready, liveProtection: null } });
     expect((await third.ended).status).toBe(0);
+  });
+
+  test("tries a refused migration again when it is repeated, and tells how that one ends", async () => {
+    await twinrun(PROTECT);
+    refuse({ generation: 1, since: "2026-11-27T12:00:00Z" });
+    const { see, ended } = start("protect billing --wait");
+    await see("waiting for the operator");
+    expect(findSample(api, "ProtectedVM", "billing").metadata).toMatchObject({
+      annotations: { "twinrun.dev/try-again": "2026-11-27T12:00:00Z" },
+    });
+    refuse({ generation: 1, since: "2026-11-27T23:00:00Z" });
+    expect(await ended).toEqual({ status: 3, said: expect.stringContaining("its memory changes too fast") });
   });
 
   test("starts the migration of a guest that has waited for its restart since an earlier release", async () => {

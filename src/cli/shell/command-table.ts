@@ -234,7 +234,7 @@ const commandTable = {
         "a switchover brings the guest back.",
       "A VM that cannot move runs on as before, and the command says why. Repeat it with --max-pause if the guest changes " +
         "its memory too fast, or with --allow-restart. Both also change a ProtectedVM that was refused or still copies; " +
-        "--nodes may be left out then.",
+        "--nodes may be left out then. Without them a migration that has failed is tried again.",
     ],
     examples: [
       {

@@ -20,7 +20,7 @@ import { decidePlacement, decideReplacement, type PlacementInput } from "../pair
 import { planHold } from "../sides/adoption.ts";
 import { planRemains } from "../sides/placed-anew.ts";
 import { findLiveObstacle } from "./live-obstacles.ts";
-import { type LiveFindings, type LivePlan, reportPreparing, reportRefusal } from "./live-status.ts";
+import { isAskedAgain, type LiveFindings, type LivePlan, reportPreparing, reportRefusal } from "./live-status.ts";
 import { encodeAttempt, encodeMigratingPair } from "./migrating-pair.ts";
 
 export type LiveBeginning =
@@ -103,7 +103,7 @@ type Refused = Extract<LiveBeginning, { readonly tag: "refused" }>;
 /** Only the status remembers how a migration has failed, because nothing else is left of it. */
 function recallRefusal(observed: Observed, { metadata }: Vmi): Refused | undefined {
   const before = observed.previous?.liveProtection;
-  if (before?.phase !== "Refused") {
+  if (before?.phase !== "Refused" || isAskedAgain(observed.protectedVm.metadata, before)) {
     return undefined;
   }
   const { reason, message = "", neededPauseMs, instanceUid, attempt, generation } = before;

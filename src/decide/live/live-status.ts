@@ -1,6 +1,7 @@
 /** What a ProtectedVM says of the migration of its guest: status.liveProtection, the condition Stalled, and events. */
 import { type LiveProtectionStatus } from "../../api/live-protection.ts";
-import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
+import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../api/requests.ts";
+import { type ObjectMeta } from "../../api/object-meta.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
 import { type Hindrance } from "../cluster/migration-notes.ts";
@@ -33,7 +34,7 @@ export function encodeLiveStatus({ previous, nowMs }: Observed, status: LiveProt
 
 type Subjected = Pick<LiveProtectionStatus, "instanceUid" | "attempt" | "generation">;
 
-/** With `generation` the refusal holds until the spec changes; without, it is judged anew in each pass. */
+/** With `generation` the refusal holds until the spec changes or somebody asks again; without, it is judged anew in each pass. */
 export function reportRefusal(observed: Observed, hindrance: Hindrance, about: Subjected): LiveFindings {
   const { reason, message, neededPauseMs } = hindrance;
   const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
@@ -45,6 +46,12 @@ export function reportRefusal(observed: Observed, hindrance: Hindrance, about: S
     stalled: { reason: "RestartNeeded", message: says },
   };
 }
+
+/** Whether somebody has asked for another try after the refusal that `status` tells of. */
+export const isAskedAgain = (
+  { annotations }: Pick<ObjectMeta, "annotations">,
+  status: Pick<LiveProtectionStatus, "since"> | undefined,
+): boolean => status?.since !== undefined && annotations?.[TRY_AGAIN_ANNOTATION] === status.since;
 
 /** For the time in which no pair has an attempt under way. Such a status names no nodes; see guest/lost-pair.ts. */
 export function reportPreparing(observed: Observed, waitsFor: string, about: Subjected): LiveFindings {

@@ -18,7 +18,7 @@ const AGENT_KNOWN_WITHIN_MS = 30_000;
 /** Volumes are made and images are pulled in this time. */
 const TARGET_STARTS_WITHIN_MS = 600_000;
 
-const TRY_AGAIN = "any change of the ProtectedVM's spec tries again";
+const TRY_AGAIN = "kubectl twinrun protect, or any change of the ProtectedVM's spec, tries again";
 
 /** `source` is undefined if the VirtualMachine is gone, or cannot be protected any more. */
 export function findCallOff(
@@ -195,5 +195,5 @@ function sayLongerPause(maxPauseMs: number, neededPauseMs: number | undefined): 
   }
   return neededPauseMs > MAX_PAUSE_MS_MAX
     ? `it would stand still for ${neededPauseMs} ms, longer than ${field} can allow; when it is less busy, ${TRY_AGAIN}`
-    : `a pause of ${neededPauseMs} ms would do, in place of ${maxPauseMs} ms: set ${field} to that or more`;
+    : `a pause of ${neededPauseMs} ms would do, in place of ${maxPauseMs} ms: set ${field} to that or more, or repeat kubectl twinrun protect when it is less busy`;
 }
