@@ -24,9 +24,9 @@ import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
 import { type AssignmentSource } from "./assignments/assignment-source.ts";
-import { killStrayCouriers } from "./recovery/courier-runner.ts";
+import { COURIER_MARKER } from "./recovery/courier-runner.ts";
 import { CourierSupervisor } from "./recovery/courier-supervisor.ts";
-import { type EngineProgram, killStrayEngines, openEngineCache } from "./engine-process.ts";
+import { ENGINE_MARKER, type EngineProgram, openEngineCache } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
 import { LayerFigures } from "./figures/layer-figures.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
@@ -35,7 +35,8 @@ import { HardwareMover } from "./hardware-mover.ts";
 import { HardwareWatch } from "./hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
-import { killStrayMigrators, type MigrationMeans } from "./migration/guest-migration.ts";
+import { killMarked } from "./linux-process.ts";
+import { type MigrationMeans, MIGRATOR_MARKER } from "./migration/guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
 
@@ -187,9 +188,8 @@ export class Agent implements NodeControl {
     const { settings, program, launcher, source, log } = this.#options;
     mkdirSync(settings.runDirectory, { recursive: true, mode: 0o700 });
     this.#lock = await takeLock(settings.runDirectory);
-    await killStrayEngines(settings.runDirectory, log);
-    await killStrayCouriers(settings.runDirectory, log);
-    await killStrayMigrators(settings.runDirectory, log);
+    // The children of an earlier agent with this run directory end by themselves, unless they hang.
+    await killMarked([ENGINE_MARKER, COURIER_MARKER, MIGRATOR_MARKER], settings.runDirectory, log);
     await this.#listen();
     const cacheDirectory = await openEngineCache(program.cacheDirectory, program.path, log);
     this.#program = { ...program, cacheDirectory };

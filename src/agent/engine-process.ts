@@ -18,7 +18,6 @@ import { type AgentMessage, type EngineExitReason, type EngineMessage } from "..
 import { type EngineTotals } from "../protocol/engine-totals.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
-import { killMarked } from "./linux-process.ts";
 
 export type EngineProgram = {
   /** The module to run: main/engine.ts. */
@@ -41,7 +40,7 @@ export type EngineEnded = {
  * main thread on hosts with few cores.
  */
 const NODE_FLAGS = ["--max-semi-space-size=8", "--expose-gc", "--max-old-space-size=192", "--v8-pool-size=1"];
-const MARKER = "TWINRUN_ENGINE";
+export const ENGINE_MARKER = "TWINRUN_ENGINE";
 const WARM_UP_TIMEOUT_MS = 20_000;
 
 export class EngineProcess {
@@ -158,11 +157,6 @@ export class EngineProcess {
   }
 }
 
-/** Removes engines of an earlier agent with this run directory: they end by themselves unless they hang. */
-export function killStrayEngines(runDirectory: string, log: Log): Promise<void> {
-  return killMarked(MARKER, runDirectory, log);
-}
-
 /**
  * The directory for this very code, filled when it was not: so even the first engine starts small. Costs half a second of
  * CPU after an installation or upgrade. What was compiled from other code is removed.
@@ -239,6 +233,6 @@ function environmentOf(program: EngineProgram, runDirectory: string): NodeJS.Pro
     // A checkpoint learns of the stop through a thread of the pool: it must not queue behind reads of disks.
     UV_THREADPOOL_SIZE: "12",
     TWINRUN_LOG_LEVEL: program.logLevel,
-    [MARKER]: runDirectory,
+    [ENGINE_MARKER]: runDirectory,
   };
 }

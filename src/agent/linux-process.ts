@@ -138,12 +138,16 @@ export async function killProcess(identity: ProcessIdentity, log: Log): Promise<
   }
 }
 
-/** Kills every process that has `marker` in its environment, with this run directory or a folder in it as its value. */
-export async function killMarked(marker: string, runDirectory: string, log: Log): Promise<void> {
-  const isMarked = (entry: string): boolean =>
-    entry === `${marker}=${runDirectory}` || entry.startsWith(`${marker}=${runDirectory}/`);
-  for (const { identity } of listEnvironments((environment) => environment.some(isMarked))) {
-    log.warn({ pid: identity.pid, marker }, "killing a process that outlived its agent");
+/** Kills every process that has one of `markers` in its environment, with this run directory or a folder in it as its value. */
+export async function killMarked(markers: readonly string[], runDirectory: string, log: Log): Promise<void> {
+  const findMarker = (environment: readonly string[]): string | undefined =>
+    markers.find((marker) =>
+      environment.some(
+        (entry) => entry === `${marker}=${runDirectory}` || entry.startsWith(`${marker}=${runDirectory}/`),
+      ),
+    );
+  for (const { identity, environment } of listEnvironments((each) => findMarker(each) !== undefined)) {
+    log.warn({ pid: identity.pid, marker: findMarker(environment) }, "killing a process that outlived its agent");
     await killProcess(identity, log);
   }
 }

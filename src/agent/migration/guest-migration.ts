@@ -22,7 +22,6 @@ import { type Log } from "../../telemetry/log.ts";
 import { type EngineProgram } from "../engine-process.ts";
 import { HelperProcess } from "../helper-process.ts";
 import { type GuestSupply } from "../launch/guest-supply.ts";
-import { killMarked } from "../linux-process.ts";
 import { readMigrationMark } from "./migration-mark.ts";
 
 /** What all migrations of a node share. */
@@ -54,7 +53,7 @@ type Migrator = {
   calledOff: CallOff | undefined;
 };
 
-const MARKER = "TWINRUN_MIGRATOR";
+export const MIGRATOR_MARKER = "TWINRUN_MIGRATOR";
 const RESTART_MS = 1_000;
 /** A migrator that hangs may keep its guest standing, and only its death calls the guard. */
 const SILENCE_MS_MAX = 20_000;
@@ -169,10 +168,12 @@ export class GuestMigration {
     const { program, migratorPath, runDirectory, log } = this.#options;
     const process = new HelperProcess<ToMigrator, FromMigrator>(
       { ...program, path: migratorPath },
-      MARKER,
+      MIGRATOR_MARKER,
       runDirectory,
     );
-    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), calledOff: undefined };
+    // A source reads the call-off in its order; a target has to be told.
+    const calledOff = order.role === "source" && order.isCalledOff ? "asked" : undefined;
+    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), calledOff };
     process.onMessage = (message) => {
       if (this.#migrator === migrator) {
         this.#take(migrator, message);
@@ -256,7 +257,3 @@ function findCallOff(running: MigrationOrder, order: MigrationOrder | undefined)
   }
   return order.isCalledOff ? "asked" : undefined;
 }
-
-/** Removes migrators of an earlier agent with this run directory: they end by themselves unless they hang. */
-export const killStrayMigrators = (runDirectory: string, log: Log): Promise<void> =>
-  killMarked(MARKER, runDirectory, log);

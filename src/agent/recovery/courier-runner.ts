@@ -10,12 +10,11 @@ import {
 import { monotonicMs } from "../../telemetry/clock.ts";
 import { type Log } from "../../telemetry/log.ts";
 import { HelperProcess } from "../helper-process.ts";
-import { killMarked } from "../linux-process.ts";
 import { type EngineProgram } from "../engine-process.ts";
 
 type CourierProcess = HelperProcess<ToCourier, FromCourier>;
 
-const MARKER = "TWINRUN_COURIER";
+export const COURIER_MARKER = "TWINRUN_COURIER";
 
 export type CourierRunnerOptions = {
   readonly config: CourierConfig;
@@ -107,7 +106,7 @@ export class CourierRunner {
     const { program, runDirectory, log } = this.#options;
     let courier: CourierProcess;
     try {
-      courier = new HelperProcess(program, MARKER, runDirectory);
+      courier = new HelperProcess(program, COURIER_MARKER, runDirectory);
     } catch (error) {
       log.error({ error }, "cannot start a courier"); // The host has no memory for another process.
       this.#startLater(FORK_RETRY_MS);
@@ -162,7 +161,3 @@ export class CourierRunner {
     }, afterMs);
   }
 }
-
-/** Removes couriers of an earlier agent with this run directory: they end by themselves unless they hang. */
-export const killStrayCouriers = (runDirectory: string, log: Log): Promise<void> =>
-  killMarked(MARKER, runDirectory, log);

@@ -72,7 +72,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
 
   afterAll(async () => {
     vault?.kill("SIGKILL");
-    await killMarked(VAULT_MARKER, directory, silentLog);
+    await killMarked([VAULT_MARKER], directory, silentLog);
     await (platform as Platform | undefined)?.stop();
     rmSync(directory, { recursive: true });
   }, faultMsMax);
