@@ -2,7 +2,7 @@
  * Sends a running guest to the target, up to the moment in which the target has all of it and the source's QEMU waits for the end.
  *
  *   disks    one mirror job after the other (disk-mirrors.ts)
- *   memory   QEMU's own migration, which stops the guest and then waits (`pre-switchover`)
+ *   memory   QEMU's own migration, which stops the guest once the target has caught up (catch-up.ts), and then waits
  *   switch   the mirrors complete, and the migration goes on with the rest of the memory and the state of the devices
  */
 import { type Socket } from "node:net";
@@ -13,6 +13,7 @@ import { findDisk } from "../lib/qemu-disks.ts";
 import { type LinkMessage } from "../protocol/migration/link-messages.ts";
 import { type StayReason } from "../protocol/migration/order.ts";
 import {
+  choosePauseMs,
   type CopySample,
   type CopyTrack,
   type HopelessCopy,
@@ -27,12 +28,13 @@ import { type QmpEvent } from "../qemu/qmp-client.ts";
 import { QmpFailure } from "../qemu/qmp-failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
+import { CatchUp } from "./catch-up.ts";
 import { type ControlLink } from "./control-link.ts";
 import { type OutgoingDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
 import { startGuard } from "./guard.ts";
 import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
 import { acceptOnce, MemoryRelay } from "./relay.ts";
-import { isMigrating, type SourceQemu, SWITCH_CAPABILITIES } from "./source-qemu.ts";
+import { isMigrating, listSwitchCapabilities, type SourceQemu } from "./source-qemu.ts";
 import { TargetDialer } from "./target-dialer.ts";
 
 export type OutgoingCopyOptions = {
@@ -61,6 +63,9 @@ export class OutgoingCopy {
   readonly #over = new AbortController();
   readonly #dialer: TargetDialer;
   readonly #stopped: PromiseWithResolvers<void> = Promise.withResolvers();
+  readonly #catchUp = new CatchUp((message) => {
+    this.tellTarget(message);
+  });
   #link: ControlLink | undefined;
   #relay: MemoryRelay | undefined;
   #facts: readonly string[] = [];
@@ -146,6 +151,8 @@ export class OutgoingCopy {
       onMessage: (message) => {
         if (message.tag === "loaded") {
           this.#stopSwitchTimer();
+        } else if (message.tag === "drained") {
+          this.#catchUp.takeDrained();
         }
         this.#options.onMessage(message);
       },
@@ -217,6 +224,8 @@ export class OutgoingCopy {
       this.#takeStop(event.atMs);
     } else if (event.event === "MIGRATION") {
       this.#takeMigrationStatus(event.data["status"]);
+    } else if (event.event === "MIGRATION_PASS" && event.data["pass"] !== 1) {
+      this.#catchUp.takeLaterPass();
     }
   }
 
@@ -266,16 +275,18 @@ export class OutgoingCopy {
     if (change !== undefined) {
       throw this.#giveUp("MachineDiffers", `the machine was changed during the copy: ${change}`);
     }
+    const names = await listSwitchCapabilities(monitor);
     const socket = qemu.placeSocket("memory.sock");
     const far = await this.#dialer.connect("memory");
     await acceptOnce(socket.own, this.#over.signal, (near) => {
       this.#relay = new MemoryRelay(near, far);
+      void (names.includes("switchover-ack") ? this.#catchUp.run(this.#relay) : undefined);
     });
     await mirrors.liftLimits(); // What a mirror lacks in the end lengthens the pause.
     this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
     this.#over.signal.throwIfAborted();
     context.keepStage("memory");
-    const capabilities = [...SWITCH_CAPABILITIES, "events"].map((capability) => ({ capability, state: true }));
+    const capabilities = [...names, "events"].map((capability) => ({ capability, state: true }));
     await monitor.execute("migrate-set-capabilities", { capabilities }).catch((error: unknown) => {
       if (error instanceof QmpFailure) {
         context.keepStage("disks"); // Another migration has come first, and must not be cancelled as ours.
@@ -294,7 +305,8 @@ export class OutgoingCopy {
   /** QEMU chooses the moment of the switch by memory alone. It gets next to no pause while the mirrors lack more than one carries. */
   async #limitPause(backlogBytes: number): Promise<void> {
     const { bytesPerSecond = NO_LIMIT, order } = this.#options.context.config;
-    const limitMs = backlogBytes > order.maxPauseMs * BACKLOG_BYTES_PER_MS ? 1 : order.maxPauseMs;
+    const limitMs =
+      backlogBytes > order.maxPauseMs * BACKLOG_BYTES_PER_MS ? 1 : choosePauseMs(this.#track, order.maxPauseMs);
     if (limitMs !== this.#pauseLimitMs && !this.#over.signal.aborted) {
       this.#pauseLimitMs = limitMs;
       const limits = { "downtime-limit": limitMs, "max-bandwidth": Math.ceil(bytesPerSecond) };

@@ -1,7 +1,10 @@
 /** Carries bytes between a QEMU's unix socket in its pod and a connection to the other node. */
 import { createServer, type Socket } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+import { ioctl } from "../memory/libc.ts";
+import { findDescriptor } from "../net/socket-descriptor.ts";
 import { listenPinned } from "../pod/pinned-files.ts";
-import { dropConfiguration, splitReturnPath } from "../protocol/migration/qemu-stream.ts";
+import { dropConfiguration, splitReturnPath, SWITCHOVER_ACK } from "../protocol/migration/qemu-stream.ts";
 
 /** Each socket gets what the other one sends, and ends with it. */
 export function joinSockets(one: Socket, other: Socket): void {
@@ -39,24 +42,66 @@ export async function acceptOnce(name: string, signal: AbortSignal, onSocket: (n
   }
 }
 
+/** linux/sockios.h; for a unix socket it tells what the other end has not read yet. */
+const SIOCOUTQ = 0x5411;
+const DRAIN_LOOK_MS = 2;
+
+/** The target's end of the memory's connection. */
+export class IncomingMemory {
+  readonly #near: Socket;
+  #receivedBytes = 0;
+
+  constructor(near: Socket, far: Socket) {
+    this.#near = near;
+    joinSockets(far, near);
+    far.on("data", (chunk: Buffer) => (this.#receivedBytes += chunk.length));
+  }
+
+  /** Resolves when `bytes` have come and QEMU has read all that came, or when QEMU has hung up. */
+  async drain(bytes: number): Promise<void> {
+    while (!this.#near.destroyed && (this.#receivedBytes < bytes || this.#hasUnreadBytes())) {
+      await sleep(DRAIN_LOOK_MS);
+    }
+  }
+
+  #hasUnreadBytes(): boolean {
+    const unread = new Int32Array(1);
+    // SAFETY: an int that is alive until the call returns. A call that fails leaves its zero.
+    ioctl(findDescriptor(this.#near) ?? -1, SIOCOUTQ, unread);
+    return this.#near.writableLength > 0 || unread[0] !== 0;
+  }
+}
+
 /** A real return path carries a few dozen bytes; what a pod sends beyond this would pile up in the migrator. */
 const RETURN_PATH_BYTES_MAX = 64 * 1024;
 
 /** The source's end of the memory's connection; protocol/migration/qemu-stream.ts says what is changed on the way. */
 export class MemoryRelay {
   readonly #near: Socket;
+  #sentBytes = 0;
+  #isHeld = false;
   #isShut = false;
 
   constructor(near: Socket, far: Socket) {
     this.#near = near;
+    // Node's pipe is not used, because it resumes the socket by itself while the relay is held.
+    const send = (chunk: Buffer): void => {
+      this.#sentBytes += chunk.length;
+      if (!this.#isShut && !far.write(chunk)) {
+        near.pause();
+      }
+    };
+    far.on("drain", () => {
+      this.#goOn();
+    });
     let head = Buffer.alloc(0);
     const takeHead = (chunk: Buffer): void => {
       head = Buffer.concat([head, chunk]);
       try {
         const parts = dropConfiguration(head);
         if (parts !== undefined) {
-          far.write(Buffer.concat(parts));
-          near.off("data", takeHead).pipe(far);
+          near.off("data", takeHead).on("data", send);
+          send(Buffer.concat(parts));
         }
       } catch (error) {
         near.destroy(error as Error);
@@ -72,6 +117,26 @@ export class MemoryRelay {
    */
   get isWaiting(): boolean {
     return !this.#near.destroyed && !this.#near.readableEnded;
+  }
+
+  /** Takes nothing from QEMU while `drain` runs, which gets the number of bytes that were sent so far. */
+  async hold(drain: (sentBytes: number) => Promise<unknown>): Promise<void> {
+    this.#isHeld = true;
+    this.#near.pause();
+    await drain(this.#sentBytes);
+    this.#isHeld = false;
+    this.#goOn();
+  }
+
+  /** Lets a QEMU with the capability switchover-ack stop its guest. */
+  allowSwitch(): void {
+    this.#near.write(SWITCHOVER_ACK);
+  }
+
+  #goOn(): void {
+    if (!this.#isHeld) {
+      this.#near.resume();
+    }
   }
 
   #passReturnPath(far: Socket): void {
@@ -92,7 +157,7 @@ export class MemoryRelay {
     });
     far.on("close", () => {
       if (this.#isShut) {
-        near.unpipe(far).resume(); // Only a socket that is read shows its end.
+        near.resume(); // Only a socket that is read shows its end.
       } else {
         near.destroy();
       }

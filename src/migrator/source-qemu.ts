@@ -6,6 +6,7 @@ import { SHARED_DIRECTORY_IN_POD } from "../api/vmi-contract.ts";
 import { type GuestProcess } from "../memory/guest-process.ts";
 import { makeDirectoryFor, statPinned } from "../pod/pinned-files.ts";
 import { type MigrationOrder } from "../protocol/migration/order.ts";
+import { takesSwitchoverAck } from "../protocol/migration/qemu-stream.ts";
 import { LibvirtMonitor, type LibvirtPlace } from "../qemu/libvirt-monitor.ts";
 import { type MigrationInfo } from "../qemu/qmp-commands.ts";
 import { announceGuest } from "../qemu/standby.ts";
@@ -13,7 +14,6 @@ import { monotonicMs } from "../telemetry/clock.ts";
 
 /** Begins the names of the jobs and block nodes that a migrator adds to QEMU. */
 export const MIRROR_PREFIX = "tw-";
-export const SWITCH_CAPABILITIES = ["pause-before-switchover", "return-path"] as const;
 
 /** KubeVirt's launcher has a daemon for QEMU alone; earlier ones have one for all drivers. */
 const LIBVIRT_SOCKETS = ["/var/run/libvirt/virtqemud-sock", "/var/run/libvirt/libvirt-sock"];
@@ -24,6 +24,12 @@ const LOOK_MS = 20;
 
 export const isMigrating = ({ status = "none" }: MigrationInfo): boolean =>
   !["none", "completed", "failed", "cancelled"].includes(status);
+
+/** The capabilities that a migrator switches on in this QEMU. */
+export async function listSwitchCapabilities(monitor: LibvirtMonitor): Promise<readonly string[]> {
+  const { qemu } = await monitor.execute("query-version", {});
+  return ["pause-before-switchover", "return-path", ...(takesSwitchoverAck(qemu) ? ["switchover-ack"] : [])];
+}
 
 export class SourceQemu {
   readonly process: GuestProcess;
@@ -100,7 +106,7 @@ async function cancelMigration(monitor: LibvirtMonitor): Promise<void> {
   await monitor.execute("migrate_cancel", {});
   await waitUntil("its migration", async () => !isMigrating(await monitor.execute("query-migrate", {})));
   await announceGuest(monitor); // The target may have told switches that the guest is there.
-  const capabilities = SWITCH_CAPABILITIES.map((capability) => ({ capability, state: false }));
+  const capabilities = (await listSwitchCapabilities(monitor)).map((capability) => ({ capability, state: false }));
   await monitor.execute("migrate-set-capabilities", { capabilities });
   await monitor.execute("migrate-set-parameters", QEMU_DEFAULTS);
 }

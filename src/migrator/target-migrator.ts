@@ -18,7 +18,7 @@ import {
 } from "../protocol/migration/target.ts";
 import { ControlLink } from "./control-link.ts";
 import { type MigratorContext } from "./migrator-context.ts";
-import { joinSockets } from "./relay.ts";
+import { IncomingMemory, joinSockets } from "./relay.ts";
 import { listenForSource } from "./target-listener.ts";
 import { TargetQemu } from "./target-qemu.ts";
 
@@ -32,6 +32,7 @@ export class TargetMigrator {
   #qemu: Promise<TargetQemu> | undefined;
   /** The link of the source whose offer was taken up. */
   #link: ControlLink | undefined;
+  #memory: IncomingMemory | undefined;
   readonly #switching = Promise.withResolvers<number>();
   #trouble: string | undefined;
 
@@ -157,7 +158,7 @@ export class TargetMigrator {
     } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.disks) {
       joinSockets(socket, qemu.connect("disks"));
     } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.memory) {
-      joinSockets(socket, qemu.connect("memory"));
+      this.#memory = new IncomingMemory(qemu.connect("memory"), socket);
     } else {
       socket.destroy();
     }
@@ -167,10 +168,17 @@ export class TargetMigrator {
     if (message.tag === "offer" && this.#link === undefined && message.attempt === this.#context.config.order.attempt) {
       this.#link = link;
       this.#guard(this.#receive(message, link, qemu));
-    } else if (link !== this.#link) {
-      if (message.tag !== "beat") {
-        link.close();
-      }
+    } else if (link === this.#link) {
+      void this.#followSource(message);
+    } else if (message.tag !== "beat") {
+      link.close();
+    }
+  }
+
+  async #followSource(message: LinkMessage): Promise<void> {
+    if (message.tag === "drain") {
+      await this.#memory?.drain(message.bytes);
+      this.#link?.send({ tag: "drained" });
     } else if (message.tag === "switching") {
       this.#switching.resolve(message.stoppedMs);
     } else if (message.tag === "granted") {

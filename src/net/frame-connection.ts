@@ -19,6 +19,7 @@ import { parseRevision } from "../protocol/revision.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import type { PeerIdentity } from "./peer-identity.ts";
 import { SendQueue, type SendGroup } from "./send-queue.ts";
+import { findDescriptor } from "./socket-descriptor.ts";
 
 /** Turns the byte stream into frames; throws on the first byte that is none. See protocol/frames.ts. */
 export interface FrameSource<Frame> {
@@ -115,8 +116,7 @@ export class FrameConnection<Frame> {
    * wait in the kernel in front of every urgent frame, with it (128 KiB) the wait measured a fifth.
    */
   get fileDescriptor(): number | undefined {
-    const fd = (this.#socket as { _handle?: { fd?: number } | null })._handle?.fd;
-    return fd === undefined || fd < 0 ? undefined : fd;
+    return findDescriptor(this.#socket);
   }
 
   get isClosed(): boolean {

@@ -151,6 +151,7 @@ export type QmpCommands = {
   readonly migrate_cancel: Command;
   readonly "query-memory-size-summary": Command<None, { readonly "base-memory": number }>;
   readonly "migrate-incoming": Command<{ readonly uri: string }>;
+  readonly "query-version": Command<None, { readonly qemu: { readonly major: number; readonly minor: number } }>;
   readonly "query-migrate": Command<None, MigrationInfo>;
   readonly "announce-self": Command<{
     readonly initial: number;

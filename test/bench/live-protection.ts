@@ -24,7 +24,8 @@ import { listLoads, type LoadName, loads, restSeconds } from "./moves.ts";
 import { type Figure, quantilesOf } from "./row.ts";
 import { longestWaitIn, readClientSamples } from "./samples.ts";
 
-const roundsCount = 5;
+/** Waits of either kind differ by a factor of two from round to round. */
+const roundsCount = 9;
 const afterSwitchMs = 3_000;
 const targetRatio = 1.2;
 

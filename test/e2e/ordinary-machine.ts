@@ -157,7 +157,7 @@ export class OrdinaryMachine {
     return [
       ...jobs.map((job) => readText(job, "device") ?? "a job"),
       ...nodes.map((node) => readText(node, "node-name") ?? "").filter((name) => name.startsWith("tw-")),
-      ...["pause-before-switchover", "return-path"].filter((name) => switchedOn.includes(name)),
+      ...["pause-before-switchover", "return-path", "switchover-ack"].filter((name) => switchedOn.includes(name)),
     ];
   }
 }

@@ -4,6 +4,7 @@
  * apart.
  *
  *   source -> offer       the machine as it runs; answered by ready or refused. A target of another attempt hangs up
+ *   source -> drain       no more memory is sent for now; answered by drained when QEMU has read so many bytes of it
  *   source -> switching   the disks are complete, and the rest of the memory follows
  *   target -> loaded      QEMU has all of the guest
  *   source -> granted     the quorum's record names the target
@@ -14,7 +15,7 @@ import { aList, aName, aNumber, anObject, aText, aTextOf, aVariant, parseJsonTex
 
 /** The names of the connections' kinds in ALPN. */
 export const MIGRATION_CHANNELS = {
-  control: "twinrun-migration/1",
+  control: "twinrun-migration/2",
   disks: "twinrun-migration-disks/1",
   memory: "twinrun-migration-memory/1",
 } as const;
@@ -32,6 +33,8 @@ export type LinkMessage =
   | { readonly tag: "ready" }
   /** The target's machine differs. */
   | { readonly tag: "refused"; readonly message: string }
+  | { readonly tag: "drain"; readonly bytes: number }
+  | { readonly tag: "drained" }
   /** `stoppedMs` is how long the guest has stood still so far. */
   | { readonly tag: "switching"; readonly stoppedMs: number }
   | { readonly tag: "loaded" }
@@ -50,6 +53,8 @@ const aMessage = aVariant<LinkMessage>({
   },
   ready: {},
   refused: { message: aTextOf(LINK_TEXT_MAX) },
+  drain: { bytes: aNumber },
+  drained: {},
   switching: { stoppedMs: aNumber },
   loaded: {},
   granted: {},

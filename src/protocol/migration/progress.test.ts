@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { present } from "../../lib/assert.ts";
-import { type CopySample, type CopyTrack, judgeCopy, tellProgress, trackCopy } from "./progress.ts";
+import { choosePauseMs, type CopySample, type CopyTrack, judgeCopy, tellProgress, trackCopy } from "./progress.ts";
 
 const MIB = 2 ** 20;
 const totalBytes = 1_000 * MIB;
@@ -8,14 +8,16 @@ const totalBytes = 1_000 * MIB;
 /** One sample a second; ends with the first verdict. */
 function follow(seconds: number, sampleAt: (second: number) => Omit<CopySample, "atMs" | "totalBytes">) {
   let track: CopyTrack | undefined;
+  const pausesMs: number[] = [];
   for (let second = 0; second <= seconds; second += 1) {
     track = trackCopy(track, { atMs: second * 1_000, totalBytes, ...sampleAt(second) });
     if (judgeCopy(track) !== undefined) {
       break;
     }
+    pausesMs.push(choosePauseMs(track, 300));
   }
   const last = present(track, "a track");
-  return { second: last.last.atMs / 1_000, verdict: judgeCopy(last), progress: tellProgress(last) };
+  return { second: last.last.atMs / 1_000, verdict: judgeCopy(last), progress: tellProgress(last), pausesMs };
 }
 
 test("the estimate is what is left at the speed of the last seconds", () => {
@@ -32,13 +34,27 @@ test("a first pass may take as long as it needs", () => {
   expect(follow(900, sampleAt).verdict).toBeUndefined();
 });
 
-test("passes that get shorter are waited for", () => {
-  const { verdict } = follow(200, (second) => {
+test("passes that get shorter are waited for, and QEMU gets a short pause meanwhile", () => {
+  const { verdict, pausesMs } = follow(200, (second) => {
     const pass = 1 + Math.floor(second / 10);
     return { sentBytes: second * MIB, leftBytes: totalBytes * 0.8 ** pass, pass };
   });
   expect(verdict).toBeUndefined();
+  expect(new Set(pausesMs)).toEqual(new Set([10]));
 });
+
+test.each([1, 4, 30])(
+  "passes of %d s that stay as long get the whole pause for a pass before they are given up",
+  (seconds) => {
+    const { verdict, pausesMs } = follow(200, (second) => ({
+      sentBytes: second * MIB,
+      leftBytes: (seconds - (second % seconds)) * MIB,
+      pass: 1 + Math.floor(second / seconds),
+    }));
+    expect(verdict?.reason).toBe("MemoryTooBusy");
+    expect(pausesMs.slice(-seconds)).toEqual(new Array(seconds).fill(300));
+  },
+);
 
 test("passes that stay as long are given up after 20 s, with the pause that would do", () => {
   const { second, verdict } = follow(200, (at) => ({

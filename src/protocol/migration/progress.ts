@@ -36,6 +36,8 @@ const WINDOW_MS = 3_000;
 const SHORTER = 0.9;
 /** A burst of writes is waited out for this long, and for as many passes. */
 const MEMORY_PATIENCE = { ms: 20_000, passes: 3 };
+/** The other steps of a switch take several times as long, so a shorter pause is not worth another pass. */
+const SHORT_PAUSE_MS = 10;
 const DISKS_PATIENCE_MS = 60_000;
 const SILENCE_MS_MAX = 60_000;
 const MIB = 2 ** 20;
@@ -80,6 +82,17 @@ export function tellProgress({
     leftBytes,
     secondsLeft: bytesPerMs > 0 ? Math.ceil(leftBytes / bytesPerMs / 1_000) : undefined,
   };
+}
+
+/**
+ * The pause in which QEMU may send the rest of the memory now, in ms. QEMU stops the guest as soon as the rest fits, so with all of
+ * `maxPauseMs` it would stop even an idle guest for that long. It gets all of it only once another pass gains nothing.
+ */
+export function choosePauseMs(track: CopyTrack | undefined, maxPauseMs: number): number {
+  const passes = track === undefined ? 0 : track.last.pass - track.gained.pass;
+  const waitedMs = track === undefined ? 0 : track.last.atMs - track.gained.atMs;
+  const isStalled = passes >= MEMORY_PATIENCE.passes - 1 || (passes > 0 && waitedMs >= MEMORY_PATIENCE.ms / 2);
+  return isStalled ? maxPauseMs : Math.min(maxPauseMs, SHORT_PAUSE_MS);
 }
 
 export type HopelessCopy = Stay & { readonly neededPauseMs?: number };

@@ -1,5 +1,5 @@
 /**
- * The two places in which a migrator changes what the QEMUs of a migration send each other (QEMU's migration/savevm.c and
+ * The three places in which a migrator changes what the QEMUs of a migration send each other (QEMU's migration/savevm.c and
  * migration.c).
  *
  * The stream begins with 8 bytes of magic and version. A configuration section may follow: the byte 7, a big-endian u32 length
@@ -7,12 +7,21 @@
  *
  * On the return path each message is a u16 type, a u16 length and that many bytes. SHUT ends the migration at the source. Until it
  * comes QEMU refuses `cont`; afterwards it would obey KubeVirt, which resumes what it finds paused.
+ *
+ * With the capability switchover-ack the source keeps its guest running until SWITCHOVER_ACK comes. The target's QEMU is not told
+ * of the capability, and the migrator sends that message when the target has caught up.
  */
 const STREAM_HEAD_BYTES = 8;
 const CONFIGURATION_SECTION = 7;
 const MACHINE_TYPE_BYTES_MAX = 256;
 const MESSAGE_HEAD_BYTES = 4;
 const SHUT = 1;
+
+export const SWITCHOVER_ACK = Uint8Array.of(0, 7, 0, 0);
+
+/** It came with 8.1. Releases after 10 may count these messages by their devices, and then fail on one that no device owes. */
+export const takesSwitchoverAck = ({ major, minor }: { readonly major: number; readonly minor: number }): boolean =>
+  (major === 8 && minor >= 1) || major === 9 || major === 10;
 
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
