@@ -148,9 +148,11 @@ export class ClusterDemo {
 
   /** Ends the clients, shows what they saw, and checks it. */
   async judge(): Promise<readonly Check[]> {
+    this.narrator.announce(
+      "pgbench works to its end; then the clients finish and check everything they were ever told",
+    );
     const pgbench = await present(this.#pgbench, "pgbench");
     const { lostCount, transactionsCount, sumsAgree, tps } = pgbench;
-    this.narrator.announce("The clients finish and check everything they were ever told");
     const endMs = Date.now();
     const results = await stopWitnesses(this.#witnesses);
     const verdicts = sumVerdicts(results);
