@@ -585,8 +585,9 @@ spec:
                       description: The side whose VirtualMachineInstance runs the guest without Twinrun's hook.
                     maxPauseMs:
                       default: 300
-                      description: The guest is stopped for the switch once the rest of its memory can be sent in this
-                        many milliseconds. A guest that changes much memory needs more.
+                      description: The longest time in milliseconds that sending the rest of the memory may take while the
+                        guest stands still for the switch. A guest that changes much memory needs
+                        more.
                       type: integer
                       minimum: 10
                       maximum: 60000

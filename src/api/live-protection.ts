@@ -1,5 +1,6 @@
 /** Protection of a VirtualMachine that runs, without a restart, as it stands in GuestPairs and ProtectedVMs. */
 import { z } from "zod";
+import { STAY_REASONS } from "../lib/stay-reasons.ts";
 import { counter, measure, oneOf, shortName, struct, text, time, wholeNumber } from "./fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
@@ -10,8 +11,8 @@ export const MAX_PAUSE_MS_MAX = 60_000;
 const maxPauseMs = wholeNumber(10, MAX_PAUSE_MS_MAX)
   .default(MAX_PAUSE_MS_DEFAULT)
   .describe(
-    "The guest is stopped for the switch once the rest of its memory can be sent in this many milliseconds. A guest " +
-      "that changes much memory needs more.",
+    "The longest time in milliseconds that sending the rest of the memory may take while the guest stands still for the " +
+      "switch. A guest that changes much memory needs more.",
   );
 
 const attempt = text(63);
@@ -28,19 +29,6 @@ export const pairLiveProtection = struct({
   "Present while the guest migrates from an ordinary instance to the other side. No engine runs on a side until that " +
     "side reports Moved, or this field is gone.",
 );
-
-/** StayReason in protocol/migration/order.ts says what each means. */
-const STAY_REASONS = [
-  "CalledOff",
-  "SourceNotFound",
-  "OwnedElsewhere",
-  "MigrationBlocked",
-  "MachineDiffers",
-  "MemoryTooBusy",
-  "DisksTooBusy",
-  "TargetLost",
-  "Interrupted",
-] as const;
 
 export const sideLiveProtection = struct({
   attempt: attempt.describe("The attempt that the report is about."),

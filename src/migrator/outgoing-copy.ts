@@ -10,8 +10,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describeRunningMachine } from "../api/running-machine.ts";
 import { messageOf } from "../lib/failure.ts";
 import { findDisk } from "../lib/qemu-disks.ts";
+import { type StayReason } from "../lib/stay-reasons.ts";
 import { type LinkMessage } from "../protocol/migration/link-messages.ts";
-import { type StayReason } from "../protocol/migration/order.ts";
 import {
   choosePauseMs,
   type CopySample,

@@ -1,7 +1,7 @@
 /** What can be done to a live migration that stands at one of its fail points, and what is to be seen while the fault lasts. */
 import { expect } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type StayReason } from "../../src/protocol/migration/order.ts";
+import { type StayReason } from "../../src/lib/stay-reasons.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type HaltPoint } from "./fail-points.ts";
 import { twinrun } from "./kubectl.ts";

@@ -366,7 +366,7 @@ function checkFreePages(vmi: ShownVmi): readonly Finding[] {
     : [
         warning(
           "FreePageReporting",
-          `${keyOf(vmi.metadata)} gives free pages back all the time, and each counts as changed`,
+          `${keyOf(vmi.metadata)} reports its free pages all the time, but the node gets none back while the guest is protected`,
           `annotation ${FREE_PAGE_ANNOTATION}: "true" in the guest's template; Twinrun sets it at the next start`,
         ),
       ];

@@ -12,6 +12,7 @@
  *
  * A migrator ends with its channel. The next one finds what it left, and never goes on with a copy.
  */
+import { type StayReason } from "../../lib/stay-reasons.ts";
 import { type Endpoint, type TlsFiles } from "../endpoint.ts";
 import { type Override } from "../quorum-record.ts";
 
@@ -23,34 +24,13 @@ export type MigrationOrder = {
   readonly role: "source" | "target";
   /** The VirtualMachineInstance that runs the guest. */
   readonly instance: { readonly namespace: string; readonly name: string };
-  /** The guest is stopped once the rest of its memory can be sent in this time. */
+  /** The guest is stopped only when the rest of its memory can be sent in this time. */
   readonly maxPauseMs: number;
   /** Whether the source is to give up. The target does only once no source can be sending it the guest. */
   readonly isCalledOff: boolean;
   /** Whether this side has reported `Moved` for the attempt. That outlasts a boot of the node, which the run directory does not. */
   readonly hasMoved: boolean;
 };
-
-/** Why a guest stayed in its ordinary instance. */
-export type StayReason =
-  /** Somebody has called the migration off. */
-  | "CalledOff"
-  /** The node has no QEMU of the instance, or it has ended. */
-  | "SourceNotFound"
-  /** The quorum's record gives the guest to another node. */
-  | "OwnedElsewhere"
-  /** QEMU cannot migrate this guest, or is busy with another migration. */
-  | "MigrationBlocked"
-  /** The target's machine is not the one that runs. */
-  | "MachineDiffers"
-  /** The guest changes its memory faster than the link carries. */
-  | "MemoryTooBusy"
-  /** The guest writes to its disks faster than the link carries. */
-  | "DisksTooBusy"
-  /** The target's QEMU, its agent or the link to it has failed. */
-  | "TargetLost"
-  /** The source's agent was restarted, or a command to QEMU or the quorum failed. */
-  | "Interrupted";
 
 export type Stay = { readonly reason: StayReason; readonly message: string };
 

@@ -11,6 +11,7 @@
  */
 import { unreachable } from "../../lib/assert.ts";
 import { type QuorumChange, type QuorumRecord } from "../quorum-record.ts";
+import { type QuorumOutcome } from "../side-state.ts";
 import { type Stay } from "./order.ts";
 import {
   askOn,
@@ -20,7 +21,6 @@ import {
   type QuorumEvent,
   READ_LATER,
   READ_NOW,
-  type SwitchAnswer,
   type SwitchIdentity,
 } from "./switch.ts";
 
@@ -172,7 +172,7 @@ function whileCopying(source: MigrationSource, event: SourceEvent): SourceStep {
     : rest(source);
 }
 
-function whenDeclared(source: MigrationSource, answer: SwitchAnswer): SourceStep {
+function whenDeclared(source: MigrationSource, answer: QuorumOutcome): SourceStep {
   if (answer.tag === "unreachable") {
     return restore(source);
   }
@@ -196,13 +196,13 @@ function whileFrozen(source: MigrationSource, event: SourceEvent): SourceStep {
   }
 }
 
-function whenHandedOver(source: MigrationSource, answer: SwitchAnswer): SourceStep {
+function whenHandedOver(source: MigrationSource, answer: QuorumOutcome): SourceStep {
   return answer.tag === "granted"
     ? go({ ...source, record: answer.record, stay: HANDED_BACK }, "settling", { tag: "tellGranted" }, READ_LATER)
     : go(source, "settling", { tag: "hangUp" }, READ_NOW);
 }
 
-function whenSettled(source: MigrationSource, answer: SwitchAnswer): SourceStep {
+function whenSettled(source: MigrationSource, answer: QuorumOutcome): SourceStep {
   const isKept = answer.tag === "granted" && answer.record.owner === source.identity.node;
   return isKept ? restore(source) : go(source, "settling", READ_LATER);
 }

@@ -10,7 +10,8 @@
  * A machine has one question to the quorum under way at a time, and gets exactly one answer to it. After an answer that does not
  * settle the matter it reads the record again, and decides on that alone.
  */
-import { type QuorumChange, type QuorumDecision, type QuorumRecord, type QuorumRequest } from "../quorum-record.ts";
+import { type QuorumChange, type QuorumRecord, type QuorumRequest } from "../quorum-record.ts";
+import { type QuorumOutcome } from "../side-state.ts";
 
 export type SwitchIdentity = {
   readonly guest: string;
@@ -20,17 +21,10 @@ export type SwitchIdentity = {
   readonly nonce: string;
 };
 
-export type SwitchAnswer =
-  | QuorumDecision
-  /** Certainly not carried out. */
-  | { readonly tag: "unreachable" }
-  /** It may have been carried out, or may be yet. */
-  | { readonly tag: "unknown" };
-
 export type QuorumEvent =
   | { readonly tag: "recordRead"; readonly record: QuorumRecord | undefined }
   | { readonly tag: "recordUnread" }
-  | { readonly tag: "answered"; readonly answer: SwitchAnswer };
+  | { readonly tag: "answered"; readonly answer: QuorumOutcome };
 
 export type QuorumEffect =
   /** Answered by `recordRead` or `recordUnread`. With `isLater` the shell waits a moment first. */
