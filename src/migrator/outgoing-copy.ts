@@ -180,10 +180,11 @@ export class OutgoingCopy {
   }
 
   async #assertMigratable(): Promise<void> {
-    const { monitor } = this.#options;
+    const { qemu, monitor } = this.#options;
     const migration = await monitor.execute("query-migrate", {});
     const { status } = await monitor.execute("query-status", {});
     const blockers = [
+      ...qemu.findBlockers(),
       ...(migration["blocked-reasons"] ?? []),
       ...(isMigrating(migration) ? ["another migration is under way"] : []),
       ...(status === "running" ? [] : [`the guest does not run (${status})`]),

@@ -61,6 +61,17 @@ export class SourceQemu {
     }
   }
 
+  /**
+   * What rules a migration out although QEMU would begin it. Without its configuration section QEMU 10.0 fails an assertion when
+   * it completes the stream (`leave_container` in qobject/json-writer.c), and the guest is lost.
+   */
+  findBlockers(): readonly string[] {
+    const commandLine = readProcText(`/proc/${this.process.pid}/cmdline`) ?? "";
+    return /send-configuration=(off|false|no?)\b/.test(commandLine)
+      ? ["its QEMU was started with migration.send-configuration=off, with which a migration would end it"]
+      : [];
+  }
+
   /** The names of a socket in the pod, for this process and for QEMU. */
   placeSocket(name: string): { readonly own: string; readonly inQemu: string } {
     makeDirectoryFor(this.#root + SHARED_DIRECTORY_IN_POD, readUser(this.process.pid) ?? { uid: 0, gid: 0 });

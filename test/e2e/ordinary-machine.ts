@@ -39,7 +39,7 @@ export class OrdinaryMachine {
   readonly qemu: NodeProcess;
   readonly #platform: Platform;
 
-  private constructor(platform: Platform, { name, address }: Pick<MachineWish, "name" | "address">, instance: Vmi) {
+  private constructor(platform: Platform, { name, address }: MachineWish, instance: Vmi) {
     this.#platform = platform;
     this.name = name;
     this.address = address;
@@ -62,11 +62,6 @@ export class OrdinaryMachine {
     const machine = new OrdinaryMachine(platform, wish, instance);
     await waitUntil(`${wish.name} has booted`, async () => (await machine.ask("devices")) !== "");
     return machine;
-  }
-
-  /** The same machine with the instance and the QEMU that it has now, as after it was given back. */
-  async findAgain(): Promise<OrdinaryMachine> {
-    return new OrdinaryMachine(this.#platform, this, present(await this.readInstance(), `the instance ${this.name}`));
   }
 
   /** The QEMU of the machine's own instance, or of its second side. */

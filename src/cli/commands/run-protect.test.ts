@@ -72,7 +72,6 @@ const twinrun = (line: string, ...words: readonly string[]): Promise<Ran> => sta
 const PROTECT = "protect billing --nodes node-b,node-c";
 const nodes = { sourceNode: "node-b", targetNode: "node-c" };
 const DISKS = "waiting for the copy of the disks from node-b to node-c";
-const givenBack = { metadata: { annotations: { "twinrun.dev/guest": "old" } } };
 const creating = [buildCondition("Ready", "False", "Creating", "the pair is being made")];
 const ready = [buildCondition("Ready", "True", "Protected", "the standby on node-b is in sync")];
 const side = (node: string): Json => ({ node, vmi: { namespace: "shop", name: "billing" } });
@@ -121,9 +120,14 @@ describe("protect of a VM that runs", () => {
     ["is paused", { status: { conditions: [{ type: "Paused", status: "True" }] } }, "it is paused"],
     ["has lost a disk", { spec: { volumes: [] } }, "it runs without volume system (billing-system)"],
     [
-      "was given back, and has other cores than its VirtualMachine",
-      { ...givenBack, spec: { domain: { cpu: { cores: 7 } } } },
+      "has other cores than its VirtualMachine",
+      { spec: { domain: { cpu: { cores: 7 } } } },
       "its processors or its memory were changed",
+    ],
+    [
+      "was given back",
+      { metadata: { annotations: { "twinrun.dev/guest": "old" } } },
+      "it was started under an earlier",
     ],
     [
       "runs on a third node",
@@ -138,14 +142,6 @@ describe("protect of a VM that runs", () => {
     expect(said).toContain(`the VM cannot be protected while it runs: ${why}`);
     expect(said.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
     expect([(await twinrun(`${PROTECT} --allow-restart`)).status, api.objects.length]).toEqual([0, before + 1]);
-  });
-
-  test("that was given back needs no restart either", async () => {
-    changeSample(api, "VirtualMachineInstance", "billing", givenBack);
-    changeSample(api, "VirtualMachine", "billing", {
-      status: { conditions: [{ type: "RestartRequired", status: "True" }] },
-    });
-    expect(await twinrun(PROTECT)).toEqual({ status: 0, said: expect.stringContaining("needs no restart") });
   });
 
   test("offers commands after a refusal, and they work on the ProtectedVM that is there", async () => {

@@ -13,15 +13,11 @@ import { findFormerGuest } from "../sides/given-back.ts";
 /** The first obstacle in the guest's spec or in its instance; undefined if there is none. */
 export function findLiveObstacle(source: GuestSource, instance: Vmi): Hindrance | undefined {
   const { outline } = instance;
-  if (outline === undefined) {
-    return differs("it is still a side of an earlier protection, which has not given it back");
+  // A QEMU that the hook has shaped aborts at the end of a migration; see SourceQemu.findBlockers.
+  if (outline === undefined || findFormerGuest(instance) !== undefined) {
+    return differs("it was started under an earlier protection, and still has the hook of that one");
   }
-  return (
-    findSpecObstacle(source) ??
-    findDifference(source, outline) ??
-    findChange(source, instance) ??
-    findInstanceObstacle(outline)
-  );
+  return findSpecObstacle(source) ?? findDifference(source, outline) ?? findInstanceObstacle(outline);
 }
 
 function findSpecObstacle(source: GuestSource): Hindrance | undefined {
@@ -48,7 +44,7 @@ const SIZES = ["sockets", "threadsPerSocket", "memoryBytes"] as const;
 const differs = (message: string): Hindrance => ({ reason: "InstanceDiffers", message });
 
 /** The other side is made from the template, so the guest would lose or gain whatever differs. */
-function findDifference({ spec }: GuestSource, outline: InstanceOutline): Hindrance | undefined {
+function findDifference({ spec, virtualMachine }: GuestSource, outline: InstanceOutline): Hindrance | undefined {
   const wanted = readPluggableParts(spec);
   const device =
     sayUnequal("volume", outline.volumes, wanted.volumes) ??
@@ -56,16 +52,10 @@ function findDifference({ spec }: GuestSource, outline: InstanceOutline): Hindra
   if (device !== undefined) {
     return differs(device);
   }
-  const isResized = outline.isResized || SIZES.some((size) => outline[size] !== wanted[size]);
-  return isResized ? differs("its processors or its memory were changed since it was started") : undefined;
-}
-
-/**
- * KubeVirt asks for a restart of every instance that was given back, because Twinrun's own changes have left its template. What its
- * owner has changed besides is found by {@link findDifference}, by the hook, or when the two QEMUs are compared.
- */
-function findChange({ virtualMachine }: GuestSource, instance: Vmi): Hindrance | undefined {
-  return findFormerGuest(instance) === undefined && isTrue(virtualMachine?.status?.conditions, "RestartRequired")
+  if (outline.isResized || SIZES.some((size) => outline[size] !== wanted[size])) {
+    return differs("its processors or its memory were changed since it was started");
+  }
+  return isTrue(virtualMachine?.status?.conditions, "RestartRequired")
     ? differs("its VirtualMachine was changed since it was started (condition RestartRequired); take the change back")
     : undefined;
 }

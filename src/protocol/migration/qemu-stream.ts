@@ -32,7 +32,7 @@ export function dropConfiguration(head: Uint8Array): readonly Uint8Array[] | und
     return undefined;
   }
   if (head[STREAM_HEAD_BYTES] !== CONFIGURATION_SECTION) {
-    return [head]; // A guest that Twinrun has given back still sends none.
+    return [head];
   }
   const nameBytes = viewOf(head).getUint32(STREAM_HEAD_BYTES + 1);
   if (nameBytes > MACHINE_TYPE_BYTES_MAX) {

@@ -66,10 +66,6 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     expect(await machine.readSpec()).toEqual(original);
     expect((await machine.readInstance())?.status).toMatchObject({ phase: "Running", nodeName: machine.source });
     await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
-  }
-
-  async function expectNothingLostInTheEnd(): Promise<void> {
-    await expectGivenBack();
     await witness.expectNothingLost();
     await machine.remove();
   }
@@ -126,19 +122,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       faultMsMax,
     );
 
-    test("it is given back without a restart", expectGivenBack, faultMsMax);
-
-    test(
-      "it is protected again without a restart, out of the QEMU that Twinrun has left",
-      async () => {
-        machine = await machine.findAgain();
-        expect(machine.qemu.read("cmdline")).toContain("id=twinrun");
-        await expectProtectedLive();
-      },
-      faultMsMax,
-    );
-
-    test("it is given back once more, and no reply was ever lost", expectNothingLostInTheEnd, faultMsMax);
+    test("it is given back without a restart, and no reply was ever lost", expectGivenBack, faultMsMax);
   });
 
   describe("of a machine with UEFI, a guest agent and a hot-plugged disk", () => {
@@ -167,10 +151,6 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       faultMsMax,
     );
 
-    test(
-      "it is given back without a restart, with all that it wrote to both disks",
-      expectNothingLostInTheEnd,
-      faultMsMax,
-    );
+    test("it is given back without a restart, with all that it wrote to both disks", expectGivenBack, faultMsMax);
   });
 });
