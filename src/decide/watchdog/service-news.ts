@@ -39,7 +39,8 @@ export function buildServiceNews(protectedVms: readonly MonitoredVm[], pairs: re
   const guests = new Map(
     all.sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1)).map((each) => [keyOf(each), each]),
   );
-  const byRoot = Map.groupBy(all.filter(isTroubled), (guest) => findRoot(guest, guests));
+  const roots = new Map<ServingGuest, ServingGuest>();
+  const byRoot = Map.groupBy(all.filter(isTroubled), (guest) => findRoot(guest, guests, roots));
   const troubled = [...byRoot].flatMap(([root, own]) => (root.state === "Down" ? [] : [tellService(root, own)]));
   const told = new Set(troubled.map(keyOf));
   const isOpen = (guest: ServingGuest): boolean => isTroubled(guest) || ["Unknown", "Down"].includes(guest.state);
@@ -106,16 +107,25 @@ function judgeServing(
   return state === "Met" && slowdown !== undefined ? "Slowed" : state;
 }
 
-/** Follows the blame along `dependsOn`. Guests that blame one another in a circle all come to the first of them by name. */
-function findRoot(guest: ServingGuest, guests: Guests): ServingGuest {
-  const path = [guest];
-  for (let next = findBlamed(guest, guests); next !== undefined; next = findBlamed(next, guests)) {
-    if (path.includes(next)) {
-      return path.slice(path.indexOf(next)).reduce((first, each) => (each.name < first.name ? each : first));
-    }
-    path.push(next);
+/**
+ * Follows the blame along `dependsOn`. Guests that blame one another in a circle all come to the first of them by name. `roots` has
+ * the root of every guest that was passed before, and gains those on this way, so that each guest is passed once.
+ */
+function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, ServingGuest>): ServingGuest {
+  const passed = new Set<ServingGuest>();
+  let next: ServingGuest | undefined = guest;
+  while (next !== undefined && !roots.has(next) && !passed.has(next)) {
+    passed.add(next);
+    next = findBlamed(next, guests);
   }
-  return path.at(-1) ?? guest;
+  const path = [...passed];
+  const root =
+    next === undefined
+      ? (path.at(-1) ?? guest)
+      : (roots.get(next) ??
+        path.slice(path.indexOf(next)).reduce((first, each) => (each.name < first.name ? each : first)));
+  path.forEach((each) => roots.set(each, root));
+  return root;
 }
 
 /** A failure is put down to a dependency that fails or is down, and a slowdown to one only if the diagnosis says so. */

@@ -180,6 +180,11 @@ describe("dependencies", () => {
   test.each<[string, readonly MonitoredVm[], readonly (string | undefined)[]]>([
     ["one that fails", [failsWith("web", "db"), ...failing], [FAILING]],
     ["two that fail in a circle", [failsWith("web", "db"), failsWith("db", "web")], [FAILING]],
+    [
+      "a circle that others lead into",
+      [failsWith("app", "web"), failsWith("web", "db"), failsWith("db", "web"), failsWith("wiki", "app")],
+      [FAILING],
+    ],
     ["one that is down", [failsWith("web", "db"), buildVm("db", "Unknown", { isDown: true })], []],
     [
       "a namesake in another namespace",
