@@ -73,10 +73,11 @@ function findSeries(text: string, name: string, labels: Readonly<Record<string, 
   return line === undefined ? undefined : Number(line.split(" ").at(-1));
 }
 
-/** Resolves when a leader has counted so many more right answers of the database, and has had some rounds with them. */
-async function waitForAnswers(moreCount: number): Promise<void> {
+/** Resolves when a leader has counted so many more right answers of the database. `look` is called once a second meanwhile. */
+async function waitForAnswers(moreCount: number, look?: () => Promise<void>): Promise<void> {
   let leastCount = Infinity;
   await waitUntil(async () => {
+    await look?.();
     // There is no leader for a while after one has gone, and the next one counts from zero.
     const text = await scrapeLeader(platform).catch(() => "");
     const count = findSeries(text, "twinrun_probe_duration_seconds_count", { name: database, phase: "total" });
@@ -91,14 +92,18 @@ async function expectDeletedProbersBack(): Promise<void> {
     !old.includes(metadata.uid) &&
     status?.conditions?.some((each) => each.type === "Ready" && each.status === "True") === true;
   const reasons = new Set<string | undefined>();
-  await kubectl(platform, "delete", "pods", "--selector", component("prober"), "--wait=false", ...inNamespace);
-  await waitUntil(async () => {
+  const noteReasons = async (): Promise<void> => {
     for (const name of guests) {
       reasons.add(objectiveOf(present(await platform.readProtectedVm(name), name)));
     }
+  };
+  await kubectl(platform, "delete", "pods", "--selector", component("prober"), "--wait=false", ...inNamespace);
+  await waitUntil(async () => {
+    await noteReasons();
     return (await listProbers()).filter(isNew).length === old.length;
   });
-  await waitForAnswers(10);
+  // A new prober's first requests have to connect, so they are the likeliest to be taken for slow ones.
+  await waitForAnswers(10, noteReasons);
   await monitored.waitUntilInTime();
   say(`while the probers were made anew, ObjectiveMet had the reasons ${[...reasons].join(", ")}`);
   expect([...reasons].filter((reason) => reason !== "Met" && reason !== "NotMeasured")).toEqual([]);
