@@ -13,15 +13,8 @@ const TARGETS = { precision: 0.95, recall: { quiet: 0.8, busy: 0.6 }, blamedBlin
 
 /** Where a target is missed, what is reached is held instead; docs/monitoring-causes.md says why it is missed. */
 const GROUPS = [
-  {
-    name: "served development",
-    isDevelopment: true,
-    ...TARGETS,
-    precision: 0.92,
-    recall: { ...TARGETS.recall, busy: 0.79 },
-    blamedBlindCount: 1,
-  },
-  { name: "were kept back for judging", isDevelopment: false, ...TARGETS, alarmsCount: 8 },
+  { name: "served development", isDevelopment: true, ...TARGETS, recall: { ...TARGETS.recall, busy: 0.79 } },
+  { name: "were made for judging", isDevelopment: false, ...TARGETS, alarmsCount: 3 },
 ];
 
 describe.each(GROUPS)("on the recordings that $name", (group) => {

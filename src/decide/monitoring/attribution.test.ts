@@ -85,10 +85,30 @@ describe("the verdict", () => {
 
   test("is unknown if a crowded node's waits have grown by no more than they vary", () => {
     const crowded = { latencyMs: 200, vcpuWait: 0.4, mainLoopWait: 0.2 };
-    const { causes, says } = find({ latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 }, {}, crowded);
+    const guest = new MadeUpGuest().live(120, crowded).live(60, { latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 });
+    const { causes, says } = guest.slowdown;
     expect(causes).toEqual([]);
     expect(says).toMatch(/the figures prove none[.] At most \d+ of the extra 100 ms are waits for the processors/);
     expect(find({ latencyMs: 340, vcpuWait: 0.4, vcpuRun: 0.08 }, {}, crowded).causes).toEqual(["NodeProcessor"]);
+  });
+
+  test("takes 70 percent for the node if the guest was never idle, because more work of its own would not show", () => {
+    const saturated = { latencyMs: 200, vcpuRun: 0.4, vcpuWait: 0.55, mainLoopWait: 0.1 };
+    const crowdedOut = { vcpuRun: 0.2, vcpuWait: 0.78, mainLoopWait: 0.6 };
+    const findCauses = (latencyMs: number): readonly Layer[] =>
+      find({ ...crowdedOut, latencyMs }, {}, saturated).causes;
+    expect([findCauses(400), findCauses(520)]).toEqual([["NodeProcessor"], []]);
+  });
+
+  test("is not a burst of the neighbours that the slowness has outlasted", () => {
+    const guest = new MadeUpGuest().live(120).live(20, { ...STARVED_QEMU, latencyMs: 240 });
+    expect(guest.live(5, LATE_WORD).slowdown.causes).toEqual(["NodeProcessor"]);
+    expect(guest.live(5, LATE_WORD).slowdown).toMatchObject({ shares: [{ layer: "ReplicationLink", ms: 200 }] });
+  });
+
+  test("stays the node if only the requests of its burst end after the burst", () => {
+    const guest = new MadeUpGuest().live(120).live(20, STARVED_QEMU);
+    expect(guest.live(10, { latencyMs: [600, 40, 40, 40, 40] }).slowdown.shares[0]?.layer).toBe("NodeProcessor");
   });
 
   test("is unknown if no agent answers", () => {

@@ -8,7 +8,7 @@ import { type Layer, LAYERS } from "../../api/monitoring-status.ts";
 import { chargeCheckpoints } from "./checkpoint-time.ts";
 import { chargeDisks, insideMsOf, usualDiskMsOf } from "./disk-time.ts";
 import { type LayerCosts } from "./layer-costs.ts";
-import { layerOfOwnWork, worksMore } from "./own-work.ts";
+import { hidesOwnWork, layerOfOwnWork, worksMore } from "./own-work.ts";
 import {
   chargeEngineWait,
   chargeQemuWait,
@@ -56,11 +56,13 @@ function chargeComputing(comparison: Comparison): readonly TimePart[] {
 function listPossible(comparison: Comparison): readonly TimePart[] {
   const { now, before } = comparison;
   const throttled = Math.min(1, growthOf(now.throttled, before.throttled));
+  // Virtual processors that are never idle run or wait during every wait of the main thread, so that time is counted already.
+  const mainLoopMs = hidesOwnWork(comparison) ? 0 : waitedMsOf(comparison, "mainLoop", now.requestsPerMs);
   return [
     // However little a request computes, it waits for the next period if it finds the limit used up.
     { layer: "ProcessorLimit", ms: now.roundTripsCount * throttled * LIMIT_PERIOD_MS },
     // Every packet passes QEMU's main thread, which may wait at the same time as the virtual processors or after them.
-    ...chargeQemuWait(comparison, waitedMsOf(comparison, "mainLoop", now.requestsPerMs)),
+    ...chargeQemuWait(comparison, mainLoopMs),
     // A starved engine notices an answer late, and with the shim of an earlier release the hold counts only from then on.
     chargeEngineWait(comparison, "primary", now.roundTripsCount * starvedMsOf(comparison, "primary")),
   ];
@@ -106,6 +108,12 @@ function chooseCauses([first, second]: readonly LayerShare[], extraMs: number, i
     : [];
 }
 
+/** Whether the node's share is more than its ups and downs, and more than the guest's own work could pass for. */
+function isNodeProved(comparison: Comparison, share: number): boolean {
+  // A guest with more work waits more too. Where that work cannot be seen, the node needs as much as beside an unmeasured layer.
+  return waitsClearlyMore(comparison) && (!hidesOwnWork(comparison) || share >= TWO_CAUSES_SHARE);
+}
+
 /** `dependency` is the time that a dependency has lost, if one slowed first. */
 export function attributeSlowdown(
   comparison: Comparison,
@@ -136,7 +144,7 @@ export function attributeSlowdown(
     shares,
     unexplainedMs: growthOf(extraMs, totalMsOf(shares)),
     causes:
-      shares[0]?.layer === "NodeProcessor" && !waitsClearlyMore(comparison)
+      shares[0]?.layer === "NodeProcessor" && !isNodeProved(comparison, shares[0].ms / extraMs)
         ? []
         : chooseCauses(shares, extraMs, unmeasured.length === 0),
   };

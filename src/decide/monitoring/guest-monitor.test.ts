@@ -103,6 +103,35 @@ describe("detection", () => {
   });
 });
 
+describe("on a crowded node", () => {
+  const CROWDED = { latencyMs: 100, vcpuRun: 0.1, vcpuWait: 0.3 };
+  const BURST = { ...CROWDED, latencyMs: 170, vcpuWait: 0.4 };
+  const crowdedGuest = (...options: ConstructorParameters<typeof MadeUpGuest>): MadeUpGuest =>
+    new MadeUpGuest(...options).live(120, CROWDED);
+
+  test("a burst of the neighbours is no slowdown", () => {
+    const guest = crowdedGuest().live(25, BURST);
+    expect([guest.state, guest.live(60, CROWDED).tags]).toEqual(["Met", []]);
+  });
+
+  test.each([
+    [145, 60],
+    [170, 35],
+    [360, 10],
+  ])("%i ms without a cause are told after %i s, with their onset", (latencyMs, seconds) => {
+    const guest = crowdedGuest().live(seconds, { ...BURST, latencyMs });
+    expect([guest.tags, guest.slowdown.since]).toEqual([["slowdownBegan"], "2026-03-02T10:42:00Z"]);
+  });
+
+  test.each([
+    ["that has a cause", { ...BURST, pathMs: 61 }, {}],
+    ["during which the guest waits no more than usual", { ...BURST, vcpuWait: 0.25 }, {}],
+    ["that misses the objective", BURST, { objective: { latencyMs: 150 } }],
+  ])("a slowdown %s is told at once", (_, slow, options) => {
+    expect(crowdedGuest(options).live(10, slow).tags).toEqual(["slowdownBegan"]);
+  });
+});
+
 describe("the healthy window", () => {
   test("does not follow a service that gets slower minute by minute", () => {
     const guest = new MadeUpGuest().live(1_800);

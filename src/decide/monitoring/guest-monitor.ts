@@ -8,7 +8,7 @@ import { watchProbe } from "./probe-watch.ts";
 import { gradeSlowness } from "./request-window.ts";
 import { readRound, type RoundReading } from "./round-reading.ts";
 import { describeDependency, describeProtectedVm, entryOf } from "./slow-dependency.ts";
-import { findSlowdown } from "./slowdown-finding.ts";
+import { findSlowdown, type SlowdownContext } from "./slowdown-finding.ts";
 import { resumeTrack } from "./track-status.ts";
 
 type KnownProbe = {
@@ -43,15 +43,37 @@ export function resumeMonitor(status: MonitoringStatus | undefined): GuestMonito
 
 type Watched = ReturnType<typeof watchProbe> & KnownProbe & { readonly probe: ProbeSpec };
 
-function watchProbes(monitor: GuestMonitor, round: MonitoringRound, reading: RoundReading): readonly Watched[] {
+function watchProbes(
+  monitor: GuestMonitor,
+  round: MonitoringRound,
+  reading: RoundReading,
+  lacksCause: boolean,
+): readonly Watched[] {
   const probed = "trouble" in round.probed ? undefined : round.probed;
   return (round.spec.probes ?? []).map((probe) => {
     // Another request takes another time, so an edited probe begins anew. Another objective leaves the request as it is.
     const request = JSON.stringify({ ...probe, objective: undefined });
     const known = monitor.probes.get(probe.name);
     const track = (known?.request ?? request) === request ? known?.track : undefined;
-    return { probe, request, ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name) }) };
+    return {
+      probe,
+      request,
+      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), lacksCause }),
+    };
   });
+}
+
+type Examined = { readonly watched: readonly Watched[]; readonly finding: Slowdown | undefined };
+
+/** A slowdown without a cause may have to last longer before it is told, so the probes are then judged again with that knowledge. */
+function examineProbes(monitor: GuestMonitor, reading: RoundReading, context: SlowdownContext): Examined {
+  const examine = (lacksCause: boolean): Examined => {
+    const watched = watchProbes(monitor, context.round, reading, lacksCause);
+    const slow = watched.filter(({ track, status }) => isTrackSlow(track) && status.state !== "Unknown");
+    return { watched, finding: findSlowdown(slow, context) };
+  };
+  const examined = examine(false);
+  return context.lasting === undefined && examined.finding?.causes.length === 0 ? examine(true) : examined;
 }
 
 function watchDependencies(
@@ -115,15 +137,19 @@ export function stepMonitor(
   round: MonitoringRound,
 ): { readonly monitor: GuestMonitor; readonly status: MonitoringStatus; readonly effects: readonly MonitorEffect[] } {
   const reading = readRound(monitor.reading, round);
-  const watched = watchProbes(monitor, round, reading);
   const { services, dependencies } = watchDependencies(monitor, round, reading);
   const before = carrySlowdown(monitor.slowdown, reading);
   const lasting = lastingOf(before);
-  const slow = watched.filter(({ track }) => isTrackSlow(track));
-  const measured = slow.filter(({ status }) => status.state !== "Unknown");
+  const { watched, finding } = examineProbes(monitor, reading, {
+    round,
+    services,
+    dependencies,
+    changes: reading.changes,
+    lasting,
+  });
   const effects = [...listFailureEffects(monitor, watched)];
-  let slowdown = findSlowdown(measured, { round, services, dependencies, changes: reading.changes, lasting }) ?? before;
-  if (lasting !== undefined && slow.length === 0) {
+  let slowdown = finding ?? before;
+  if (lasting !== undefined && !watched.some(({ track }) => isTrackSlow(track))) {
     slowdown = endSlowdown(lasting, watched, round.atMs);
     effects.push({ tag: "slowdownEnded", slowdown });
   } else if (lasting === undefined && slowdown !== undefined && slowdown !== before) {

@@ -35,6 +35,10 @@ function isBusyByItself(comparison: Comparison): boolean {
   return wanted > BUSY * (1 - Math.min(0.5, stood)) && (usual === now || worksMore(comparison));
 }
 
+/** Processors that were wanted all the time while the service was well cannot be wanted more, so more work shows in no figure. */
+export const hidesOwnWork = ({ now, before: { vcpus, vcpusCount }, usual }: Comparison): boolean =>
+  usual !== now && vcpus !== undefined && (vcpus.run + vcpus.wait) / vcpusCount > BUSY;
+
 /** The layer of the work that keeps the guest's processors busy; undefined if they are not busy, or the work is not known. */
 export function layerOfOwnWork(comparison: Comparison): Layer | undefined {
   // A program that changes much memory keeps the processors busy too, and only the checkpoints tell the two apart.

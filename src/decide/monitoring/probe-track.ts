@@ -33,6 +33,8 @@ export type TrackInput = {
   readonly rates: LayerRates;
   readonly isProtected: boolean;
   readonly objective: ProbeSpec["objective"];
+  /** Whether a slowdown that began with this round would have no cause. */
+  readonly lacksCause: boolean;
 };
 
 export const freshTrack: ProbeTrack = {
@@ -158,7 +160,7 @@ function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInp
     return learnBefore(track, Infinity, input);
   }
   const suspects = listSuspects(recent, healthy).filter(({ fromMs }) => fromMs > track.learntUntilMs);
-  const slowSinceMs = suspects.length === 0 ? undefined : findOnset(suspects, healthy, input.atMs);
+  const slowSinceMs = suspects.length === 0 ? undefined : findOnset(suspects, healthy, input);
   if (slowSinceMs !== undefined) {
     // The usual rounds from before the onset must not count towards its end.
     return { ...track, slowSinceMs, recent: suspects };

@@ -42,15 +42,19 @@ function findSilence({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): st
     : undefined;
 }
 
-/** `trouble` says why this one is not probed. */
+type Seen = {
+  readonly samples: readonly ProbeSample[] | undefined;
+  /** Why this one is not probed. */
+  readonly trouble?: string | undefined;
+  /** Whether a slowdown that began with this round would have no cause. */
+  readonly lacksCause?: boolean;
+};
+
 export function watchProbe(
   probe: Pick<ProbeSpec, "name" | "objective">,
   before: ProbeTrack | undefined,
   reading: RoundReading,
-  {
-    samples = [],
-    trouble,
-  }: { readonly samples: readonly ProbeSample[] | undefined; readonly trouble?: string | undefined },
+  { samples = [], trouble, lacksCause }: Seen,
 ): { readonly track: ProbeTrack; readonly status: ProbeStatus } {
   const { round, spanMs, rates } = reading;
   const prepared = prepare(forgetUnanswered(before ?? freshTrack, round.atMs), reading);
@@ -64,6 +68,7 @@ export function watchProbe(
     rates,
     isProtected: round.isInSync,
     objective: probe.objective,
+    lacksCause: lacksCause === true,
   };
   const track = hindrance === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
   return { track, status: describeTrack(probe, track, hindrance ?? findSilence(track, round.atMs)) };

@@ -21,7 +21,7 @@ export const slowingOf = (now: ThreadLoad | undefined, before: ThreadLoad | unde
 const WAITS_SCATTER = 2;
 
 /** Whether one of QEMU's threads waits longer for the same work than the node's ups and downs explain. */
-export const waitsClearlyMore = ({ now, before }: Comparison): boolean =>
+export const waitsClearlyMore = ({ now, before }: Pick<Comparison, "now" | "before">): boolean =>
   (["vcpus", "mainLoop"] as const).some(
     (thread) => stretchOf(now[thread]) - 1 > WAITS_SCATTER * (stretchOf(before[thread]) - 1),
   );

@@ -40,6 +40,18 @@ test("a guest that waits for a slow dependency names that one's cause and remedy
   ]);
 });
 
+test("a new leader still follows the dependency when the slowdown changes its size", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: WAITING, ledger: SLOW_DISK });
+  ["orders", "ledger"].forEach((name) => guest(name).changeLeader());
+  live(60, { orders: { latencyMs: 880 }, ledger: { latencyMs: 880, diskMs: 283 } });
+  expect(guest("orders").slowdown).toMatchObject({
+    latencyMs: 880,
+    says: expect.stringContaining("waits for ledger, which is slowed by volume ledger-data on node-a"),
+    remedy: { command: expect.stringContaining("switchover ledger") },
+  });
+});
+
 test("a dependency that slowed later, or much less, is not the cause", () => {
   const later = connect({ orders: "ledger", ledger: undefined });
   later.live(60, { orders: WAITING });

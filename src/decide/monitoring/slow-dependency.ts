@@ -3,6 +3,7 @@ import {
   type DependencyStatus,
   type Layer,
   type MonitoringStatus,
+  type ProbeStatus,
   type Slowdown,
 } from "../../api/monitoring-status.ts";
 import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
@@ -76,12 +77,18 @@ function followChain(found: SlowDependency, subject: string, own: string): SlowD
     : { ...found, chain: cycle, cause: undefined, remedy: undefined };
 }
 
+/** The finding of a new leader has no healthy latency, for want of the healthy figures. The probe's status still has that latency. */
+function recallHealthy(slowdown: Slowdown, probe: ProbeStatus | undefined): Slowdown {
+  const recalled = { ...slowdown, healthyMs: slowdown.healthyMs ?? probe?.healthyMs };
+  return isSlower(recalled) ? recalled : slowdown;
+}
+
 function askProtectedVm(round: MonitoringRound, name: string, sinceMs: number): SlowDependency | undefined {
   const { slowdown, probes = [] } = findingsOf(round, name) ?? {};
   if (slowdown !== undefined && slowdown.until === undefined) {
-    const nowMs = probes.find((probe) => probe.name === slowdown.probe)?.latencyMs ?? Infinity;
+    const probe = probes.find((each) => each.name === slowdown.probe);
     return Date.parse(slowdown.since) <= sinceMs + SAME_TIME_MS
-      ? followSlowdown(name, slowdown, round.name, nowMs)
+      ? followSlowdown(name, recallHealthy(slowdown, probe), round.name, probe?.latencyMs ?? Infinity)
       : undefined;
   }
   // The findings of a dependency are a round older than the guest's own, so its slowdown may not be declared yet.

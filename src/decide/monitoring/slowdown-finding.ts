@@ -6,6 +6,7 @@ import { type Attribution, attributeSlowdown, listUnmeasured } from "./attributi
 import { type HealthyWindow } from "./healthy-window.ts";
 import { idealCostsOf, measureCosts } from "./layer-costs.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
+import { dropPastBurst } from "./node-bursts.ts";
 import { type ProbeTrack } from "./probe-track.ts";
 import { nameChanges, type NotedChange } from "./recent-changes.ts";
 import {
@@ -25,7 +26,7 @@ import { toTenths } from "./track-status.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
 
-type Surroundings = {
+export type SlowdownContext = {
   readonly round: MonitoringRound;
   readonly services: ReadonlyMap<string, ProbeTrack>;
   readonly dependencies: readonly DependencyStatus[];
@@ -68,7 +69,8 @@ function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
   const limitMs = slow.probe.objective?.latencyMs ?? Infinity;
   const isSlow = (round: ProbeRound): boolean =>
     usual === undefined ? round.requestsMs.some((ms) => ms > limitMs) : isSlowRound(round, usual);
-  const since = recent.filter((round) => round.fromMs >= sinceMs);
+  const all = recent.filter((round) => round.fromMs >= sinceMs);
+  const since = usual === undefined ? all : dropPastBurst(all, usual);
   const rounds = since.filter(isSlow);
   // One round after a gap or a move is too little to replace a finding.
   if (rounds.length === 0 || (!isNew && (rounds.length < 2 || rounds.at(-1) !== recent.at(-1)))) {
@@ -136,7 +138,7 @@ function chargeDependency(dependency: SlowDependency | undefined, round: Monitor
 
 function explain(
   evidence: Evidence,
-  { round, services, dependencies, changes: noted, lasting }: Surroundings,
+  { round, services, dependencies, changes: noted, lasting }: SlowdownContext,
 ): Slowdown {
   const { probe, window, healthy, isOccasional } = evidence;
   const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
@@ -173,9 +175,18 @@ function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unme
   };
 }
 
+/**
+ * A new leader knows the healthy latency but not the healthy figures. What its predecessor found with them holds while the latency
+ * stays. A finding that was made without them is made anew in each round, because that of a dependency may have changed since.
+ */
+function stillHolds(lasting: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
+  const [low = 0, high = 0] = [latencyMs, lasting?.latencyMs ?? 0].toSorted((one, other) => one - other);
+  return lasting?.healthyMs !== undefined && gradeSlowness(high, low) < 1;
+}
+
 /** The finding for the probes that are slow; the lasting one if this round adds nothing to it. */
-export function findSlowdown(slow: readonly SlowProbe[], surroundings: Surroundings): Slowdown | undefined {
-  const { lasting } = surroundings;
+export function findSlowdown(slow: readonly SlowProbe[], context: SlowdownContext): Slowdown | undefined {
+  const { lasting } = context;
   const [worst] = slow
     .map((one) => gatherEvidence(one, lasting === undefined))
     .filter((evidence) => evidence !== undefined)
@@ -186,11 +197,7 @@ export function findSlowdown(slow: readonly SlowProbe[], surroundings: Surroundi
     return lasting;
   }
   if (worst.healthy?.probesPerMs !== 0) {
-    return explain(worst, surroundings);
+    return explain(worst, context);
   }
-  // A new leader knows the healthy latency but not the healthy figures. What its predecessor found holds while the latency stays.
-  const [low = 0, high = 0] = [worst.window.latencyMs, lasting?.latencyMs ?? 0].toSorted((one, other) => one - other);
-  return lasting !== undefined && gradeSlowness(high, low) < 1
-    ? lasting
-    : explain({ ...worst, healthy: undefined }, surroundings);
+  return stillHolds(lasting, worst.window) ? lasting : explain({ ...worst, healthy: undefined }, context);
 }

@@ -1,12 +1,15 @@
 /** When a probe has become slower than it usually is, and when that is over. Rounds are given oldest first. */
 import { type HealthyWindow } from "./healthy-window.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
+import { mayBeBurst } from "./node-bursts.ts";
 import { gradeSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";
 
 /** More than a round and a half: what is shorter is a hiccup, however slow it is. */
 const LASTING_MS = 7_500;
 /** What only just is a slowdown has to last longer, because chance gets that far more often. */
 const MILD_LASTING_MS = 12_000;
+/** What may be a burst of the neighbours has to last so long, or be as much slower as it is shorter. */
+const BURST_MS = 60_000;
 /** One stall holds up only one request of a probe, and the next one may wait while the guest catches up. */
 const SLOW_REQUESTS_MIN = 3;
 /** Catching up does not take so long, so a second request of this length has met a second stall. */
@@ -72,8 +75,19 @@ function isClearlySlow(requestsMs: readonly number[], lastedMs: number, healthy:
   );
 }
 
-/** When the suspects' slowdown began; undefined if they are none. The less they stand out from the usual, the longer it takes. */
-export function findOnset(suspects: readonly ProbeRound[], healthy: HealthyWindow, atMs: number): number | undefined {
+/** Whether the requests have lost as much time as a slowdown of a whole minute does. */
+const outweighsBurst = (requestsMs: readonly number[], lastedMs: number, healthy: HealthyWindow): boolean =>
+  lastedMs * gradeSlowness(trimmedMeanOf(requestsMs), healthy.latencyMs) >= BURST_MS;
+
+/**
+ * When the suspects' slowdown began; undefined if they are none. The less they stand out from the usual, the longer it takes.
+ * `lacksCause`: the figures are known to prove no cause.
+ */
+export function findOnset(
+  suspects: readonly ProbeRound[],
+  healthy: HealthyWindow,
+  { atMs, lacksCause }: { readonly atMs: number; readonly lacksCause: boolean },
+): number | undefined {
   const requestsMs = poolRequests(suspects);
   const startsMs = suspects.flatMap((round) =>
     round === suspects.at(-1) ? round.startsMs : round.startsMs.slice(0, round.requestsMs.length),
@@ -83,7 +97,10 @@ export function findOnset(suspects: readonly ProbeRound[], healthy: HealthyWindo
   // A burst that is over has not lasted until the end of its round.
   const lastAt = requestsMs.findLastIndex((ms) => isRaised(ms, healthy));
   const hasLasted = (startsMs[lastAt] ?? 0) + (requestsMs[lastAt] ?? 0) - onsetMs >= LASTING_MS;
-  return hasLasted && isClearlySlow(requestsMs.slice(changeAt), atMs - onsetMs, healthy) ? onsetMs : undefined;
+  const [sinceOnsetMs, lastedMs] = [requestsMs.slice(changeAt), atMs - onsetMs];
+  const isDoubted = lacksCause && suspects.length < BURST_MS / ROUND_MS && mayBeBurst(suspects, healthy);
+  const isSlow = hasLasted && isClearlySlow(sinceOnsetMs, lastedMs, healthy);
+  return isSlow && (!isDoubted || outweighsBurst(sinceOnsetMs, lastedMs, healthy)) ? onsetMs : undefined;
 }
 
 export function hasSpedUp(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {

@@ -1,0 +1,35 @@
+/** The work of a guest's neighbours comes in bursts, which can pass for a slowdown or for the cause of a later one. */
+import { type HealthyWindow } from "./healthy-window.ts";
+import { type LayerCosts, measureCosts } from "./layer-costs.ts";
+import { slowingOf, stretchOf, waitsClearlyMore } from "./processor-time.ts";
+import { gradeSlowness, joinRounds, poolRequests, type ProbeRound } from "./request-window.ts";
+
+/** From here on the virtual processors wait longer than they run, so the neighbours decide most of a request's time. */
+const CROWDED_STRETCH = 2;
+
+/** Whether the node is usually crowded, and was more so in these rounds. */
+export function mayBeBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
+  const [now, before] = [measureCosts(joinRounds(rounds)), measureCosts(healthy)];
+  return stretchOf(before.vcpus) >= CROWDED_STRETCH && slowingOf(now.vcpus, before.vcpus) > 1;
+}
+
+/** A burst is over when no more than this part of its added waiting is left. */
+const OVER_SHARE = 0.1;
+
+const waitOf = ({ vcpus, mainLoop }: LayerCosts): number => (vcpus?.wait ?? NaN) + (mainLoop?.wait ?? NaN);
+
+/**
+ * The rounds of a slowdown without those up to a burst that is over. A request that is slow although the waits for processors have
+ * ended has another cause, and the burst's figures would hide that cause.
+ */
+export function dropPastBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
+  const before = measureCosts(healthy);
+  const costs = rounds.map(measureCosts);
+  const addedOf = (now: LayerCosts): number => waitOf(now) - waitOf(before);
+  const peak = Math.max(0, ...costs.filter((now) => waitsClearlyMore({ now, before })).map(addedOf));
+  // A round without figures does not show that the burst is over.
+  const later = rounds.slice(costs.findLastIndex((now) => !(addedOf(now) <= OVER_SHARE * peak)) + 1);
+  // The first request that ends after a burst may have lost its time during the burst, but the last one of a round has not.
+  const hasOutlasted = gradeSlowness(poolRequests(later).at(-1) ?? 0, healthy.latencyMs) >= 1;
+  return peak > 0 && hasOutlasted ? later : rounds;
+}
