@@ -6,6 +6,8 @@ import { type NodeProcess } from "./node-processes.ts";
 import { type OrdinaryMachine } from "./ordinary-machine.ts";
 
 const lookMs = 200;
+/** In the switch the target's migrator writes one packet to the tap, which tells switches of the card. It is not the guest's. */
+const announcementsCount = 1;
 
 /** Undefined when the QEMU has ended. What a guest sends is what its tap receives. */
 function countSent(qemu: NodeProcess | undefined): number | undefined {
@@ -46,7 +48,7 @@ export class SenderWatch {
       this.#lateCount = Math.max(this.#lateCount, (countSent(qemu) ?? 0) - this.#lastAllowed);
     } else if (this.#target === undefined || this.#target.state === "ended") {
       this.#target = this.#machine.findQemu(target);
-    } else if ((countSent(this.#target) ?? 0) > 0) {
+    } else if ((countSent(this.#target) ?? 0) > announcementsCount) {
       this.#lastAllowed = countSent(qemu) ?? Infinity;
     }
   }
