@@ -4,7 +4,6 @@
  * What plans read is typed in decide/cluster/cluster-objects.ts. A copy has to name each of those fields, so that none is forgotten
  * here and missing there.
  */
-import { BlockList, isIP } from "node:net";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../api/vmi-contract.ts";
 import {
   type Claim,
@@ -27,6 +26,7 @@ import { claimNameOf } from "../decide/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../decide/pair/volume-places.ts";
 import { type KubeObject } from "../kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../lib/json-merge.ts";
+import { findSpecialKind } from "../net/special-address.ts";
 
 /** An object as the API server gives it. */
 export type Given = KubeObject & ClusterObject;
@@ -123,25 +123,9 @@ function keepInterface(given: Json): readonly Every<VmiInterface>[] {
     : [{ name, ipAddress, infoSource: readText(given, "infoSource") }];
 }
 
-/** Unspecified, loopback, link-local and multicast addresses, and IPv4 addresses that are written as IPv6. */
-const NO_GUESTS = { ipv4: new BlockList(), ipv6: new BlockList() };
-NO_GUESTS.ipv4.addSubnet("0.0.0.0", 8);
-NO_GUESTS.ipv4.addSubnet("127.0.0.0", 8);
-NO_GUESTS.ipv4.addSubnet("169.254.0.0", 16);
-NO_GUESTS.ipv4.addSubnet("224.0.0.0", 3);
-NO_GUESTS.ipv6.addSubnet("::", 16, "ipv6");
-NO_GUESTS.ipv6.addSubnet("fe80::", 10, "ipv6");
-NO_GUESTS.ipv6.addSubnet("ff00::", 8, "ipv6");
-
 /** The first address that a computer in a network can have. A guest agent tells what the guest likes, so the others are dropped. */
 export function findGuestAddress(given: readonly unknown[]): string | undefined {
-  return given.find((each): each is string => {
-    if (typeof each !== "string" || isIP(each) === 0 || each.includes("%")) {
-      return false;
-    }
-    const family = isIP(each) === 4 ? "ipv4" : "ipv6";
-    return !NO_GUESTS[family].check(each, family);
-  });
+  return given.find((each): each is string => typeof each === "string" && findSpecialKind(each) === undefined);
 }
 
 export function keepLauncher(object: Given): Kept<LauncherPod> {

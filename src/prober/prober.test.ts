@@ -148,7 +148,15 @@ describe("addresses", () => {
   });
 
   test("those of guests are not, and allowing loopback allows nothing else", () => {
-    const addresses = ["10.0.2.2", "192.168.1.5", "198.51.100.1", "fd10:244::8", "2001:db8::1", "::ffff:10.0.0.1"];
+    const addresses = [
+      "10.0.2.2",
+      "192.168.1.5",
+      "198.51.100.1",
+      "fd10:244::8",
+      "2001:db8::1",
+      "::ffff:10.0.0.1",
+      "240.0.0.1",
+    ];
     expect(addresses.filter((address) => decideAddressRefusal(address, false) !== undefined)).toEqual([]);
     expect(["::1", "::", "fe80::1"].map((address) => decideAddressRefusal(address, true) === undefined)).toEqual([
       true,
