@@ -1,9 +1,10 @@
 /** How long the prober itself was kept from running, so that a starved prober is not taken for a slow guest. */
 import { readFileSync } from "node:fs";
 import { type ProbeResults } from "../api/prober-protocol.ts";
+import { parseSchedstat, type ThreadSchedule } from "../lib/schedstat.ts";
 import { toMicroseconds } from "./stopwatch.ts";
 
-type Totals = { readonly runMs: number; readonly waitMs: number; readonly atMs: number };
+type Totals = ThreadSchedule & { readonly atMs: number };
 
 export class OwnSchedule {
   #last = readTotals();
@@ -22,10 +23,8 @@ export class OwnSchedule {
 
 function readTotals(): Totals | undefined {
   try {
-    const [, runNs, waitNs] = /^(\d+) (\d+) /.exec(readFileSync("/proc/thread-self/schedstat", "utf8")) ?? [];
-    return runNs === undefined
-      ? undefined
-      : { runMs: Number(runNs) / 1e6, waitMs: Number(waitNs) / 1e6, atMs: performance.now() };
+    const schedule = parseSchedstat(readFileSync("/proc/thread-self/schedstat", "utf8"));
+    return schedule && { ...schedule, atMs: performance.now() };
   } catch {
     return undefined;
   }

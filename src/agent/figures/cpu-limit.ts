@@ -59,16 +59,16 @@ export class CpuLimit {
   }
 }
 
-/** The names and units of each version; quota and period are in microseconds in both. */
+/** The names and units of each version; quota and period are in microseconds in both. Version 2 has the period behind the quota. */
 const FORMATS = {
   1: { quota: "cpu.cfs_quota_us", period: "cpu.cfs_period_us", throttled: /^throttled_time (\d+)$/m, perMs: 1e6 },
-  2: { quota: "cpu.max", period: "cpu.max", throttled: /^throttled_usec (\d+)$/m, perMs: 1e3 },
+  2: { quota: "cpu.max", period: undefined, throttled: /^throttled_usec (\d+)$/m, perMs: 1e3 },
 } as const;
 
 class GroupLimit {
   readonly #format: (typeof FORMATS)[CpuGroups["version"]];
   readonly #quota: KernelFile;
-  readonly #period: KernelFile;
+  readonly #period: KernelFile | undefined;
   readonly #stat: KernelFile;
   #throttled: number;
   #wasLimited = false;
@@ -76,16 +76,14 @@ class GroupLimit {
   constructor(directory: string, version: CpuGroups["version"]) {
     this.#format = FORMATS[version];
     this.#quota = new KernelFile(join(directory, this.#format.quota));
-    this.#period = new KernelFile(join(directory, this.#format.period));
+    this.#period = this.#format.period === undefined ? undefined : new KernelFile(join(directory, this.#format.period));
     this.#stat = new KernelFile(join(directory, "cpu.stat"));
     this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? 0;
   }
 
   /** `throttledSinceMs` is the time since the previous reading for which the limit was used up. */
   read(): { readonly cores: number | undefined; readonly throttledSinceMs: number } {
-    const quota = this.#quota.readNumber(/^(\d+)/);
-    const period = quota === undefined ? undefined : this.#period.readNumber(/(\d+)\s*$/);
-    const cores = quota === undefined || period === undefined ? undefined : quota / period;
+    const cores = this.#readCores();
     const before = this.#throttled;
     // To read cpu.stat makes the kernel add up all groups below, which is wasted on a group without a limit.
     if (cores !== undefined || this.#wasLimited) {
@@ -97,7 +95,14 @@ class GroupLimit {
 
   close(): void {
     this.#quota.close();
-    this.#period.close();
+    this.#period?.close();
     this.#stat.close();
+  }
+
+  /** Undefined without a limit, for which version 1 writes -1 and version 2 "max". */
+  #readCores(): number | undefined {
+    const [, quota, behind] = /^(\d+)(?: (\d+))?/.exec(this.#quota.read() ?? "") ?? [];
+    const period = quota === undefined ? undefined : (behind ?? this.#period?.readNumber(/^(\d+)/));
+    return period === undefined ? undefined : Number(quota) / Number(period);
   }
 }

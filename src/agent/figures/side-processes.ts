@@ -1,13 +1,13 @@
 /** What the kernel knows of the QEMU and the engine of one side: their time on processors, their waits, QEMU's limit and faults. */
 import { join } from "node:path";
 import { type SideFigures } from "../../api/node-figures.ts";
+import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
 import { type QemuThreads } from "../../protocol/engine-totals.ts";
 import { splitStat } from "../linux-process.ts";
 import { CpuLimit } from "./cpu-limit.ts";
 import { KernelFile } from "./kernel-file.ts";
 
 export type ProcessFigures = Pick<SideFigures, "vcpus" | "mainLoop" | "engine" | "limit" | "memory">;
-type Schedule = NonNullable<SideFigures["engine"]>;
 
 /** Places in what splitStat returns. */
 const MAJOR_FAULTS = 9;
@@ -87,8 +87,4 @@ class QemuProcess {
 const openSchedule = (proc: string, pid: number, tid: number): KernelFile =>
   new KernelFile(join(proc, `${pid}/task/${tid}/schedstat`));
 
-/** The file has nanoseconds run, nanoseconds waited and a count of turns. A kernel that does not keep them writes three zeros. */
-function readSchedule(file: KernelFile): Schedule | undefined {
-  const [, run, wait] = /^([1-9]\d*) (\d+) /.exec(file.read() ?? "") ?? [];
-  return run === undefined ? undefined : { runMs: Number(run) / 1e6, waitMs: Number(wait) / 1e6 };
-}
+const readSchedule = (file: KernelFile): ThreadSchedule | undefined => parseSchedstat(file.read() ?? "");
