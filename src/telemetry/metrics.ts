@@ -9,7 +9,7 @@
  * Format: `# HELP name text` (backslash and newline escaped), `# TYPE name type`, then `name{label="value"} number`
  * (backslash, newline and quote escaped). Infinity is `+Inf`, not-a-number is `NaN`.
  */
-import { assert } from "../lib/assert.ts";
+import { assert, AssertionFailed } from "../lib/assert.ts";
 
 export type MetricLabels = Readonly<Record<string, string>>;
 type MetricType = "counter" | "gauge" | "histogram" | "summary";
@@ -84,14 +84,17 @@ abstract class Family<Value> {
     }
   }
 
+  /** Runs for every sample, so the messages are written only when they are needed. */
   #keyOf(labels: MetricLabels): string {
-    assert(
-      Object.keys(labels).length === this.#labelNames.length,
-      `${this.name} has the labels ${this.#labelNames.join(", ")}, not ${Object.keys(labels).join(", ")}`,
-    );
+    const given = Object.keys(labels);
+    if (given.length !== this.#labelNames.length) {
+      throw new AssertionFailed(`${this.name} has the labels ${this.#labelNames.join(", ")}, not ${given.join(", ")}`);
+    }
     const values = this.#labelNames.map((name) => {
       const value = labels[name];
-      assert(value !== undefined, `${this.name} lacks a value for its label ${name}`);
+      if (value === undefined) {
+        throw new AssertionFailed(`${this.name} lacks a value for its label ${name}`);
+      }
       return value;
     });
     return JSON.stringify(values);
@@ -128,7 +131,7 @@ export class Gauge extends Family<number> {
   }
 }
 
-type HistogramValue = { readonly counts: readonly number[]; readonly sum: number; readonly count: number };
+type HistogramValue = { readonly counts: number[]; sum: number; count: number };
 
 export class Histogram extends Family<HistogramValue> {
   readonly #bounds: readonly number[];
@@ -142,12 +145,17 @@ export class Histogram extends Family<HistogramValue> {
   }
 
   observe(value: number, labels: MetricLabels = {}): void {
-    const before = this.read(labels) ?? { counts: this.#bounds.map(() => 0), sum: 0, count: 0 };
-    this.put(labels, {
-      counts: before.counts.map((count, index) => (value <= (this.#bounds[index] ?? Infinity) ? count + 1 : count)),
-      sum: before.sum + value,
-      count: before.count + 1,
+    let series = this.read(labels);
+    if (series === undefined) {
+      series = { counts: this.#bounds.map(() => 0), sum: 0, count: 0 };
+      this.put(labels, series);
+    }
+    const { counts } = series;
+    this.#bounds.forEach((bound, index) => {
+      counts[index] = (counts[index] ?? 0) + Number(value <= bound);
     });
+    series.sum += value;
+    series.count += 1;
   }
 
   protected writeSeries(labels: MetricLabels, value: HistogramValue): string[] {
