@@ -38,4 +38,9 @@ file=$root/src/main/$program.ts
 if [ ! -e "$file" ]; then
   file=$root/dist/main/$program.js
 fi
+# The watchdog has little to do, so Node is told to save memory instead of time. Most is saved by --liftoff-only: Node strips types
+# with WebAssembly, and would keep the memory in which it has optimized that code.
+if [ "$program" = watchdog ]; then
+  exec "$node" --optimize-for-size --max-semi-space-size=1 --v8-pool-size=1 --liftoff-only "$file" "$@"
+fi
 exec "$node" "$file" "$@"

@@ -504,6 +504,13 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       }
     });
 
+    test("gives Node the flags that it has on a host, with which its memory is measured", () => {
+      const script = readFileSync(join(root, "src/main/start.sh"), "utf8");
+      const flags = /= watchdog \]; then\s+exec "\$node" (.+) "\$file"/.exec(script)?.[1];
+      const { args } = findPodSpec(renderChart({ watchdog }), "Deployment twinrun-watchdog").containers[0] ?? {};
+      expect(args?.join(" ")).toContain(`${flags} src/main/watchdog.ts`);
+    });
+
     test("runs without rights, and is reached where it listens", () => {
       const objects = renderChart({ watchdog });
       expect(findPodSpec(objects, "Deployment twinrun-watchdog")).toMatchObject({

@@ -1,5 +1,5 @@
 /** For each kind of fault of hardware: whether it predicts a loss, and what a person should do. And how such faults are shown. */
-import { type FaultStatus } from "../../api/fault.ts";
+import type { FaultStatus } from "../../api/fault.ts";
 import { HARDWARE_FAULTS_MAX, type HardwareFault } from "../../api/hardware-fault.ts";
 
 const predicting = (remedy: string) => ({ predictsLoss: true, remedy });

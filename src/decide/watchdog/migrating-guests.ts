@@ -3,7 +3,8 @@
  * only the operator knows that an ordinary instance runs it.
  */
 import { type ToldMigration, type WatchdogNews } from "../../api/watchdog-news.ts";
-import { type PairLike } from "../cluster/pair-brief.ts";
+// With `import { type }` Node would load the module, and the watchdog would keep the schemas of custom resources in its memory.
+import type { PairLike } from "../cluster/pair-brief.ts";
 import { type Notice } from "./watch-trouble.ts";
 import { type WatchedNode } from "./watched-nodes.ts";
 

@@ -57,6 +57,11 @@ spec:
           image: {{ include "twinrun.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
+            # src/main/start.sh has the same flags of Node, and says why.
+            - --optimize-for-size
+            - --max-semi-space-size=1
+            - --v8-pool-size=1
+            - --liftoff-only
             - src/main/watchdog.ts
             - --config=/etc/twinrun/watchdog/watchdog.yaml
           ports:
