@@ -7,17 +7,25 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { hasOutcome } from "../../src/protocol/migration/order.ts";
 import { QmpClient } from "../../src/qemu/qmp-client.ts";
 import { playLibvirt } from "../fixtures/played-libvirt.ts";
+import { accelerator } from "../lab/accelerator.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
-import { withLab } from "../lab/hosts.ts";
+import { type GuestOptions } from "../lab/guests.ts";
+import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { startWitnesses, waitForReplies, type Witness } from "../lab/load.ts";
 import { type PairHost, placeGuest } from "../lab/placement.ts";
-import { createPodCluster, type PodCluster, type SideSeen } from "../lab/pod-cluster.ts";
+import { createPodCluster, type PodCluster, type PodPlane, type SideSeen } from "../lab/pod-cluster.ts";
 import { expectFlawless } from "./pod-story.ts";
 
-export const MIGRATION_PATIENCE_MS = 120_000;
+/** The machine of `make kvm` is emulated itself: its link carries little in a pause, and clients would keep its guest busy. */
+const { patienceMs, maxPauseMs, thinkMs } = {
+  tcg: { patienceMs: 120_000, maxPauseMs: 300, thinkMs: 20 },
+  kvm: { patienceMs: 1_800_000, maxPauseMs: 5_000, thinkMs: 1_000 },
+}[accelerator.name];
+
+export const MIGRATION_PATIENCE_MS = patienceMs;
 
 export class MigrationStory {
   readonly cluster: PodCluster;
@@ -40,7 +48,7 @@ export class MigrationStory {
   /** Orders a new attempt. */
   async order(more: object = {}): Promise<void> {
     this.#attempt += 1;
-    const liveProtection = { attempt: String(this.#attempt), sourceNode: nodeName("a"), maxPauseMs: 300 };
+    const liveProtection = { attempt: String(this.#attempt), sourceNode: nodeName("a"), maxPauseMs };
     const spec = { liveProtection, ...more };
     await (this.#attempt === 1 ? this.cluster.createPair(spec) : this.cluster.patchPair({ spec }));
   }
@@ -102,19 +110,28 @@ export class MigrationStory {
   }
 }
 
+export type MigrationSetting = {
+  /** `vhost` is of the ordinary QEMU alone. */
+  readonly options?: Partial<GuestOptions>;
+  readonly startPlane?: (lab: Lab) => Promise<PodPlane>;
+};
+
 /** No client may lose a reply or its connection, whatever happens in `tell`. */
-export function tellMigration(tell: (story: MigrationStory) => Promise<void>): Promise<void> {
+export function tellMigration(
+  tell: (story: MigrationStory) => Promise<void>,
+  { options = {}, startPlane = () => startControlPlane() }: MigrationSetting = {},
+): Promise<void> {
   return withLab({}, async (lab) => {
-    const [plane, image] = await Promise.all([startControlPlane(), provideImage("busybox", () => undefined)]);
-    const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
+    const [plane, image] = await Promise.all([startPlane(lab), provideImage("busybox", () => undefined)]);
+    const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, options }, "a");
     const cluster = await createPodCluster(lab, plane, guest);
     try {
-      const { pod, domain, monitorPath } = cluster.startOrdinaryPod();
+      const { pod, domain, monitorPath } = cluster.startOrdinaryPod(options.vhost);
       await cluster.start();
       await waitForGuest(guest, MIGRATION_PATIENCE_MS);
       const source = await QmpClient.connect(pod.pathOf(monitorPath));
       playLibvirt(pod.pathOf("/run/libvirt/virtqemud-sock"), source, domain);
-      const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 90_000 });
+      const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs, stallMs: 90_000 });
       const story = new MigrationStory(cluster, source, witnesses);
       await story.hear();
       await tell(story);

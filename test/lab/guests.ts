@@ -43,6 +43,8 @@ export type GuestOptions = {
   readonly ioeventfd: boolean;
   /** So many queues each way has every network card, as with KubeVirt's networkInterfaceMultiqueue; one when left out. */
   readonly nicQueuesCount?: number;
+  /** Of a guest that is not protected: the kernel serves its network cards, and its memory is private, as KubeVirt has both. */
+  readonly vhost?: boolean;
   /** Whether the disk image is opened with O_DIRECT. */
   readonly directDisk: boolean;
   /** A monitor for somebody else, as libvirt has one: the serial log's path and `.qmp`. */
@@ -118,7 +120,7 @@ export function listGuestArguments(guest: GuestSpec): string[] {
     ...["-accel", accelerator.name, "-cpu", accelerator.processor],
     ...["-machine", `${guest.kind === "debian" ? "q35" : "pc"},memory-backend=ram,usb=off,vmport=off`],
     ...["-m", `${options.memoryMiB}M`, "-smp", String(options.vcpuCount)],
-    ...["-object", `memory-backend-memfd,id=ram,size=${options.memoryMiB}M,share=on`],
+    ...["-object", describeMemory(options)],
     ...["-chardev", `file,id=serial0,path=${guest.serialLog},append=on`, "-serial", "chardev:serial0"],
     ...(options.secondMonitor ? listMonitorArguments(secondMonitorOf(guest)) : []),
     ...(options.display ? ["-vga", "std"] : ["-vga", "none"]),
@@ -129,6 +131,9 @@ export function listGuestArguments(guest: GuestSpec): string[] {
     ...guest.disks.flatMap((disk) => listDiskArguments(disk, options)),
   ];
 }
+
+const describeMemory = ({ memoryMiB, vhost = false }: GuestOptions): string =>
+  vhost ? `memory-backend-ram,id=ram,size=${memoryMiB}M` : `memory-backend-memfd,id=ram,size=${memoryMiB}M,share=on`;
 
 export const secondMonitorOf = ({ serialLog }: GuestSpec): string => `${serialLog}.qmp`;
 
@@ -182,11 +187,11 @@ function listFirmwareArguments({ firmware }: GuestOptions): string[] {
 }
 
 function listNicArguments({ tap, mac }: GuestNic, index: number, options: GuestOptions): string[] {
-  const { nicQueuesCount: queues = 1, ioeventfd } = options;
+  const { nicQueuesCount: queues = 1, ioeventfd, vhost = false } = options;
   // An interrupt for each queue, one for the control queue, and one for changes of the configuration.
   const [ofTap, ofCard] = queues === 1 ? ["", ""] : [`,queues=${queues}`, `,mq=on,vectors=${2 * queues + 2}`];
   return [
-    ...["-netdev", `tap,id=net${index},ifname=${tap},script=no,downscript=no,vhost=off${ofTap}`],
+    ...["-netdev", `tap,id=net${index},ifname=${tap},script=no,downscript=no,vhost=${onOff(vhost)}${ofTap}`],
     ...["-device", `virtio-net-pci,netdev=net${index},mac=${mac},romfile=,ioeventfd=${onOff(ioeventfd)}${ofCard}`],
   ];
 }

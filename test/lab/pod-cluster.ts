@@ -41,9 +41,14 @@ export type PodDisks = Readonly<Record<string, PodDisk>>;
 
 export type PairSeen = Readonly<Record<PairHost, SideSeen | undefined>>;
 
+/** What is needed of a control plane, so that a played one will do where a real one is too slow. */
+export type PodPlane = Pick<ControlPlane, "url" | "kubeconfigPath" | "stop"> & {
+  readonly admin: Pick<ControlPlane["admin"], "send">;
+};
+
 export class PodCluster {
   readonly lab: Lab;
-  readonly plane: ControlPlane;
+  readonly plane: PodPlane;
   readonly guest: PlacedGuest;
   readonly #tls: LabCertificates;
   readonly #podDisks: PodDisks;
@@ -226,17 +231,21 @@ export class PodCluster {
   }
 
   /** Boots the guest on host A in a QEMU that has nothing of Twinrun. Its only monitor is at `monitorPath` in the pod. */
-  startOrdinaryPod(): { readonly pod: LauncherPod; readonly domain: string; readonly monitorPath: string } {
+  startOrdinaryPod(vhost = false): {
+    readonly pod: LauncherPod;
+    readonly domain: string;
+    readonly monitorPath: string;
+  } {
     const [domain, monitorPath] = [`${namespace}_${this.guest.name}-a`, "/run/libvirt/monitor.sock"];
     const own = ["-name", `guest=${domain},debug-threads=on`, "-qmp", `unix:${monitorPath},server=on,wait=off`];
-    const pod = this.startPod("a", "primary", own);
+    const pod = this.startPod("a", "primary", own, vhost);
     this.#pods.set("a", pod);
     return { pod, domain, monitorPath };
   }
 
   /** With `ordinary` QEMU gets those arguments in place of the hook's. */
-  startPod(host: PairHost, shape: GuestShape, ordinary?: readonly string[]): LauncherPod {
-    const spec = this.guest.specs[host];
+  startPod(host: PairHost, shape: GuestShape, ordinary?: readonly string[], vhost = false): LauncherPod {
+    const spec = { ...this.guest.specs[host], options: { ...this.guest.specs[host].options, vhost } };
     this.shapes.push(`${ordinary === undefined ? shape : "ordinary"} on ${host}`);
     writeFileSync(spec.serialLog, "", { flag: "a" });
     const owned = [spec.serialLog, ...spec.disks.map(({ path }) => path)];
@@ -391,7 +400,7 @@ function nameAsLibvirt(argument: string, host: PairHost): string {
 /** Makes the certificates and the configuration of everything; starts nothing. */
 export async function createPodCluster(
   lab: Lab,
-  plane: ControlPlane,
+  plane: PodPlane,
   guest: PlacedGuest,
   podDisks: PodDisks = {},
 ): Promise<PodCluster> {
