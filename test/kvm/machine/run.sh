@@ -23,6 +23,7 @@ trap 'rm -rf "$work"' EXIT
 console=${CONSOLE:-$work/console}
 summary=
 inside=/project/twinrun
+preloaded=$inside/build/stripped/test/kvm/machine
 jest=(node_modules/.bin/node --disable-warning=ExperimentalWarning --experimental-vm-modules node_modules/jest/bin/jest.js
   -c config/tools/jest.mjs --runInBand --verbose)
 
@@ -51,8 +52,10 @@ write_job() {
   echo "date -s @$(date +%s) >/dev/null"
   # A processor that looks out for its guest's next interrupt in a loop costs as much here as one that works.
   echo "echo 0 >/sys/module/kvm/parameters/halt_poll_ns"
+  # The QEMU of a pod is not root. KubeVirt gives it these two devices.
+  echo "modprobe vhost_net && chmod 666 /dev/kvm /dev/vhost-net"
   echo "export TWINRUN_ACCELERATOR=kvm TWINRUN_CACHE=$inside/build/cache TWINRUN_SLOWNESS=${TWINRUN_SLOWNESS:-10}"
-  echo "export NODE_OPTIONS=--import=$inside/test/kvm/machine/slow-time.ts"
+  echo "export NODE_OPTIONS='--import=$preloaded/stripped-code.ts.mjs --import=$preloaded/slow-time.ts.mjs'"
   printf '%q ' "${command[@]}"
   echo
 }
@@ -63,6 +66,7 @@ make_checkout() {
   (cd "$checkout" && tar c --exclude=./node_modules --exclude=./.git --exclude=./build .) | tar x -C "$copy"
   cp "$checkout/build/twinrun-shim.so" "$copy/build/"
   cp -a "$shared"/images/busybox-* "$copy/build/cache/images/"
+  "$checkout/node_modules/.bin/node" --disable-warning=ExperimentalWarning "$here/stripped-code.ts" "$copy"
   write_job "$@" >"$copy/build/kvm-job"
   mke2fs -q -t ext4 -O ^has_journal -E lazy_itable_init=1 -d "$copy" "$work/checkout.ext4" 1G >/dev/null
   rm -rf "$copy"

@@ -1,0 +1,36 @@
+/**
+ * Most of the start of a Node in the machine would go into stripping types. As a program, this file strips them beforehand, outside,
+ * into build/stripped of the checkout that it is given. Loaded into a Node of the machine, it makes that Node take the code from there.
+ */
+import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { registerHooks, stripTypeScriptTypes } from "node:module";
+import { dirname, join, relative } from "node:path";
+import { fileURLToPath } from "node:url";
+
+const strippedPathOf = (checkout: string, name: string): string => join(checkout, "build/stripped", `${name}.mjs`);
+
+function stripAll(checkout: string): void {
+  const patterns = ["src/**/*.ts", "test/lab/clients/*.ts", "test/kvm/machine/*.ts"];
+  for (const name of globSync(patterns, { cwd: checkout, exclude: ["**/*.test.ts", "src/web/**"] })) {
+    const path = strippedPathOf(checkout, name);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, stripTypeScriptTypes(readFileSync(join(checkout, name), "utf8")));
+  }
+}
+
+function useStripped(checkout: string): void {
+  registerHooks({
+    load: (url, context, loadAsUsual) => {
+      const path = /^file:.*[.]ts$/.test(url) ? strippedPathOf(checkout, relative(checkout, fileURLToPath(url))) : "";
+      return existsSync(path)
+        ? { format: "module", source: readFileSync(path), shortCircuit: true }
+        : loadAsUsual(url, context);
+    },
+  });
+}
+
+if (import.meta.main) {
+  stripAll(process.argv[2] ?? "");
+} else {
+  useStripped(import.meta.dirname.replace(/[/]build[/]stripped[/].*/, ""));
+}
