@@ -99,6 +99,7 @@ const stages: readonly Stage[] = [
       ...["test/kvm/host-writes.test.ts", "test/kvm/written-pages.test.ts"],
       "test/contract/qemu-checkpoint.test.ts",
       "test/integration/standby-memory.test.ts",
+      "test/kvm/live-protection.test.ts",
     ],
     countedBy: "jest",
     onRequest: true,

@@ -1,0 +1,38 @@
+/** A control plane for the agents of a PodCluster in the machine of `make kvm`, which has no kube-apiserver and no time for one. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type Json, mergeJson, readObjects, readPath } from "../../src/lib/json-merge.ts";
+import { PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { type Lab } from "../lab/hosts.ts";
+import { type PodPlane } from "../lab/pod-cluster.ts";
+
+/** As for a GuestPair: each agent applies its own item of `sides`, and a change of the spec is a new generation. */
+function mergePair(pair: Json, patch: Json): Json {
+  const applied = readObjects(patch, "status", "sides");
+  const others = readObjects(pair, "status", "sides").filter(({ node }) =>
+    applied.every((side) => side["node"] !== node),
+  );
+  const generation = Number(readPath(pair, "metadata", "generation") ?? 1) + ("spec" in patch ? 1 : 0);
+  return mergeJson(mergeJson(pair, patch), { metadata: { generation }, status: { sides: [...others, ...applied] } });
+}
+
+export async function startPlayedPlane(lab: Lab): Promise<PodPlane> {
+  // Agents send no token over plain HTTP.
+  const server = await PlayedApiServer.open({ "": "anonymous" });
+  server.merge = mergePair;
+  const url = server.url.origin;
+  const kubeconfigPath = join(lab.diskDirectory("q"), "kubeconfig");
+  const kubeconfig = {
+    "current-context": "played",
+    clusters: [{ name: "played", cluster: { server: url } }],
+    contexts: [{ name: "played", context: { cluster: "played" } }],
+  };
+  writeFileSync(kubeconfigPath, JSON.stringify(kubeconfig));
+  const send: PodPlane["admin"]["send"] = async (method, path, request) => {
+    const body = request?.body;
+    const headers = { connection: "close" };
+    const answer = await fetch(url + path, { method, headers, body: body === undefined ? null : JSON.stringify(body) });
+    return { status: answer.status, body: await answer.json() };
+  };
+  return { url, kubeconfigPath, admin: { send }, stop: () => server.close() };
+}
