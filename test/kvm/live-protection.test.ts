@@ -1,6 +1,6 @@
 /**
- * Real agents migrate a guest on KVM whose network card the kernel serves (vhost-net), as KubeVirt starts one, into a QEMU that serves
- * the card itself. libvirt and the API server are played.
+ * Real agents migrate a guest on KVM whose network card the kernel serves (vhost-net), as KubeVirt starts one, into a QEMU
+ * that serves the card itself. libvirt and the API server are played.
  */
 import { expect, test } from "@jest/globals";
 import { closeSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";

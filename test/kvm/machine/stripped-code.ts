@@ -1,6 +1,7 @@
 /**
  * Most of the start of a Node in the machine would go into stripping types. As a program, this file strips them beforehand, outside,
- * into build/stripped of the checkout that it is given. Loaded into a Node of the machine, it makes that Node take the code from there.
+ * into build/stripped of the checkout that it is given. Loaded into a Node of the machine, it makes that Node take the code
+ * from there.
  */
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { registerHooks, stripTypeScriptTypes } from "node:module";
