@@ -120,12 +120,13 @@ export class MemoryRelay {
   }
 
   /** Takes nothing from QEMU while `drain` runs, which gets the number of bytes that were sent so far. */
-  async hold(drain: (sentBytes: number) => Promise<unknown>): Promise<void> {
+  async hold<Result>(drain: (sentBytes: number) => Promise<Result>): Promise<Result> {
     this.#isHeld = true;
     this.#near.pause();
-    await drain(this.#sentBytes);
+    const result = await drain(this.#sentBytes);
     this.#isHeld = false;
     this.#goOn();
+    return result;
   }
 
   /** Lets a QEMU with the capability switchover-ack stop its guest. */
