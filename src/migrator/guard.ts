@@ -22,7 +22,7 @@ export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log)
   try {
     const { socket, bytes } = monitor.prepareCommands([
       { command: "migrate_cancel", args: {} },
-      // The target may have told switches that the guest is there. QEMU keeps these packets until the guest runs.
+      // The target may have told switches that the guest is there. The later rounds come when the guest runs again.
       { command: "announce-self", args: ANNOUNCE },
     ]);
     const escaped = [...bytes].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");

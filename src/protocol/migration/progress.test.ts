@@ -71,6 +71,11 @@ test("passes that stay as long are given up after 20 s, with the pause that woul
   });
 });
 
+test("passes that are always over when they are looked at get the whole pause, too", () => {
+  const { pausesMs } = follow(5, (second) => ({ sentBytes: second * MIB, leftBytes: 0, pass: 1 + 10 * second }));
+  expect(pausesMs.at(-1)).toBe(300);
+});
+
 test("disks whose rest does not shrink are given up after a minute, without an estimate", () => {
   const result = follow(200, (second) => ({ sentBytes: second * 5 * MIB, leftBytes: totalBytes / 2, pass: 0 }));
   expect(result).toMatchObject({

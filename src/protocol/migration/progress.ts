@@ -32,7 +32,7 @@ export type CopyTrack = {
 };
 
 const WINDOW_MS = 3_000;
-/** A pass counts as shorter if it has at most this part of the shortest one before. */
+/** A pass counts as shorter if it has less than this part of the shortest one before. */
 const SHORTER = 0.9;
 /** A burst of writes is waited out for this long, and for as many passes. */
 const MEMORY_PATIENCE = { ms: 20_000, passes: 3 };
@@ -66,7 +66,7 @@ function trackMemory({ last, passBytes, leastBytes }: CopyTrack, sample: CopySam
   if (sample.pass === last.pass) {
     return { passBytes: [Math.max(present, sample.leftBytes), before] };
   }
-  const gain = present <= leastBytes * SHORTER ? { gained: sample, leastBytes: present } : {};
+  const gain = present < leastBytes * SHORTER ? { gained: sample, leastBytes: present } : {};
   return { ...gain, passBytes: [sample.leftBytes, present] };
 }
 
