@@ -45,11 +45,12 @@ test("a relay that is held again and again while its link is full loses no byte"
   await sleep(20);
   const chunks: Buffer[] = [];
   target.on("data", (chunk: Buffer) => chunks.push(chunk)).resume();
-  for (let sentBytes = 0; sentBytes < stream.length; await sleep(1)) {
-    await relay.hold(async (bytes) => {
+  for (let sentBytes = 0; sentBytes < stream.length;) {
+    await sleep(1);
+    sentBytes = await relay.hold(async (bytes) => {
       await incoming.drain(bytes);
-      sentBytes = bytes;
       expect(target.bytesRead).toBe(bytes);
+      return bytes;
     });
   }
   expect(Buffer.concat(chunks).equals(stream)).toBe(true);

@@ -88,6 +88,14 @@ export type QuorumDecision =
   | { readonly tag: "granted"; readonly record: QuorumRecord; readonly changed: boolean }
   | { readonly tag: "refused"; readonly reason: QuorumRefusal; readonly record: QuorumRecord | undefined };
 
+/** What the side that has asked learns. */
+export type QuorumOutcome =
+  | QuorumDecision
+  /** Certainly not carried out: no quorum could be reached, or this side's disks lacked something. */
+  | { readonly tag: "unreachable" }
+  /** Sent, no answer: it may have been carried out, or may be yet. */
+  | { readonly tag: "unknown" };
+
 /** What becomes of `request` on the present record. */
 export function decideQuorumRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
   if (record?.lastRequestId === request.requestId && wasMadeBy(record, request)) {

@@ -14,7 +14,7 @@ import {
   type SessionId,
   type SyncBasis,
 } from "./messages.ts";
-import { type QuorumDecision, type QuorumRecord, type QuorumRequest } from "./quorum-record.ts";
+import { type QuorumOutcome, type QuorumRecord, type QuorumRequest } from "./quorum-record.ts";
 
 /** The timers a side may have armed; each at most once. Lengths in timing.ts. */
 export type TimerName =
@@ -147,13 +147,6 @@ export type Side = {
   readonly isImpaired: boolean;
   readonly state: SideState;
 };
-
-export type QuorumOutcome =
-  | QuorumDecision
-  /** Certainly not carried out: no quorum could be reached, or this side's disks lacked something. */
-  | { readonly tag: "unreachable" }
-  /** Sent, no answer: it may have been carried out, or may be yet. */
-  | { readonly tag: "unknown" };
 
 export type SideEvent =
   /** First event, once: what the engine found. With "running" the guest is attached and its output is held. */

@@ -7,8 +7,8 @@
 import { linkOf } from "../../src/engine/guest/side-questions.ts";
 import { type Holding } from "../../src/protocol/messages.ts";
 import { startSide } from "../../src/protocol/side.ts";
-import { type QuorumRecord, type QuorumRequest } from "../../src/protocol/quorum-record.ts";
-import { type QuorumOutcome, type TimerName } from "../../src/protocol/side-state.ts";
+import { type QuorumRecord, type QuorumRequest, type QuorumOutcome } from "../../src/protocol/quorum-record.ts";
+import { type TimerName } from "../../src/protocol/side-state.ts";
 import { Violation } from "./search.ts";
 import { Shell, type Rules } from "./shell.ts";
 import {

@@ -9,8 +9,8 @@ import {
   type QuorumDecision,
   type QuorumRecord,
   type QuorumRequest,
+  type QuorumOutcome,
 } from "../../src/protocol/quorum-record.ts";
-import { type QuorumOutcome } from "../../src/protocol/side-state.ts";
 import { type QuorumTalkOptions } from "../../src/engine/quorum-talk.ts";
 import { QuorumFailure } from "../../src/net/quorum-link.ts";
 import { type SimHost } from "./host.ts";

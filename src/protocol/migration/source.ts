@@ -10,8 +10,7 @@
  * A migrator that finds the source frozen, or gone, begins in `settling`. One that finds a copy begun restores the source.
  */
 import { unreachable } from "../../lib/assert.ts";
-import { type QuorumChange, type QuorumRecord } from "../quorum-record.ts";
-import { type QuorumOutcome } from "../side-state.ts";
+import { type QuorumChange, type QuorumOutcome, type QuorumRecord } from "../quorum-record.ts";
 import { type Stay } from "./order.ts";
 import {
   askOn,

@@ -10,8 +10,7 @@
  * A machine has one question to the quorum under way at a time, and gets exactly one answer to it. After an answer that does not
  * settle the matter it reads the record again, and decides on that alone.
  */
-import { type QuorumChange, type QuorumRecord, type QuorumRequest } from "../quorum-record.ts";
-import { type QuorumOutcome } from "../side-state.ts";
+import { type QuorumChange, type QuorumOutcome, type QuorumRecord, type QuorumRequest } from "../quorum-record.ts";
 
 export type SwitchIdentity = {
   readonly guest: string;
