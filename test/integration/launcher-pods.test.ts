@@ -69,7 +69,7 @@ if (remedy !== undefined) {
 
         // An agent that starts anew finds its QEMU again.
         cluster.agents.b.kill();
-        await cluster.waitUntilWhole(patienceMs / 4);
+        await cluster.waitUntilWhole(Date.now(), patienceMs / 4);
 
         // That of the standby is replaced in order: the pod that waits there will do.
         const standby = (await cluster.readPair()).a?.role === "standby" ? "a" : "b";

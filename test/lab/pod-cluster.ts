@@ -171,12 +171,16 @@ export class PodCluster {
     );
   }
 
-  /** On whichever side, as after a fault of an agent. */
-  waitUntilWhole(timeoutMs: number): Promise<PairSeen> {
+  /** On whichever side, after a fault of an agent at `sinceMs` of Unix time. The status from before the fault does not count. */
+  waitUntilWhole(sinceMs: number, timeoutMs: number): Promise<PairSeen> {
+    const isInSyncAgain = (side: SideSeen | undefined): boolean =>
+      side?.state === "protected" &&
+      (side.conditions ?? []).some(
+        ({ type, lastTransitionTime }) => type === "InSync" && Date.parse(lastTransitionTime) > sinceMs,
+      );
     return this.waitFor(
       "somebody runs the guest in sync",
-      ({ a, b }) =>
-        [a, b].some((side) => side?.state === "protected") && [a, b].some((side) => side?.state === "holding"),
+      ({ a, b }) => [a, b].some(isInSyncAgain) && [a, b].some((side) => side?.state === "holding"),
       timeoutMs,
     );
   }
