@@ -175,7 +175,7 @@ export class PodCluster {
   waitUntilWhole(sinceMs: number, timeoutMs: number): Promise<PairSeen> {
     const isInSyncAgain = (side: SideSeen | undefined): boolean =>
       side?.state === "protected" &&
-      (side.conditions ?? []).some(
+      side.conditions.some(
         ({ type, lastTransitionTime }) => type === "InSync" && Date.parse(lastTransitionTime) > sinceMs,
       );
     return this.waitFor(
