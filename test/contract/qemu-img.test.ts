@@ -259,7 +259,8 @@ describe("OVAs", () => {
       what: "a changed disk",
       make: () => {
         const changed = disk();
-        changed[changed.length - 5_000] = 1;
+        const at = changed.length - 5_000;
+        changed.writeUInt8(changed.readUInt8(at) ^ 0xff, at);
         const manifest = `SHA256(web.ovf)= ${sum(wish())}\nSHA256(web-disk1.vmdk)= ${sum(disk())}\n`;
         return [
           { path: "web.ovf", content: wish() },
