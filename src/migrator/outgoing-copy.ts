@@ -184,7 +184,7 @@ export class OutgoingCopy {
     const migration = await monitor.execute("query-migrate", {});
     const { status } = await monitor.execute("query-status", {});
     const blockers = [
-      ...qemu.findBlockers(),
+      ...qemu.findBlockers((await monitor.execute("query-version", {})).qemu),
       ...(migration["blocked-reasons"] ?? []),
       ...(isMigrating(migration) ? ["another migration is under way"] : []),
       ...(status === "running" ? [] : [`the guest does not run (${status})`]),

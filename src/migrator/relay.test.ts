@@ -8,7 +8,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, test } from "@jest/globals";
 import { IncomingMemory, MemoryRelay } from "./relay.ts";
 
+/** The first bytes of a stream as the target gets them, and as the source sends them. */
 const head = Buffer.from("5145564d000000030800010000", "hex");
+const configuredHead = Buffer.concat([head.subarray(0, 8), Buffer.from("07000000027063", "hex"), head.subarray(8)]);
 const sockets: Socket[] = [];
 
 afterEach(() => {
@@ -40,8 +42,9 @@ async function openWay() {
 
 test("a relay that is held again and again while its link is full loses no byte", async () => {
   const { source, target, relay, incoming } = await openWay();
-  const stream = Buffer.concat([head, randomBytes(8 * 2 ** 20)]);
-  source.write(stream);
+  const memory = randomBytes(8 * 2 ** 20);
+  const stream = Buffer.concat([head, memory]);
+  source.write(Buffer.concat([configuredHead, memory]));
   await sleep(20);
   const chunks: Buffer[] = [];
   target.on("data", (chunk: Buffer) => chunks.push(chunk)).resume();
@@ -58,7 +61,7 @@ test("a relay that is held again and again while its link is full loses no byte"
 
 test("memory that waits in the socket of the target's QEMU is not drained", async () => {
   const { source, target, incoming } = await openWay();
-  source.write(head);
+  source.write(configuredHead);
   const drained = incoming.drain(head.length).then(() => target.bytesRead);
   await sleep(50);
   target.resume();

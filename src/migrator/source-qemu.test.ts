@@ -4,15 +4,11 @@ import { expect, test } from "@jest/globals";
 import { type GuestProcess } from "../memory/guest-process.ts";
 import { SourceQemu } from "./source-qemu.ts";
 
-test.each([
-  ["migration.send-configuration=off", 1],
-  ["migration.send-configuration=on", 0],
-  ["kvm-pit.lost_tick_policy=delay", 0],
-])("a QEMU with -global %s has %d reasons against a migration", async (property, count) => {
-  const child = spawn("sh", ["-c", "echo; read -r line", "-global", property]);
+test("a QEMU's process shows its arguments, and that it has no KVM", async () => {
+  const child = spawn("sh", ["-c", "echo; read -r line", "-global", "migration.send-configuration=off"]);
   await once(child.stdout, "data");
   const qemu = new SourceQemu({ pid: child.pid } as GuestProcess, { namespace: "shop", name: "web" });
-  const blockers = qemu.findBlockers();
+  const blockers = qemu.findBlockers({ major: 8, minor: 2 });
   child.stdin.end();
-  expect(blockers).toHaveLength(count);
+  expect(blockers).toEqual([expect.stringContaining("8.2 without KVM"), expect.stringContaining("send-configuration")]);
 });

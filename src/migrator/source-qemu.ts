@@ -4,9 +4,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { readProcText, readUser, splitStat } from "../agent/linux-process.ts";
 import { SHARED_DIRECTORY_IN_POD } from "../api/vmi-contract.ts";
 import { type GuestProcess } from "../memory/guest-process.ts";
+import { usesKvm } from "../memory/shim.ts";
 import { makeDirectoryFor, statPinned } from "../pod/pinned-files.ts";
 import { type MigrationOrder } from "../protocol/migration/order.ts";
-import { takesSwitchoverAck } from "../protocol/migration/qemu-stream.ts";
+import { listBlockers, type QemuVersion, takesSwitchoverAck } from "../protocol/migration/qemu-releases.ts";
 import { LibvirtMonitor, type LibvirtPlace } from "../qemu/libvirt-monitor.ts";
 import { type MigrationInfo } from "../qemu/qmp-commands.ts";
 import { announceGuest } from "../qemu/standby.ts";
@@ -61,15 +62,14 @@ export class SourceQemu {
     }
   }
 
-  /**
-   * What rules a migration out although QEMU would begin it. Without its configuration section QEMU 10.0 fails an assertion when
-   * it completes the stream (`leave_container` in qobject/json-writer.c), and the guest is lost.
-   */
-  findBlockers(): readonly string[] {
-    const commandLine = readProcText(`/proc/${this.process.pid}/cmdline`) ?? "";
-    return /send-configuration=(off|false|no?)\b/.test(commandLine)
-      ? ["its QEMU was started with migration.send-configuration=off, with which a migration would end it"]
-      : [];
+  /** What rules a migration out although QEMU would begin it. */
+  findBlockers(version: QemuVersion): readonly string[] {
+    const { pid } = this.process;
+    return listBlockers({
+      version,
+      commandLine: readProcText(`/proc/${pid}/cmdline`) ?? "",
+      isEmulated: !usesKvm(pid),
+    });
   }
 
   /** The names of a socket in the pod, for this process and for QEMU. */

@@ -4,8 +4,11 @@ import { join } from "node:path";
 import { listEnvironments } from "../../src/agent/linux-process.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
 import { assert, present } from "../../src/lib/assert.ts";
+import { type GuestProcess } from "../../src/memory/guest-process.ts";
+import { SourceQemu } from "../../src/migrator/source-qemu.ts";
 import { hasOutcome } from "../../src/protocol/migration/order.ts";
 import { QmpClient } from "../../src/qemu/qmp-client.ts";
+import { provideQemuBuilds } from "../fixtures/guest-qemu.ts";
 import { playLibvirt } from "../fixtures/played-libvirt.ts";
 import { accelerator } from "../lab/accelerator.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
@@ -43,6 +46,24 @@ export class MigrationStory {
   /** Resolves when the guest's clients have got more answers. */
   hear(): Promise<void> {
     return waitForReplies(this.#witnesses, 20, MIGRATION_PATIENCE_MS);
+  }
+
+  askSource(line: string): Promise<string> {
+    return this.source.execute("human-monitor-command", { "command-line": line });
+  }
+
+  /** How many packets QEMUs have ever written to the guest's tap on `host`, and have read from it. */
+  countPackets(host: PairHost): { readonly sentCount: number; readonly takenCount: number } {
+    const { lab, guest } = this.cluster;
+    const { tap } = present(guest.specs[host].nics[0], "a card");
+    const count = (name: string): number => Number(lab.run(host, ["cat", `/sys/class/net/${tap}/statistics/${name}`]));
+    return { sentCount: count("rx_packets"), takenCount: count("tx_packets") };
+  }
+
+  /** Resolves when no thread of the source's QEMU runs. */
+  async waitUntilFrozen(): Promise<void> {
+    const qemu = new SourceQemu({ pid: this.cluster.podOf("a").pid } as GuestProcess, { namespace: "", name: "" });
+    await this.cluster.waitFor("the source is frozen", () => qemu.isFrozen, MIGRATION_PATIENCE_MS);
   }
 
   /** Orders a new attempt. */
@@ -98,9 +119,7 @@ export class MigrationStory {
   /** What a migrator may leave in the ordinary QEMU. */
   async readLeftovers(): Promise<object> {
     const nodes = await this.source.execute("query-named-block-nodes", {});
-    const capabilities = await this.source.execute("human-monitor-command", {
-      "command-line": "info migrate_capabilities",
-    });
+    const capabilities = await this.askSource("info migrate_capabilities");
     return {
       status: (await this.source.execute("query-status", {})).status,
       jobs: await this.source.execute("query-block-jobs", {}),
@@ -113,18 +132,21 @@ export class MigrationStory {
 export type MigrationSetting = {
   /** `vhost` is of the ordinary QEMU alone. */
   readonly options?: Partial<GuestOptions>;
+  /** Whether pods have the machine's own QEMU, and not the newest one here. */
+  readonly hasOwnQemu?: boolean;
   readonly startPlane?: (lab: Lab) => Promise<PodPlane>;
 };
 
 /** No client may lose a reply or its connection, whatever happens in `tell`. */
 export function tellMigration(
   tell: (story: MigrationStory) => Promise<void>,
-  { options = {}, startPlane = () => startControlPlane() }: MigrationSetting = {},
+  { options = {}, hasOwnQemu = false, startPlane = () => startControlPlane() }: MigrationSetting = {},
 ): Promise<void> {
   return withLab({}, async (lab) => {
     const [plane, image] = await Promise.all([startPlane(lab), provideImage("busybox", () => undefined)]);
     const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, options }, "a");
-    const cluster = await createPodCluster(lab, plane, guest);
+    const build = (await provideQemuBuilds()).at(hasOwnQemu ? 0 : -1);
+    const cluster = await createPodCluster(lab, plane, guest, { system: build?.system });
     try {
       const { pod, domain, monitorPath } = cluster.startOrdinaryPod(options.vhost);
       await cluster.start();

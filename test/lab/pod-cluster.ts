@@ -39,6 +39,12 @@ export type PodDisk =
   | { readonly tag: "device"; readonly paths: Readonly<Record<PairHost, string>> };
 export type PodDisks = Readonly<Record<string, PodDisk>>;
 
+export type PodSetting = {
+  readonly podDisks?: PodDisks;
+  /** As `system` of a launcher pod. */
+  readonly system?: string | undefined;
+};
+
 export type PairSeen = Readonly<Record<PairHost, SideSeen | undefined>>;
 
 /** What is needed of a control plane, so that a played one will do where a real one is too slow. */
@@ -52,6 +58,7 @@ export class PodCluster {
   readonly guest: PlacedGuest;
   readonly #tls: LabCertificates;
   readonly #podDisks: PodDisks;
+  readonly #system: string | undefined;
   readonly quorum: Supervised;
   readonly agents: Readonly<Record<PairHost, Supervised>>;
   readonly #relays: Readonly<Record<PairHost, Supervised>>;
@@ -62,14 +69,10 @@ export class PodCluster {
   readonly shapes: string[] = [];
   #keeping: NodeJS.Timeout | undefined;
 
-  constructor(
-    parts: Pick<PodCluster, "lab" | "plane" | "guest"> & {
-      readonly tls: PodCluster["tls"];
-      readonly podDisks: PodDisks;
-    },
-  ) {
+  constructor(parts: Pick<PodCluster, "lab" | "plane" | "guest" | "tls"> & PodSetting) {
     const { lab } = parts;
-    this.#podDisks = parts.podDisks;
+    this.#podDisks = parts.podDisks ?? {};
+    this.#system = parts.system;
     this.lab = lab;
     this.plane = parts.plane;
     this.guest = parts.guest;
@@ -275,6 +278,7 @@ export class PodCluster {
         name: `virt-launcher-${this.guest.name}-${this.shapes.length}`,
         logsDirectory: this.#logsDirectoryOf(host),
       },
+      system: this.#system,
       qemuArgs,
       prepare: spec.disks.flatMap(({ id, path }) => prepareDisk(id, path, this.#podDisks[id])).join("\n"),
       mounts: [...owned, dirname(spec.image.kernel)],
@@ -406,7 +410,7 @@ export async function createPodCluster(
   lab: Lab,
   plane: PodPlane,
   guest: PlacedGuest,
-  podDisks: PodDisks = {},
+  setting: PodSetting = {},
 ): Promise<PodCluster> {
-  return new PodCluster({ lab, plane, guest, podDisks, tls: await issueCertificates(lab) });
+  return new PodCluster({ ...setting, lab, plane, guest, tls: await issueCertificates(lab) });
 }

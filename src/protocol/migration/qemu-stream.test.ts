@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { dropConfiguration, splitReturnPath, takesSwitchoverAck } from "./qemu-stream.ts";
+import { dropConfiguration, splitReturnPath } from "./qemu-stream.ts";
 
 const head = Buffer.from("5145564d00000003", "hex");
 const section = Buffer.concat([Buffer.from("070000000b", "hex"), Buffer.from("pc-q35-10.0")]);
@@ -14,9 +14,8 @@ test("the configuration section is taken out once it is whole", () => {
   expect(join(dropConfiguration(stream))).toEqual(Buffer.concat([head, rest]));
 });
 
-test("a stream without that section stays as it is", () => {
-  const stream = Buffer.concat([head, rest]);
-  expect(join(dropConfiguration(stream))).toEqual(stream);
+test("a stream without that section is refused", () => {
+  expect(() => dropConfiguration(Buffer.concat([head, rest]))).toThrow("no configuration section");
 });
 
 test("a section that would never end is refused", () => {
@@ -29,13 +28,4 @@ test("no byte of SHUT is passed on, however it is cut", () => {
   for (let bytes = 0; bytes <= path.length; bytes += 1) {
     expect(splitReturnPath(path.subarray(0, bytes))).toEqual({ passedBytes: bytes < 8 ? 0 : 8, isShut: bytes >= 12 });
   }
-});
-
-test("only a QEMU that is known to wait for one is sent SWITCHOVER_ACK", () => {
-  const versions = ["7.2", "8.0", "8.1", "9.0", "10.1", "11.0"];
-  const takers = versions.filter((version) => {
-    const [major = 0, minor = 0] = version.split(".").map(Number);
-    return takesSwitchoverAck({ major, minor });
-  });
-  expect(takers).toEqual(["8.1", "9.0", "10.1"]);
 });

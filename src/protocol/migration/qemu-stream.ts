@@ -2,7 +2,7 @@
  * The three places in which a migrator changes what the QEMUs of a migration send each other (QEMU's migration/savevm.c and
  * migration.c).
  *
- * The stream begins with 8 bytes of magic and version. A configuration section may follow: the byte 7, a big-endian u32 length
+ * The stream begins with 8 bytes of magic and version. A configuration section follows: the byte 7, a big-endian u32 length
  * and the machine's type. A standby is started without that section, and ends if it gets one.
  *
  * On the return path each message is a u16 type, a u16 length and that many bytes. SHUT ends the migration at the source. Until it
@@ -19,20 +19,16 @@ const SHUT = 1;
 
 export const SWITCHOVER_ACK = Uint8Array.of(0, 7, 0, 0);
 
-/** It came with 8.1. Releases after 10 may count these messages by their devices, and then fail on one that no device owes. */
-export const takesSwitchoverAck = ({ major, minor }: { readonly major: number; readonly minor: number }): boolean =>
-  (major === 8 && minor >= 1) || major === 9 || major === 10;
-
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
-/** The first bytes of a stream without their configuration section; undefined while more are needed to tell. */
+/** The first bytes of a stream without their configuration section; undefined while more are needed. Throws on others. */
 export function dropConfiguration(head: Uint8Array): readonly Uint8Array[] | undefined {
   const nameAt = STREAM_HEAD_BYTES + 5;
   if (head.length < nameAt) {
     return undefined;
   }
   if (head[STREAM_HEAD_BYTES] !== CONFIGURATION_SECTION) {
-    return [head];
+    throw new RangeError("the migration stream has no configuration section");
   }
   const nameBytes = viewOf(head).getUint32(STREAM_HEAD_BYTES + 1);
   if (nameBytes > MACHINE_TYPE_BYTES_MAX) {

@@ -90,9 +90,7 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
           writeFileSync(guest.specs[host].disks[2]?.path ?? "", Buffer.alloc(mebibytes * MIB, `settings of ${host} `));
         }
         const cluster = await createPodCluster(lab, plane, guest, {
-          disk0: { tag: "overlay" },
-          disk1: { tag: "device", paths: devices },
-          disk2: { tag: "settings" },
+          podDisks: { disk0: { tag: "overlay" }, disk1: { tag: "device", paths: devices }, disk2: { tag: "settings" } },
         });
         const tell = async (): Promise<void> => {
           const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
