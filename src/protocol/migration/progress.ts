@@ -84,13 +84,17 @@ export function tellProgress({
   };
 }
 
+const measureSinceGain = ({ last, gained }: CopyTrack): { readonly passes: number; readonly waitedMs: number } => ({
+  passes: last.pass - gained.pass,
+  waitedMs: last.atMs - gained.atMs,
+});
+
 /**
  * The pause in which QEMU may send the rest of the memory now, in ms. QEMU stops the guest as soon as the rest fits, so with all of
  * `maxPauseMs` it would stop even an idle guest for that long. It gets all of it only once another pass gains nothing.
  */
 export function choosePauseMs(track: CopyTrack | undefined, maxPauseMs: number): number {
-  const passes = track === undefined ? 0 : track.last.pass - track.gained.pass;
-  const waitedMs = track === undefined ? 0 : track.last.atMs - track.gained.atMs;
+  const { passes, waitedMs } = track === undefined ? { passes: 0, waitedMs: 0 } : measureSinceGain(track);
   const isStalled = passes >= MEMORY_PATIENCE.passes - 1 || (passes > 0 && waitedMs >= MEMORY_PATIENCE.ms / 2);
   return isStalled ? maxPauseMs : Math.min(maxPauseMs, SHORT_PAUSE_MS);
 }
@@ -103,7 +107,7 @@ export function judgeCopy(track: CopyTrack): HopelessCopy | undefined {
   if (last.atMs - sentAtMs >= SILENCE_MS_MAX) {
     return { reason: "TargetLost", message: `the other node has taken nothing for ${SILENCE_MS_MAX / 1_000} s` };
   }
-  const waitedMs = last.atMs - gained.atMs;
+  const { passes, waitedMs } = measureSinceGain(track);
   const bytesPerMs = (last.sentBytes - gained.sentBytes) / waitedMs;
   if (!(bytesPerMs > 0)) {
     return undefined;
@@ -113,7 +117,7 @@ export function judgeCopy(track: CopyTrack): HopelessCopy | undefined {
     const message = `the guest writes to its disks faster than they are copied (${speed})`;
     return waitedMs >= DISKS_PATIENCE_MS ? { reason: "DisksTooBusy", message } : undefined;
   }
-  if (waitedMs < MEMORY_PATIENCE.ms || last.pass - gained.pass < MEMORY_PATIENCE.passes) {
+  if (waitedMs < MEMORY_PATIENCE.ms || passes < MEMORY_PATIENCE.passes) {
     return undefined;
   }
   const changedBytes = Math.max(...passBytes);
