@@ -94,6 +94,8 @@ export class TargetMigrator {
       case "tellLoaded":
         this.#context.keepStage("loaded");
         return this.#link?.send({ tag: "loaded" });
+      case "runAhead":
+        return this.#guard(this.#resume());
       case "hangUp":
         return this.#link?.close();
       case "start":
@@ -212,8 +214,13 @@ export class TargetMigrator {
 
   async #start(): Promise<void> {
     await this.#context.passPoint("granted");
-    await (await present(this.#qemu, "a QEMU")).start();
+    await this.#resume();
     this.#post({ tag: "started" });
+  }
+
+  async #resume(): Promise<void> {
+    await this.#context.passPoint("received");
+    await (await present(this.#qemu, "a QEMU")).start();
   }
 
   async #endArrived(): Promise<void> {

@@ -138,7 +138,7 @@ export class TargetQemu {
     }
   }
 
-  /** Lets the guest run with its output held. */
+  /** Lets the guest run with its output held. Does no harm if it runs already. */
   async start(): Promise<void> {
     this.#shim.setMayRun(true);
     await this.#qmp.execute("cont", {});

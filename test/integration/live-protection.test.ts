@@ -1,6 +1,7 @@
 /** Real agents and QEMUs migrate a guest from an ordinary pod into Twinrun's shape. The operator and libvirt are played. */
 import { expect, test } from "@jest/globals";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
+import { findMemories } from "./migrated-memory.ts";
 import { MIGRATION_PATIENCE_MS, tellMigration } from "./migration-story.ts";
 
 const remedy = findRemedy(["etcd", "kube-apiserver"]);
@@ -27,7 +28,10 @@ if (remedy !== undefined) {
       expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
       expect(await story.readLeftovers()).toEqual(untouched);
 
-      await story.order();
+      const memories = await findMemories(story);
+      await story.strikeAt("b", "received", () => {
+        expect(memories.measureDifference()).toBe(0);
+      });
       expect(await story.readOutcome()).toMatchObject({ phase: "Moved", pauseMs: expect.any(Number) });
       await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
       expect(cluster.shapes.filter((shape) => shape.startsWith("primary"))).toEqual([]);

@@ -2,7 +2,7 @@
  * What both sides of a live migration share of its switch: the moment in which the guest goes from the source's QEMU to the target's.
  *
  * Never two guests: the source is frozen (SIGSTOP) before the record can change, and is let go again only after a `runAlone` was
- * granted, which makes every earlier request void. The target runs only once the record names it.
+ * granted, which makes every earlier request void. The target's output is held until the record names it.
  *
  * Never none without need: the source is killed only when the target's guest may have been seen. A target that loses its QEMU before
  * that hands the record back.

@@ -9,7 +9,8 @@
  * A host that has lost its power begins in `looking` again, while the source may still count on the QEMU that it had. So the record
  * is read in `receiving` too, and a guest that is given to this side then is handed back, from `holding`.
  *
- * Output is held until `endArrived`. Up to then nobody has seen the guest here, so the source may still go on in its place.
+ * Output is held until `endArrived`. Up to then nobody has seen the guest here, so the source may still go on in its place. That
+ * lets the guest run ahead from `loaded` on, as a primary does between two checkpoints: it warms up while the quorum is asked.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { type QuorumRecord } from "../quorum-record.ts";
@@ -62,8 +63,10 @@ export type TargetEffect =
   | { readonly tag: "receive" }
   /** Keeps the stage `loaded`, and then tells the source. */
   | { readonly tag: "tellLoaded" }
+  /** Lets the guest run with its output held. Nothing answers it, and nothing depends on it. */
+  | { readonly tag: "runAhead" }
   | { readonly tag: "hangUp" }
-  /** Lets the guest run with its output held; answered by `started` or `qemuDied`. */
+  /** Makes sure that QEMU lives and runs the guest, with its output held; answered by `started` or `qemuDied`. */
   | { readonly tag: "start" }
   /** Keeps the stage `arrived`, then opens the output, tells the source, and ends. An engine follows. */
   | { readonly tag: "endArrived" }
@@ -177,7 +180,7 @@ function whileReceiving(target: MigrationTarget, event: TargetEvent): TargetStep
     return handBack(target, event.record);
   }
   return event.tag === "loaded"
-    ? { target: { ...target, phase: "holding" }, effects: [{ tag: "tellLoaded" }] }
+    ? { target: { ...target, phase: "holding" }, effects: [{ tag: "tellLoaded" }, { tag: "runAhead" }] }
     : ask(target, READ_LATER);
 }
 

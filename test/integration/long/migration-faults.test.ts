@@ -1,5 +1,7 @@
 /** The faults of a live migration that need no cluster; test/e2e/long has them with the operator and the real libvirt. */
 import { expect, jest, test } from "@jest/globals";
+import { execFileSync } from "node:child_process";
+import { qemuBinary } from "../../lab/guests.ts";
 import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../migration-story.ts";
 
 jest.setTimeout(10 * MIGRATION_PATIENCE_MS);
@@ -65,3 +67,33 @@ test("a target gives up when the migration is called off and its source is gone"
     await cluster.waitFor("it gives up", ({ b }) => b?.liveProtection?.phase === "Stayed", MIGRATION_PATIENCE_MS);
     expect(cluster.podOf("b").isOver).toBe(true);
   }));
+
+test("a guest that runs ahead at the target is heard by nobody, and the source goes on in its place", () =>
+  tellMigration(async (story) => {
+    const { cluster } = story;
+    await story.strikeAt("a", "frozen", async () => {
+      // A closed port gets an answer, and only a QEMU whose guest runs takes more than a few packets.
+      const { takenCount } = story.countPackets("b");
+      const hasTakenMany = (): boolean => {
+        cluster.lab.run("c", ["bash", "-c", `echo >/dev/udp/${cluster.guest.address}/9`]);
+        return story.countPackets("b").takenCount > takenCount + 20;
+      };
+      await cluster.waitFor("the guest takes packets at the target", hasTakenMany, MIGRATION_PATIENCE_MS);
+      expect(story.countPackets("b").sentCount).toBe(1); // The migrator's announcement.
+      await killTarget(story);
+    });
+    expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
+  }));
+
+const isTooOld = /version [0-8][.]/.test(execFileSync(qemuBinary, ["--version"], { encoding: "utf8" }));
+
+(isTooOld ? test : test.skip)("a QEMU whose emulation would miss writes keeps its guest, and that is said", () =>
+  tellMigration(
+    async (story) => {
+      await story.order();
+      const message = expect.stringContaining("without KVM misses writes");
+      expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "MigrationBlocked", message });
+    },
+    { hasOwnQemu: true },
+  ),
+);

@@ -1,6 +1,6 @@
 /** What must hold in the switch, whatever fails. Each check throws a Violation. */
 import { Violation } from "../search.ts";
-import { hasMemory, isSeenAtSource, type Role, type SwitchWorld } from "./world.ts";
+import { awaitsStart, hasMemory, isSeenAtSource, type Role, type SwitchWorld } from "./world.ts";
 
 /** After every move. A guest that can be seen writes, so the other side falls behind. */
 export function checkGuests(world: SwitchWorld): void {
@@ -62,6 +62,6 @@ export function noteDeath(world: SwitchWorld, role: Role): void {
     world.mayBoot ||= source.qemu !== "none" && !mayTargetRun;
   } else {
     // A target that has started its guest may open the output before it hears of the death.
-    world.mayBoot ||= hasMemory(target) && (source.qemu === "none" || target.qemu !== "loaded");
+    world.mayBoot ||= hasMemory(target) && (source.qemu === "none" || !awaitsStart(target));
   }
 }

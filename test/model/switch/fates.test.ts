@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { listFates } from "./explore.ts";
 import { type SwitchFault } from "./moves.ts";
-import { type Fate, type SwitchWorld } from "./world.ts";
+import { awaitsStart, type Fate, type SwitchWorld } from "./world.ts";
 
 const isDeclared = ({ record }: SwitchWorld): boolean => record?.owner === "source" && record.peerState === "InSync";
 const isHandedOver = ({ record }: SwitchWorld): boolean => record?.owner === "target";
@@ -12,14 +12,13 @@ const moments = {
   "during the copy": ({ source, target }) => source.link === "open" && target.qemu === "empty",
   "while the last of the state is sent": ({ target }) => target.qemu === "filling",
   "when the target has everything, before the freeze": ({ source, target }) =>
-    target.qemu === "loaded" && source.qemu === "waits" && !source.isFrozen,
+    awaitsStart(target) && source.qemu === "waits" && !source.isFrozen,
   "after the freeze, before declareInSync is sent": ({ source }) =>
     source.isFrozen && source.machine?.phase === "freezing",
   "while declareInSync is on its way": ({ source }) =>
     source.machine?.phase === "declaring" && source.question?.tag === "ask",
   "after declareInSync, before handOver": isDeclared,
-  "after handOver, before the target's guest is started": (world) =>
-    isHandedOver(world) && world.target.qemu === "loaded",
+  "after handOver, before the target's guest is started": (world) => isHandedOver(world) && awaitsStart(world.target),
   "when the target's guest is seen": ({ source, target }) => target.qemu === "seen" && source.isFrozen,
 } satisfies Record<string, (world: SwitchWorld) => boolean>;
 

@@ -160,12 +160,25 @@ export const switchMutants: readonly SwitchMutant[] = [
     finds: BOTH_RUN,
   },
   {
+    rule: "a target that runs ahead does not wait for the record",
+    rules: {
+      stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
+        const done = stepTarget(target, event);
+        return hasEffect(done, "runAhead")
+          ? { target: { ...done.target, phase: "ended" }, effects: [...done.effects, { tag: "endArrived" }] }
+          : done;
+      },
+    },
+    faults: [],
+    finds: BOTH_RUN,
+  },
+  {
     rule: "a new migrator takes a loaded guest for one that has arrived",
     rules: {
       startTarget: (identity, stage, hasQemu) => startTarget(identity, stage === "loaded" ? "arrived" : stage, hasQemu),
     },
     faults: ["the target's agent dies"],
-    finds: /the target keeps a guest of which the source says that it stayed/,
+    finds: BOTH_RUN,
   },
   {
     rule: "a new migrator drops a loaded guest",

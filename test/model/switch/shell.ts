@@ -36,6 +36,7 @@ const SOURCE_ACTS: ActsOf<SourceEffect> = {
 const TARGET_ACTS: ActsOf<TargetEffect> = {
   receive: ["listen"],
   tellLoaded: ["mark loaded", "send loaded"],
+  runAhead: ["run ahead"],
   hangUp: ["hangUp"],
   start: ["cont"],
   endArrived: ["mark arrived", "open output", "send runs", "report Moved"],
@@ -238,10 +239,13 @@ function carryOut(world: SwitchWorld, role: Role, act: Exclude<Act, QuorumEffect
     case "cancel":
       source.qemu = source.qemu === "waits" ? "runs" : source.qemu;
       return tell(source, "restored");
+    case "run ahead":
+      target.qemu = target.qemu === "loaded" ? "ahead" : target.qemu;
+      return;
     case "cont":
       return resumeTarget(world);
     case "open output":
-      target.qemu = target.qemu === "held" ? "seen" : target.qemu;
+      target.qemu = target.qemu === "ahead" || target.qemu === "held" ? "seen" : target.qemu;
       return;
     default:
       return unreachable(act);

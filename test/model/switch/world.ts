@@ -34,6 +34,7 @@ export type Act =
   | "SIGCONT"
   | "SIGKILL"
   | "cancel"
+  | "run ahead"
   | "cont"
   | "open output";
 
@@ -76,8 +77,11 @@ export type Source = Side<MigrationSource, SourceNews> & {
 };
 
 export type Target = Side<MigrationTarget, TargetNews> & {
-  /** `filling`: the last of the state is on its way. `held`: the guest runs, and nobody sees it. */
-  qemu: "none" | "empty" | "filling" | "loaded" | "held" | "seen";
+  /**
+   * `filling`: the last of the state is on its way. `ahead`: the guest runs, and nobody sees it. `held`: the same, and QEMU has
+   * answered the migrator's `cont`.
+   */
+  qemu: "none" | "empty" | "filling" | "loaded" | "ahead" | "held" | "seen";
   mark: TargetStage;
   /** Whether a copy of the disks was finished, and no other begun. */
   hasDisks: boolean;
@@ -146,7 +150,10 @@ export const copyWorld = (world: SwitchWorld): SwitchWorld => ({
 
 export const isSeenAtSource = ({ source }: SwitchWorld): boolean => source.qemu === "runs" && !source.isFrozen;
 
-export const hasMemory = ({ qemu }: Target): boolean => qemu === "loaded" || qemu === "held" || qemu === "seen";
+export const awaitsStart = ({ qemu }: Target): boolean => qemu === "loaded" || qemu === "ahead";
+
+export const hasMemory = (target: Target): boolean =>
+  awaitsStart(target) || target.qemu === "held" || target.qemu === "seen";
 
 export type Fate = `${"goes on" | "boots"} at the ${Role}` | "stands still" | "is down";
 
