@@ -9,6 +9,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type LinkMessage } from "../protocol/migration/link-messages.ts";
+import { monotonicMs } from "../telemetry/clock.ts";
 import { type MemoryRelay } from "./relay.ts";
 
 /** The relay empties the socket of the source's QEMU in this time. */
@@ -19,6 +20,8 @@ const SMALL_ROUND_BYTES = 128 * 1024;
 const ROUNDS_MAX = 10;
 
 export class CatchUp {
+  /** When the first pass was over, by the monotonic clock. */
+  beganAtMs = -Infinity;
   readonly #tellTarget: (message: LinkMessage) => void;
   readonly #passedOnce: PromiseWithResolvers<void> = Promise.withResolvers();
   #drained: PromiseWithResolvers<void> | undefined;
@@ -30,6 +33,7 @@ export class CatchUp {
   /** For a QEMU with the capability switchover-ack. Never ends if the copy fails first. */
   async run(relay: MemoryRelay): Promise<void> {
     await this.#passedOnce.promise;
+    this.beganAtMs = monotonicMs();
     let sentBytes = await this.#drain(relay, REST_MS);
     for (let round = 0, roundBytes = Infinity; round < ROUNDS_MAX && roundBytes >= SMALL_ROUND_BYTES; round += 1) {
       await sleep(REFILL_MS);

@@ -48,6 +48,7 @@ export type OutgoingCopyOptions = {
 };
 
 const LOOK_MS = 250;
+const NEAR_MS = 1_500;
 const NO_LIMIT = 2 ** 40;
 /** The guest stands still for at most this long, and four times its pause, until the target has it. */
 const SWITCH_SLACK_MS = 5_000;
@@ -85,6 +86,12 @@ export class OutgoingCopy {
   /** Whether the guest has stood still ever since its state was sent. */
   get isWaiting(): boolean {
     return this.#relay?.isWaiting === true;
+  }
+
+  /** Whether the guest is likely to be stopped in a moment, or has just been. */
+  get isSwitchNear(): boolean {
+    const sinceStopMs = Date.now() - (this.stoppedAtMs ?? -Infinity);
+    return [monotonicMs() - this.#catchUp.beganAtMs, sinceStopMs].some((ms) => ms >= 0 && ms < NEAR_MS);
   }
 
   /** Never rejects. Once it has resolved this copy sends no more commands to QEMU. */

@@ -45,7 +45,10 @@ export class SourceMigrator {
       this.#post({ tag: "qemuDied" });
     });
     setInterval(() => {
-      this.#report();
+      // A report sets agent, API server and operator to work, which takes processors from the switch on a small cluster.
+      if (this.#copy?.isSwitchNear !== true) {
+        this.#report();
+      }
     }, TELL_MS);
     this.#take(first);
     this.#report();
@@ -127,7 +130,7 @@ export class SourceMigrator {
         onNews: (news) => {
           const isNew = "machine" in news || (news.phase !== undefined && news.phase !== this.#news.phase);
           this.#news = { ...this.#news, ...news };
-          // The agent would write to the API server while the guest stands still; a switch that lasts is told by the timer.
+          // A switch is told by the timer, and only if it lasts.
           if (isNew && news.phase !== "Switch") {
             this.#report();
           }
