@@ -65,11 +65,10 @@ const movers = {
     const watch = new MigrationWatch(platform, machine, say);
     try {
       await machine.protect();
+      // Asking the API server again and again would take processors from the switch, and libvirt's turn has no such load.
+      const switchedAtMs = await waitUntil("the guest has moved", () => watch.movedAtMs);
       const { status } = await machine.waitUntilProtected();
-      return {
-        switchedAtMs: present(watch.movedAtMs, "a report of the move"),
-        pauseMs: status?.liveProtection?.pauseMs,
-      };
+      return { switchedAtMs, pauseMs: status?.liveProtection?.pauseMs };
     } finally {
       await watch.stop();
     }
