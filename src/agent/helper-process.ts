@@ -7,7 +7,7 @@ import { monotonicMs } from "../telemetry/clock.ts";
 import { type EngineProgram } from "./engine-process.ts";
 
 /** What is read and sent lies outside of V8's heap, and is a few MiB whatever the size of logs and disks. */
-const NODE_FLAGS = ["--max-semi-space-size=2", "--max-old-space-size=96", "--v8-pool-size=1"];
+const NODE_FLAGS = ["--max-semi-space-size=2", "--expose-gc", "--max-old-space-size=96", "--v8-pool-size=1"];
 
 export class HelperProcess<To extends object, From> {
   onMessage: (message: From) => void = () => undefined;

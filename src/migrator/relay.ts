@@ -6,6 +6,21 @@ import { findDescriptor } from "../net/socket-descriptor.ts";
 import { listenPinned } from "../pod/pinned-files.ts";
 import { dropConfiguration, splitReturnPath, SWITCHOVER_ACK } from "../protocol/migration/qemu-stream.ts";
 
+const COLLECT_BYTES = 2 * 2 ** 20;
+let uncollectedBytes = 0;
+
+/**
+ * Node gives every chunk a buffer of its own. Left to itself V8 frees those by full collections, which take a third of a migrator's
+ * time and fall into the guest's pause too. A collection of the young generation takes 0.3 ms.
+ */
+function collectBuffers({ length }: Buffer): void {
+  uncollectedBytes += length;
+  if (uncollectedBytes >= COLLECT_BYTES) {
+    uncollectedBytes = 0;
+    globalThis.gc?.({ type: "minor" });
+  }
+}
+
 /** Each socket gets what the other one sends, and ends with it. */
 export function joinSockets(one: Socket, other: Socket): void {
   for (const [from, to] of [
@@ -13,7 +28,7 @@ export function joinSockets(one: Socket, other: Socket): void {
     [other, one],
   ] as const) {
     from.pipe(to);
-    from.on("error", () => to.destroy());
+    from.on("data", collectBuffers).on("error", () => to.destroy());
   }
 }
 
@@ -87,6 +102,7 @@ export class MemoryRelay {
     // Node's pipe is not used, because it resumes the socket by itself while the relay is held.
     const send = (chunk: Buffer): void => {
       this.#sentBytes += chunk.length;
+      collectBuffers(chunk);
       if (!this.#isShut && !far.write(chunk)) {
         near.pause();
       }
