@@ -95,7 +95,8 @@ export class TargetMigrator {
         this.#context.keepStage("loaded");
         return this.#link?.send({ tag: "loaded" });
       case "runAhead":
-        return this.#guard(this.#resume());
+        this.#guard(this.#resume());
+        return;
       case "hangUp":
         return this.#link?.close();
       case "start":

@@ -15,6 +15,7 @@ import {
   type SourceNews,
   type SwitchRules,
   type SwitchWorld,
+  type Target,
   type TargetNews,
 } from "./world.ts";
 
@@ -240,13 +241,11 @@ function carryOut(world: SwitchWorld, role: Role, act: Exclude<Act, QuorumEffect
       source.qemu = source.qemu === "waits" ? "runs" : source.qemu;
       return tell(source, "restored");
     case "run ahead":
-      target.qemu = target.qemu === "loaded" ? "ahead" : target.qemu;
-      return;
+      return moveTarget(world, ["loaded"], "ahead");
     case "cont":
       return resumeTarget(world);
     case "open output":
-      target.qemu = target.qemu === "ahead" || target.qemu === "held" ? "seen" : target.qemu;
-      return;
+      return moveTarget(world, ["ahead", "held"], "seen");
     default:
       return unreachable(act);
   }
@@ -267,6 +266,10 @@ function kill(world: SwitchWorld, role: Role): void {
   checkKill(world, role);
   world[role].qemu = "none";
   world.source.isFrozen &&= role !== "source";
+}
+
+function moveTarget({ target }: SwitchWorld, from: readonly Target["qemu"][], to: Target["qemu"]): void {
+  target.qemu = from.includes(target.qemu) ? to : target.qemu;
 }
 
 function resumeTarget({ target }: SwitchWorld): void {
