@@ -376,6 +376,7 @@ describe("what the client makes of faults", () => {
     const a = ask("a", [port], { timing });
     expect((await a.ask(create)).tag).toBe("unknown");
     store.beforeRead = () => Promise.resolve();
+    await until(() => a.reachable, "the client has found the store answering again");
     expect(await reading(a)).toMatchObject({ owner: "a", version: 1 });
     expect(store.sets).toBe(1);
   });
