@@ -182,6 +182,18 @@ export function hasBusyThread(pid: number): boolean {
   }
 }
 
+/** Whether a signal has stopped every thread of the process. A process that is gone is not frozen. */
+export function isFrozen(pid: number): boolean {
+  try {
+    return readdirSync(`/proc/${pid}/task`).every((thread) => {
+      const stat = readProcText(`/proc/${pid}/task/${thread}/stat`);
+      return stat === undefined || splitStat(stat)[0] === "T";
+    });
+  } catch {
+    return false;
+  }
+}
+
 /** The text of a link in /proc, such as a process's program or one of its descriptors; undefined if it is gone. */
 export function readLink(path: string): string | undefined {
   try {

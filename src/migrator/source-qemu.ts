@@ -1,7 +1,6 @@
 /** The QEMU of an ordinary instance, as far as a migrator has to freeze it, kill it, or make it again as it was. */
-import { readdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { readProcText, readUser, splitStat } from "../agent/linux-process.ts";
+import { isFrozen, readProcText, readUser } from "../agent/linux-process.ts";
 import { SHARED_DIRECTORY_IN_POD } from "../api/vmi-contract.ts";
 import { type GuestProcess } from "../memory/guest-process.ts";
 import { usesKvm } from "../memory/shim.ts";
@@ -51,15 +50,7 @@ export class SourceQemu {
 
   /** Whether no thread of QEMU runs, because of a signal. */
   get isFrozen(): boolean {
-    const tasks = `/proc/${this.process.pid}/task`;
-    try {
-      return readdirSync(tasks).every((tid) => {
-        const stat = readProcText(`${tasks}/${tid}/stat`);
-        return stat === undefined || splitStat(stat)[0] === "T";
-      });
-    } catch {
-      return false;
-    }
+    return isFrozen(this.process.pid);
   }
 
   /** What rules a migration out although QEMU would begin it. */

@@ -1,11 +1,9 @@
 /** What stories begin with in which a guest runs in an ordinary pod on host A, and is to be protected without a restart. */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { listEnvironments } from "../../src/agent/linux-process.ts";
+import { isFrozen, listEnvironments } from "../../src/agent/linux-process.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type GuestProcess } from "../../src/memory/guest-process.ts";
-import { SourceQemu } from "../../src/migrator/source-qemu.ts";
 import { hasOutcome } from "../../src/protocol/migration/order.ts";
 import { QmpClient } from "../../src/qemu/qmp-client.ts";
 import { provideQemuBuilds } from "../fixtures/guest-qemu.ts";
@@ -62,8 +60,8 @@ export class MigrationStory {
 
   /** Resolves when no thread of the source's QEMU runs. */
   async waitUntilFrozen(): Promise<void> {
-    const qemu = new SourceQemu({ pid: this.cluster.podOf("a").pid } as GuestProcess, { namespace: "", name: "" });
-    await this.cluster.waitFor("the source is frozen", () => qemu.isFrozen, MIGRATION_PATIENCE_MS);
+    const { pid } = this.cluster.podOf("a");
+    await this.cluster.waitFor("the source is frozen", () => isFrozen(pid), MIGRATION_PATIENCE_MS);
   }
 
   /** Orders a new attempt. */

@@ -1,7 +1,6 @@
 /** The faults of a live migration that need no cluster; test/e2e/long has them with the operator and the real libvirt. */
 import { expect, jest, test } from "@jest/globals";
-import { execFileSync } from "node:child_process";
-import { qemuBinary } from "../../lab/guests.ts";
+import { readOwnQemuMajor } from "../../fixtures/guest-qemu.ts";
 import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../migration-story.ts";
 
 jest.setTimeout(10 * MIGRATION_PATIENCE_MS);
@@ -85,7 +84,7 @@ test("a guest that runs ahead at the target is heard by nobody, and the source g
     expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
   }));
 
-const isTooOld = /version [0-8][.]/.test(execFileSync(qemuBinary, ["--version"], { encoding: "utf8" }));
+const isTooOld = (await readOwnQemuMajor()) < 9;
 
 (isTooOld ? test : test.skip)("a QEMU whose emulation would miss writes keeps its guest, and that is said", () =>
   tellMigration(

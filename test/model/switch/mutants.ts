@@ -178,7 +178,7 @@ export const switchMutants: readonly SwitchMutant[] = [
       startTarget: (identity, stage, hasQemu) => startTarget(identity, stage === "loaded" ? "arrived" : stage, hasQemu),
     },
     faults: ["the target's agent dies"],
-    finds: BOTH_RUN,
+    finds: /while the record names the other side/,
   },
   {
     rule: "a new migrator drops a loaded guest",
