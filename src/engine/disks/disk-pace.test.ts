@@ -29,6 +29,12 @@ test("a disk that was slow from the start is slow as well", () => {
   expect(observe(freshDiskPace, 900, 900).isSlow).toBe(true);
 });
 
+test("a disk that was slow from the start is not well again just below that line, so its slowness does not become usual", () => {
+  const slow = observe(freshDiskPace, 2, 300, 300, ...Array.from({ length: 20 }, () => 200));
+  expect(slow.isSlow).toBe(true);
+  expect(observe(slow, 80, 80).isSlow).toBe(false);
+});
+
 test("a disk that has always been so is not, and slow growth is followed", () => {
   const archive = observe(freshDiskPace, ...Array.from({ length: 20 }, () => 80));
   expect(observe(archive, 200, 200, 200).isSlow).toBe(false);

@@ -69,7 +69,9 @@ function seemsSlow(pace: DiskPace, meanMs: number): boolean {
     return true;
   }
   const factor = pace.isSlow ? WELL_FACTOR : SLOW_FACTOR;
-  return pace.seenCount >= LEARN_COUNT && meanMs > Math.max(SLOW_MS_MIN, factor * usualMsOf(pace));
+  // A disk without a history is slow from the fixed line on, and is well again only at half of that, like any other.
+  const usualMs = pace.seenCount < LEARN_COUNT ? SLOW_MS_ALWAYS / SLOW_FACTOR : usualMsOf(pace);
+  return meanMs > Math.max(SLOW_MS_MIN, factor * usualMs);
 }
 
 function learn(pace: DiskPace, meanMs: number): DiskPace {
