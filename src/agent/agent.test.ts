@@ -520,13 +520,27 @@ describe("the endpoint", () => {
     expect(await host.ask("GET", "/x")).toMatchObject({ code: 404 });
   });
 
+  test("does not ask an engine for figures while those of its last report are fresh", async () => {
+    const host = await openHost();
+    host.assign(web);
+    host.script("web", { wants: "primary" });
+    await host.start();
+    await untilRunning(host);
+    const totals = { instance: "first", freshForMs: 3_600_000, packetsCount: 7 };
+    await host.say("web", { tag: "report", report: buildReport(), totals });
+    await until("the report shows", async () => (await host.guest("web"))?.report);
+    const answer = await host.ask("GET", "/figures?guests=web");
+    expect(JSON.parse(answer?.body ?? "")).toMatchObject({ guests: [{ packetsCount: 7 }] });
+    expect(host.heard("web").map(({ message }) => message.tag)).not.toContain("totalsWanted");
+  });
+
   test("has the figures of a guest although its engine does not answer, and refuses a bad list of guests", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
     await host.start();
     const { pid, startTime } = (await untilRunning(host)).qemu;
-    const totals = { instance: "first", qemu: { pid, startTime, vcpuThreads: [pid] }, packetsCount: 7 };
+    const totals = { instance: "first", freshForMs: 0, qemu: { pid, startTime, vcpuThreads: [pid] }, packetsCount: 7 };
     await host.say("web", { tag: "report", report: buildReport(), totals });
     await until("the report shows", async () => (await host.guest("web"))?.report);
     const ask = (guests: readonly string[]): Promise<HttpAnswer | undefined> =>

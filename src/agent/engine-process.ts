@@ -54,6 +54,7 @@ export class EngineProcess {
   #hasEnded = false;
   #heardAtMs = this.#startedAtMs;
   #totals: EngineTotals | undefined;
+  #totalsFreshUntilMs = -Infinity;
   #totalsWanted: PromiseWithResolvers<void> | undefined;
 
   constructor(program: EngineProgram, runDirectory: string) {
@@ -107,8 +108,14 @@ export class EngineProcess {
     return this.#totals;
   }
 
-  /** Resolves when the engine has sent new totals, or has ended. An engine that hangs gets one question, however many ask. */
+  /**
+   * Resolves at once while the last totals are fresh, and otherwise when the engine has sent new ones or has ended. An engine that
+   * hangs gets one question, however many ask.
+   */
   refreshTotals(): Promise<void> {
+    if (monotonicMs() < this.#totalsFreshUntilMs) {
+      return Promise.resolve();
+    }
     if (this.#totalsWanted === undefined) {
       this.#totalsWanted = Promise.withResolvers();
       this.send({ tag: "totalsWanted" });
@@ -131,14 +138,14 @@ export class EngineProcess {
     if (message.tag === "exiting") {
       this.#lastWord = message;
     }
-    if (message.tag === "totals") {
+    if (message.tag === "totals" || message.tag === "report") {
       this.#totals = message.totals;
+      this.#totalsFreshUntilMs = monotonicMs() + (message.totals?.freshForMs ?? 0);
+    }
+    if (message.tag === "totals") {
       this.#totalsWanted?.resolve();
       this.#totalsWanted = undefined;
       return;
-    }
-    if (message.tag === "report") {
-      this.#totals = message.totals;
     }
     this.onMessage(message);
   }

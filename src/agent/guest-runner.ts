@@ -491,7 +491,7 @@ export class GuestRunner {
     return pid === undefined || totals === undefined || report === undefined ? undefined : { pid, report, totals };
   }
 
-  /** Resolves when the engine has sent new totals, or has ended; at once without an engine that has reported. */
+  /** Resolves when the totals are fresh, or the engine has ended; at once without an engine that has reported. */
   async refreshTotals(): Promise<void> {
     await (this.engineView === undefined ? undefined : this.#engine?.refreshTotals());
   }

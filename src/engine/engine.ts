@@ -249,6 +249,7 @@ export class Engine {
       attached: this.#attached,
       figures: this.#figures,
       log: this.#log,
+      tickMs: REPORT_MS,
       onLook: (requests) => {
         this.#disks.look(this.#attached.standbyDisks, requests);
         void this.#watch.lookAtDevices();
@@ -520,7 +521,7 @@ export class Engine {
           revision: this.#links.connection(linkOf(this.#side) ?? "")?.revision,
           every: this.#config.checkpoint.verifyEvery,
         });
-        this.#report();
+        this.#totals.tick(this.#report);
       }, REPORT_MS),
     );
     this.#intervals.push(
@@ -528,7 +529,6 @@ export class Engine {
         this.#syncDisks();
       }, SYNC_MS),
     );
-    this.#totals.start();
     const { found } = this.#options;
     let state: FoundGuestState = "none";
     if (found !== null) {

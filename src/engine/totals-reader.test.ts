@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { monotonicMs } from "../telemetry/clock.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { Figures } from "./session/figures.ts";
 import { TotalsReader, type TotalsReaderOptions } from "./totals-reader.ts";
@@ -13,8 +14,11 @@ const stats = {
   flush_total_time_ns: 40e6,
 };
 
-/** A reader that has begun, at a QEMU whose balloon has this polling period. `asked` has every command and property. */
-function begin({ periodSeconds = 0, isWaiting = false } = {}) {
+/**
+ * A reader at a QEMU whose balloon has this polling period, and an agent that asks when its totals are too old. `asked` has every
+ * command and property.
+ */
+function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
   const answers: Readonly<Record<string, unknown>> = {
     "query-blockstats": [
       { device: "drive0", stats },
@@ -41,17 +45,29 @@ function begin({ periodSeconds = 0, isWaiting = false } = {}) {
   const standbyDisks = [{ id: "disk0", totals: { count: 3, totalMs: 5 } }];
   const attached = { guest, standbyDisks, primaryDisks: isWaiting ? undefined : {} };
   const onLook = jest.fn();
-  const options = { nonce: "n", attached, figures: new Figures(), log: silentLog, onLook };
+  const options = { nonce: "n", attached, figures: new Figures(), log: silentLog, tickMs: 1_000, onLook };
   const reader = new TotalsReader(options as unknown as TotalsReaderOptions);
-  reader.start();
+  const agent = { freshUntilMs: 0, reportsCount: 0, questionsCount: 0 };
+  const send = (): void => {
+    agent.freshUntilMs = monotonicMs() + reader.read().freshForMs;
+  };
+  const report = (): void => {
+    agent.reportsCount += 1;
+    send();
+  };
+  setInterval(() => reader.tick(report), tickMs);
   const count = (what: string): number => asked.filter((each) => each === what).length;
   const askEvery = async (ms: number, times: number): Promise<void> => {
     for (let turn = 0; turn < times; turn++) {
-      await reader.refresh();
+      if (monotonicMs() >= agent.freshUntilMs) {
+        agent.questionsCount += 1;
+        await reader.refresh();
+        send();
+      }
       await jest.advanceTimersByTimeAsync(ms);
     }
   };
-  return { reader, guest, qemu, asked, onLook, count, askEvery };
+  return { reader, agent, guest, qemu, asked, onLook, count, askEvery };
 }
 
 beforeEach(() => {
@@ -68,35 +84,46 @@ test("a guest that nobody asks about gets one look in five seconds, and no quest
   expect(onLook).toHaveBeenCalledTimes(3);
 });
 
-test.each([4_900, 5_000, 5_100])("questions %d ms apart take the place of those looks", async (apartMs) => {
-  const { reader, count, askEvery } = begin();
-  await jest.advanceTimersByTimeAsync(2_500);
-  await askEvery(apartMs, 4);
-  await reader.refresh();
-  expect(count("query-blockstats")).toBe(5);
-  expect(reader.read().disks).toEqual([{ id: "disk0", count: 7, ms: 43 }]);
+test.each([
+  [2_000, 1_000],
+  [2_050, 1_001],
+  [2_150, 1_001],
+  [2_500, 1_000],
+  [2_950, 1_001],
+])(
+  "rounds that begin after %d ms need one question a minute, and no more looks (ticks of %d ms)",
+  async (firstMs, tickMs) => {
+    const { reader, agent, count, askEvery } = begin({ periodSeconds: 10, tickMs });
+    await jest.advanceTimersByTimeAsync(firstMs);
+    await askEvery(5_001, 120);
+    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([10, 10, 121]);
+    expect(reader.read()).toMatchObject({
+      disks: [{ id: "disk0", count: 7, ms: 43 }],
+      balloon: { availableBytes: 4096 },
+    });
+    expect(reader.read().balloon).not.toHaveProperty("swappedInBytes", expect.anything());
+  },
+);
+
+test("a round that comes at another time finds the totals too old, and the next rounds do not", async () => {
+  const { agent, askEvery } = begin();
+  await askEvery(7_000, 1);
+  await askEvery(5_000, 5);
+  expect(agent.questionsCount).toBe(2);
 });
 
-test("frequent questions do not shorten the periods by which a disk is judged to be slow", async () => {
+test("frequent rounds do not shorten the periods by which a disk is judged to be slow", async () => {
   const { onLook, count, askEvery } = begin();
   await askEvery(1_000, 10);
-  expect([count("query-blockstats"), onLook.mock.calls.length]).toEqual([10, 3]);
+  expect([count("query-blockstats"), onLook.mock.calls.length]).toEqual([5, 3]);
 });
 
-test("a QEMU that hangs is asked once", async () => {
-  const { reader, qemu, asked } = begin();
+test("a QEMU that hangs is asked once, and holds up one report", async () => {
+  const { reader, agent, qemu, asked } = begin();
   qemu.answered = new Promise(() => undefined);
+  await jest.advanceTimersByTimeAsync(20_000);
   void reader.refresh();
-  await jest.advanceTimersByTimeAsync(9_000);
-  void reader.refresh();
-  expect(asked).toEqual(["query-blockstats"]);
-});
-
-test("a balloon is read once in its polling period, without what its driver does not know", async () => {
-  const { reader, count, askEvery } = begin({ periodSeconds: 10 });
-  await askEvery(5_000, 4);
-  expect(count("guest-stats")).toBe(2);
-  expect(reader.read().balloon).toEqual({ availableBytes: 4096 });
+  expect([asked, agent.reportsCount, reader.read().freshForMs]).toEqual([["query-blockstats"], 19, 0]);
 });
 
 test("a balloon without a polling period tells nothing", async () => {

@@ -1,11 +1,16 @@
 /**
  * Gathers the engine's totals (protocol/engine-totals.ts), and decides when QEMU is asked about its disks and devices.
  *
- * A command to QEMU undoes the priming of the next checkpoint (qemu/qmp-client.ts). So a question of the agent brings forward
- * the look that is due every five seconds anyway, and the next look is counted from then. An agent that asks every five seconds
- * gets fresh figures without another command.
+ * Waking an engine and its QEMU for every round of monitoring would cost as much processor time as the probes do. So the totals go
+ * with the report of every second, and the look at QEMU that is due every five seconds anyway comes before the last report ahead of
+ * the next round. The agent asks only when its totals are too old, and that question tells when the rounds come.
  */
-import { type BalloonStatistics, type EngineTotals } from "../protocol/engine-totals.ts";
+import {
+  BALLOON_AGE_MS_MAX,
+  type BalloonStatistics,
+  type EngineTotals,
+  TOTALS_AGE_MS_MAX,
+} from "../protocol/engine-totals.ts";
 import { readBalloon } from "../qemu/balloon.ts";
 import { readRequestTotals } from "../qemu/request-totals.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
@@ -21,6 +26,8 @@ export type TotalsReaderOptions = {
   readonly attached: Pick<AttachedGuest, "guest" | "primaryDisks" | "standbyDisks">;
   readonly figures: Figures;
   readonly log: Log;
+  /** From one call of `tick` to the next. */
+  readonly tickMs: number;
   /** Called about every five seconds, however often the agent asks. `requests` is empty unless the guest runs here. */
   readonly onLook: (requests: readonly GuestRequests[]) => void;
 };
@@ -28,14 +35,14 @@ export type TotalsReaderOptions = {
 const LOOK_MS = 5_000;
 /** `onLook` compares periods of some seconds, so looks that follow one another more closely than this are kept from it. */
 const TELL_MS_MIN = 4_000;
-/** A look that is younger than this answers a question as well as a new one. */
-const FRESH_MS = 500;
-/** How long to wait before asking again whether a balloon has got a polling period. */
-const NO_PERIOD_MS = 60_000;
+/** A round may come so much earlier than expected, and still finds the report of the look that was meant for it. */
+const EARLY_MS = 100;
 
 export class TotalsReader {
   readonly #options: TotalsReaderOptions;
-  #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+  /** The first tick from then on begins a look. */
+  #lookDueAtMs = monotonicMs() + LOOK_MS;
   #looking: Promise<void> | undefined;
   #lookedAtMs = -Infinity;
   #toldAtMs = -Infinity;
@@ -46,25 +53,33 @@ export class TotalsReader {
     this.#options = options;
   }
 
-  start(): void {
-    this.#timer = setInterval(() => void this.#look(), LOOK_MS);
+  /** Calls `report` at once, or after the look if one is due. A QEMU that hangs holds up only that one report. */
+  tick(report: () => void): void {
+    const nowMs = monotonicMs();
+    if (nowMs < this.#lookDueAtMs || this.#looking !== undefined) {
+      report();
+      return;
+    }
+    this.#lookDueAtMs = nowMs + LOOK_MS - this.#options.tickMs / 2;
+    void this.#look().then(() => {
+      if (!this.#isClosed) {
+        report();
+      }
+    });
   }
 
   close(): void {
-    clearInterval(this.#timer);
-    this.#timer = undefined;
+    this.#isClosed = true;
   }
 
   /** Brings up to date what only QEMU knows. Never rejects, but takes as long as QEMU does to answer. */
   async refresh(): Promise<void> {
-    if (this.#timer === undefined) {
+    if (this.#isClosed) {
       return;
     }
-    if (monotonicMs() - this.#lookedAtMs > FRESH_MS) {
-      this.#timer.refresh();
-      void this.#look();
-    }
-    await this.#looking;
+    const nowMs = monotonicMs();
+    this.#lookDueAtMs = nowMs + LOOK_MS - this.#options.tickMs - EARLY_MS;
+    await (nowMs - this.#lookedAtMs >= TOTALS_AGE_MS_MAX ? this.#look() : this.#looking);
     await this.#readBalloon();
   }
 
@@ -73,23 +88,26 @@ export class TotalsReader {
     const { nonce, attached, figures } = this.#options;
     const { guest } = attached;
     if (guest === undefined) {
-      return { instance: nonce };
+      return { instance: nonce, freshForMs: TOTALS_AGE_MS_MAX };
     }
     const { pid, startTime } = guest.found;
     const qemu = { pid, startTime, vcpuThreads: guest.vcpuThreads };
     const instance = `${nonce}-${pid}-${startTime}`;
     if (guest.isWaiting) {
       const disks = attached.standbyDisks.map(({ id, totals }) => ({ id, count: totals.count, ms: totals.totalMs }));
-      return { instance: `${instance}-waits`, qemu, disks };
+      return { instance: `${instance}-waits`, freshForMs: TOTALS_AGE_MS_MAX, qemu, disks };
     }
     const requests = this.#requests?.of === guest ? this.#requests.disks : undefined;
+    const balloon = this.#balloon?.of === guest ? this.#balloon : undefined;
+    const freshUntilMs = Math.min(this.#lookedAtMs + TOTALS_AGE_MS_MAX, balloon?.dueAtMs ?? -Infinity);
     return {
       instance,
+      freshForMs: Math.max(0, Math.round(freshUntilMs - monotonicMs())),
       qemu,
       disks: requests?.map(({ id, timedCount, totalMs }) => ({ id, count: timedCount, ms: totalMs })),
       ...figures.totals(),
       packetsCount: guest.gate?.sentPackets,
-      balloon: this.#balloon?.of === guest ? this.#balloon.told : undefined,
+      balloon: balloon?.told,
     };
   }
 
@@ -98,7 +116,7 @@ export class TotalsReader {
     this.#looking ??= this.#readRequests().then((requests) => {
       this.#looking = undefined;
       this.#lookedAtMs = monotonicMs();
-      if (this.#timer !== undefined && this.#lookedAtMs - this.#toldAtMs >= TELL_MS_MIN) {
+      if (!this.#isClosed && this.#lookedAtMs - this.#toldAtMs >= TELL_MS_MIN) {
         this.#toldAtMs = this.#lookedAtMs;
         this.#options.onLook(requests);
       }
@@ -125,7 +143,6 @@ export class TotalsReader {
     }
   }
 
-  /** QEMU has nothing new to tell before the balloon's polling period is over. */
   async #readBalloon(): Promise<void> {
     const { guest } = this.#options.attached;
     const known = this.#balloon?.of === guest ? this.#balloon : undefined;
@@ -133,12 +150,12 @@ export class TotalsReader {
     if (guest === undefined || guest.isWaiting || (known !== undefined && nowMs < known.dueAtMs)) {
       return;
     }
-    this.#balloon = { ...known, of: guest, dueAtMs: nowMs + NO_PERIOD_MS };
+    const dueAtMs = nowMs + BALLOON_AGE_MS_MAX;
+    this.#balloon = { ...known, of: guest, dueAtMs };
     try {
-      const { periodMs, ...told } = await readBalloon(guest.qmp, guest.machine.devices);
-      this.#balloon = { of: guest, dueAtMs: nowMs + (periodMs === 0 ? NO_PERIOD_MS : periodMs - FRESH_MS), told };
+      this.#balloon = { of: guest, dueAtMs, told: await readBalloon(guest.qmp, guest.machine.devices) };
     } catch (error) {
-      this.#balloon = { of: guest, dueAtMs: nowMs + NO_PERIOD_MS };
+      this.#balloon = { of: guest, dueAtMs };
       this.#options.log.debug({ error }, "QEMU does not tell the statistics of its balloon");
     }
   }

@@ -10,7 +10,7 @@
  *   engine -> killGuest            when its QEMU must not run any more; answered by guestDied once it is gone
  *   engine -> report, transition   transitions as they happen; a report with news, at most once a second, and without news
  *                                  at least every 5 s: an engine silent for 30 s hangs and is killed
- *   agent  -> totalsWanted         somebody asks for figures; answered by totals (engine-totals.ts), which reports carry too
+ *   agent  -> totalsWanted         the totals (engine-totals.ts) of the last report are too old for a request; answered by totals
  *   engine -> fault, repaired      what of this side fails, each time it is seen, and what works again (faults.ts)
  *   agent  -> switchover           planned hand-over; answered by switchoverAnswered with the same requestId
  *   agent  -> retuned              the mode, the latency contract, the detection time or the order for recovery points changed, or a

@@ -1,5 +1,10 @@
 /** What only an engine can know of the layers below its guest. Its agent adds what the kernel knows, and answers `GET /figures`. */
 
+/** Totals answer a request for figures until they are so old: a little longer than from one report of an engine to its next. */
+export const TOTALS_AGE_MS_MAX = 1_250;
+/** The statistics of a balloon answer a request for so long. No rule of the monitor needs them, and reading them wakes QEMU. */
+export const BALLOON_AGE_MS_MAX = 60_000;
+
 /** How often something happened, and how long that took together. */
 export type TimeTotal = { readonly count: number; readonly ms: number };
 
@@ -16,6 +21,8 @@ export type QemuThreads = { readonly pid: number; readonly startTime: string; re
 export type EngineTotals = {
   /** Changes whenever a total begins anew: with another engine, with another QEMU, and when a QEMU that waited runs the guest. */
   readonly instance: string;
+  /** For how long after their sending these totals answer a request for figures; after that the agent asks the engine. */
+  readonly freshForMs: number;
   readonly qemu?: QemuThreads | undefined;
   /** Where the guest runs, its reads, writes and flushes; at a standby, the engine's writes and syncs. */
   readonly disks?: readonly (TimeTotal & { readonly id: string })[] | undefined;

@@ -3,8 +3,6 @@ import { type MachineDevice } from "./machine.ts";
 import { type QmpClient } from "./qmp-client.ts";
 
 export type BalloonReading = {
-  /** How often QEMU asks the driver; 0 if it never does. */
-  readonly periodMs: number;
   readonly availableBytes?: number | undefined;
   readonly swappedInBytes?: number | undefined;
 };
@@ -18,15 +16,13 @@ export async function readBalloon(
 ): Promise<BalloonReading> {
   const path = devices.find(({ model }) => model.startsWith("virtio-balloon"))?.path;
   if (path === undefined) {
-    return { periodMs: 0 };
+    return {};
   }
-  const periodMs = Number(await qmp.execute("qom-get", { path, property: "guest-stats-polling-interval" })) * 1000;
-  if (periodMs === 0) {
-    return { periodMs };
+  if (Number(await qmp.execute("qom-get", { path, property: "guest-stats-polling-interval" })) === 0) {
+    return {};
   }
   const { stats = {} } = (await qmp.execute("qom-get", { path, property: "guest-stats" })) as GuestStats;
   return {
-    periodMs,
     availableBytes: parseStatistic(stats["stat-available-memory"]),
     swappedInBytes: parseStatistic(stats["stat-swap-in"]),
   };

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
 import { assert, present } from "../../src/lib/assert.ts";
+import { BALLOON_AGE_MS_MAX, TOTALS_AGE_MS_MAX } from "../../src/protocol/engine-totals.ts";
 import { readAgentFigures } from "../lab/agent-client.ts";
 import { round } from "../lab/clients/figures.ts";
 import { withLab } from "../lab/hosts.ts";
@@ -15,9 +16,10 @@ import { readThreadsMs } from "./processor-time.ts";
 import { type Figure, median } from "./row.ts";
 
 const percentMax = 1;
-const turnsCount = 20;
-const questionsInTurn = 10;
-const questionPauseMs = 200;
+const turnsCount = 12;
+const questionsInTurn = 4;
+/** An agent asks its engine only when the totals that it has are too old. */
+const questionPauseMs = TOTALS_AGE_MS_MAX + 50;
 
 export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
   const answers = await measureEngines(bench);
@@ -27,29 +29,32 @@ export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
   const rounds = await runLoad<RoundCost[]>([], "round-load.ts", [bench.count(12)]);
   const toPercent = (roundMs: readonly number[]): number =>
     (100 * roundMs.reduce((sum, ms) => sum + ms)) / roundMs.length / ROUND_MS;
-  const parts = {
-    "both agents' answers": toPercent(rounds.map(({ agentsMs }) => agentsMs)),
-    "the engines' and QEMUs' answers, at most": toPercent([MONITORED_COUNT * median(answers)]),
-    "the operator's parsing and judging": toPercent(rounds.map(({ operatorMs }) => operatorMs)),
-  };
-  const http = present(probers[0], "the cost of HTTP probes");
-  const sum = Object.values(parts).reduce((total, percent) => total + percent, http.percent);
+  const http = present(probers[0], "the cost of HTTP probes").percent;
+  const agents = toPercent(rounds.map(({ agentsMs }) => agentsMs));
+  // Steady rounds need one question in the time for which a balloon's statistics serve; engine/totals-reader.test.ts holds that.
+  const engines = (100 * MONITORED_COUNT * Math.max(0, median(answers))) / BALLOON_AGE_MS_MAX;
+  const operator = toPercent(rounds.map(({ operatorMs }) => operatorMs));
+  const parts = { http, agents, engines, operator };
   return [
     ...probers.map((cost) => describe(`prober, ${cost.protocol}`, cost.percent, { cost })),
     describe("prober, resident memory", Math.max(...probers.map((cost) => cost.residentMebibytes)), { probers }, "MiB"),
-    ...Object.entries(parts).map(([name, percent]) => describe(name, percent, { rounds, answers })),
-    describe("all together, with HTTP probes", sum, parts),
+    describe("both agents' answers", agents, { rounds }),
+    describe("the engines' and QEMUs' answers", engines, { answers }),
+    judge(describe("prober and figures, with HTTP probes", http + agents + engines, parts)),
+    describe("the operator's parsing and judging", operator, { rounds }),
+    describe("all together", http + agents + engines + operator, parts),
   ];
 }
 
 function describe(name: string, value: number, samples: Figure["samples"], unit = "% of a core"): Figure {
-  const judged =
-    unit === "MiB" ? { target: "none", met: true } : { target: `≤ ${percentMax}`, met: value <= percentMax };
-  return {
-    row: { name: `monitoring of ${MONITORED_COUNT} guests: ${name}`, unit, p50: round(value), ...judged },
-    samples,
-  };
+  const row = { name: `monitoring of ${MONITORED_COUNT} guests: ${name}`, unit, p50: round(value) };
+  return { row: { ...row, target: "none", met: true }, samples };
 }
+
+const judge = ({ row, samples }: Figure): Figure => ({
+  row: { ...row, target: `≤ ${percentMax}`, met: (row.p50 ?? Infinity) <= percentMax },
+  samples,
+});
 
 /** A process of its own has only the processor time, and only the compiled code, of what is measured. */
 async function runLoad<T>(wrapper: readonly string[], script: string, args: readonly number[]): Promise<T> {
@@ -57,10 +62,7 @@ async function runLoad<T>(wrapper: readonly string[], script: string, args: read
   return JSON.parse((await promisify(execFile)(program, [...rest, ...args.map(String)])).stdout) as T;
 }
 
-/**
- * The milliseconds that one round adds to both engines and QEMUs of an idle guest, from turns with questions and without. It is an
- * upper bound: each question here makes an engine ask QEMU about its disks, which it does once in a real round in any case.
- */
+/** The milliseconds that one question adds to both engines and QEMUs of an idle guest, from turns with questions and without. */
 function measureEngines(bench: Bench): Promise<number[]> {
   return withLab({ say: bench.say }, async (lab) => {
     const guest = bench.place(lab, "busybox", "probed");

@@ -68,6 +68,7 @@ function writeTotals(role: string, index: number): string {
   const running = role === "primary" ? { hold: total, packetsCount: count, checkpoints } : {};
   return JSON.stringify({
     instance: "first",
+    freshForMs: 0,
     qemu,
     disks: [{ id: "root", ...total }],
     ...running,

@@ -62,8 +62,15 @@ export async function expectRoundTrips({ lab, guest }: Story): Promise<void> {
 
 /** Gives the balloon of a guest on A a polling period, as libvirt does. Call it before anything else asks for figures. */
 export async function expectBalloonFigures(story: Story): Promise<void> {
-  const period = { path: "/machine/peripheral/balloon0", property: "guest-stats-polling-interval", value: 1 };
-  await withMonitor(story, "a", (monitor) => monitor.execute("qom-set", period));
+  const path = "/machine/peripheral/balloon0";
+  await withMonitor(story, "a", async (monitor) => {
+    await monitor.execute("qom-set", { path, property: "guest-stats-polling-interval", value: 1 });
+    // The engine reads the balloon once a minute, so the driver has to have answered by then.
+    const readStats = (): Promise<unknown> => monitor.execute("qom-get", { path, property: "guest-stats" });
+    while (((await readStats()) as { readonly "last-update": number })["last-update"] === 0) {
+      await sleep(100);
+    }
+  });
   const isTold = ({ memory }: SideFigures): boolean => memory?.availableBytes !== undefined;
   const { side } = await waitForFigures(story.lab.runDirectory("a"), story.guest.name, isTold);
   expect(side.memory?.availableBytes).toBeGreaterThan(2 ** 20);

@@ -34,7 +34,11 @@ const pressure = (totalUs: number): string =>
 function assign(guest: string, totals: Partial<EngineTotals> = {}, report: Partial<EngineReport> = {}): void {
   guests.set(guest, {
     assignment: { peerNode: "host-b", links },
-    engineView: { pid: 200, report: buildReport(report), totals: { instance: "first", qemu, ...totals } },
+    engineView: {
+      pid: 200,
+      report: buildReport(report),
+      totals: { instance: "first", freshForMs: 0, qemu, ...totals },
+    },
     refreshTotals: () => Promise.resolve(),
   });
 }
@@ -246,7 +250,7 @@ test("the files of the real kernel are understood, and closed when the engine en
   const engineView = {
     pid: self.pid,
     report: buildReport(),
-    totals: { instance: "real", qemu: { ...self, vcpuThreads: [self.pid] } },
+    totals: { instance: "real", freshForMs: 0, qemu: { ...self, vcpuThreads: [self.pid] } },
   };
   guests.set("web", { ...present(guests.get("web"), "the guest"), engineView });
   const countOpen = (): number =>

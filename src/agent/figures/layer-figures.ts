@@ -16,7 +16,7 @@ export type MeasuredGuest = {
   readonly assignment: Pick<GuestAssignment, "peerNode" | "links">;
   /** Undefined while no engine runs, and until it has reported. */
   readonly engineView: EngineView | undefined;
-  /** Resolves when the engine has sent new totals, or has ended. */
+  /** Resolves when the totals are fresh, or the engine has ended. */
   refreshTotals(): Promise<void>;
 };
 export type EngineView = { readonly pid: number; readonly report: EngineReport; readonly totals: EngineTotals };
