@@ -342,7 +342,7 @@ function sayFault(subject: string, faults: readonly ToldFault[], nowMs: number):
     waitMs: SPEAK_AFTER_MS,
     notice: {
       users: "No guest is down on account of it.",
-      failed: `${component} of ${writeNames(where)} is out of service (${code})`,
+      failed: `${component} of ${writeNames(where)} ${code === "DiskSlow" ? "answers slowly" : "is out of service"} (${code})`,
       done,
       remedy,
       details: unite(faults.map(({ message }) => message)),

@@ -90,6 +90,12 @@ describe("what is one incident", () => {
     expect(first?.incident.notice.users).toMatch(count === 1 ? /^Its guest runs on/ : /^All 10+ guests run on/);
   });
 
+  test("a slow disk is not said to be out of service", () => {
+    const faults = [{ node: "node-a", component: "disk/data", code: "DiskSlow", firstAt: "2026-01-31T08:00:00Z" }];
+    const [opened] = play({ "node/node-a": before({}, { faults }) });
+    expect(opened?.incident.notice.failed).toBe("disk/data of node-a answers slowly (DiskSlow)");
+  });
+
   test("a guest of a lost node that nobody runs is a line of it", () => {
     const world = {
       ...twoNodes(2),
