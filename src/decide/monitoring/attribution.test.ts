@@ -63,6 +63,13 @@ describe("the verdict", () => {
     );
   });
 
+  test.each([
+    [40.24, "101 of the extra 101 ms"],
+    [40.26, "100 of the extra 100 ms"],
+  ])("never has a share that rounding has made larger than the whole (usually %d ms)", (usualMs, words) => {
+    expect(find({ latencyMs: 140.74, pathMs: 200 }, {}, { latencyMs: usualMs }).says).toContain(words);
+  });
+
   test("names two layers that have 70 percent together, and none that have less", () => {
     const both = { pathMs: 49, diskMs: 11 };
     const { causes, says } = find({ ...both, latencyMs: 140 });
@@ -89,7 +96,8 @@ describe("the verdict", () => {
     const { causes, says } = guest.slowdown;
     expect(causes).toEqual([]);
     expect(says).toMatch(/the figures prove none[.] At most \d+ of the extra 100 ms are waits for the processors/);
-    expect(find({ latencyMs: 340, vcpuWait: 0.4, vcpuRun: 0.08 }, {}, crowded).causes).toEqual(["NodeProcessor"]);
+    const starved = new MadeUpGuest().live(120, crowded).live(60, { ...crowded, latencyMs: 340, vcpuRun: 0.08 });
+    expect(starved.slowdown.causes).toEqual(["NodeProcessor"]);
   });
 
   test("takes 70 percent for the node if the guest was never idle, because more work of its own would not show", () => {

@@ -123,8 +123,20 @@ describe("on a crowded node", () => {
     expect([guest.tags, guest.slowdown.since]).toEqual([["slowdownBegan"], "2026-03-02T10:42:00Z"]);
   });
 
+  test("a burst is no slowdown although the figures prove it, unless it lasts", () => {
+    const proved = { ...BURST, vcpuWait: 0.9 };
+    const guest = crowdedGuest().live(25, proved);
+    expect(guest.tags).toEqual([]);
+    expect(guest.live(10, proved).slowdown.causes).toEqual(["NodeProcessor"]);
+  });
+
+  test("the usual waits are not known in the first minute, so any slowness without a cause may be a burst", () => {
+    const guest = new MadeUpGuest().live(20, CROWDED).live(25, { ...BURST, vcpuWait: 0.25 });
+    expect(guest.tags).toEqual([]);
+  });
+
   test.each([
-    ["that has a cause", { ...BURST, pathMs: 61 }, {}],
+    ["that has another cause", { ...BURST, pathMs: 61 }, {}],
     ["during which the guest waits no more than usual", { ...BURST, vcpuWait: 0.25 }, {}],
     ["that misses the objective", BURST, { objective: { latencyMs: 150 } }],
   ])("a slowdown %s is told at once", (_, slow, options) => {

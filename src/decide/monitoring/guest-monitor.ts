@@ -47,7 +47,7 @@ function watchProbes(
   monitor: GuestMonitor,
   round: MonitoringRound,
   reading: RoundReading,
-  lacksCause: boolean,
+  lacksOtherCause: boolean,
 ): readonly Watched[] {
   const probed = "trouble" in round.probed ? undefined : round.probed;
   return (round.spec.probes ?? []).map((probe) => {
@@ -58,22 +58,23 @@ function watchProbes(
     return {
       probe,
       request,
-      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), lacksCause }),
+      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), lacksOtherCause }),
     };
   });
 }
 
 type Examined = { readonly watched: readonly Watched[]; readonly finding: Slowdown | undefined };
 
-/** A slowdown without a cause may have to last longer before it is told, so the probes are then judged again with that knowledge. */
+/** What only the neighbours explain, or nothing, may have to last longer before it is told, so the probes are then judged again. */
 function examineProbes(monitor: GuestMonitor, reading: RoundReading, context: SlowdownContext): Examined {
-  const examine = (lacksCause: boolean): Examined => {
-    const watched = watchProbes(monitor, context.round, reading, lacksCause);
+  const examine = (lacksOtherCause: boolean): Examined => {
+    const watched = watchProbes(monitor, context.round, reading, lacksOtherCause);
     const slow = watched.filter(({ track, status }) => isTrackSlow(track) && status.state !== "Unknown");
     return { watched, finding: findSlowdown(slow, context) };
   };
   const examined = examine(false);
-  return context.lasting === undefined && examined.finding?.causes.length === 0 ? examine(true) : examined;
+  const isDoubted = examined.finding?.causes.every((cause) => cause === "NodeProcessor") === true;
+  return context.lasting === undefined && isDoubted ? examine(true) : examined;
 }
 
 function watchDependencies(

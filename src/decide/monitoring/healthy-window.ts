@@ -24,7 +24,7 @@ const ROUNDS_REMEMBERED = 3_600_000 / ROUND_MS;
 /** One round is no measure of what is usual. */
 export const HEALTHY_ROUNDS_MIN = 2;
 /** The scatter of fewer rounds is chance, and counts only in part. */
-const SCATTER_ROUNDS_MIN = 12;
+export const SCATTER_ROUNDS_MIN = 12;
 const DRIFT_ROUNDS = 30_000 / ROUND_MS;
 const FASTER_ROUNDS_MAX = 300_000 / ROUND_MS;
 

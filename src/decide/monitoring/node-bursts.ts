@@ -1,5 +1,5 @@
 /** The work of a guest's neighbours comes in bursts, which can pass for a slowdown or for the cause of a later one. */
-import { type HealthyWindow } from "./healthy-window.ts";
+import { type HealthyWindow, SCATTER_ROUNDS_MIN } from "./healthy-window.ts";
 import { type LayerCosts, measureCosts } from "./layer-costs.ts";
 import { slowingOf, stretchOf, waitsClearlyMore } from "./processor-time.ts";
 import { gradeSlowness, joinRounds, poolRequests, type ProbeRound } from "./request-window.ts";
@@ -7,10 +7,11 @@ import { gradeSlowness, joinRounds, poolRequests, type ProbeRound } from "./requ
 /** From here on the virtual processors wait longer than they run, so the neighbours decide most of a request's time. */
 const CROWDED_STRETCH = 2;
 
-/** Whether the node is usually crowded, and was more so in these rounds. */
+/** Whether the node is usually crowded, and was more so in these rounds. A young window cannot show that it was not. */
 export function mayBeBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
   const [now, before] = [measureCosts(joinRounds(rounds)), measureCosts(healthy)];
-  return stretchOf(before.vcpus) >= CROWDED_STRETCH && slowingOf(now.vcpus, before.vcpus) > 1;
+  const mayWaitMore = slowingOf(now.vcpus, before.vcpus) > 1 || healthy.roundsCount < SCATTER_ROUNDS_MIN;
+  return stretchOf(before.vcpus) >= CROWDED_STRETCH && mayWaitMore;
 }
 
 /** A burst is over when no more than this part of its added waiting is left. */

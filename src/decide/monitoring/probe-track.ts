@@ -33,8 +33,8 @@ export type TrackInput = {
   readonly rates: LayerRates;
   readonly isProtected: boolean;
   readonly objective: ProbeSpec["objective"];
-  /** Whether a slowdown that began with this round would have no cause. */
-  readonly lacksCause: boolean;
+  /** Whether a slowdown that began with this round would have no cause other than the node's processors. */
+  readonly lacksOtherCause: boolean;
 };
 
 export const freshTrack: ProbeTrack = {

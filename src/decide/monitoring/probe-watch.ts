@@ -46,15 +46,15 @@ type Seen = {
   readonly samples: readonly ProbeSample[] | undefined;
   /** Why this one is not probed. */
   readonly trouble?: string | undefined;
-  /** Whether a slowdown that began with this round would have no cause. */
-  readonly lacksCause?: boolean;
+  /** Whether a slowdown that began with this round would have no cause other than the node's processors. */
+  readonly lacksOtherCause?: boolean;
 };
 
 export function watchProbe(
   probe: Pick<ProbeSpec, "name" | "objective">,
   before: ProbeTrack | undefined,
   reading: RoundReading,
-  { samples = [], trouble, lacksCause }: Seen,
+  { samples = [], trouble, lacksOtherCause }: Seen,
 ): { readonly track: ProbeTrack; readonly status: ProbeStatus } {
   const { round, spanMs, rates } = reading;
   const prepared = prepare(forgetUnanswered(before ?? freshTrack, round.atMs), reading);
@@ -68,7 +68,7 @@ export function watchProbe(
     rates,
     isProtected: round.isInSync,
     objective: probe.objective,
-    lacksCause: lacksCause === true,
+    lacksOtherCause: lacksOtherCause === true,
   };
   const track = hindrance === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
   return { track, status: describeTrack(probe, track, hindrance ?? findSilence(track, round.atMs)) };

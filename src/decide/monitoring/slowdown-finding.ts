@@ -22,7 +22,7 @@ import { chooseRemedy } from "./slowdown-remedy.ts";
 import { nameSubject, writeSlowdown } from "./slowdown-words.ts";
 import { isRaised, isSlowRound } from "./slowness.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
-import { toTenths } from "./track-status.ts";
+import { sharedMsOf, toTenths } from "./track-status.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
 
@@ -112,13 +112,11 @@ function listShares(
   round: MonitoringRound,
   dependency: SlowDependency | undefined,
 ): Slowdown["shares"] {
-  return shares
-    .map((share) => {
-      const isDependency = share.layer === "Dependency" && dependency !== undefined;
-      const subject = isDependency ? writeChain(dependency) : nameSubject(share, round);
-      return { layer: share.layer, ms: toTenths(share.ms), subject: subject.slice(0, 512) };
-    })
-    .filter(({ ms }) => ms > 0);
+  return shares.map((share) => {
+    const isDependency = share.layer === "Dependency" && dependency !== undefined;
+    const subject = isDependency ? writeChain(dependency) : nameSubject(share, round);
+    return { layer: share.layer, ms: share.ms, subject: subject.slice(0, 512) };
+  });
 }
 
 const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
@@ -140,7 +138,7 @@ function explain(
   evidence: Evidence,
   { round, services, dependencies, changes: noted, lasting }: SlowdownContext,
 ): Slowdown {
-  const { probe, window, healthy, isOccasional } = evidence;
+  const { probe, isOccasional } = evidence;
   const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
   const comparison = compare(evidence, round);
   const unmeasured = listUnmeasured(comparison);
@@ -156,16 +154,31 @@ function explain(
   const finding = {
     probe: probe.name,
     since: encodeTime(sinceMs),
-    latencyMs: toTenths(window.latencyMs),
-    ...(healthy === undefined ? {} : { healthyMs: toTenths(healthy.latencyMs) }),
+    ...roundTimes(evidence, listShares(attribution, round, dependency), attribution.unexplainedMs),
     causes,
-    shares: listShares(attribution, round, dependency),
-    unexplainedMs: toTenths(attribution.unexplainedMs),
     ...listFacts(missing, nameChanges(lasting?.changes ?? [], noted, sinceMs)),
     ...(remedy === undefined ? {} : { remedy }),
   };
   const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
   return { ...finding, says: writeSlowdown(round.name, finding, objective) };
+}
+
+/** Figures that are rounded one by one could make a part larger than the whole, as in "978 of the extra 977 ms". */
+function roundTimes(
+  { window, healthy }: Evidence,
+  shares: Slowdown["shares"],
+  unexplainedMs: number,
+): Pick<Slowdown, "latencyMs" | "healthyMs" | "shares" | "unexplainedMs"> {
+  const times = {
+    latencyMs: toTenths(window.latencyMs),
+    ...(healthy === undefined ? {} : { healthyMs: toTenths(healthy.latencyMs) }),
+  };
+  const fit = (ms: number): number => Math.min(toTenths(ms), sharedMsOf(times));
+  return {
+    ...times,
+    shares: shares.map((share) => ({ ...share, ms: fit(share.ms) })).filter(({ ms }) => ms > 0),
+    unexplainedMs: fit(unexplainedMs),
+  };
 }
 
 function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unmeasured" | "changes"> {

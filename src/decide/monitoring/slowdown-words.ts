@@ -5,6 +5,7 @@ import { type SideRole } from "./layer-rates.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
 import { writeUtcMinute } from "./recent-changes.ts";
 import { entryOf } from "./slow-dependency.ts";
+import { sharedMsOf } from "./track-status.ts";
 
 export const nodeNameOf = (round: MonitoringRound, role: SideRole): string =>
   round[role]?.node.node ?? `the ${role}'s node`;
@@ -54,9 +55,9 @@ const PREDICATES: Record<Layer, (subject: string) => string> = {
 
 type Finding = Omit<Slowdown, "says">;
 
-function writeCauses({ causes, shares, latencyMs, healthyMs, unexplainedMs, unmeasured = [] }: Finding): string {
-  const whole =
-    healthyMs === undefined ? `the ${writeMs(latencyMs)} ms` : `the extra ${writeMs(latencyMs - healthyMs)} ms`;
+function writeCauses(finding: Finding): string {
+  const { causes, shares, healthyMs, unexplainedMs, unmeasured = [] } = finding;
+  const whole = `the ${healthyMs === undefined ? "" : "extra "}${writeMs(sharedMsOf(finding))} ms`;
   const named = shares
     .slice(0, Math.max(1, causes.length))
     .map(
@@ -67,7 +68,7 @@ function writeCauses({ causes, shares, latencyMs, healthyMs, unexplainedMs, unme
   if (causes.length > 0) {
     return `${named.join(", and ")}.${missing}`;
   }
-  if (2 * unexplainedMs < latencyMs - (healthyMs ?? 0)) {
+  if (2 * unexplainedMs < sharedMsOf(finding)) {
     return `Cause unknown: the figures prove none. At most ${named.join("")}.${missing}`;
   }
   const rest = `Cause unknown: ${writeMs(unexplainedMs)} of ${whole} are not explained by anything`;

@@ -81,12 +81,12 @@ const outweighsBurst = (requestsMs: readonly number[], lastedMs: number, healthy
 
 /**
  * When the suspects' slowdown began; undefined if they are none. The less they stand out from the usual, the longer it takes.
- * `lacksCause`: the figures are known to prove no cause.
+ * `lacksOtherCause`: the figures are known to prove no cause other than the node's processors.
  */
 export function findOnset(
   suspects: readonly ProbeRound[],
   healthy: HealthyWindow,
-  { atMs, lacksCause }: { readonly atMs: number; readonly lacksCause: boolean },
+  { atMs, lacksOtherCause }: { readonly atMs: number; readonly lacksOtherCause: boolean },
 ): number | undefined {
   const requestsMs = poolRequests(suspects);
   const startsMs = suspects.flatMap((round) =>
@@ -98,7 +98,7 @@ export function findOnset(
   const lastAt = requestsMs.findLastIndex((ms) => isRaised(ms, healthy));
   const hasLasted = (startsMs[lastAt] ?? 0) + (requestsMs[lastAt] ?? 0) - onsetMs >= LASTING_MS;
   const [sinceOnsetMs, lastedMs] = [requestsMs.slice(changeAt), atMs - onsetMs];
-  const isDoubted = lacksCause && suspects.length < BURST_MS / ROUND_MS && mayBeBurst(suspects, healthy);
+  const isDoubted = lacksOtherCause && suspects.length < BURST_MS / ROUND_MS && mayBeBurst(suspects, healthy);
   const isSlow = hasLasted && isClearlySlow(sinceOnsetMs, lastedMs, healthy);
   return isSlow && (!isDoubted || outweighsBurst(sinceOnsetMs, lastedMs, healthy)) ? onsetMs : undefined;
 }

@@ -9,6 +9,10 @@ import { gradeSlowness, poolRequests, trimmedMeanOf } from "./request-window.ts"
 /** Tenths are all that a measured millisecond or percent is worth. */
 export const toTenths = (value: number): number => Math.round(10 * value) / 10;
 
+/** The time that a slowdown's shares add up to: its extra time, or all of it without a healthy window. */
+export const sharedMsOf = ({ latencyMs, healthyMs = 0 }: Pick<Slowdown, "latencyMs" | "healthyMs">): number =>
+  toTenths(Math.max(0, latencyMs - healthyMs));
+
 /** The mean of the last ten seconds; undefined if nothing was answered. */
 export const latestMsOf = ({ recent }: ProbeTrack): number | undefined =>
   recent.length === 0 ? undefined : trimmedMeanOf(poolRequests(recent.slice(-2)));

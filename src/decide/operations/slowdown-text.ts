@@ -2,6 +2,7 @@
 import { type Layer, type Slowdown } from "../../api/monitoring-status.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { round } from "../../lib/round.ts";
+import { sharedMsOf } from "../monitoring/track-status.ts";
 import { type DescribedField } from "./described-fields.ts";
 import { toSentence } from "./protection-summary.ts";
 
@@ -51,10 +52,8 @@ export function listShownShares({ shares, causes, unexplainedMs }: Slowdown): re
 }
 
 /** The title of the shares. */
-export const sayShared = ({ probe, latencyMs, healthyMs }: Slowdown): string =>
-  healthyMs === undefined
-    ? `Where the ${round(latencyMs)} ms of probe ${probe} go`
-    : `Where the extra ${round(Math.max(0, latencyMs - healthyMs))} ms of probe ${probe} go`;
+export const sayShared = (slowdown: Slowdown): string =>
+  `Where the ${slowdown.healthyMs === undefined ? "" : "extra "}${round(sharedMsOf(slowdown))} ms of probe ${slowdown.probe} go`;
 
 export function listSlowdownFields({ unmeasured = [], changes = [] }: Slowdown): readonly DescribedField[] {
   return [
