@@ -253,6 +253,27 @@ describe("planned work is none", () => {
     expect(play({ ...twoNodes(), operator: always({ nodes }) })).toEqual([]);
   });
 
+  /** The maintenance of node-a ends in this second. */
+  const endMaintenance = (endAt: number, isUp: (second: number) => boolean): World => ({
+    "node/node-a": (second) => (isUp(second) ? {} : undefined),
+    "node/node-b": always({}),
+    operator: (second) => ({ nodes: [{ name: "node-a", isPlanned: second < endAt }, { name: "node-b" }] }),
+  });
+
+  test("a maintenance ends while its node still boots", () => {
+    expect(play(endMaintenance(150, (second) => second < LOST_AT || second > 300))).toEqual([]);
+  });
+
+  test.each([
+    ["does not come back is told after five minutes", (second: number) => second < LOST_AT, 450],
+    ["is lost just after it is told as any other", (second: number) => second < 151, 180],
+    ["is back and is lost again is told as any other", (second: number) => second < LOST_AT || second === 200, 230],
+  ])("a node whose maintenance has ended and that %s", (_, isUp, second) => {
+    const effects = play(endMaintenance(150, isUp), { seconds: 500 });
+    expect(list(effects)).toEqual(["opened node/node-a NodeLost warning"]);
+    expect(effects[0]?.second).toBeCloseTo(second, -1);
+  });
+
   test("an agent is replaced, while its guests run on beside it", () => {
     const agent = (second: number): object | undefined =>
       second < LOST_AT || second > 180

@@ -14,7 +14,7 @@ import { unite } from "./guest-lines.ts";
 import { BOOTS_AFTER_RETURN_MS, endsSilence, isLeftOf, REPORTS_AFTER_RETURN_MS } from "./returning.ts";
 import { judge } from "./troubles.ts";
 import { type Judgement, type WatchTrouble } from "./watch-trouble.ts";
-import { listExpected, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
+import { listExpected, noteSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
 
 export type Incident = Omit<WatchTrouble, "sinceMs" | "waitMs"> & {
   readonly startedAtMs: number;
@@ -102,7 +102,7 @@ export function stepWatch(before: WatchState, event: WatchdogEvent, settings: Wa
     outsideAnsweredAtMs: settings.hasOutside ? (state.outsideAnsweredAtMs ?? 0) : undefined,
     nowMs,
   };
-  const sources = expectAll(state.sources, settings, nowMs);
+  const sources = noteSwitchedOff(expectAll(state.sources, settings, nowMs), nowMs);
   return settle({ ...state, sources }, judge({ ...watched, sources }), nowMs);
 }
 

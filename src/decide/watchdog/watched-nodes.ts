@@ -10,6 +10,8 @@ export type WatchSource = {
   /** The latest report; undefined for a source that is expected and was never heard. */
   readonly news: WatchdogNews | undefined;
   readonly heardAtMs: number;
+  /** When the node was last both silent and in maintenance; undefined if it has reported since. */
+  readonly switchedOffAtMs?: number | undefined;
 };
 
 /** The nodes of each site, by its name; "" for those that belong to none. */
@@ -21,7 +23,7 @@ export type WatchedNode = {
   readonly news: WatchdogNews | undefined;
   readonly heardAtMs: number;
   readonly isSilent: boolean;
-  /** Somebody works on it, or its agent was asked to end a moment ago. */
+  /** Somebody works on it, it still boots after such work, or its agent was asked to end a moment ago. */
   readonly isPlanned: boolean;
   /** Another node, which the watchdog hears, still hears this node. */
   readonly isHeardByPeers: boolean;
@@ -40,21 +42,39 @@ const SILENT_WITH_PEERS_MS = 1.5 * TELL_EVERY_MS;
 const NEVER_HEARD_MS = 5 * 60_000;
 /** An agent that is replaced, or a host that boots, is back by then. */
 const LEAVING_MS = 10 * 60_000;
+/** People end a maintenance when they have switched the node on, and its agent reports only when it has booted. */
+const BOOTING_MS = 5 * 60_000;
 
 export const isHeard = ({ news, heardAtMs }: WatchSource, nowMs: number): boolean =>
   news !== undefined && nowMs - heardAtMs < SILENT_MS;
+
+function listInMaintenance(sources: readonly WatchSource[]): readonly string[] {
+  const told = sources.find(({ name }) => name === "operator")?.news?.nodes ?? [];
+  return told.flatMap(({ name, isPlanned }) => (isPlanned ? [name] : []));
+}
+
+/** Remembers which nodes are silent in their maintenance, because their silence may outlast it. */
+export function noteSwitchedOff(sources: readonly WatchSource[], nowMs: number): readonly WatchSource[] {
+  const planned = new Set(listInMaintenance(sources).map((name) => `node/${name}`));
+  return sources.map((source) =>
+    planned.has(source.name) && !isHeard(source, nowMs) ? { ...source, switchedOffAtMs: nowMs } : source,
+  );
+}
 
 export function listWatchedNodes(
   sources: readonly WatchSource[],
   sites: WatchedSites | undefined,
   nowMs: number,
 ): readonly WatchedNode[] {
-  const told = sources.find(({ name }) => name === "operator")?.news?.nodes ?? [];
-  const planned = new Set(told.flatMap(({ name, isPlanned }) => (isPlanned ? [name] : [])));
+  const planned = new Set(listInMaintenance(sources));
   const words = collectPeers(sources.flatMap((source) => (isHeard(source, nowMs) ? (source.news ?? []) : [])));
   return listExpected(sources, sites).map(({ name, site }) => {
-    const expected = { name: `node/${name}`, news: undefined, heardAtMs: nowMs };
-    const { news, heardAtMs } = sources.find((each) => each.name === expected.name) ?? expected;
+    const expected: WatchSource = { name: `node/${name}`, news: undefined, heardAtMs: nowMs };
+    const {
+      news,
+      heardAtMs,
+      switchedOffAtMs = -Infinity,
+    } = sources.find((each) => each.name === expected.name) ?? expected;
     const silentFromMs = heardAtMs + findPatience(name, news !== undefined, words);
     const isLeaving = news?.isLeaving === true && nowMs - heardAtMs < LEAVING_MS;
     return {
@@ -63,7 +83,7 @@ export function listWatchedNodes(
       news,
       heardAtMs,
       isSilent: nowMs >= silentFromMs,
-      isPlanned: isLeaving || planned.has(name),
+      isPlanned: isLeaving || planned.has(name) || nowMs - switchedOffAtMs < BOOTING_MS,
       isHeardByPeers: words.heard.has(name),
       silentFromMs,
     };
