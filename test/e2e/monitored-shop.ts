@@ -24,7 +24,7 @@ const detectionTimeoutMs = 10_000;
 const WAIT_MS_MAX = 300_000;
 const ORDERS_COUNT = 15;
 
-export const buildDatabase = (): KubeObject =>
+export const buildDatabase = (latencyMs = OBJECTIVE_MS): KubeObject =>
   buildProtectedGuest({
     name: database,
     kind: "busybox",
@@ -32,7 +32,10 @@ export const buildDatabase = (): KubeObject =>
     address: addresses.database,
     placement: { nodes: ["node-a", "node-b"] },
     detectionTimeoutMs,
-    monitoring: { network, probes: [{ name: "write", port: 7700, tcp: { send: "0", expect: "0 " }, objective }] },
+    monitoring: {
+      network,
+      probes: [{ name: "write", port: 7700, tcp: { send: "0", expect: "0 " }, objective: { ...objective, latencyMs } }],
+    },
   });
 
 /** It keeps off the node that runs the database, whose newest volume so stays the database's. */

@@ -182,6 +182,13 @@ export class LabNetwork {
     ]);
   }
 
+  /** Lets the node's pods reach this machine, which has no routes to them, under the node's address; until the node boots again. */
+  masquerade(node: string): void {
+    const rule = `ip saddr ${podRange} ip daddr ${this.machineAddress} masquerade`;
+    const table = `table ip outside { chain leaving { type nat hook postrouting priority srcnat; ${rule}; }; }\n`;
+    runCommand(["ip", "netns", "exec", this.placeOf(node).namespace, "nft", "-f", "-"], table);
+  }
+
   /** Whether the cables of the node are plugged in, as both of their ends see it. */
   setCarriers(node: string, names: readonly NetworkName[], state: "up" | "down"): void {
     runBatch(

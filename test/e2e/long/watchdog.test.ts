@@ -1,0 +1,155 @@
+/**
+ * The chart's watchdog with real agents and the real operator, and a real Alertmanager outside the cluster. Each test goes on where the
+ * one before has ended. test/integration/long/watchdog.test.ts has the failures of the watchdog's own parts, with played sites.
+ */
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type IncidentReport } from "../../../src/decide/watchdog/incident-report.ts";
+import { parseNotice, planAlertmanager, type ReceivedNotice, STRICT_ROUTE } from "../../fixtures/real-alertmanager.ts";
+import { type ServerProcess } from "../../fixtures/server-process.ts";
+import { waitToSee, WebReceiver } from "../../fixtures/web-receiver.ts";
+import { twinrun } from "../kubectl.ts";
+import { buildDatabase, database, MonitoredShop, objectiveOf } from "../monitored-shop.ts";
+import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+
+/** Longer than the watchdog needs to miss a node and to say so. */
+const QUIET_MS = 40_000;
+/** Without a shop only the probe asks the database, and a crowded disk makes that wait for less than half a second. */
+const OBJECTIVE_MS = 300;
+/** The database keeps to the other two. */
+const WATCHDOG_NODE = "node-c";
+
+let directory: string;
+let person: WebReceiver;
+let alertmanager: ServerProcess | undefined;
+let platform: Platform;
+let monitored: MonitoredShop;
+
+async function installChart(installed: Platform): Promise<void> {
+  const receivers = [{ name: "person", webhook_configs: [{ url: person.url }] }];
+  const host = installed.lab.network.machineAddress;
+  alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers }, host);
+  await alertmanager.start();
+  installed.lab.network.masquerade(WATCHDOG_NODE);
+  const watchdog = {
+    enabled: true,
+    alertmanagers: [{ url: `http://${host}:${alertmanager.port}` }],
+    nodeSelector: { "kubernetes.io/hostname": WATCHDOG_NODE },
+  };
+  await installed.installChart({ ...chartValues("lease"), watchdog }, say);
+}
+
+/** All that the person has got, without the test message, which ends by itself. */
+const listNotices = (): readonly ReceivedNotice[] =>
+  person.posts.map(parseNotice).filter(({ head }) => !head.includes("TwinrunTest"));
+
+/** Resolves with the notices that have come since `sinceMs`, once one of them has this head. */
+async function waitForNotices(head: string, sinceMs: number): Promise<readonly ReceivedNotice[]> {
+  const listSince = (): readonly ReceivedNotice[] => listNotices().filter(({ atMs }) => atMs >= sinceMs);
+  const found = await waitToSee(head, () => listSince().find((notice) => notice.head === head), faultMsMax / 2);
+  say(`after ${Math.round((found.atMs - sinceMs) / 1_000)} s: ${head}: ${found.summary} Done: ${found.done}`);
+  return listSince();
+}
+
+const listHeads = (notices: readonly ReceivedNotice[]): readonly string[] => notices.map(({ head }) => head);
+
+async function listOpen(): Promise<readonly string[]> {
+  const { open } = JSON.parse(await twinrun(platform, "incidents", "--output", "json")) as IncidentReport;
+  return open.map(({ incident }) => incident);
+}
+
+const story = (name: string, body: () => Promise<void>): void => {
+  test(name, body, faultMsMax);
+};
+
+describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
+  beforeAll(async () => {
+    directory = mkdtempSync(join(tmpdir(), "twinrun-alertmanager-"));
+    person = await WebReceiver.open();
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, say });
+    monitored = new MonitoredShop(platform, platform.lab);
+    platform.lab.provideFaultyVolumes();
+    await platform.apply(buildDatabase(OBJECTIVE_MS));
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    await alertmanager?.kill();
+    person.close();
+    rmSync(directory, { recursive: true });
+    await platform.stop();
+  }, faultMsMax);
+
+  story("the installation and a new guest are told to nobody, and a test message arrives", async () => {
+    await monitored.findDatabase();
+    expect(await twinrun(platform, "notify", "test")).toContain("a test message is on its way to people");
+    await waitToSee("the test message", () => person.posts.find(({ body }) => body.includes("TwinrunTest")));
+    expect(await twinrun(platform, "doctor", "--output", "wide").catch(String)).toContain(
+      "hears everybody; open incidents: 0",
+    );
+    expect(listNotices()).toEqual([]);
+  });
+
+  story("a slow disk is one notice with the volume and a command, and one more when that has helped", async () => {
+    const { node, volume } = await monitored.findDatabase();
+    await platform.waitForProtectedVm(
+      database,
+      (vm) => objectiveOf(vm) === "Met" && vm.status?.monitoring?.probes[0]?.healthyMs !== undefined,
+    );
+    const [sinceMs, incident] = [Date.now(), `TwinrunServiceSlow service/${tenantNamespace}/${database}`];
+    await platform.lab.provideFaultyVolumes().begin(node, "crowded");
+    const slow = (await waitForNotices(`firing ${incident}`, sinceMs)).at(-1);
+    expect(slow?.summary).toContain(`disk requests of volume ${volume} on ${node}`);
+    const [, command = ""] = /kubectl twinrun (switchover .*)$/.exec(slow?.remedy ?? "") ?? [];
+    await twinrun(platform, ...command.split(" "));
+    await platform.lab.provideFaultyVolumes().mend(node);
+    const heads = listHeads(await waitForNotices(`resolved ${incident}`, sinceMs));
+    expect(heads.filter((head) => head.includes("Service"))).toEqual([`firing ${incident}`, `resolved ${incident}`]);
+    await waitToSee("no incident is open", async () => (await listOpen()).length === 0 || undefined);
+  });
+
+  story("a node that is switched off in its maintenance is told to nobody", async () => {
+    const { node } = await monitored.findDatabase();
+    const before = listNotices();
+    await twinrun(platform, "maintenance", node, "begin", "--yes", "--reason", "a test");
+    await platform.lab.powerOff(node);
+    await sleep(QUIET_MS);
+    await platform.lab.powerOn(node);
+    await twinrun(platform, "maintenance", node, "end");
+    await monitored.findDatabase();
+    await sleep(QUIET_MS);
+    expect(listNotices().slice(before.length)).toEqual([]);
+  });
+
+  story(
+    "a node that loses its power is one notice with what became of its guest, and one when it is back",
+    async () => {
+      const { node } = await monitored.findDatabase();
+      const [sinceMs, incident] = [Date.now(), `TwinrunNodeLost node/${node}`];
+      await platform.lab.powerOff(node);
+      const [lost] = await waitForNotices(`firing ${incident}`, sinceMs);
+      expect(lost?.summary).toContain(`Its guest runs on, without protection. ${node} is lost`);
+      expect(await twinrun(platform, "incidents")).toMatch(new RegExp(`^node/${node} +critical `, "m"));
+      await sleep(QUIET_MS);
+      await platform.lab.powerOn(node);
+      await monitored.findDatabase();
+      await waitForNotices(`resolved ${incident}`, sinceMs);
+      await sleep(QUIET_MS);
+      const heads = listHeads(listNotices().filter(({ atMs }) => atMs >= sinceMs));
+      expect(heads).toEqual([`firing ${incident}`, `resolved ${incident}`]);
+    },
+  );
+
+  story("an incident that is acknowledged is open, and told to nobody", async () => {
+    const { node } = await monitored.findDatabase();
+    const [before, incident] = [listNotices(), `node/${node}`];
+    expect(await twinrun(platform, "incidents", "ack", incident, "--for", "1h")).toContain(`no notices of ${incident}`);
+    await platform.lab.powerOff(node);
+    await waitToSee("the incident is open", async () => (await listOpen()).includes(incident) || undefined);
+    await sleep(QUIET_MS);
+    expect(listNotices().slice(before.length)).toEqual([]);
+  });
+});
