@@ -85,18 +85,19 @@ test("a guest that nobody asks about gets one look in five seconds, and no quest
 });
 
 test.each([
-  [2_000, 1_000],
-  [2_050, 1_001],
-  [2_150, 1_001],
-  [2_500, 1_000],
-  [2_950, 1_001],
+  [2_000, 1_000, 2],
+  [2_050, 1_001, 2],
+  // These ticks drift past the rounds, which takes one more question.
+  [2_150, 1_001, 3],
+  [2_500, 1_000, 2],
+  [2_950, 1_001, 2],
 ])(
-  "rounds that begin after %d ms need one question a minute, and no more looks (ticks of %d ms)",
-  async (firstMs, tickMs) => {
+  "ten minutes of rounds from %d ms on, with ticks of %d ms, need %d questions and no more looks",
+  async (firstMs, tickMs, questionsCount) => {
     const { reader, agent, count, askEvery } = begin({ periodSeconds: 10, tickMs });
     await jest.advanceTimersByTimeAsync(firstMs);
     await askEvery(5_001, 120);
-    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([10, 10, 121]);
+    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([questionsCount, 2, 121]);
     expect(reader.read()).toMatchObject({
       disks: [{ id: "disk0", count: 7, ms: 43 }],
       balloon: { availableBytes: 4096 },

@@ -3,7 +3,7 @@
 /** Totals answer a request for figures until they are so old: a little longer than from one report of an engine to its next. */
 export const TOTALS_AGE_MS_MAX = 1_250;
 /** The statistics of a balloon answer a request for so long. No rule of the monitor needs them, and reading them wakes QEMU. */
-export const BALLOON_AGE_MS_MAX = 60_000;
+export const BALLOON_AGE_MS_MAX = 300_000;
 
 /** How often something happened, and how long that took together. */
 export type TimeTotal = { readonly count: number; readonly ms: number };

@@ -65,7 +65,7 @@ export async function expectBalloonFigures(story: Story): Promise<void> {
   const path = "/machine/peripheral/balloon0";
   await withMonitor(story, "a", async (monitor) => {
     await monitor.execute("qom-set", { path, property: "guest-stats-polling-interval", value: 1 });
-    // The engine reads the balloon once a minute, so the driver has to have answered by then.
+    // The engine reads the balloon only every few minutes, so the driver has to have answered by then.
     const readStats = (): Promise<unknown> => monitor.execute("qom-get", { path, property: "guest-stats" });
     while (((await readStats()) as { readonly "last-update": number })["last-update"] === 0) {
       await sleep(100);
