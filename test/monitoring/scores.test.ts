@@ -9,7 +9,7 @@ import { type Recording } from "./lab/recording.ts";
 import { listKeptRecordings, loadRecording } from "./recording-files.ts";
 import { writeScores } from "./score-table.ts";
 
-const TARGETS = { precision: 0.95, recall: { quiet: 0.8, busy: 0.6 }, blamedBlindCount: 0, alarmsCount: 0 };
+const TARGETS = { precision: 0.95, recall: { quiet: 0.8, busy: 0.6 }, blamedBlindCount: 0 };
 
 /** Development is held at what it reaches, so that a changed rule which finds fewer causes is noticed. */
 const GROUPS = [
@@ -41,7 +41,7 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
 
   if (judgements.some(({ calms }) => calms.length > 0)) {
     test("there is no false alarm", () => {
-      expect(alarms.slice(group.alarmsCount)).toEqual([]);
+      expect(alarms).toEqual([]);
     });
   }
 });

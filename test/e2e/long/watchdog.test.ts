@@ -1,6 +1,6 @@
 /**
- * The chart's watchdog with real agents and the real operator, and a real Alertmanager outside the cluster. Each test goes on where the
- * one before has ended. test/integration/long/watchdog.test.ts has the failures of the watchdog's own parts, with played sites.
+ * The chart's watchdog with real agents and the real operator, and a real Alertmanager outside the cluster. Each test goes on
+ * where the one before has ended. test/integration/long/watchdog.test.ts has the failures of the watchdog's own parts.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
