@@ -1,9 +1,10 @@
 /**
  * Gathers the engine's totals (protocol/engine-totals.ts), and decides when QEMU is asked about its disks and devices.
  *
- * Waking an engine and its QEMU for every round of monitoring would cost as much processor time as the probes do. So the totals go
- * with the report of every second, and the look at QEMU that is due every five seconds anyway comes before the last report ahead of
- * the next round. The agent asks only when its totals are too old, and that question tells when the rounds come.
+ * Waking an engine and its QEMU for every round of monitoring would cost as much processor time as the probes do, and a command to
+ * QEMU undoes the priming of the next checkpoint (qemu/qmp-client.ts). So the totals go with the report of every second, and the
+ * look at QEMU that is due every five seconds anyway comes before the last report ahead of the next round. The agent asks only when
+ * its totals are too old, and that question tells when the rounds come.
  */
 import {
   BALLOON_AGE_MS_MAX,

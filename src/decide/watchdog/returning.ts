@@ -14,8 +14,6 @@ type Covering = {
 
 /** After a return, whoever else is back has reported within this time, even if its last report first had to time out. */
 export const REPORTS_AFTER_RETURN_MS = 2 * TELL_EVERY_MS;
-/** After a site's first node is back, the others have booted within this time, and their guests too. */
-export const BOOTS_AFTER_RETURN_MS = 5 * 60_000;
 
 /** Whether hearing `name` ends a silence. Without a name it is the service outside, which counts only while nobody else is heard. */
 export function endsSilence(sources: readonly WatchSource[], name: string | undefined, nowMs: number): boolean {

@@ -11,10 +11,10 @@
  */
 import { type WatchdogNews } from "../../api/watchdog-news.ts";
 import { unite } from "./guest-lines.ts";
-import { BOOTS_AFTER_RETURN_MS, endsSilence, isLeftOf, REPORTS_AFTER_RETURN_MS } from "./returning.ts";
+import { endsSilence, isLeftOf, REPORTS_AFTER_RETURN_MS } from "./returning.ts";
 import { judge } from "./troubles.ts";
 import { type Judgement, type WatchTrouble } from "./watch-trouble.ts";
-import { listExpected, noteSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
+import { BOOTING_MS, listExpected, noteSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
 
 export type Incident = Omit<WatchTrouble, "sinceMs" | "waitMs"> & {
   readonly startedAtMs: number;
@@ -228,6 +228,6 @@ function isOver(incident: Incident, { incidents, past }: WatchState, nowMs: numb
     return each.subject === subject && openedAtMs > endedAtMs && openedAtMs - endedAtMs < FLAPPING_MS;
   });
   const isComingBack = incidents.some((part) => isLeftOf(incident, part));
-  const usualMs = Math.max(isFlapping ? FLAPPING_MS : SETTLE_MS, isComingBack ? BOOTS_AFTER_RETURN_MS : 0);
+  const usualMs = Math.max(isFlapping ? FLAPPING_MS : SETTLE_MS, isComingBack ? BOOTING_MS : 0);
   return calmSinceMs !== undefined && nowMs - calmSinceMs >= (isAdopted === true ? ADOPTED_CALM_MS : usualMs);
 }

@@ -42,8 +42,8 @@ const SILENT_WITH_PEERS_MS = 1.5 * TELL_EVERY_MS;
 const NEVER_HEARD_MS = 5 * 60_000;
 /** An agent that is replaced, or a host that boots, is back by then. */
 const LEAVING_MS = 10 * 60_000;
-/** People end a maintenance when they have switched the node on, and its agent reports only when it has booted. */
-const BOOTING_MS = 5 * 60_000;
+/** A node that was switched on after a maintenance, or with its site, has booted within this time, and its guests too. */
+export const BOOTING_MS = 5 * 60_000;
 
 export const isHeard = ({ news, heardAtMs }: WatchSource, nowMs: number): boolean =>
   news !== undefined && nowMs - heardAtMs < SILENT_MS;
