@@ -16,11 +16,10 @@
  * A disk that has another size than QEMU took it for has no bitmap: QEMU would end itself at the first write behind the end.
  * Tried with QEMU 7.2 and 10.0.
  */
-import { once } from "node:events";
-import { type Socket } from "node:net";
-import { Failure } from "../lib/failure.ts";
-import { connectPinned, removeEntry } from "../pod/pinned-files.ts";
+import { removeEntry } from "../pod/pinned-files.ts";
+import { readBitmap } from "./nbd-bitmap.ts";
 import { type QmpClient } from "./qmp-client.ts";
+import { QmpFailure } from "./qmp-failure.ts";
 
 export type NotedDisk = {
   /** Its node in QEMU. */
@@ -28,11 +27,9 @@ export type NotedDisk = {
   readonly bytes: number;
 };
 export type UnseenWrite = { readonly disk: number; readonly offset: number; readonly bytes: number };
-export class BitmapFailure extends Failure<{ readonly code: "BitmapNotRead"; readonly reason: string }> {}
 
 const PREFIX = "twinrun-unseen-";
 const GRANULARITY_BYTES = 64 * 1024;
-const READ_TIMEOUT_MS = 10_000;
 
 export class UnseenWrites {
   readonly #qmp: QmpClient;
@@ -54,6 +51,7 @@ export class UnseenWrites {
   }
 
   async take(onFound: (write: UnseenWrite) => void): Promise<boolean> {
+    await this.#stopLeftServer();
     const found = await this.#list();
     const left = await this.#add(found);
     const isKnown = found.every(({ names, fits, isWhole }) => fits && names.length > 0 && isWhole);
@@ -71,7 +69,21 @@ export class UnseenWrites {
 
   /** Removes all bitmaps, which leaves QEMU as it was. */
   async end(): Promise<void> {
+    await this.#stopLeftServer();
     await this.#remove(await this.#list(), 0);
+  }
+
+  /** An engine that died while reading has left the server running, and QEMU refuses to remove a bitmap that is exported. */
+  async #stopLeftServer(): Promise<void> {
+    const exports = await this.#qmp.execute("query-block-exports", {});
+    if (exports.every(({ id }) => id.startsWith(PREFIX))) {
+      await this.#qmp.execute("nbd-server-stop", {}).catch((error: unknown) => {
+        // QEMU cannot be asked whether a server without exports runs; it refuses to stop one that does not.
+        if (!(error instanceof QmpFailure) || error.detail.code !== "QmpRejected") {
+          throw error;
+        }
+      });
+    }
   }
 
   /** Lists the bitmaps of each disk, the oldest first, and whether the disk may have one. */
@@ -114,10 +126,6 @@ export class UnseenWrites {
   }
 
   async #read(names: readonly string[]): Promise<readonly UnseenWrite[]> {
-    const exports = await this.#qmp.execute("query-block-exports", {});
-    if (exports.some(({ id }) => id.startsWith(PREFIX))) {
-      await this.#qmp.execute("nbd-server-stop", {}); // An engine that died while reading left the server running.
-    }
     removeEntry(this.#socket.own);
     const address = { type: "unix", data: { path: this.#socket.inQemu } } as const;
     await this.#qmp.execute("nbd-server-start", { addr: address, "max-connections": 1 });
@@ -148,122 +156,3 @@ type Found = {
 };
 
 const numberOf = (name: string): number => Number(name.slice(PREFIX.length));
-
-// The least of an NBD client that can ask for the status of blocks
-// (https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md).
-
-type Exported = { readonly name: string; readonly context: string; readonly bytes: number };
-type Extent = { readonly offset: number; readonly bytes: number; readonly isDirty: boolean };
-
-const IHAVEOPT = 0x49484156454f5054n;
-const OPTION = { go: 7, structuredReply: 8, setMetaContext: 10 } as const;
-const REPLY_ACK = 1;
-const REPLY_ERROR = 0x80000000;
-const REQUEST_MAGIC = 0x25609513;
-const STRUCTURED_REPLY_MAGIC = 0x668e33ef;
-const BLOCK_STATUS = 7;
-const CHUNK = { blockStatus: 5, isLast: 1 } as const;
-const BYTES_PER_REQUEST = 2 ** 31;
-
-async function readBitmap(path: string, exported: Exported): Promise<readonly Extent[]> {
-  const socket = connectPinned(path);
-  socket.on("error", () => undefined); // An error that comes while nothing is read ends the next read.
-  socket.setTimeout(READ_TIMEOUT_MS, () => socket.destroy(new Error("QEMU's NBD server does not answer")));
-  try {
-    await shakeHands(socket, exported);
-    const extents: Extent[] = [];
-    for (let offset = 0; offset < exported.bytes; offset = endOf(extents)) {
-      const bytes = Math.min(BYTES_PER_REQUEST, exported.bytes - offset);
-      extents.push(...(await readStatus(socket, offset, bytes)));
-    }
-    return extents.filter(({ isDirty }) => isDirty);
-  } finally {
-    socket.destroy();
-  }
-}
-
-const endOf = (extents: readonly Extent[]): number => {
-  const { offset = 0, bytes = 0 } = extents.at(-1) ?? {};
-  return offset + bytes;
-};
-
-async function shakeHands(socket: Socket, { name, context }: Exported): Promise<void> {
-  await read(socket, 18);
-  socket.write(uint32(3)); // Fixed newstyle, no zeroes.
-  await sendOption(socket, OPTION.structuredReply, Buffer.alloc(0));
-  await sendOption(socket, OPTION.setMetaContext, Buffer.concat([text(name), uint32(1), text(context)]));
-  await sendOption(socket, OPTION.go, Buffer.concat([text(name), Buffer.alloc(2)]));
-}
-
-async function sendOption(socket: Socket, option: number, data: Buffer): Promise<void> {
-  const head = Buffer.alloc(8);
-  head.writeBigUInt64BE(IHAVEOPT);
-  socket.write(Buffer.concat([head, uint32(option), uint32(data.length), data]));
-  for (let kind = 0; kind !== REPLY_ACK;) {
-    const reply = await read(socket, 20);
-    kind = reply.readUInt32BE(12);
-    const says = await read(socket, reply.readUInt32BE(16));
-    if (kind >= REPLY_ERROR) {
-      throw notRead(`option ${option} is refused: ${says.toString("utf8")}`);
-    }
-  }
-}
-
-async function readStatus(socket: Socket, offset: number, bytes: number): Promise<readonly Extent[]> {
-  const request = Buffer.alloc(28);
-  request.writeUInt32BE(REQUEST_MAGIC, 0);
-  request.writeUInt16BE(BLOCK_STATUS, 6);
-  request.writeBigUInt64BE(BigInt(offset), 16);
-  request.writeUInt32BE(bytes, 24);
-  socket.write(request);
-  const extents: Extent[] = [];
-  let place = offset;
-  for (let isLast = false; !isLast;) {
-    const head = await read(socket, 20);
-    const payload = await read(socket, head.readUInt32BE(16));
-    if (head.readUInt32BE(0) !== STRUCTURED_REPLY_MAGIC || head.readUInt16BE(6) >= 0x8000) {
-      throw notRead(`the status of ${bytes} bytes at ${offset} is refused`);
-    }
-    isLast = (head.readUInt16BE(4) & CHUNK.isLast) !== 0;
-    for (let at = 4; head.readUInt16BE(6) === CHUNK.blockStatus && at < payload.length; at += 8) {
-      const extent = { offset: place, bytes: payload.readUInt32BE(at), isDirty: payload.readUInt32BE(at + 4) !== 0 };
-      extents.push(extent);
-      place += extent.bytes;
-    }
-  }
-  if (extents.length === 0) {
-    throw notRead("there is no status");
-  }
-  return extents;
-}
-
-async function read(socket: Socket, bytes: number): Promise<Buffer> {
-  if (bytes === 0) {
-    return Buffer.alloc(0);
-  }
-  for (;;) {
-    const found = socket.read(bytes) as Buffer | null;
-    if (found !== null) {
-      return found;
-    }
-    if (socket.readableEnded || socket.destroyed) {
-      throw notRead(socket.errored?.message ?? "the connection ended");
-    }
-    const heard = new AbortController(); // Aborting removes the listener of the event that did not come.
-    const next = ["readable", "end"].map((event) => once(socket, event, { signal: heard.signal }));
-    await Promise.race(next).finally(() => {
-      heard.abort();
-    });
-  }
-}
-
-const notRead = (reason: string): BitmapFailure =>
-  new BitmapFailure({ code: "BitmapNotRead", reason }, `QEMU's bitmap of unseen writes was not read: ${reason}`);
-
-function uint32(value: number): Buffer {
-  const bytes = Buffer.alloc(4);
-  bytes.writeUInt32BE(value);
-  return bytes;
-}
-
-const text = (value: string): Buffer => Buffer.concat([uint32(Buffer.byteLength(value)), Buffer.from(value)]);

@@ -65,6 +65,25 @@ describe.each(builds)("$name", (build) => {
     expect(await countBitmaps()).toBe(0);
   });
 
+  test.each([
+    { when: "before the export", isExported: false },
+    { when: "while it read", isExported: true },
+  ])("the server of an engine that died $when is not in the way of the next one", async ({ isExported }) => {
+    const unseen = watch(statSync(guest.diskPath).size);
+    await unseen.note();
+    const addr = { type: "unix", data: { path: join(directory, "unseen.sock") } } as const;
+    await guest.qmp.execute("nbd-server-start", { addr, "max-connections": 1 });
+    if (isExported) {
+      const [id, name] = ["twinrun-unseen-0", "twinrun-unseen-1"];
+      await guest.qmp.execute("block-dirty-bitmap-disable", { node: "disk0", name });
+      const exported = { type: "nbd", id, "node-name": "disk0", name: id, writable: false, bitmaps: [name] } as const;
+      await guest.qmp.execute("block-export-add", exported);
+    }
+    expect(await unseen.take(() => {})).toBe(!isExported);
+    expect(await unseen.take(() => {})).toBe(true);
+    expect(await countBitmaps()).toBe(1);
+  });
+
   test("a disk whose size QEMU does not know yet has no bitmap, at which QEMU would end itself", async () => {
     const { size: bytes } = statSync(guest.diskPath);
     await watch(bytes).note();
