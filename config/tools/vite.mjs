@@ -3,6 +3,9 @@ import { join } from "node:path";
 
 const root = join(import.meta.dirname, "../..");
 
+// Vite bundles the development build of React for any other value, such as the "test" that a test runner passes on.
+process.env.NODE_ENV = "production";
+
 export default {
   root: join(root, "src/web"),
   logLevel: "warn",

@@ -57,6 +57,12 @@ describe("the npm package", () => {
     expect(stderr).toBe("");
   });
 
+  test("has the console's pages with the production build of React, whatever NODE_ENV it was made under", () => {
+    const assets = join(installation, "node_modules/twinrun/build/console/assets");
+    const isMinified = (name: string): boolean => readFileSync(join(assets, name)).includes("Minified React error");
+    expect(readdirSync(assets).some(isMinified)).toBe(true);
+  });
+
   test("runs each of its commands in that folder", () => {
     expect(npx("twinrun", "help")).toMatchObject({ status: 0, said: expect.stringContaining("twinrun agent") });
     expect(npx("twinrun", "start")).toMatchObject({ status: 2, said: expect.stringContaining("usage: twinrun pki") });
