@@ -37,7 +37,7 @@ import { firstWithin } from "../telemetry/sleep.ts";
 import { sendOwnStop } from "./own-stops.ts";
 import { type QmpClient, type QmpOutcome } from "./qmp-client.ts";
 import { type QmpRequest } from "./qmp-commands.ts";
-import { QmpFailure } from "./qmp-failure.ts";
+import { ignoreRejection, QmpFailure } from "./qmp-failure.ts";
 
 export type MirrorOptions = {
   /** The disk's node name, or the device name of a -drive. */
@@ -234,7 +234,7 @@ function throwFailure(outcome: QmpOutcome | undefined): void {
 async function cutTarget(qmp: QmpClient, index: number): Promise<void> {
   await qmp
     .yank([{ type: "block-node", "node-name": namesOf(index).target }], { timeoutMs: STOP_TIMEOUT_MS })
-    .catch(ignoreMissing);
+    .catch(ignoreRejection);
 }
 
 async function hasJob(qmp: QmpClient, job: string): Promise<boolean> {
@@ -244,13 +244,6 @@ async function hasJob(qmp: QmpClient, job: string): Promise<boolean> {
 async function hasNode(qmp: QmpClient, node: string): Promise<boolean> {
   const nodes = await qmp.execute("query-named-block-nodes", { flat: true });
   return nodes.some((each) => each["node-name"] === node);
-}
-
-/** Between looking and acting the job or node may have gone by itself: then there is nothing left to do. */
-function ignoreMissing(error: unknown): void {
-  if (!(error instanceof QmpFailure) || error.detail.code !== "QmpRejected") {
-    throw error;
-  }
 }
 
 type JobWatch = {

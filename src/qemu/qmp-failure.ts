@@ -53,3 +53,13 @@ export class QmpFailure extends Failure<QmpFailureDetail> {
     );
   }
 }
+
+/**
+ * For a command that ends a job, node or server which may have gone by itself or never been there: if QEMU refuses, there is
+ * nothing left to do. Throws every other error again.
+ */
+export function ignoreRejection(error: unknown): void {
+  if (!(error instanceof QmpFailure) || error.detail.code !== "QmpRejected") {
+    throw error;
+  }
+}

@@ -19,7 +19,7 @@
 import { removeEntry } from "../pod/pinned-files.ts";
 import { readBitmap } from "./nbd-bitmap.ts";
 import { type QmpClient } from "./qmp-client.ts";
-import { QmpFailure } from "./qmp-failure.ts";
+import { ignoreRejection } from "./qmp-failure.ts";
 
 export type NotedDisk = {
   /** Its node in QEMU. */
@@ -77,12 +77,8 @@ export class UnseenWrites {
   async #stopLeftServer(): Promise<void> {
     const exports = await this.#qmp.execute("query-block-exports", {});
     if (exports.every(({ id }) => id.startsWith(PREFIX))) {
-      await this.#qmp.execute("nbd-server-stop", {}).catch((error: unknown) => {
-        // QEMU cannot be asked whether a server without exports runs; it refuses to stop one that does not.
-        if (!(error instanceof QmpFailure) || error.detail.code !== "QmpRejected") {
-          throw error;
-        }
-      });
+      // QEMU cannot be asked whether a server without exports runs; it refuses to stop one that does not.
+      await this.#qmp.execute("nbd-server-stop", {}).catch(ignoreRejection);
     }
   }
 
