@@ -13,6 +13,7 @@ import { collectOutput } from "../../lab/command-output.ts";
 import { buildContainerfile } from "../../lab/kubernetes/containerfile.ts";
 import { requirePrograms } from "../../lab/kubernetes/programs.ts";
 import { read, root } from "../../repository.ts";
+import { OrdinaryMachine } from "../ordinary-machine.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { coreFaults } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
@@ -106,12 +107,15 @@ describeOnCluster(import.meta.filename)("the installation page, word for word", 
   });
 
   test(
-    "a guest is protected then, and its clients notice nothing when its node loses power",
+    "a machine that runs is protected then, and its clients notice nothing when its node loses power",
     async () => {
-      const placement = { nodes: ["node-a", "node-b"] };
-      const wish = { name: "first", kind: "busybox", address: "10.77.0.62", placement } as const;
-      witness = await ClusterWitness.start(platform, wish);
-      expect(await type(`kubectl twinrun describe first --namespace ${tenantNamespace}`, platform)).toContain("node-b");
+      const machine = await OrdinaryMachine.start(platform, { name: "web", address: "10.77.0.62", memoryMiB: 256 });
+      witness = await ClusterWitness.watch(platform, machine);
+      const protect = present(listCommands("Protect a guest").at(-1), "the command that protects a machine");
+      // The page's nodes are an example, and the scheduler has chosen where this machine runs.
+      await type(protect.replace("node-a,node-b", `${machine.source},${machine.target}`), platform);
+      const described = await type(`kubectl twinrun describe web --namespace ${tenantNamespace}`, platform);
+      expect(described).toContain(machine.target);
       await witness.endure(present(coreFaults[0], "a fault"));
     },
     2 * faultMsMax,
