@@ -8,17 +8,18 @@
  * programs start. It listens on RUN/.successor.sock meanwhile, where the agent before it looks when it is told to stop.
  */
 import { once } from "node:events";
-import { realpathSync, rmSync } from "node:fs";
-import { connect, createServer, type Server } from "node:net";
+import { rmSync } from "node:fs";
+import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../lib/failure.ts";
+import { isListening } from "../net/is-listening.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type EngineProgram, openEngineCache } from "./engine-process.ts";
 import { SpareEngines } from "./spare-engines.ts";
 
 export type AgentTurnOptions = {
-  /** Its real path. */
+  /** Its real path: under another name the directory would have another lock. */
   readonly runDirectory: string;
   readonly program: EngineProgram;
   /** Whether to wait for the end of an agent that runs, instead of failing. */
@@ -84,7 +85,7 @@ const successorPathOf = (runDirectory: string): string => join(runDirectory, ".s
 
 /** Undefined while another process has the lock. */
 function tryLock(runDirectory: string): Promise<Server | undefined> {
-  return listenOn(`\0twinrun-agent:${realpathSync(runDirectory)}`).catch((error: unknown) => {
+  return listenOn(`\0twinrun-agent:${runDirectory}`).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE") {
       throw error;
     }
@@ -100,17 +101,5 @@ async function listenOn(path: string): Promise<Server> {
 }
 
 async function isSuccessorThere(path: string): Promise<boolean> {
-  return (await isListenedOn(path)) && (await sleep(STOPPED_TOGETHER_MS).then(() => isListenedOn(path)));
-}
-
-async function isListenedOn(path: string): Promise<boolean> {
-  const socket = connect(path);
-  try {
-    await once(socket, "connect");
-    return true;
-  } catch {
-    return false;
-  } finally {
-    socket.destroy();
-  }
+  return (await isListening({ path })) && (await sleep(STOPPED_TOGETHER_MS).then(() => isListening({ path })));
 }

@@ -1,0 +1,15 @@
+import { once } from "node:events";
+import { connect, type NetConnectOpts } from "node:net";
+
+/** Whether a port or a unix socket takes a connection now. Nothing is sent or read. */
+export async function isListening(address: NetConnectOpts): Promise<boolean> {
+  const socket = connect(address);
+  try {
+    await once(socket, "connect");
+    return true;
+  } catch {
+    return false;
+  } finally {
+    socket.destroy();
+  }
+}
