@@ -531,6 +531,7 @@ export class Engine {
           every: this.#config.checkpoint.verifyEvery,
         });
         this.#totals.tick(this.#report);
+        this.#askRelease(); // The quorum may be back, and an idle guest of HighAvailability causes no event.
       }, REPORT_MS),
     );
     this.#intervals.push(
