@@ -3,6 +3,7 @@
  * An engine touches nothing of a guest before it is configured.
  */
 import { type ChildProcess } from "node:child_process";
+import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
 import { sleep } from "../telemetry/sleep.ts";
 import { ENGINE_MARKER, type EngineProgram, forkEngine } from "./engine-process.ts";
@@ -13,6 +14,8 @@ const LOOK_MS = 5_000;
 const FORK_EVERY_MS = 300;
 /** An agent has its assignments within seconds. A spare that is left then is of a guest that needs no engine here any more. */
 const UNCLAIMED_MS = 30_000;
+/** A guest without an engine for this long has left the node, for an agent stops sooner. A successor may wait for days. */
+const DEPARTED_MS = 600_000;
 
 /** The end of a process may be known before that of its channel. */
 const isWaiting = (spare: ChildProcess | undefined): boolean =>
@@ -24,6 +27,8 @@ export class SpareEngines {
   readonly #log: Log;
   /** By the run directory of the guest. */
   readonly #spares = new Map<string, ChildProcess>();
+  /** When each guest was last seen to have an engine, by its run directory. */
+  readonly #seenAtMs = new Map<string, number>();
   readonly #following = new AbortController();
 
   constructor(program: EngineProgram, runDirectory: string, log: Log) {
@@ -61,11 +66,24 @@ export class SpareEngines {
   async #follow(): Promise<void> {
     const { signal } = this.#following;
     while (!signal.aborted) {
-      for (const directory of this.#listEngines().filter((each) => !isWaiting(this.#spares.get(each)))) {
+      const directories = this.#listEngines();
+      this.#endDeparted(directories);
+      for (const directory of directories.filter((each) => !isWaiting(this.#spares.get(each)))) {
         this.#fork(directory);
         await sleep(FORK_EVERY_MS, signal);
       }
       await sleep(LOOK_MS, signal);
+    }
+  }
+
+  #endDeparted(directories: readonly string[]): void {
+    const nowMs = monotonicMs();
+    directories.forEach((directory) => this.#seenAtMs.set(directory, nowMs));
+    for (const [directory, seenAtMs] of this.#seenAtMs) {
+      if (nowMs - seenAtMs >= DEPARTED_MS) {
+        this.take(directory)?.kill("SIGKILL");
+        this.#seenAtMs.delete(directory);
+      }
     }
   }
 
@@ -79,10 +97,12 @@ export class SpareEngines {
     }
   }
 
-  /** The run directories of the guests that have an engine. */
+  /** The run directories of the guests that have an engine other than their spare. */
   #listEngines(): readonly string[] {
     const isMarker = (entry: string): boolean => entry.startsWith(`${ENGINE_MARKER}=${this.#runDirectory}/`);
-    const engines = listEnvironments((environment) => environment.some(isMarker));
+    const engines = listEnvironments((environment) => environment.some(isMarker)).filter(
+      ({ identity }) => !this.has(identity.pid),
+    );
     const markers = new Set(engines.flatMap(({ environment }) => environment.filter(isMarker)));
     return [...markers].map((entry) => entry.slice(ENGINE_MARKER.length + 1));
   }

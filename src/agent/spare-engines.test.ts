@@ -1,0 +1,73 @@
+/** Real processes of the fake engine, and a clock that is turned by hand. */
+import { type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { AgentHost, until } from "../../test/fixtures/agent-host.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { forkEngine } from "./engine-process.ts";
+import { readIdentity } from "./linux-process.ts";
+import { SpareEngines } from "./spare-engines.ts";
+
+const path = fileURLToPath(new URL("../../test/fixtures/fake-engine.ts", import.meta.url));
+let host: AgentHost;
+let engine: ChildProcess;
+let spares: SpareEngines;
+let sparePid: number;
+
+const takeSpare = (): number | undefined => spares.take(join(host.runDirectory, "web"))?.pid;
+
+beforeEach(async () => {
+  host = await AgentHost.open();
+  const program = { path, cacheDirectory: join(host.directory, "cache"), logLevel: "info" };
+  engine = forkEngine(program, join(host.runDirectory, "web"));
+  await until("the engine runs", () => host.listEngines()[0]);
+  jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate"] });
+  spares = new SpareEngines(program, host.runDirectory, silentLog);
+  spares.beginFollowing();
+  sparePid = await until("there is a spare", () => host.listEngines().find((pid) => pid !== engine.pid));
+});
+
+afterEach(async () => {
+  spares.endFollowing();
+  jest.useRealTimers();
+  await host.close();
+});
+
+/** In few leaps, because each look of the spares reads all of /proc. */
+async function passMinutes(count: number): Promise<void> {
+  for (let minute = 0; minute < count; minute += 1) {
+    jest.advanceTimersByTime(60_000);
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+}
+
+async function endEngine(): Promise<void> {
+  engine.kill("SIGKILL");
+  await once(engine, "exit");
+}
+
+async function expectSpareEnded(): Promise<void> {
+  expect(takeSpare()).toBeUndefined();
+  await until("the spare is gone", () => readIdentity(sparePid) === undefined || undefined);
+}
+
+test("a spare stays while its engine runs, and while the agent of that engine stops", async () => {
+  await passMinutes(15);
+  await endEngine();
+  await passMinutes(3);
+  expect([takeSpare(), takeSpare()]).toEqual([sparePid, undefined]);
+});
+
+test("the spare of a guest that has left the node ends, though the turn does not come", async () => {
+  await endEngine();
+  await passMinutes(15);
+  await expectSpareEnded();
+});
+
+test("a spare that nobody has taken ends soon after the turn has come", async () => {
+  spares.endFollowing();
+  await passMinutes(1);
+  await expectSpareEnded();
+});
