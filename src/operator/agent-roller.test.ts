@@ -1,5 +1,6 @@
-import { expect, test } from "@jest/globals";
+import { afterEach, describe, expect, jest, test } from "@jest/globals";
 import { buildPairOn, type PairOn } from "../../test/fixtures/pairs-on.ts";
+import { ROLL_PATIENCE_MS, SUCCESSOR_PLACING_MS } from "../decide/cluster/agent-roll.ts";
 import { type ResourceKind } from "../kube/kube-object.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { type AgentRollerOptions, keepRollingAgents } from "./agent-roller.ts";
@@ -66,4 +67,82 @@ test("none is while a guest is not whole, or the DaemonSet's change is not taken
   expect(await listEvicted({ runsOn: "node-a", isInSync: false })).toEqual([]);
   expect(await listEvicted({ runsOn: "node-a" }, { isStandbyGoing: true })).toEqual([]);
   expect(await listEvicted({ runsOn: "node-a" }, { observedGeneration: 1 })).toEqual([]);
+});
+
+describe("with successors", () => {
+  /** The pods of agents, each written as "NODE REVISION STATE". */
+  let pods: readonly string[];
+  let wanted: string;
+  let evicted: string[];
+  let stop: AbortController;
+
+  const running = { containerStatuses: [{ state: { running: { startedAt: longAgo } } }] };
+  const statuses: Readonly<Record<string, object>> = { ready, waiting: running, stuck: {} };
+
+  function buildPod(says: string): object {
+    const [nodeName, revision = "", state = ""] = says.split(" ");
+    return { metadata: { name: says, ...labels(revision) }, spec: { nodeName }, status: statuses[state] };
+  }
+
+  function list({ kind }: ResourceKind, { labelSelector }: { readonly labelSelector: string }): Promise<object> {
+    const lists: Readonly<Record<string, readonly object[]>> = {
+      DaemonSet: [{ metadata: {}, spec: { updateStrategy: { type: "RollingUpdate" } } }],
+      ControllerRevision: [{ metadata: labels(wanted) }],
+      Pod: labelSelector.endsWith("=agent") ? pods.map(buildPod) : [],
+    };
+    return Promise.resolve({ items: lists[kind] ?? [] });
+  }
+
+  /** The successor of an evicted agent is ready at once. */
+  function evict({ name }: { readonly name: string }): Promise<void> {
+    evicted.push(name);
+    const successor = `${name.slice(0, 1)} ${wanted}`;
+    pods = pods.filter((pod) => pod !== name).map((pod) => (pod.startsWith(successor) ? `${successor} ready` : pod));
+    return Promise.resolve();
+  }
+
+  function beginRoll(...first: readonly string[]): void {
+    jest.useFakeTimers({ now: Date.parse(longAgo) + 3_600_000 });
+    [pods, wanted, evicted, stop] = [first, "v2", [], new AbortController()];
+    const nodes = ["a", "b", "c"].map((name) => ({ metadata: { name }, status: ready }));
+    void keepRollingAgents({
+      cluster: { list, createSubresource: evict },
+      caches: { pairs: { list: () => [] }, nodes: { list: () => nodes } },
+      namespace: "twinrun",
+      log: silentLog,
+      signal: stop.signal,
+    } as unknown as AgentRollerOptions);
+  }
+
+  afterEach(() => {
+    stop.abort();
+    jest.useRealTimers();
+  });
+
+  async function listEvictedAfter(ms: number): Promise<readonly string[]> {
+    await jest.advanceTimersByTimeAsync(ms);
+    return evicted;
+  }
+
+  test("those of an upgrade that follows a stuck one get their full time to be placed", async () => {
+    beginRoll("a v1 ready", "a v2 stuck");
+    expect(await listEvictedAfter(2 * ROLL_PATIENCE_MS)).toEqual([]);
+    [wanted, pods] = ["v3", ["a v1 ready"]];
+    expect(await listEvictedAfter(SUCCESSOR_PLACING_MS - 1)).toEqual([]);
+    expect(await listEvictedAfter(10_000)).toEqual(["a v1 ready"]);
+  });
+
+  test("and their full time to run", async () => {
+    beginRoll("a v1 ready", "a v2 stuck", "b v1 ready", "b v2 stuck");
+    expect(await listEvictedAfter(2 * ROLL_PATIENCE_MS)).toEqual([]);
+    [wanted, pods] = ["v3", ["a v1 ready", "a v3 stuck", "b v1 ready", "b v3 waiting"]];
+    expect(await listEvictedAfter(ROLL_PATIENCE_MS - 1)).toEqual([]);
+    expect(await listEvictedAfter(10_000)).toEqual(["b v1 ready"]);
+  });
+
+  test("one that does not run delays all other nodes once, and not each of them", async () => {
+    beginRoll("a v1 ready", "a v2 stuck", "b v1 ready", "b v2 waiting", "c v1 ready", "c v2 waiting");
+    expect(await listEvictedAfter(ROLL_PATIENCE_MS - 1)).toEqual([]);
+    expect(await listEvictedAfter(10_000)).toEqual(["b v1 ready", "c v1 ready"]);
+  });
 });

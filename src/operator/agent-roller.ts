@@ -2,7 +2,13 @@
  * Replaces the agents one after the other when their DaemonSet has changed, as their guests allow it. Only the leading operator
  * does this.
  */
-import { type AgentPod, type AgentRoll, isBeingReplaced, planAgentRoll } from "../decide/cluster/agent-roll.ts";
+import {
+  type AgentPod,
+  type AgentRoll,
+  type AgentRollView,
+  isBeingReplaced,
+  planAgentRoll,
+} from "../decide/cluster/agent-roll.ts";
 import { type ClusterNode, findCondition, isGoing, type Pod } from "../decide/cluster/cluster-objects.ts";
 import { isEtcdChanging } from "../decide/cluster/etcd-roll.ts";
 import { findMaintenance } from "../decide/cluster/maintenance.ts";
@@ -27,6 +33,9 @@ type DaemonSet = KubeObject & {
   readonly status?: { readonly observedGeneration?: number };
 };
 type Revision = KubeObject & { readonly revision?: number };
+/** The times of the roll to one revision. An upgrade that follows in mid-roll has its own, because its successors are others. */
+type RollTimes = Pick<AgentRollView, "beganMs" | "lastStepMs"> & { readonly wanted: string | undefined };
+type RollLook = { readonly roll: AgentRoll; readonly times: RollTimes };
 
 const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
 const quorumSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=quorum";
@@ -38,16 +47,18 @@ const haste = { checkEveryMs: 500, forMs: 30_000 };
 /** Runs until the signal is aborted; never rejects. */
 export async function keepRollingAgents(options: AgentRollerOptions): Promise<void> {
   const { log, signal } = options;
-  let lastStepMs: number | undefined;
+  let times: RollTimes | undefined;
   let hasteUntilMs = 0;
   let said = "";
   while (!signal.aborted) {
-    const roll = await rollAgents(options, lastStepMs ?? Date.now()).catch((error: unknown) => {
+    const look = await rollAgents(options, times).catch((error: unknown) => {
       log.warn({ error }, "agents cannot be looked after now");
       return undefined;
     });
-    if (roll !== undefined) {
-      lastStepMs = roll.tag === "wait" ? (lastStepMs ?? Date.now()) : roll.tag === "done" ? undefined : Date.now();
+    if (look !== undefined) {
+      const { roll } = look;
+      times =
+        roll.tag === "wait" ? look.times : roll.tag === "done" ? undefined : { ...look.times, lastStepMs: Date.now() };
       hasteUntilMs = roll.tag === "replace" ? Date.now() + haste.forMs : hasteUntilMs;
       said = sayWait(roll, said, log);
     }
@@ -64,8 +75,8 @@ function sayWait(roll: AgentRoll, said: string, log: Log): string {
   return says;
 }
 
-/** Returns the plan; undefined while too little is known. */
-async function rollAgents(options: AgentRollerOptions, lastStepMs: number): Promise<AgentRoll | undefined> {
+/** Returns the plan and the times that it rests on; undefined while too little is known. */
+async function rollAgents(options: AgentRollerOptions, before: RollTimes | undefined): Promise<RollLook | undefined> {
   const { cluster, caches, namespace, log, signal } = options;
   const scope = { namespace, labelSelector };
   const sets = await cluster.list<DaemonSet>(kindOf("apps/v1", "DaemonSet"), scope, { signal });
@@ -74,11 +85,12 @@ async function rollAgents(options: AgentRollerOptions, lastStepMs: number): Prom
     return undefined;
   }
   const revisions = await cluster.list<Revision>(kindOf("apps/v1", "ControllerRevision"), scope, { signal });
-  const wanted = revisions.items.toSorted((one, other) => (other.revision ?? 0) - (one.revision ?? 0))[0];
+  const wanted = findWanted(revisions.items);
+  const times = continueTimes(before, wanted);
   const pods = await cluster.list<KubeObject & Pod>(cachedKinds.pod, scope, { signal });
   const nodes = caches.nodes.list();
   const agents = pods.items
-    .map((pod) => readAgent(pod, wanted?.metadata.labels?.[revisionLabel]))
+    .map((pod) => readAgent(pod, wanted))
     .filter(({ node }) => nodes.some((each) => each.metadata.name === node && isThere(each)));
   const roll = planAgentRoll({
     agents,
@@ -88,7 +100,8 @@ async function rollAgents(options: AgentRollerOptions, lastStepMs: number): Prom
     // Only an outdated agent has to wait for it.
     isQuorumChanging: agents.some(({ isOutdated }) => isOutdated) && (await isQuorumChanging(options)),
     nowMs: Date.now(),
-    lastStepMs,
+    beganMs: times.beganMs,
+    lastStepMs: times.lastStepMs,
   });
   if (roll.tag === "replace") {
     log.info({ pod: roll.pod, node: roll.node }, "an agent is replaced by one of the wanted version");
@@ -97,7 +110,17 @@ async function rollAgents(options: AgentRollerOptions, lastStepMs: number): Prom
       signal,
     });
   }
-  return roll;
+  return { roll, times };
+}
+
+function findWanted(revisions: readonly Revision[]): string | undefined {
+  const [latest] = revisions.toSorted((one, other) => (other.revision ?? 0) - (one.revision ?? 0));
+  return latest?.metadata.labels?.[revisionLabel];
+}
+
+function continueTimes(before: RollTimes | undefined, wanted: string | undefined): RollTimes {
+  const nowMs = Date.now();
+  return before !== undefined && before.wanted === wanted ? before : { wanted, beganMs: nowMs, lastStepMs: nowMs };
 }
 
 /** The quorum's Deployment replaces its replicas in turn, each as soon as the previous replica is ready. */

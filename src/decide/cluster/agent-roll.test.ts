@@ -53,6 +53,7 @@ const plan = (
     isQuorumChanging,
     isSurging,
     nowMs,
+    beganMs: lastStepMs,
     lastStepMs,
   });
 };
@@ -155,6 +156,11 @@ describe("an agent with a successor beside it is replaced", () => {
   test("also without one, if that has found no room on the node for a minute", () => {
     expect(plan([...old, successor("b")], [], surging)).toEqual(awaited("a"));
     expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_PLACING_MS })).toEqual(replaced("a"));
+  });
+
+  test("not while its successor is being deleted: that one has found room, and so will the next", () => {
+    const deleted = { ...successor("a", "never"), isGoing: true };
+    expect(plan([agent("a"), deleted], [], { ...surging, waitedMs: ROLL_PATIENCE_MS })).toEqual(awaited("a"));
   });
 
   test("only when the successor before it has taken its turn and settled", () => {

@@ -36,7 +36,9 @@ export type AgentRollView = {
   /** Replicas of the quorum or members of its etcd are being replaced. */
   readonly isQuorumChanging: boolean;
   readonly nowMs: number;
-  /** When an agent was replaced last, or the roll was first seen. */
+  /** When the roll to the version that is wanted now was first seen. */
+  readonly beganMs: number;
+  /** When an agent was replaced last in this roll; `beganMs` before the first. */
   readonly lastStepMs: number;
 };
 
@@ -86,9 +88,12 @@ export function planAgentRoll(view: AgentRollView): AgentRoll {
 
 function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
   const { agents, pairs, isSurging, nowMs, lastStepMs } = view;
-  const successor = agents.find((agent) => agent.node === node && !agent.isOutdated && !agent.isGoing);
+  const successors = agents.filter((agent) => agent.node === node && !agent.isOutdated);
+  const successor = successors.find(({ isGoing }) => !isGoing);
   if (successor === undefined) {
-    return !isSurging || nowMs - lastStepMs >= SUCCESSOR_PLACING_MS || pairs.some(({ isDivided }) => isDivided);
+    // A successor that is being deleted has found room, and the DaemonSet is about to make another.
+    const hasNoRoom = successors.length === 0 && nowMs - lastStepMs >= SUCCESSOR_PLACING_MS;
+    return !isSurging || hasNoRoom || pairs.some(({ isDivided }) => isDivided);
   }
   return successor.runsSinceMs !== undefined && nowMs - successor.runsSinceMs >= SUCCESSOR_LOAD_MS;
 }
@@ -97,10 +102,10 @@ function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
 function awaitSuccessors(
   outdated: readonly AgentPod[],
   prepared: readonly AgentPod[],
-  { nowMs, lastStepMs }: AgentRollView,
+  { nowMs, beganMs }: AgentRollView,
 ): AgentRoll | undefined {
   const late = outdated.find((agent) => !prepared.includes(agent));
-  const isPassedOver = prepared.length > 0 && nowMs - lastStepMs >= ROLL_PATIENCE_MS;
+  const isPassedOver = prepared.length > 0 && nowMs - beganMs >= ROLL_PATIENCE_MS;
   return late === undefined || isPassedOver
     ? undefined
     : { tag: "wait", until: `the next agent on ${late.node} has run for ${SUCCESSOR_LOAD_MS / 1_000} s` };
