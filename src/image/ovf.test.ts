@@ -106,6 +106,18 @@ describe("sizes to choose from", () => {
     });
   });
 
+  test("disks of other sizes are left out, however many they are", () => {
+    const disk = (at: number): string =>
+      item(
+        17,
+        `${id(100 + at)}<rasd:HostResource>ovf:/disk/vmdisk1</rasd:HostResource>`,
+        named(at < 2 ? "usual" : "large"),
+      );
+    const disks = Array.from({ length: 210 }, (_, at) => disk(at)).join("");
+    const text = offer("usual").replace("</VirtualHardwareSection>", `${disks}</VirtualHardwareSection>`);
+    expect([parseOvf(text, "tiny").disks.length, parseOvf(text).disks.length]).toEqual([1, 3]);
+  });
+
   test("one that is not there is refused with those that are", () => {
     expect(() => parseOvf(offer(""), "huge")).toThrow(/configurations tiny, usual, large, and not huge/);
     expect(() => parseOvf(VMWARE, "huge")).toThrow(/has no configurations/);

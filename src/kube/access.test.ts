@@ -210,6 +210,31 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
   });
 
   test.each([
+    ["IfAvailable", "Bearer typed-1234"],
+    ["Never", "Bearer typed-"],
+  ])(
+    "lets the plug-in read what is typed at a terminal, if its interactiveMode allows: %s",
+    (interactiveMode, header) => {
+      const apiVersion = "client.authentication.k8s.io/v1";
+      const credential = JSON.stringify({ apiVersion, kind: "ExecCredential", status: { token: "typed-%s" } });
+      const exec = {
+        apiVersion,
+        command: "sh",
+        interactiveMode,
+        args: ["-c", `read code; printf '${credential}' "$code"`],
+      };
+      const program = `import { openKubeconfigs } from "${join(import.meta.dirname, "access.ts")}";
+      Object.defineProperty(process, "stdin", { value: { isTTY: true } });
+      const { headers } = await openKubeconfigs([${JSON.stringify(write("config", config({ exec })))}]).read();
+      console.log(headers.authorization);`;
+      const options = { encoding: "utf8", input: "1234\n" } as const;
+      expect(spawnSync(process.execPath, ["--input-type=module", "--eval", program], options).stdout).toBe(
+        `${header}\n`,
+      );
+    },
+  );
+
+  test.each([
     [
       "a program that is not there",
       { command: "/nowhere/sign-in", installHint: "get it from IT\u001b[1m" },

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { callHook, callPlugin } from "../../test/fixtures/hook-client.ts";
 import { aVmi } from "../../test/fixtures/hooked-vmi.ts";
 import { describeRunningMachine } from "../api/running-machine.ts";
+import { present } from "../lib/assert.ts";
 
 const SCRIPT = new URL("hook.ts", import.meta.url).pathname;
 const domainXML = readFileSync(new URL("../../test/golden/hook/kubevirt.xml", import.meta.url));
@@ -34,14 +35,14 @@ afterEach(() => {
   }
 });
 
-function spawnHook(args: readonly string[] = [], compileCache?: string): Hook {
+function spawnHook(args: readonly string[] = [], compileCache?: string, container = "hook-sidecar-0"): Hook {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-hook-"));
   const shim = join(directory, "given.so");
   writeFileSync(shim, "\x7fELF");
   const command = [...HEAP_LIMITS, SCRIPT, "--socket-directory", directory, "--shim", shim, ...args];
   const cache = compileCache === undefined ? {} : { NODE_COMPILE_CACHE: compileCache };
   const child = spawn(process.execPath, command, {
-    env: { ...process.env, ...cache, CONTAINER_NAME: "hook-sidecar-0" },
+    env: { ...process.env, ...cache, CONTAINER_NAME: container },
     stdio: ["ignore", "pipe", "pipe"],
   });
   let said = "";
@@ -50,13 +51,13 @@ function spawnHook(args: readonly string[] = [], compileCache?: string): Hook {
   };
   child.stdout.on("data", take);
   child.stderr.on("data", take);
-  const hook = { child, directory, socketPath: join(directory, "twinrun-hook-sidecar-0.sock"), said: () => said };
+  const hook = { child, directory, socketPath: join(directory, `twinrun-${container}.sock`), said: () => said };
   hooks.push(hook);
   return hook;
 }
 
-async function startHook(args: readonly string[] = [], compileCache?: string): Promise<Hook> {
-  const hook = spawnHook(args, compileCache);
+async function startHook(args: readonly string[] = [], compileCache?: string, container?: string): Promise<Hook> {
+  const hook = spawnHook(args, compileCache, container);
   while (!hook.said().includes("hook listens")) {
     expect(hook.child.exitCode).toBeNull();
     await sleep(10);
@@ -65,6 +66,13 @@ async function startHook(args: readonly string[] = [], compileCache?: string): P
 }
 
 const onDefineDomain = (vmi = aVmi()): object => ({ domainXML, vmi: Buffer.from(vmi) });
+
+test("behind another sidecar the socket appears seconds after the shim, under the name of the container", async () => {
+  const { directory, socketPath } = await startHook([], undefined, "hook-sidecar-1");
+  const [shim] = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isDirectory());
+  const deliveredMs = statSync(join(directory, present(shim, "the shim's folder").name)).mtimeMs;
+  expect(statSync(socketPath).mtimeMs - deliveredMs).toBeGreaterThan(2_500);
+});
 
 describe("what virt-launcher asks", () => {
   test("Info names the hook points and versions", async () => {

@@ -89,6 +89,14 @@ function refuse(more: Json = {}): void {
   report({ phase: "Refused", reason: "MemoryTooBusy", ...more }, { conditions, observedGeneration: 1 });
 }
 
+test("a VM with an instance type is refused at once, and nothing is made", async () => {
+  changeSample(api, "VirtualMachine", "billing", { spec: { instancetype: { name: "u1.medium" } } });
+  const before = api.objects.length;
+  const { status, said } = await twinrun(`${PROTECT} --allow-restart`);
+  expect([status, api.objects.length]).toEqual([3, before]);
+  expect(said).toContain("its processors and memory stand in instance type u1.medium");
+});
+
 describe("protect of a VM that runs", () => {
   test("shows the progress, the pause, and the way back", async () => {
     const { ended, see } = start(`${PROTECT} --max-pause 1s --wait`, "--context", "my lab");

@@ -1,6 +1,8 @@
 import { expect, test } from "@jest/globals";
-import { calmKubeVirt } from "../../../test/fixtures/doctor-facts.ts";
+import { buildClusterFacts, calmKubeVirt } from "../../../test/fixtures/doctor-facts.ts";
+import { known } from "../../lib/known.ts";
 import { type KubeVirt } from "../operations/shown-objects.ts";
+import { checkCluster } from "./cluster-checks.ts";
 import { adviseChange, type KubeVirtChange } from "./kubevirt-change.ts";
 
 const gate: KubeVirtChange = { at: ["developerConfiguration", "featureGates"], member: "Sidecar" };
@@ -46,6 +48,13 @@ test.each<[string, KubeVirtChange, string]>([
   const command = "kubectl annotate -n openshift-cnv hyperconverged kubevirt-hyperconverged ";
   expect(advice).toContain(`${command}'kubevirt.kubevirt.io/jsonpatch=[${operation}]'`);
   expect(advice).not.toContain("patch kubevirt");
+});
+
+test("doctor gives that advice for every change of a KubeVirt that a HyperConverged owns", () => {
+  const { findings } = checkCluster(buildClusterFacts({ kubevirts: known([build(owned("HyperConverged"))]) }));
+  const advised = findings.filter(({ remedy }) => remedy?.includes("kubevirt.kubevirt.io/jsonpatch") === true);
+  expect(advised.map(({ check }) => check).toSorted()).toEqual(["HookAdmission", "ImageVolume"]);
+  expect(JSON.stringify(findings)).not.toContain("patch kubevirt");
 });
 
 test.each([
