@@ -4,7 +4,8 @@
  *
  * Only a plain address is fetched. The other side is in a namespace that all tenants share, where the name of a Secret or a claim in
  * a template would mean somebody else's, so nothing of the template is passed on but the address. A claim is not cloned: CDI waits
- * until no pod uses the original, and the guest would be unprotected for as long as it runs.
+ * until no pod uses the original, and the guest would be unprotected for as long as it runs. Nor is it shared, whatever its access
+ * modes: a pod mounts only claims of its own namespace.
  */
 import { isWrittenDisk } from "../../api/written-disk.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";

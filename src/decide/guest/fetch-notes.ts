@@ -6,7 +6,7 @@
  *   fails or hangs --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
  *
  * Once the empty volume is there the failure is forgotten: if somebody deletes that volume, the next one is fetched again.
- * A disk without an address to fetch it from is `blank` from the start.
+ * A disk without an address to fetch it from is `blank` from the start; a new guest is refused for it (guest-source.ts).
  */
 import { readText } from "../../lib/json-merge.ts";
 import { type DataVolume } from "../cluster/cluster-objects.ts";
@@ -48,7 +48,8 @@ export function planFetchNotes(
       .filter(({ isOrigin }) => !isOrigin)
       .map(({ mark, vmiName: { namespace } }) => {
         const name = sideName(disk, mark);
-        return { disk, name, dataVolume: observed.findDataVolume({ namespace, name }) };
+        const place = { namespace, name };
+        return { disk, name, dataVolume: observed.findDataVolume(place), claim: observed.findClaim(place) };
       }),
   );
   const unfetched = fetches
@@ -56,9 +57,11 @@ export function planFetchNotes(
       dataVolume === undefined ? notes.unfetched?.includes(name) === true : hasFetchFailed(dataVolume, observed.nowMs),
     )
     .map(({ name }) => name);
-  // Earlier releases made all of them empty.
+  // Earlier releases made all of them empty. The claim of a deleted DataVolume stays, as empty as it was, while an instance has it.
   const madeEmpty = fetches
-    .filter(({ dataVolume }) => dataVolume !== undefined && !isFetched(dataVolume))
+    .filter(({ disk, dataVolume, claim }) =>
+      dataVolume === undefined ? claim !== undefined && notes.blank?.includes(disk) === true : !isFetched(dataVolume),
+    )
     .map(({ disk }) => disk);
   const blank = [...new Set([...madeEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))])];
   return { unfetched: unfetched.length === 0 ? undefined : unfetched, blank: blank.length === 0 ? undefined : blank };
