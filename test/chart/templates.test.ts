@@ -542,6 +542,22 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     });
   });
 
+  test("the Plugin outlives the chart and its mode, so that instances that were started with it are never live-migrated", () => {
+    const kinds = ["plugin.kubevirt.io/v1alpha1/Plugin", "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy"];
+    const objects = renderChart({ hook: { mode: "Plugin" } }, ...kinds.flatMap((kind) => ["--api-versions", kind]));
+    expect(ofKind(objects, "Plugin")).toMatchObject([
+      {
+        metadata: {
+          annotations: {
+            "helm.sh/resource-policy": "keep",
+            "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+          },
+        },
+        spec: { failureStrategy: "Fail" },
+      },
+    ]);
+  });
+
   describe("CRDs", () => {
     test("are kept when the chart goes, unless told", () => {
       const keep = (values: Json): unknown[] =>

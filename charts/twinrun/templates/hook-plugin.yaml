@@ -20,6 +20,11 @@ metadata:
   name: twinrun
   labels:
     {{- include "twinrun.labels" (list . "hook") | nindent 4 }}
+  annotations:
+    # Instances that were started with this Plugin outlive the mode and the chart, and their QEMU aborts at the end of a live
+    # migration. While the Plugin is there, the target of such a migration fails: its hook refuses, or it has no hook to ask.
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   # This is evaluated for every instance of the cluster, and an error would keep that instance from starting. So it does not index
   # the labels, which fails for one that is absent.

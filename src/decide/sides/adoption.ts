@@ -275,7 +275,7 @@ function dropMarks(patch: Json): Json {
     : { ...patch, template: { ...readObject(patch, "template"), metadata: Object.fromEntries(dropped) as Json } };
 }
 
-/** The shape stays: the hook may be asked for this instance's domain once more. */
+/** The shape and the hook's label stay: the hook is asked again on the target of a live migration, and has to refuse it. */
 function stripMarks({ metadata }: Vmi, guest: string): readonly Action[] {
   if (metadata.labels?.["twinrun.dev/guest"] !== guest) {
     return [];
