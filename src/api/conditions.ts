@@ -99,8 +99,6 @@ export const PROTECTED_VM_REASONS = {
     "Unprotected",
     /** The guest runs unprotected, because it changes its memory faster than the standby takes it. The copy is tried again. */
     "NotConverging",
-    /** The standby is in sync, but a CD or read-only disk is empty on one side: a takeover would change what the guest reads. */
-    "DiskNotCopied",
     /** An engine is being replaced, or the guest is on its way to the other side: no side says now that it runs the guest. */
     "ChangingSides",
     /** No side runs the guest: it ended, waits for the quorum, is started anew, or its last owner's host is away. */
@@ -147,8 +145,6 @@ export const PROTECTED_VM_REASONS = {
     "RestartNeeded",
     /** The guest has something that cannot be copied, such as a passed-through device; the message names it. */
     "NotProtectable",
-    /** A CD or read-only disk is empty on one side. The guest keeps its standby meanwhile. */
-    "DiskNotCopied",
     /** Fewer than two nodes satisfy the placement, are ready and run an agent. */
     "NodesMissing",
     /** There is no SplitSitePair of the name in placement.splitSitePairRef. */

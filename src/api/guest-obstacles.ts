@@ -28,7 +28,7 @@ export type GuestObstacle = {
     | "AddressBelongsToPod"
     /** The guest can be protected, but this disk is gone when both sides have ended. */
     | "DiskLivesInPod"
-    /** This disk is empty on the second side, unless that side can fetch it; see decide/cluster/template-obstacles.ts. */
+    /** The guest can be protected, but this disk is empty on its second side. */
     | "DiskIsNotCopied"
     /** The guest can be protected, but this disk cannot be unplugged meanwhile. */
     | "DiskIsPluggedIn"
@@ -264,7 +264,7 @@ const notCopied: Omit<GuestObstacle, "field"> = {
   severity: "limited",
   message: "is read-only and on a volume, so it is not copied: on the second side the guest reads zeros from it",
   // A disk that became writable under protection could be copied from the side where it is empty, over the original.
-  remedy: "end the protection, remove the disk or give it as a containerDisk, and protect the guest again",
+  remedy: "give it as a containerDisk, or remove it when the guest is done with it",
 };
 
 function listDiskObstacles(spec: Json): readonly GuestObstacle[] {

@@ -20,7 +20,6 @@ import { viewMigration } from "./live/migration-view.ts";
 import { reportMonitoring } from "./monitoring-report.ts";
 import { encodeGroup, viewGroup } from "./pair/guest-group.ts";
 import { judgePlacement } from "./pair/misplacement.ts";
-import { adviseBlankDisks, sayBlankDisks } from "./guest/blank-disks.ts";
 import { isCold, isHandingOver, listSideHardware, type PairView, peerOf, type PairSide } from "./guest/pair-view.ts";
 import { type EventReason, type Observed, type PlannedEvent } from "./guest/plan-vocabulary.ts";
 import { keepRecovery } from "./recovery/plan-recovery.ts";
@@ -66,9 +65,8 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const hardwareFaults = listHardware(view);
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
-  const found = addRefusal(findings, observed);
-  const ready = decideElsewhere(found, recovery) ?? decideReady(found, observed.protectedVm.spec.mode);
-  const given = addBlankDisks(found, ready, observed);
+  const given = addRefusal(findings, observed);
+  const ready = decideElsewhere(given, recovery) ?? decideReady(given, observed.protectedVm.spec.mode);
   const verdicts: Verdicts = {
     Ready: ready,
     Reconciling: decideReconciling(given, ready.reason),
@@ -106,16 +104,6 @@ function addRefusal(findings: Findings, { refusal }: Observed): Findings {
   return refusal === undefined || findings.stalled?.reason === "PairLost"
     ? findings
     : { ...findings, stalled: { reason: "Refused", message: refusal } };
-}
-
-/** Only the status is stalled by an empty disk, not the plan, and only while there is nothing else to tell. */
-function addBlankDisks(findings: Findings, { reason }: Verdict<ReadyReason>, observed: Observed): Findings {
-  const { view, stalled, moving = findings.work } = findings;
-  if (reason !== "DiskNotCopied" || view === undefined || (stalled ?? moving) !== undefined) {
-    return findings;
-  }
-  const message = `CDs and read-only disks are not copied: ${sayBlankDisks(view) ?? ""}; ${adviseBlankDisks(observed, view)}`;
-  return { ...findings, stalled: { reason, message } };
 }
 
 function encodeHistory(
@@ -221,10 +209,15 @@ function decideReadyInSync(view: ModeView, primary: PairSide): Verdict<ReadyReas
   }
   const could = boots(view.mode) ? "boot it from its disks" : "go on";
   const message = `${sayWhere(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
-  const blank = sayBlankDisks(view);
-  return blank === undefined
-    ? { status: "True", reason: "Protected", message }
-    : { status: "False", reason: "DiskNotCopied", message: `${message}, but ${blank}` };
+  return { status: "True", reason: "Protected", message: `${message}${sayBlankDisks(view)}` };
+}
+
+/** Whoever only applies a ProtectedVM sees no warning of doctor's, and would find out after a takeover. */
+function sayBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
+  const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
+  return blank.length === 0
+    ? ""
+    : `; but CDs and read-only disks are not copied: on ${nodes.join(" or ")} the guest reads zeros from ${blank.join(", ")}`;
 }
 
 /** Says where the guest runs and, if it stands still, how it can go on. */

@@ -439,12 +439,3 @@ describe("refused", () => {
     expect(said(given)).toMatch(says);
   });
 });
-
-test("a template with a CD on a claim is refused before anything is copied", () => {
-  const spec = {
-    domain: { devices: { disks: [{ name: "iso", cdrom: {} }] } },
-    volumes: [{ name: "iso", persistentVolumeClaim: { claimName: "tools" } }],
-  };
-  const template = { spec: { virtualMachineTemplate: { spec: { template: { spec } } } } };
-  expect(said({ flags: named, template })).toMatch(/could not be protected: disk iso .*containerDisk/);
-});

@@ -3,7 +3,7 @@ import { API_VERSION } from "../api/custom-resource.ts";
 import { parseProtectedVm } from "../api/protected-vm.ts";
 import { readMemorySize } from "../decide/cluster/guest-size.ts";
 import { parseQuantity } from "../decide/cluster/quantity.ts";
-import { listNewGuestObstacles, sayRefusal } from "../decide/cluster/template-obstacles.ts";
+import { listTemplateObstacles, sayRefusal } from "../decide/cluster/template-obstacles.ts";
 import { addRoom, FILE_SYSTEM_SHARE } from "../decide/cluster/volume-room.ts";
 import { parseSize } from "../decide/operations/size-flag.ts";
 import { type OvfMachine } from "../image/ovf.ts";
@@ -242,15 +242,15 @@ export function planImport(wish: ImportWish, disks: readonly PlannedDisk[], hasD
 
 /** Returns what limits the protection of the planned guest. Throws Refused for what the operator would refuse. */
 export function judgeGuest(vm: KubeObject, hookMode: string | undefined): readonly string[] {
-  const obstacles = listNewGuestObstacles(readObject(vm, "spec", "virtualMachineTemplate", "spec"), hookMode);
+  const obstacles = listTemplateObstacles(
+    readObject(vm, "spec", "virtualMachineTemplate", "spec", "template"),
+    hookMode,
+  );
   const refusal = sayRefusal(obstacles);
   if (refusal !== undefined) {
     throw new CliFailure("Refused", `the guest could not be protected: ${refusal}`);
   }
-  // A read-only disk that is not refused is fetched by the second side.
-  return obstacles
-    .filter(({ code }) => code !== "DiskIsNotCopied")
-    .map(({ message, remedy }) => `${message}; ${remedy}`);
+  return obstacles.map(({ message, remedy }) => `${message}; ${remedy}`);
 }
 
 /** Of the command line or the template: KubeVirt would refuse the guest only once its disks are copied. */

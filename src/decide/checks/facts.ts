@@ -1,7 +1,7 @@
 /** The facts that doctor checks. They are read once; each is known, absent, or unknown with the reason. */
 import { type IncidentReport } from "../watchdog/incident-report.ts";
-import { type Json, readObjects } from "../../lib/json-merge.ts";
-import { type Known, valueOr } from "../../lib/known.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { type Known } from "../../lib/known.ts";
 import {
   type ObjectHead,
   type KubeVirt,
@@ -90,10 +90,6 @@ export function findGuestTemplate({ vm, virtualMachine }: GuestFacts): GuestTemp
 
 /** Returns the spec in the template that {@link findGuestTemplate} finds. */
 export const findGuestSpec = (guest: GuestFacts): Json | undefined => findGuestTemplate(guest)?.spec;
-
-/** The dataVolumeTemplates beside that template. */
-export const listVolumeTemplates = ({ vm, virtualMachine }: GuestFacts): readonly Json[] =>
-  readObjects(vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec, "dataVolumeTemplates");
 
 const LABEL_PREFIXES = { machine: "machine-type.node.kubevirt.io/", model: "cpu-model.node.kubevirt.io/" } as const;
 

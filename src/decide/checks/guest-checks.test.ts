@@ -66,18 +66,3 @@ test.each([
     says.map((text) => expect.stringContaining(text)),
   );
 });
-
-test("a CD on a claim is a failure before the guest is protected, so that protect refuses it", () => {
-  const spec = {
-    domain: { devices: { autoattachPodInterface: false, disks: [{ name: "iso", cdrom: {} }] } },
-    volumes: [{ name: "iso", persistentVolumeClaim: { claimName: "tools" } }],
-  };
-  const guest: Json = {
-    virtualMachine: known({ metadata: {}, spec: { template: { spec } } }),
-    pair: { tag: "absent" },
-  };
-  const { findings } = checkGuest(buildClusterFacts(), { ...buildGuestFacts(), ...guest });
-  expect(findings.filter(({ check }) => check === "GuestSpec")).toMatchObject([
-    { level: "failure", message: expect.stringContaining("spec.template.spec.domain.devices.disks[0] of the VM") },
-  ]);
-});

@@ -7,10 +7,10 @@ import { type Json } from "../../lib/json-merge.ts";
 import { findPresetObstacle, type GuestObstacle } from "../../api/guest-obstacles.ts";
 import { LINK_CAPACITY_ANNOTATION } from "../../api/requests.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
-import { listNewGuestObstacles, listTemplateObstacles } from "../cluster/template-obstacles.ts";
+import { listTemplateObstacles } from "../cluster/template-obstacles.ts";
 import { sayHardwareFault } from "../faults/hardware-faults.ts";
 import { writeAgeOf } from "../../lib/age.ts";
-import { type ClusterFacts, findGuestSpec, findGuestTemplate, type GuestFacts, listVolumeTemplates } from "./facts.ts";
+import { type ClusterFacts, findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { listFlagValues } from "../operations/workloads.ts";
 import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import { type KubeCondition, type Node, type ShownVirtualMachine, type ShownVmi } from "../operations/shown-objects.ts";
@@ -225,19 +225,10 @@ function checkGuestSpec({ workloads }: ClusterFacts, guest: GuestFacts): readonl
     return [failure("GuestSpec", `${preset.field} of the VM: ${preset.message}`, preset.remedy)];
   }
   const [hookMode] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
-  const obstacles = judgeReadOnlyDisks(guest, listObstacles(guest, template, hookMode));
+  const obstacles = judgeReadOnlyDisks(guest, listTemplateObstacles(template, hookMode));
   return obstacles.length === 0
     ? [ok("GuestSpec", "nothing in it that cannot be copied")]
     : obstacles.map((obstacle) => encodeObstacle(obstacle, isAdopted(guest.vm)));
-}
-
-/** The obstacles as the operator judges them (guest/guest-source.ts). */
-function listObstacles(guest: GuestFacts, template: Json, hookMode: string | undefined): readonly GuestObstacle[] {
-  const { vm, pair } = guest;
-  const isNew = (vm.status?.guest === undefined || pair.tag === "absent") && vm.spec?.recoverFrom === undefined;
-  return isNew
-    ? listNewGuestObstacles({ template, dataVolumeTemplates: listVolumeTemplates(guest) }, hookMode)
-    : listTemplateObstacles(template, hookMode);
 }
 
 /** `field` is in the VM, or in the ProtectedVM's own template. */

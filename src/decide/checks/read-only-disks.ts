@@ -2,9 +2,10 @@
 import { type GuestObstacle } from "../../api/guest-obstacles.ts";
 import { completeInstance } from "../../api/kubevirt-defaults.ts";
 import { readObjects, readText } from "../../lib/json-merge.ts";
+import { valueOr } from "../../lib/known.ts";
 import { parseNotes } from "../cluster/guest-notes.ts";
 import { isContentPinned, listFetchedDisks } from "../cluster/fetched-disks.ts";
-import { findGuestSpec, type GuestFacts, listVolumeTemplates } from "./facts.ts";
+import { findGuestSpec, type GuestFacts } from "./facts.ts";
 
 const REFETCH =
   "see that its address answers in the namespace of second sides; then, while that side is the standby, delete its DataVolume " +
@@ -18,9 +19,10 @@ const listBlankDisks = ({ pair }: GuestFacts): readonly string[] =>
 
 /** Returns the obstacles of the guest's template that hold for this guest. */
 export function judgeReadOnlyDisks(guest: GuestFacts, obstacles: readonly GuestObstacle[]): readonly GuestObstacle[] {
-  const { vm, pair } = guest;
+  const { vm, virtualMachine, pair } = guest;
   const spec = completeInstance(findGuestSpec(guest) ?? {});
-  const fetched = listFetchedDisks({ spec, dataVolumeTemplates: listVolumeTemplates(guest) });
+  const machine = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
+  const fetched = listFetchedDisks({ spec, dataVolumeTemplates: readObjects(machine, "dataVolumeTemplates") });
   const names = readObjects(spec, "domain", "devices", "disks").map((disk) => readText(disk, "name") ?? "");
   const blank = listBlankDisks(guest);
   const isHidden = pair.tag === "unknown" && vm.status?.guest !== undefined;

@@ -3,9 +3,7 @@
  * `import` all ask here, so that none of them takes a guest that another refuses.
  */
 import { type GuestObstacle, listGuestObstacles } from "../../api/guest-obstacles.ts";
-import { completeInstance } from "../../api/kubevirt-defaults.ts";
 import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
-import { listFetchedDisks } from "./fetched-disks.ts";
 import { HOOK_ANNOTATION, listHookSidecars } from "./hook-sidecars.ts";
 
 /**
@@ -20,35 +18,6 @@ export function listTemplateObstacles(template: Json, hookMode: string | undefin
     ...(hasSidecarWithVolume(template) ? [sidecarWithVolume] : []),
   ];
 }
-
-/**
- * The same for a guest that has no pair yet, which is also refused for a disk that would be empty on its second side. `machine` is
- * the spec of a VirtualMachine. A guest that has a pair is looked after with such a disk (guest/blank-disks.ts).
- */
-export function listNewGuestObstacles(machine: Json, hookMode: string | undefined): readonly GuestObstacle[] {
-  const fields = listUnfetchableDisks(machine).map(({ field }) => field);
-  return listTemplateObstacles(readObject(machine, "template"), hookMode).map((obstacle) =>
-    obstacle.code === "DiskIsNotCopied" && fields.includes(obstacle.field) ? refuseDisk(obstacle) : obstacle,
-  );
-}
-
-/** CDs and read-only disks that the second side neither receives nor can fetch. `machine` is the spec of a VirtualMachine. */
-export function listUnfetchableDisks(machine: Json): readonly { readonly name: string; readonly field: string }[] {
-  const spec = completeInstance(readObject(machine, "template", "spec"));
-  const fetched = listFetchedDisks({ spec, dataVolumeTemplates: readObjects(machine, "dataVolumeTemplates") });
-  const uncopied = listGuestObstacles(spec).filter(({ code }) => code === "DiskIsNotCopied");
-  return readObjects(spec, "domain", "devices", "disks")
-    .map((disk, index) => ({ name: readText(disk, "name") ?? "", field: `spec.domain.devices.disks[${index}]` }))
-    .filter(({ name, field }) => !fetched.has(name) && uncopied.some((obstacle) => obstacle.field === field));
-}
-
-const refuseDisk = (obstacle: GuestObstacle): GuestObstacle => ({
-  ...obstacle,
-  severity: "refused",
-  remedy:
-    `remove ${obstacle.field} and its volume, or attach it as a disk without readonly, or give it as a containerDisk or by ` +
-    "dataVolumeTemplates from an http or registry address that needs no Secret",
-});
 
 /** The obstacles for which a guest is refused, each with its remedy; undefined if there is none. */
 export function sayRefusal(obstacles: readonly GuestObstacle[]): string | undefined {

@@ -6,7 +6,7 @@
  *   fails or hangs --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
  *
  * Once the empty volume is there the failure is forgotten: if somebody deletes that volume, the next one is fetched again.
- * A disk without an address to fetch it from is `blank` from the start; a new guest is refused for it (guest-source.ts).
+ * A disk without an address to fetch it from is `blank` from the start.
  */
 import { readText } from "../../lib/json-merge.ts";
 import { type DataVolume } from "../cluster/cluster-objects.ts";

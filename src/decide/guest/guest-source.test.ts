@@ -83,26 +83,3 @@ test.each([
     says === undefined ? { tag: "found" } : { reason: "NotProtectable", message: expect.stringContaining(says) },
   );
 });
-
-const refusal = {
-  reason: "NotProtectable",
-  message: expect.stringMatching(/iso .*devices\.disks\[0\].*containerDisk/),
-};
-
-test.each([
-  { when: "on a claim", finds: refusal },
-  { when: "uploaded", from: { upload: {} }, finds: refusal },
-  { when: "from an address", from: { http: { url: "https://images.example/a.iso" } }, finds: { tag: "found" } },
-  { when: "on a claim, and it has its pair already", pair: {}, finds: { tag: "found" } },
-  { when: "on a claim, and it comes from a recovery point", recoverFrom: {}, finds: { tag: "found" } },
-])("a guest whose CD is $when", ({ from, pair, recoverFrom, finds }) => {
-  const instance = {
-    domain: { devices: { disks: [{ name: "iso", cdrom: {} }] } },
-    volumes: [{ name: "iso", persistentVolumeClaim: { claimName: "tools" } }],
-  };
-  const dataVolumeTemplates = from === undefined ? [] : [{ metadata: { name: "tools" }, spec: { source: from } }];
-  const virtualMachineTemplate = { spec: { dataVolumeTemplates, template: { spec: instance } } };
-  const protectedVm = { metadata: {}, spec: { virtualMachineTemplate, recoverFrom } };
-  const observed = { protectedVm, pair, settings: {} } as unknown as Parameters<typeof findSource>[0];
-  expect(findSource(observed)).toMatchObject(finds);
-});

@@ -6,7 +6,7 @@ import { isWrittenDisk } from "../../api/written-disk.ts";
 import { present } from "../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { type VirtualMachine } from "../cluster/cluster-objects.ts";
-import { listNewGuestObstacles, listTemplateObstacles, sayRefusal } from "../cluster/template-obstacles.ts";
+import { listTemplateObstacles, sayRefusal } from "../cluster/template-obstacles.ts";
 import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
 import { type Observed } from "./plan-vocabulary.ts";
 
@@ -29,24 +29,17 @@ export function findSource(observed: Observed): SourceChoice {
   if (choice.tag === "stalled") {
     return choice;
   }
-  const { spec, annotations, dataVolumeTemplates, virtualMachine } = choice.source;
+  const { spec, annotations, virtualMachine } = choice.source;
   // Only a guest that is not protected yet is refused for this; a guest that was protected by an earlier version stays protected.
   const preset = observed.pair === undefined ? findPresetObstacle(virtualMachine?.spec ?? {}) : undefined;
   const ofPreset = preset === undefined ? undefined : `${preset.message}; ${preset.remedy}`;
   // The hook and the engine check again what KubeVirt makes of the template.
-  const template = { metadata: { annotations }, spec };
-  const obstacles = isNewGuest(observed)
-    ? listNewGuestObstacles({ template, dataVolumeTemplates }, observed.settings.hookMode)
-    : listTemplateObstacles(template, observed.settings.hookMode);
+  const obstacles = listTemplateObstacles({ metadata: { annotations }, spec }, observed.settings.hookMode);
   const obstacle = ofPreset ?? sayRefusal(obstacles);
   return obstacle === undefined
     ? choice
     : { tag: "stalled", reason: "NotProtectable", message: `the guest cannot be protected: ${obstacle}` };
 }
-
-/** A guest from a recovery point has its cloud-init CD on a claim, and has to run after a disaster all the same. */
-const isNewGuest = ({ pair, protectedVm }: Observed): boolean =>
-  pair === undefined && protectedVm.spec.recoverFrom === undefined;
 
 /** Finds the source even if it cannot be protected, which is enough to end a protection. */
 export function findAnySource(observed: Observed): SourceChoice {

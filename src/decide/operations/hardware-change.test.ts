@@ -119,12 +119,3 @@ test.each([
 ])("%j is refused at its field", (fields, field, says) => {
   expect(listTroubles(fields)).toEqual({ [field]: expect.stringMatching(says) });
 });
-
-test("a CD on a claim has to be taken out, because the machine could not be protected again with it", () => {
-  const disks = [{ name: "system" }, { name: "data", cdrom: {} }];
-  const spec = mergeJson(machine.spec, { template: { spec: { domain: { devices: { disks } } } } });
-  const findTrouble = (fields: HardwareFields): unknown =>
-    findHardwareTroubles({ ...machine, spec }, fields)["detach data"];
-  expect(findTrouble({ memory: "8Gi" })).toMatch(/^must be ticked/);
-  expect(findTrouble({ "detach data": "yes" })).toBeUndefined();
-});

@@ -6,7 +6,6 @@
  */
 import { type Json, mergeJson, readObjects, readText } from "../../lib/json-merge.ts";
 import { parseQuantity } from "../cluster/quantity.ts";
-import { listUnfetchableDisks } from "../cluster/template-obstacles.ts";
 import {
   type FieldTroubles,
   findCountTrouble,
@@ -83,16 +82,6 @@ export function findHardwareTroubles(machine: ChangedMachine, given: HardwareFie
       ([field, size]) => [field, findSizeTrouble(size) ?? findShrinking(field, size)] as const,
     ),
     ...listFilled(fields, "newDisk").map(([field, size]) => [field, unlessEmpty(size, findSizeTrouble)] as const),
-    ...listUnfetchableDisks(machine.spec)
-      .map(({ name }) => `detach ${name}`)
-      .filter((field) => !detached.some(([each]) => each === field))
-      .map(
-        (field) =>
-          [
-            field,
-            "must be ticked: the second node gets no copy of it, so the machine cannot be protected with it",
-          ] as const,
-      ),
     ...(detached.length < disks.length
       ? []
       : detached.slice(0, 1).map(([field]) => [field, "must stay empty: the machine needs a disk"] as const)),

@@ -95,12 +95,3 @@ describe("what a person has to know", () => {
     expect(toSentence("node-b receives a copy!")).toBe("node-b receives a copy!");
   });
 });
-
-test("a pair with a CD that is empty on one side is neither protected nor alone", () => {
-  const conditions = [buildCondition("Ready", "False", "DiskNotCopied", "the guest reads zeros from iso")];
-  expect(summarizeProtection(buildShownVm({ conditions }))).toMatchObject({
-    tone: "needsYou",
-    word: "Disk not copied",
-    sentence: "The guest reads zeros from iso.",
-  });
-});

@@ -28,7 +28,7 @@ export function summarizeProtection(vm: ShownVm): ProtectionSummary {
   const common = { since: ready?.lastTransitionTime, remedy };
   if (vm.spec?.recoverFrom?.use === "Test") {
     // Ready says of a test that it has passed, and not that it would survive anything.
-    return { ...common, tone: "off", word: "Recovery test", sentence: sayReady(vm) };
+    return { ...common, tone: "off", word: "Recovery test", sentence: sayTest(vm) };
   }
   return { ...common, ...(describeLeft(vm) ?? describeLive(vm, remedy) ?? describeGuest(vm, remedy)) };
 }
@@ -65,16 +65,12 @@ function describeMigration(vm: ShownVm, runs: string, tone: Tone): Said | undefi
     : { tone, word: "Not protected yet", sentence: `${runs} ${toSentence(says)}` };
 }
 
-const sayReady = (vm: ShownVm): string =>
+const sayTest = (vm: ShownVm): string =>
   toSentence(findVmCondition(vm, "Ready")?.message ?? "waiting for the operator");
 
 function describeGuest(vm: ShownVm, remedy: string | undefined): Said {
-  const ready = findVmCondition(vm, "Ready");
-  if (ready?.status === "True") {
+  if (findVmCondition(vm, "Ready")?.status === "True") {
     return describeWhole(vm);
-  }
-  if (ready?.reason === "DiskNotCopied") {
-    return { tone: "needsYou", word: "Disk not copied", sentence: sayReady(vm) };
   }
   const { name } = vm.metadata;
   const node = vm.status?.primary?.node;

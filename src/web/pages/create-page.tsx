@@ -180,10 +180,7 @@ function SourceControls({
         <>
           <TextField says="Room for the ISO" {...form.bind("isoSize")} />
           <NoticeBox tone="info" title="The second node fetches this CD, too.">
-            <p>
-              If the address does not answer that node, the drive is empty there, and the machine does not count as
-              protected.
-            </p>
+            <p>If the address does not answer that node, the drive is empty there, and Doctor says so.</p>
           </NoticeBox>
         </>
       )}

@@ -1,7 +1,7 @@
 /** Protects a virtual machine that exists, as `kubectl twinrun protect` does. */
 import { type ReactNode } from "react";
 import { findPresetObstacle } from "../../api/guest-obstacles.ts";
-import { listNewGuestObstacles } from "../../decide/cluster/template-obstacles.ts";
+import { listTemplateObstacles } from "../../decide/cluster/template-obstacles.ts";
 import { MAX_PAUSE_MS_DEFAULT } from "../../api/live-protection.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type ClusterObject } from "../../decide/cluster/cluster-objects.ts";
@@ -15,6 +15,7 @@ import {
   type ProtectionFields,
 } from "../../decide/operations/protection-fields.ts";
 import { toSentence } from "../../decide/operations/protection-summary.ts";
+import { readObject } from "../../lib/json-merge.ts";
 import { PageLink, useFeed, useMachines } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../parts/draft-form.tsx";
@@ -134,6 +135,8 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
 /** Said at once, before the rest of the form is filled in for nothing. Doctor says what only limits the protection. */
 function listRefusals({ spec = {} }: ClusterObject): readonly string[] {
   const preset = findPresetObstacle(spec);
-  const refused = listNewGuestObstacles(spec, undefined).filter(({ severity }) => severity === "refused");
+  const refused = listTemplateObstacles(readObject(spec, "template"), undefined).filter(
+    ({ severity }) => severity === "refused",
+  );
   return [...(preset === undefined ? [] : [preset]), ...refused].map(({ message, remedy }) => `${message}: ${remedy}`);
 }

@@ -87,7 +87,7 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
     <>
       <p>
         {isVolumeOnly
-          ? `The volume ${name} in namespace ${namespace} holds the image. A machine can have it as a disk, or as a CD while it is not protected.`
+          ? `The volume ${name} in namespace ${namespace} holds the image. A machine can have it as a CD or as a disk.`
           : `The disks are there. Protecting ${name} starts it, and makes its copy on the second node.`}
       </p>
       {trouble !== "" && <NoticeBox tone="danger" title={toPageSentence(trouble)} />}
