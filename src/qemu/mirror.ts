@@ -49,6 +49,8 @@ export type MirrorOptions = {
   readonly exportName?: string;
   /** How long the guest's writes wait for a target that closed the connection, before they reach the disk alone; 0 by default. */
   readonly reconnectSeconds?: number;
+  /** Whether the target holds its answers back now. */
+  readonly isTargetFull: () => boolean;
 };
 export type MirrorEnd = { readonly tag: "stopped" } | { readonly tag: "failed"; readonly reason: string };
 export type MirrorFailureDetail =
@@ -60,7 +62,7 @@ const JOB_PREFIX = "twinrun-mirror-";
 const TARGET_PREFIX = "twinrun-target-";
 const FILTER_PREFIX = "twinrun-filter-";
 const START_TIMEOUT_MS = 5_000;
-/** The longest that a guest stays stopped for the start of its mirror, whatever the target does. */
+/** The longest that a full target keeps a guest stopped at the start of its mirror. */
 const START_STOP_MS_MAX = 300;
 const FIRST_THAT_STARTS_SAFELY = 8;
 /** A cancelled job that still waits for its target after this time is cut off from it. */
@@ -178,7 +180,7 @@ async function removeMirror(qmp: QmpClient, index: number): Promise<void> {
   }
 }
 
-async function startJob(qmp: QmpClient, { index, device }: MirrorOptions): Promise<void> {
+async function startJob(qmp: QmpClient, { index, device, isTargetFull }: MirrorOptions): Promise<void> {
   const names = namesOf(index);
   const args = {
     "job-id": names.job,
@@ -195,7 +197,13 @@ async function startJob(qmp: QmpClient, { index, device }: MirrorOptions): Promi
     return;
   }
   const outcomes = sendWhileStopped(qmp, { command: "blockdev-mirror", args }, [STOP]);
-  await withinMs(outcomes, START_STOP_MS_MAX, "blockdev-mirror").catch(() => cutTarget(qmp, index));
+  // A QEMU that is late because it waits for a processor would only lose its mirror by a cut, and go on no sooner.
+  while ((await firstWithin(START_STOP_MS_MAX, [outcomes.then(() => "answered")])) === undefined) {
+    if (isTargetFull()) {
+      await cutTarget(qmp, index);
+      break;
+    }
+  }
   throwFailure(await outcomes);
 }
 
@@ -247,7 +255,7 @@ async function hasNode(qmp: QmpClient, node: string): Promise<boolean> {
 }
 
 type JobWatch = {
-  /** Rejects when the job ends before it was ready. */
+  /** Rejects when the job fails or ends before it was ready. */
   readonly ready: Promise<void>;
   /** The first error at the target, or the job's end. */
   readonly ended: Promise<MirrorEnd>;
@@ -281,7 +289,9 @@ function watchJob(qmp: QmpClient, job: string): JobWatch {
   };
   unsubscribe = qmp.onEvent(({ event, data }) => {
     if (event === "BLOCK_JOB_ERROR" && data["device"] === job) {
-      reportEnd({ tag: "failed", reason: `a ${String(data["operation"])} of the mirror failed` });
+      const reason = `a ${String(data["operation"])} of the mirror failed`;
+      refuseReady(new Error(reason));
+      reportEnd({ tag: "failed", reason });
     } else if (event === "BLOCK_JOB_READY" && data["device"] === job) {
       reportReady();
     } else if (event === "JOB_STATUS_CHANGE" && data["id"] === job && data["status"] === "null") {

@@ -2,7 +2,7 @@
  * The mirror against real QEMUs, with the engine's own mirror target at the other end. What matters
  * most is that the guest lives through whatever happens to the target.
  */
-import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -65,7 +65,13 @@ describe.each(builds)("$name", (build) => {
     return target;
   };
   const startMirror = (): Promise<DiskMirror> =>
-    DiskMirror.start(guest.qmp, { device: "disk0", index: 0, socketPath: join(directory, "nbd"), exportName: "disk0" });
+    DiskMirror.start(guest.qmp, {
+      device: "disk0",
+      index: 0,
+      socketPath: join(directory, "nbd"),
+      exportName: "disk0",
+      isTargetFull: () => target?.isFull === true,
+    });
   const listRemains = async (): Promise<readonly string[]> => {
     const jobs = (await guest.qmp.execute("query-block-jobs", {})).map(({ device }) => device);
     const nodes = await guest.qmp.execute("query-named-block-nodes", { flat: true });
@@ -205,6 +211,25 @@ describe.each(builds)("$name", (build) => {
     expect(events).toEqual([]);
     await guest.waitForTick(guest.lastTick() + 5);
   }, 120_000);
+
+  test("a QEMU that has to wait for a processor while its mirror starts is not cut off from the target", async () => {
+    await listen();
+    const batch = guest.qmp.batch.bind(guest.qmp);
+    guest.qmp.batch = (requests, options) => {
+      if (requests.some(({ command }) => command === "blockdev-mirror")) {
+        guest.process.kill("SIGSTOP");
+        setTimeout(() => guest.process.kill("SIGCONT"), 1_000);
+      }
+      return batch(requests, options);
+    };
+    const yank = jest.spyOn(guest.qmp, "yank");
+    const mirror = await startMirror();
+    expect(yank).not.toHaveBeenCalled();
+    while (sink.writes === 0) {
+      await guest.waitForTick(guest.lastTick() + 1);
+    }
+    await mirror.stop();
+  });
 
   test("a target that answers nothing does not keep the guest stopped when its mirror starts", async () => {
     await listen();

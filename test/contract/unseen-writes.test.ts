@@ -54,6 +54,7 @@ describe.each(builds)("$name", (build) => {
       index: 0,
       socketPath: path,
       exportName: "disk0",
+      isTargetFull: () => target.isFull,
     });
     expect(await unseen.take(note)).toBe(true);
     expect(found).toEqual([{ disk: 0, offset: 0, bytes: 64 * 1024 }]);

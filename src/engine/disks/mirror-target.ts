@@ -55,7 +55,7 @@ export class MirrorTarget {
   /** Held for as long as the server listens, because closing the server removes the path that it was given. */
   readonly #pin: Pin;
   readonly #server: Server;
-  readonly #connections = new Set<Socket>();
+  readonly #connections = new Map<Socket, MirrorConnection>();
   /** Counts connections that ended without notice, because a write may have been under way on them. */
   #cutCount = 0;
   #whenLeft: () => void = () => undefined;
@@ -69,12 +69,17 @@ export class MirrorTarget {
     return this.#pin.name;
   }
 
+  /** Whether answers to QEMU wait for room in the sink. */
+  get isFull(): boolean {
+    return this.#connections.values().some(({ isWaiting }) => isWaiting);
+  }
+
   static async listen(path: string, exports: readonly MirrorExport[], sink: MirrorSink): Promise<MirrorTarget> {
     const server = createServer();
     const target = new MirrorTarget(await listenPinned(server, path), server);
     server.on("connection", (socket) => {
-      target.#connections.add(socket);
       const connection = new MirrorConnection(socket, exports, sink);
+      target.#connections.set(socket, connection);
       socket.once("close", () => {
         target.#connections.delete(socket);
         target.#cutCount += connection.hasSaidEnd ? 0 : 1;
@@ -96,7 +101,7 @@ export class MirrorTarget {
 
   close(): void {
     this.#server.close();
-    for (const socket of this.#connections) {
+    for (const socket of this.#connections.keys()) {
       socket.destroy();
     }
     this.#pin.close();
@@ -130,7 +135,8 @@ class MirrorConnection {
   #payloadOffset = 0;
   #cookie = 0n;
   #answers: Buffer[] = [];
-  #waiting = false;
+  /** Whether its answers wait for room in the sink. */
+  isWaiting = false;
 
   constructor(socket: Socket, exports: readonly MirrorExport[], sink: MirrorSink) {
     this.#socket = socket;
@@ -366,15 +372,15 @@ class MirrorConnection {
   }
 
   #flushAnswers(): void {
-    if (this.#answers.length === 0 || this.#waiting) {
+    if (this.#answers.length === 0 || this.isWaiting) {
       return;
     }
     const room = this.#phase === "request" || this.#phase === "payload" ? this.#sink.room() : undefined;
     if (room !== undefined) {
-      this.#waiting = true;
+      this.isWaiting = true;
       this.#socket.pause();
       void room.then(() => {
-        this.#waiting = false;
+        this.isWaiting = false;
         this.#socket.resume();
         this.#flushAnswers();
       });

@@ -162,6 +162,7 @@ export class PrimaryDisks implements MirrorSink {
         socketPath,
         exportName: id,
         reconnectSeconds: this.#reconnectSeconds,
+        isTargetFull: () => this.#target?.isFull === true,
       });
       void mirror.ended.then((end) => {
         if (end.tag === "failed" && this.#mirrors.includes(mirror)) {
