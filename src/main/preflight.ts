@@ -10,8 +10,8 @@
  *   node src/main/preflight.ts cleanup --namespace NAMESPACE --remove KIND/NAME...
  *                                                 after it was removed (hook post-delete): what its processes made there goes
  *   node src/main/preflight.ts installation --namespace NAMESPACE [--quorum-service NAME] [--quorum HOST:PORT]... [--patience-ms MS]
- *       --cert FILE --key FILE --ca FILE          `helm test`: operator and agents are ready, every replica of the quorum
- *                                                 answers this certificate and reaches its store
+ *       --cert FILE --key FILE --ca FILE          `helm test`: operator, agents and the Deployment NAME are ready, every replica
+ *                                                 of the quorum answers this certificate and reaches its store
  *
  * Says what it found, a line each. Exit status 1: something is not as it should be, with the remedy; 2: the flags are wrong.
  */
@@ -163,16 +163,20 @@ async function checkInstallation(flags: Flags): Promise<Finding[]> {
   }
   const cluster = openCluster(flags);
   const patienceMs = Number(flags["patience-ms"] ?? podsPatienceMs);
-  const [operator, agents] = await Promise.all([
+  const service = flags["quorum-service"];
+  const workloads = await Promise.all([
     waitForPods(cluster, { namespace, kind: "Deployment", name: "twinrun-operator", patienceMs }),
     waitForPods(cluster, { namespace, kind: "DaemonSet", name: "twinrun-agent", patienceMs }),
+    ...(service === undefined
+      ? []
+      : [waitForPods(cluster, { namespace, kind: "Deployment", name: service, patienceMs })]),
   ]);
   const credentials = await TlsCredentials.open({ certPath, keyPath, caPath });
   const endpoints = await listEndpoints(cluster, namespace, flags);
   const quorum = await Promise.all(endpoints.map((endpoint) => askQuorum(endpoint, credentials)));
   credentials.close();
   const none = { isGood: false, says: "there is no replica of the quorum: look at the pods of twinrun-quorum" };
-  return [operator, agents, ...(quorum.length > 0 ? quorum : [none])];
+  return [...workloads, ...(quorum.length > 0 ? quorum : [none])];
 }
 
 type WorkloadRef = {

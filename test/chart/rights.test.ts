@@ -984,7 +984,8 @@ async function waitForPolicies(): Promise<void> {
     try {
       await waitForListener(port);
       const args = ["installation", "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath];
-      const asked = [...args, "--quorum", address, ...(await tls({ service: "operator", name: "twinrun" }))];
+      const quorum = ["--quorum-service", "twinrun-quorum", "--quorum", address];
+      const asked = [...args, ...quorum, ...(await tls({ service: "operator", name: "twinrun" }))];
       const check = spawn(process.execPath, ["src/main/preflight.ts", ...asked, "--patience-ms=1000"], { cwd: root });
       let said = "";
       check.stdout.setEncoding("utf8").on("data", (part: string) => (said += part));
@@ -993,6 +994,7 @@ async function waitForPolicies(): Promise<void> {
       expect(said.trim().split("\n")).toEqual([
         expect.stringMatching(/^WRONG: Deployment twinrun-operator: 0 of 2 pods are ready/),
         expect.stringMatching(/^WRONG: DaemonSet twinrun-agent: 0 of 0 pods are ready/),
+        expect.stringMatching(/^WRONG: Deployment twinrun-quorum: 0 of \d pods are ready/),
         `good: quorum ${address} answers, and so does its store`,
       ]);
     } finally {

@@ -24,7 +24,7 @@ metadata:
 rules:
   - apiGroups: [apps]
     resources: [deployments, daemonsets]
-    resourceNames: [twinrun-operator, twinrun-agent]
+    resourceNames: [twinrun-operator, twinrun-agent, twinrun-quorum]
     verbs: [get]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
