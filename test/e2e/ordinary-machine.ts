@@ -71,7 +71,7 @@ export class OrdinaryMachine {
 
   /** Tells the guest to do something to itself (serve-acts.sh); its answer. */
   ask(line: string): Promise<string> {
-    return askGuest(this.#platform.lab, this, line, 60_000);
+    return askGuest(this.#platform.lab, this, line, patienceMs);
   }
 
   async readSpec(): Promise<Json> {

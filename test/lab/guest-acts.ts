@@ -12,12 +12,13 @@ type Addressed = Pick<PlacedGuest, "address">;
 
 /** Longer than the agent is away when a connection is closed. */
 const SYNC_EVERY_MS = 2_000;
+const DIAL_SECONDS = 120;
 
 /** Its answer; for what it answers. Asked again while it does not listen, as the one after another is not accepted at once. */
 export async function askGuest(lab: ClientHost, guest: Addressed, line: string, timeoutMs: number): Promise<string> {
   const deadlineMs = Date.now() + timeoutMs;
   for (;;) {
-    const answer = await talk(lab, guest, `echo '${line}' >&3; timeout ${Math.ceil(timeoutMs / 1000)} cat <&3`);
+    const answer = await talk(lab, guest, line, Math.ceil(timeoutMs / 1000));
     if (answer !== "" || Date.now() > deadlineMs) {
       return answer.trim();
     }
@@ -27,7 +28,7 @@ export async function askGuest(lab: ClientHost, guest: Addressed, line: string, 
 
 /** For what it does not come back from. */
 export async function tellGuest(lab: ClientHost, guest: Addressed, line: string): Promise<void> {
-  await talk(lab, guest, `echo '${line}' >&3; timeout 1 cat <&3`);
+  await talk(lab, guest, line, 1);
 }
 
 /** For a guest whose boot stops half-way. Knocks until the guest is there to hear it. */
@@ -36,9 +37,10 @@ export async function letBootGoOn(lab: ClientHost, { address }: Addressed, timeo
   await lab.execute("c", ["timeout", String(Math.ceil(timeoutMs / 1000)), "bash", "-c", knock]);
 }
 
-async function talk(lab: ClientHost, { address }: Addressed, script: string): Promise<string> {
+async function talk(lab: ClientHost, { address }: Addressed, line: string, answerSeconds: number): Promise<string> {
+  const script = `echo '${line}' >&3; timeout ${answerSeconds} cat <&3`;
   const dial = `exec 3<>/dev/tcp/${address}/${guestPorts.acts} || exit 0; ${script}; exit 0`;
-  return lab.execute("c", ["timeout", "120", "bash", "-c", `{ ${dial}; } 2>/dev/null`]);
+  return lab.execute("c", ["timeout", String(DIAL_SECONDS + answerSeconds), "bash", "-c", `{ ${dial}; } 2>/dev/null`]);
 }
 
 /**
