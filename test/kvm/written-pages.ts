@@ -21,7 +21,7 @@ export type WritersOptions = {
   readonly mib: number;
   readonly rounds: number;
   readonly compareEvery: number;
-  /** `lossy` throws a tenth of the marks away. */
+  /** `lossy` throws a tenth of the marks away; the tracker gets no turn to notice that until a page has been left behind. */
   readonly source: "faults" | "lossy";
 };
 
@@ -46,8 +46,9 @@ export async function followWriters({
   const shim = openShim(guest.pid);
   const lines: string[] = [];
   const note = (fields: object, message: string): void => void lines.push(`${message} ${JSON.stringify(fields)}`);
+  let haveRoundsBegun = false;
   const tracker = new UserfaultTracker(guest.pid, blocks, shim.userfaultfd, {
-    openFaults: source === "lossy" ? openLossyFaults : openBpfFaults,
+    openFaults: source === "lossy" ? (from, to) => openLossyFaults(from, to, () => haveRoundsBegun) : openBpfFaults,
     log: { info: note, error: note },
     faultsFromBytes: 0,
     doubtMs: 0,
@@ -60,15 +61,21 @@ export async function followWriters({
     await waitForWriters(guest.pid, copy);
     const other = new PageCopy(guest.pid, blocks);
     let stalePages = 0;
+    haveRoundsBegun = true;
     for (let round = 1; round <= rounds; round += 1) {
       writePage(other, (round * 7919) % (bytes / PAGE_BYTES), round);
       stopProcess(guest.pid);
       copy.update();
       stalePages += round % compareEvery === 0 ? copy.countStale() : 0;
       process.kill(guest.pid, "SIGCONT");
-      await sleep(5 + Math.random() * 20);
+      const runsMs = 5 + Math.random() * 20;
+      if (source === "lossy" && stalePages === 0) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, runsMs);
+      } else {
+        await sleep(runsMs);
+      }
     }
-    return { stalePages, lines, pagesWritten: copy.pagesWritten, scanMs: copy.scanMs };
+    return { stalePages, lines, pagesWritten: copy.pagesWritten.slice(-rounds), scanMs: copy.scanMs.slice(-rounds) };
   } finally {
     tracker.close();
     shim.close();
@@ -106,7 +113,7 @@ function stopProcess(pid: number): void {
 }
 
 /** Of the regions whose counters moved every tenth keeps them as they were. */
-async function openLossyFaults(from: number, to: number): Promise<FaultSource> {
+async function openLossyFaults(from: number, to: number, isLossy: () => boolean): Promise<FaultSource> {
   const real = await openBpfFaults(from, to);
   const counters = new Uint32Array(real.counters.length);
   const hidden = new Uint32Array(real.counters.length);
@@ -119,7 +126,7 @@ async function openLossyFaults(from: number, to: number): Promise<FaultSource> {
         const [begun = 0, ended = 0] = real.counters.subarray(at, at + 2);
         const hasMoved = begun === ended && ended - (hidden[at] ?? 0) !== counters[at];
         movedCount += Number(hasMoved);
-        if (hasMoved && movedCount % 10 === 0) {
+        if (hasMoved && isLossy() && movedCount % 10 === 0) {
           hidden[at] = ended - (counters[at] ?? 0);
         }
         counters[at] = begun - (hidden[at] ?? 0);
