@@ -136,7 +136,7 @@ function whenToResume(draft: Draft, link: string, session: string, state: Standb
 type Refusal = { readonly code: RefusalCode; readonly message: string };
 
 function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
-  const { guest, shape, record, ask } = draft.side;
+  const { guest, shape, record } = draft.side;
   if (hello.version !== PROTOCOL_VERSION) {
     const versions = `version ${hello.version.toString()}, this side ${PROTOCOL_VERSION.toString()}`;
     return { code: "ProtocolVersion", message: `the primary speaks protocol ${versions}: upgrade the older one` };
@@ -148,13 +148,15 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
     const terms = `term ${hello.term.toString()} ended, the record is at term ${record.term.toString()}`;
     return { code: "StaleTerm", message: `${terms}: read the record and come back as the standby` };
   }
+  // A cause that lasts comes first, or the one that passes would replace it in the status each time the standby reads the record.
+  return (shape === null ? undefined : compareLayouts(hello.shape, shape)) ?? decideRefusalForNow(draft, state);
+}
+
+function decideRefusalForNow({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
   if (state.tag === "activating" || (state.tag === "asking" && (ask === null || ask.underWay || ask.mayBeDelivered))) {
     return { code: "TakeoverPending", message: "a takeover was asked for and is not decided: try again" };
   }
-  if (shape === null) {
-    return { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" };
-  }
-  return compareLayouts(hello.shape, shape);
+  return shape === null ? { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" } : undefined;
 }
 
 function holdingOf(state: StandbyState): Holding | null {

@@ -53,11 +53,10 @@ test(
     await tellToClients({ disksCount: 3, options: { secondMonitor: true } }, async (story) => {
       const { cluster, guest } = story;
       await readHuman(story, "a", "device_del disk2-device");
-      await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs);
-      // It was asked to before the epoch from which it goes on, and lets it go there as well.
+      await waitForFault(story);
+      // If QEMU's event comes first, B takes over and the guest lets the disk go there too; if a checkpoint fails first, it stays on A.
       await cluster.waitForWords("b", guest.name, /has 2 devices virtio-blk-pci, the standby's QEMU 3/, patienceMs);
       expect(await ask(story, "devices")).toBe("vda vdb eth0 1");
-      await waitForFault(story);
     });
   },
   2 * patienceMs,
