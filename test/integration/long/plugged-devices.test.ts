@@ -5,11 +5,22 @@ import {
   patienceMs,
   plugDisk,
   readHuman,
+  type Story,
   tellToClients,
   waitForFault,
   waitUntilOnB,
   withMonitor,
 } from "../guest-story.ts";
+
+/** The guest learns of a change some time after its QEMU. */
+async function expectDevices(story: Story, expected: string): Promise<void> {
+  const deadlineMs = Date.now() + patienceMs;
+  let devices = await ask(story, "devices");
+  while (devices !== expected && Date.now() < deadlineMs) {
+    devices = await ask(story, "devices");
+  }
+  expect(devices).toBe(expected);
+}
 
 test(
   "in HighAvailability a disk that is plugged in is told, and the guest runs on with it",
@@ -19,7 +30,7 @@ test(
       await waitForFault(story);
       const [view] = await story.cluster.waitUntilProtected(patienceMs);
       expect(view?.primary).toBe("a");
-      expect(await ask(story, "devices")).toBe("vda vdb eth0 1");
+      await expectDevices(story, "vda vdb eth0 1");
     });
   },
   2 * patienceMs,
@@ -35,11 +46,11 @@ test(
       await withMonitor(story, "a", (monitor) => plugDisk(story, monitor));
       cluster.powerOn("b");
       await cluster.waitForWords("a", guest.name, /has 2 devices virtio-blk-pci, the standby's QEMU 1/, patienceMs);
-      expect(await ask(story, "devices")).toBe("vda vdb eth0 1");
+      await expectDevices(story, "vda vdb eth0 1");
       // The guest has a say in it, and its disk goes when it has let it go.
       await readHuman(story, "a", "device_del plugged");
       await cluster.waitUntilProtected(patienceMs);
-      expect(await ask(story, "devices")).toBe("vda eth0 1");
+      await expectDevices(story, "vda eth0 1");
       await cluster.killQemu("a", guest.name);
       await waitUntilOnB(story);
     });
@@ -56,7 +67,7 @@ test(
       await waitForFault(story);
       // If QEMU's event comes first, B takes over and the guest lets the disk go there too; if a checkpoint fails first, it stays on A.
       await cluster.waitForWords("b", guest.name, /has 2 devices virtio-blk-pci, the standby's QEMU 3/, patienceMs);
-      expect(await ask(story, "devices")).toBe("vda vdb eth0 1");
+      await expectDevices(story, "vda vdb eth0 1");
     });
   },
   2 * patienceMs,

@@ -98,6 +98,8 @@ export class ReplyConnection<Reply> {
 export const GUEST_PATIENCE_MS = 180_000;
 /** The kernel asks again after 1, 3, 7, 15 and 31 s: who waits for it finds a guest that has booted half a minute late. */
 const ATTEMPT_MS = 2_000;
+/** Later attempts last this part of the time so far, because a guest whose epochs take seconds answers no short one. */
+const ATTEMPT_SHARE = 1 / 4;
 
 /** Connects, trying again while the guest still boots; gives up after `timeoutMs` with the last error. */
 export async function connectToGuest(
@@ -105,10 +107,12 @@ export async function connectToGuest(
   port: number,
   timeoutMs: number = GUEST_PATIENCE_MS,
 ): Promise<Socket> {
-  const deadlineMs = Date.now() + timeoutMs;
+  const beganMs = Date.now();
+  const deadlineMs = beganMs + timeoutMs;
   for (;;) {
     try {
-      return await tryConnect(host, port, Math.max(1, Math.min(ATTEMPT_MS, deadlineMs - Date.now())));
+      const attemptMs = Math.max(ATTEMPT_MS, (Date.now() - beganMs) * ATTEMPT_SHARE);
+      return await tryConnect(host, port, Math.max(1, Math.min(attemptMs, deadlineMs - Date.now())));
     } catch (cause) {
       if (Date.now() >= deadlineMs) {
         throw new Error(`no connection to ${host}:${port} within ${timeoutMs} ms`, { cause });
