@@ -71,7 +71,7 @@ export class MirrorTarget {
 
   /** Whether answers to QEMU wait for room in the sink. */
   get isFull(): boolean {
-    return this.#connections.values().some(({ isWaiting }) => isWaiting);
+    return [...this.#connections.values()].some(({ isWaiting }) => isWaiting);
   }
 
   static async listen(path: string, exports: readonly MirrorExport[], sink: MirrorSink): Promise<MirrorTarget> {
