@@ -7,6 +7,7 @@
  * The agent is made with the source and the rest needs the agent, so {@link NodePairs.attach} comes in between, before the agent
  * starts.
  */
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { API_VERSION } from "../api/custom-resource.ts";
 import { requestAnnotations } from "../api/requests.ts";
@@ -30,6 +31,8 @@ export type NodePairsOptions = {
   readonly runDirectory: string;
   /** A directory on the node's disk, so that its content outlives the agent's pod. */
   readonly stateDirectory: string;
+  /** A file that exists while the agent's pod is to count as not ready (decide/node/rollback.ts). */
+  readonly unreadyPath?: string | undefined;
   readonly log: Log;
 };
 
@@ -80,8 +83,15 @@ export class NodePairs {
       readWritten: (object) => this.#watch.readSide(object),
       applyStatus: (object: AppliedStatus, fieldManager) =>
         cluster.applyStatus(object, fieldManager, { force: true, timeoutMs: WRITE_TIMEOUT_MS }),
+      onBlocksRollback: (isBlocking) => {
+        if (isBlocking) {
+          log.warn({}, "a guest's other side is of the first release and its protocol: this agent asks to be replaced");
+        }
+        this.#setUnready(isBlocking);
+      },
       log,
     });
+    this.#setUnready(false); // The file outlives a restart of the container.
     wishes.onTrouble = (guest): void => {
       reporter.guestChanged(guest);
     };
@@ -111,6 +121,19 @@ export class NodePairs {
   close(): void {
     this.source.close();
     this.#reporter?.close();
+  }
+
+  #setUnready(isUnready: boolean): void {
+    const { unreadyPath, log } = this.#options;
+    try {
+      if (unreadyPath !== undefined && isUnready) {
+        writeFileSync(unreadyPath, "");
+      } else if (unreadyPath !== undefined) {
+        rmSync(unreadyPath, { force: true });
+      }
+    } catch (error) {
+      log.error({ error }, "the agent cannot change its readiness; if a rollback does not go on, delete this pod");
+    }
   }
 }
 

@@ -8,10 +8,12 @@
  */
 import { type GuestPairStatus } from "../api/guest-pair.ts";
 import { type PairObject } from "../decide/node/pair-assignment.ts";
+import { blocksRollback } from "../decide/node/rollback.ts";
 import { decideWrite, isPassing, planSideStatus, type SideStatus, type SideView } from "../decide/node/side-status.ts";
 import { stepTakeover, type NotedTakeover, type TakeoverTrack } from "../decide/faults/takeover-track.ts";
 import { SchemaFit } from "../kube/schema-fit.ts";
 import { type EngineTransition } from "../protocol/assignment.ts";
+import { PROTOCOL_VERSION } from "../protocol/messages.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type GuestStatus } from "./guest-runner.ts";
@@ -38,6 +40,8 @@ export type PairReporterOptions = {
   readonly isListed: () => boolean;
   /** What an agent of this node wrote before this one started. */
   readonly readWritten: (object: PairObject) => SideStatus | undefined;
+  /** Told whenever it changes whether this agent blocks a rollback (decide/node/rollback.ts); at first it does not. */
+  readonly onBlocksRollback: (isBlocking: boolean) => void;
   readonly log: Log;
 };
 
@@ -63,6 +67,8 @@ export class PairReporter {
   readonly #guests = new Map<string, Reported>();
   readonly #schemaFit: SchemaFit;
   #isClosed = false;
+  #isProtocolTaken = true;
+  #isBlockingRollback = false;
 
   constructor(options: PairReporterOptions) {
     this.#options = options;
@@ -87,6 +93,7 @@ export class PairReporter {
     if (this.#isClosed) {
       return;
     }
+    this.#lookAtRollback();
     if (status === undefined || object === undefined) {
       clearTimeout(this.#guests.get(guest)?.retry);
       this.#guests.delete(guest);
@@ -102,6 +109,19 @@ export class PairReporter {
     this.#isClosed = true;
     for (const { retry } of this.#guests.values()) {
       clearTimeout(retry);
+    }
+  }
+
+  #lookAtRollback(): void {
+    const { readGuest, onBlocksRollback } = this.#options;
+    const isProtocolTaken = this.#isProtocolTaken;
+    // Every report of every guest comes by here, so all guests are read only in a rollback.
+    const guests = isProtocolTaken ? [] : [...this.#guests.keys()];
+    const reports = guests.flatMap((guest) => readGuest(guest)?.report ?? []);
+    const isBlocking = blocksRollback({ protocol: PROTOCOL_VERSION, isProtocolTaken, reports });
+    if (isBlocking !== this.#isBlockingRollback) {
+      this.#isBlockingRollback = isBlocking;
+      onBlocksRollback(isBlocking);
     }
   }
 
@@ -144,7 +164,10 @@ export class PairReporter {
     try {
       const status = { sides: [side] };
       const intent: AppliedStatus = { apiVersion, kind: "GuestPair", metadata: { namespace, name }, status };
-      await this.#schemaFit.apply(intent, (fitted) => applyStatus(fitted, `twinrun-agent-${node}`));
+      await this.#schemaFit.apply(intent, async (fitted) => {
+        await applyStatus(fitted, `twinrun-agent-${node}`);
+        this.#isProtocolTaken = fitted.status.sides?.[0]?.protocol !== undefined;
+      });
       reported.written = side;
       reported.writtenAtMs = monotonicMs();
       reported.takeoversCount -= takeoversCount;

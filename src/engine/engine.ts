@@ -969,6 +969,7 @@ export class Engine {
       outputMode: (gate?.mode ?? (this.#guest === undefined ? "closed" : "open")) satisfies OutputMode,
       tracker: this.#guest?.tracker ?? "none",
       links: this.#links.figures().map((link) => ({ ...link, carriesData: link.name === linkOf(this.#side) })),
+      peerRevision: this.#links.peerRevision,
       quorums: this.#seats.figures(),
       quorumProblem: this.#quorumProblem,
       takeoversCount: this.#takeover.count,

@@ -6,12 +6,14 @@
  *    [--successor] [--started-link PATH]`
  *
  * On a node of Kubernetes: `--assignments kubernetes --namespace NAMESPACE [--kubeconfig FILE [--context NAME]]`
- *    `--state-directory DIR [--quorum-service NAME] [--pod-logs-directory DIR]`, without --shim, --cert, --key and --ca.
- * Then guests come from GuestPairs and QEMU from launcher pods; the certificate is asked for and waited for.
+ *    `--state-directory DIR [--quorum-service NAME] [--pod-logs-directory DIR] [--unready-file PATH]`,
+ * without --shim, --cert, --key and --ca. Then guests come from GuestPairs and QEMU from launcher pods; the certificate is asked
+ * for and waited for.
  *
  * --successor: wait for the end of an agent that uses the run directory, and go on at once (agent/agent-turn.ts).
  * --started-link: a symbolic link that leads somewhere only while this process is the node's agent. A port cannot tell that, because
  * the agent before a successor answers on the same one.
+ * --unready-file: a file that exists while a rollback waits for this agent to be replaced (decide/node/rollback.ts).
  *
  * Everything else can stand in the file (api/agent-config.ts) or in flags; a flag counts more. Ends with status 2 and every
  * mistake named when the configuration cannot be used. SIGTERM and SIGINT: engines hand over and leave, QEMU runs on, status 0.
@@ -67,6 +69,7 @@ const FLAGS = {
   engine: text,
   successor: { type: "boolean" },
   "started-link": text,
+  "unready-file": text,
 } as const;
 
 type Flags = ReturnType<typeof readFlags>;
@@ -146,11 +149,12 @@ function openCluster({ kubernetes = { namespace: "" } }: AgentConfig): Cluster {
   return kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(kubeconfig, context);
 }
 
-function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessLog): Surroundings {
+function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessLog, flags: Flags): Surroundings {
   const { node, stateDirectory = runDirectory } = config;
   const { namespace = "" } = config.kubernetes ?? {};
   const cluster = openCluster(config);
-  const pairs = new NodePairs({ cluster, namespace, node, runDirectory, stateDirectory, log });
+  const unreadyPath = flags["unready-file"];
+  const pairs = new NodePairs({ cluster, namespace, node, runDirectory, stateDirectory, unreadyPath, log });
   return {
     source: pairs.source,
     launcher: new PodLauncher({
@@ -232,7 +236,7 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
   const tls = await provideTls(config, log);
   const credentials = await TlsCredentials.open(tls);
   const open = config.assignments === KUBERNETES ? openKubernetes : openLocal;
-  const { attach, ...surroundings } = open(config, runDirectory, log);
+  const { attach, ...surroundings } = open(config, runDirectory, log, flags);
   const agent = new Agent({
     ...surroundings,
     settings: {

@@ -20,6 +20,8 @@
 
 /** A frame format or a meaning changed: other numbers do not talk to one another. */
 export const PROTOCOL_VERSION = 4;
+/** The version of the first release, whose agents report none. */
+export const FIRST_RELEASE_PROTOCOL = 4;
 
 /** What a failure costs the guest: nothing at all, or a boot on the other node. */
 export type AvailabilityMode = "FaultTolerant" | "HighAvailability";

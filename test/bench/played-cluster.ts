@@ -182,6 +182,7 @@ export class PlayedCluster {
       readTrouble: () => undefined,
       readFaults: () => [],
       isListed: () => true,
+      onBlocksRollback: () => undefined,
       readWritten: ({ name }) => find(name)?.status?.sides?.find((side) => side.node === node),
       applyStatus: (object, fieldManager) => this.#inLane(() => this.#cluster.applyStatus(object, fieldManager)),
       log: silentLog,

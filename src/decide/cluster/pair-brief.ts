@@ -1,6 +1,7 @@
 /** A pair in a few words, for whoever has to do with another one. */
 import { type GuestPairSpec, type GuestPairStatus } from "../../api/guest-pair.ts";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
+import { FIRST_RELEASE_PROTOCOL } from "../../protocol/messages.ts";
 import { isGoing, type ObjectName, type PairReport, type Vmi } from "./cluster-objects.ts";
 import { parseNotes } from "./guest-notes.ts";
 import { findLack, findLackToMove } from "./hand-over-needs.ts";
@@ -23,9 +24,6 @@ export type PairBrief = {
   /** What the agents of its nodes say of their hardware. */
   readonly hardwareFaults?: readonly HardwareFault[];
 };
-
-/** The protocol version that is assumed for an agent that reports none. */
-const UNREPORTED_PROTOCOL = 4;
 
 type FindVmi = (name: ObjectName) => Vmi | undefined;
 
@@ -74,7 +72,7 @@ export function listLatest({ status }: PairLike): readonly PairReport[] {
 function isDivided({ spec, status }: PairLike): boolean {
   const nodes = spec?.sides?.map(({ node }) => node) ?? [];
   const reports = status?.sides?.filter(({ node }) => nodes.includes(node)) ?? [];
-  return new Set(reports.map(({ protocol }) => protocol ?? UNREPORTED_PROTOCOL)).size > 1;
+  return new Set(reports.map(({ protocol }) => protocol ?? FIRST_RELEASE_PROTOCOL)).size > 1;
 }
 
 function isStandbyEnding({ spec }: PairLike, primary: string, findVmi: FindVmi): boolean {

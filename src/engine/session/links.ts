@@ -37,6 +37,8 @@ export type LinksOptions = {
 export class Links {
   /** Buffers for payloads that arrive in pieces. A standby gives each back once it has written it. */
   readonly payloads = new PayloadMemory();
+  /** The revision of the newest connection, also after its end. */
+  peerRevision: number | undefined;
   readonly #options: LinksOptions;
   readonly #connections = new Map<string, FrameConnection<Frame>>();
   #as: "dial" | "listen" | undefined;
@@ -179,6 +181,7 @@ export class Links {
       before.destroy();
     }
     this.#connections.set(link, connection);
+    this.peerRevision = connection.revision;
     this.#heartbeats.add(link);
     connection.onFrame = (frame) => {
       this.#receive(link, connection, frame);

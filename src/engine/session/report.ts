@@ -37,6 +37,7 @@ export type EngineSnapshot = {
   readonly outputMode: EngineReport["outputMode"];
   readonly tracker: EngineReport["tracker"];
   readonly links: EngineReport["links"];
+  readonly peerRevision?: EngineReport["peerRevision"];
   readonly quorums: EngineReport["quorums"];
   /** Why no quorum answers; undefined while one does. */
   readonly quorumProblem: string | undefined;
@@ -78,6 +79,7 @@ export function planReport(snapshot: EngineSnapshot): EngineReport {
     lagMs: inSync ? Math.max(0, nowMs - (oldestUnacknowledgedMs ?? nowMs)) : null,
     heldPacketsCount: snapshot.heldPacketsCount,
     links: snapshot.links,
+    peerRevision: snapshot.peerRevision,
     quorums: snapshot.quorums,
     override: side.record?.override,
     tracker: snapshot.tracker,

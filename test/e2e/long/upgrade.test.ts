@@ -1,13 +1,12 @@
 /**
  * An upgrade from each earlier release to this one, on to a next one, and the way back, with guests that work and one that is shut
  * down. Then the same with engines that do not understand those of before, which a later release may bring; from there the way back
- * is the one to the earliest release, whose operator knows nothing of such engines and leaves a part of the work to a person.
+ * is the one to the earliest release, whose operator knows nothing of such engines.
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has
  * stored is opened by the next one: the guest that is shut down stays so, and starts from its disks when it is asked to.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../../src/api/requests.ts";
 import { parseGuestPair } from "../../../src/api/guest-pair.ts";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
@@ -175,24 +174,6 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
     return items.filter((pod) => componentOf(pod) === "agent");
   }
 
-  /** As the manual has it for an operator that waits for ever: one after the other, each when the one before is ready. */
-  async function deleteAgentsLeft(tag: string): Promise<void> {
-    const isReady = ({ status }: TwinrunPod): boolean =>
-      status?.conditions?.some((condition) => condition.type === "Ready" && condition.status === "True") === true;
-    for (;;) {
-      const agents = await listAgents();
-      const left = agents.find((pod) => !isOf(tag)(pod));
-      if (left === undefined) {
-        return;
-      }
-      if (agents.length === 3 && agents.every((pod) => pod.metadata.deletionTimestamp === undefined && isReady(pod))) {
-        say(`a person deletes ${left.metadata.name}`);
-        await platform.cluster.remove({ kind: pods, namespace: systemNamespace, name: left.metadata.name });
-      }
-      await sleep(1_000);
-    }
-  }
-
   const upgrade = (from: string, release: object): Promise<string> =>
     platform.helm(["upgrade", "twinrun", from], { ...values, ...release });
 
@@ -251,12 +232,9 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   );
 
   test(
-    "helm rollback goes back from them, too, when somebody deletes the agents that the operator of before waits for",
+    "helm rollback goes back from them, too, although the operator of before knows nothing of protocols",
     async () => {
-      const goBack = async (): Promise<void> => {
-        await platform.helm(["rollback", "twinrun", "1"]);
-        await deleteAgentsLeft(earlier.tag);
-      };
+      const goBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
       await change("rollback of the protocol", goBack, isOf(earlier.tag), 3);
       await wake();
     },

@@ -87,6 +87,7 @@ spec:
             - --log-level={{ $agent.logLevel }}
             - --successor
             - --started-link=/tmp/started
+            - --unready-file=/tmp/unready
           env:
             - name: NODE_NAME
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
@@ -98,6 +99,13 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 100000000
+          # Only for a rollback to the first release, whose operator replaces an agent that is not ready. The limits are wide, because
+          # in an upgrade Kubernetes itself ends an outdated agent that is not ready.
+          readinessProbe:
+            exec: { command: [test, "!", -e, /tmp/unready] }
+            periodSeconds: 10
+            timeoutSeconds: 60
+            failureThreshold: 2
           livenessProbe:
             tcpSocket: { port: {{ int $agent.metricsPort }} }
             periodSeconds: 20
