@@ -21,7 +21,12 @@ test("before QEMU 8.0 the guest stands still until its mirror is set up, and the
   const qmp = await QmpClient.connect(join(directory, "qmp"));
   try {
     expect(qmp.version.major).toBe(7);
-    await DiskMirror.start(qmp, { device: "disk", index: 0, socketPath: join(directory, "nbd") });
+    await DiskMirror.start(qmp, {
+      device: "disk",
+      index: 0,
+      socketPath: join(directory, "nbd"),
+      isTargetFull: () => true,
+    });
     const order = fake.received.filter((name) => ["stop", "blockdev-mirror", "cont"].includes(name));
     expect(order).toEqual(["stop", "blockdev-mirror", "stop", "cont"]);
   } finally {
