@@ -16,8 +16,7 @@ ln -sfn /proc/self/fd /dev/fd
 ip link set lo up
 hostname outer
 modprobe -a tun bridge veth kvm
-# With the emulated processor's virtual GIF, KVM has refused a migrated guest ("Failed to set nested state").
-modprobe kvm_amd vgif=0 vls=0
+modprobe kvm_amd
 [ -e /dev/kvm ] || echo "kvm: there is no /dev/kvm" >/dev/ttyS1
 dmesg -n 1
 echo "kvm: up" >/dev/ttyS0
