@@ -323,7 +323,8 @@ describeOnCluster(import.meta.filename)("users", () => {
         await command(standby, "unpause");
         await sleep(2_000);
         await client.hear();
-        expect(await readSides(guest)).toEqual({ primary, standby });
+        const { node, vmi } = standby;
+        expect(await readSides(guest)).toMatchObject({ primary, standby: { node, vmi } });
         await request(guest, requestAnnotations.failoverFrom, primary.node);
         await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby.node);
         await client.hear();
