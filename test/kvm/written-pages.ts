@@ -21,7 +21,7 @@ export type WritersOptions = {
   readonly mib: number;
   readonly rounds: number;
   readonly compareEvery: number;
-  /** `lossy` throws a tenth of the marks away; the tracker gets no turn to notice that until a page has been left behind. */
+  /** `lossy` throws half of the marks away; the tracker gets no turn to notice that until a page has been left behind. */
   readonly source: "faults" | "lossy";
 };
 
@@ -112,12 +112,11 @@ function stopProcess(pid: number): void {
   }
 }
 
-/** Of the regions whose counters moved every tenth keeps them as they were. */
+/** The upper half of the regions keep their counters as they were. A single region would be scanned with its neighbours. */
 async function openLossyFaults(from: number, to: number, isLossy: () => boolean): Promise<FaultSource> {
   const real = await openBpfFaults(from, to);
   const counters = new Uint32Array(real.counters.length);
   const hidden = new Uint32Array(real.counters.length);
-  let movedCount = 0;
   return {
     address: real.address,
     counters,
@@ -125,8 +124,7 @@ async function openLossyFaults(from: number, to: number, isLossy: () => boolean)
       for (let at = 0; at < counters.length; at += 2) {
         const [begun = 0, ended = 0] = real.counters.subarray(at, at + 2);
         const hasMoved = begun === ended && ended - (hidden[at] ?? 0) !== counters[at];
-        movedCount += Number(hasMoved);
-        if (hasMoved && isLossy() && movedCount % 10 === 0) {
+        if (hasMoved && isLossy() && at >= counters.length / 2) {
           hidden[at] = ended - (counters[at] ?? 0);
         }
         counters[at] = begun - (hidden[at] ?? 0);
