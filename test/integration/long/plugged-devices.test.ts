@@ -65,7 +65,7 @@ test(
       const { cluster, guest } = story;
       await readHuman(story, "a", "device_del disk2-device");
       await waitForFault(story);
-      // If QEMU's event comes first, B takes over and the guest lets the disk go there too; if a checkpoint fails first, it stays on A.
+      // If QEMU's event comes first, B takes over and the guest lets the disk go there; if a checkpoint fails first, it stays.
       await cluster.waitForWords("b", guest.name, /has 2 devices virtio-blk-pci, the standby's QEMU 3/, patienceMs);
       await expectDevices(story, "vda vdb eth0 1");
     });
