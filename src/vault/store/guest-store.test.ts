@@ -542,6 +542,21 @@ test("a full volume costs no point, and takes new ones as soon as it has room", 
   }
 });
 
+test("opens after a loss of power that left an open layer with the size of the empty one that it is a copy of", () =>
+  onVolume(24, async () => {
+    await openStore({ reserveBytes: 0 });
+    await keepMany(1);
+    await store.close();
+    const path = join(folder, "layers", "0001-0000000002.qcow2");
+    const layer = readFileSync(path);
+    readFileSync(join(folder, "empty.qcow2")).copy(layer, 0, 0, 32);
+    writeFileSync(path, layer);
+    await openStore({ reserveBytes: 0 });
+    await keepMany(1);
+    expect(numbers()).toEqual([2, 1]);
+    expect(await listChanged()).toEqual([]);
+  }));
+
 describe("a nearly full volume", () => {
   const options = { reserveBytes: 0, retention: { ...optionsOf().retention, recentMax: 10 } };
 

@@ -289,7 +289,7 @@ export class StoreLayers {
     const row = this.#rows.get(disk.chain) ?? { chain: disk.chain, sealed: [], open: undefined };
     this.#rows.set(disk.chain, row);
     const backing = row.sealed.at(-1) ?? null;
-    const isOpen = row.open !== undefined && (await this.#tryOpen(row.open, backing));
+    const isOpen = row.open !== undefined && (await this.#tryOpen(row.open, backing, disk));
     if (row.open === undefined || !isOpen) {
       row.open = layerFile(disk.chain, this.#nextNumber);
       await this.#makeLayer(row.open, disk.bytes, backing);
@@ -298,8 +298,19 @@ export class StoreLayers {
     return this.#exportDisk(disk, row.open);
   }
 
-  /** Returns false if a loss of power has damaged the open layer. It holds no point, and its data is sent again. */
-  async #tryOpen(file: string, backing: string | null): Promise<boolean> {
+  /**
+   * Returns false if a kill or a loss of power has damaged the open layer. It holds no point, and its data is sent again.
+   *
+   * A layer larger than its disk was caught while it was made or enlarged. It is not shrunk, because QEMU would write tables for
+   * all that it cuts off: 512 MiB of them for the 2 TiB that a new layer begins with.
+   */
+  async #tryOpen(file: string, backing: string | null, disk: CurrentDisk): Promise<boolean> {
+    const header = await readLayerHeader(join(this.#options.directory, "layers", file));
+    if ((header?.bytes ?? 0) > disk.bytes) {
+      this.#options.log.warn({ layer: file }, "an unfinished point is larger than its disk and is thrown away");
+      await this.#removeFiles([file]);
+      return false;
+    }
     try {
       await this.#openLayer(file, { backing, isWritable: true });
       return true;
