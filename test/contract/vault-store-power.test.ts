@@ -85,6 +85,8 @@ async function losePower(disk: string, seed: number, afterMs: number): Promise<s
   const loop = run("losetup", "--find", "--show", file("served")).trim();
   run("mount", loop, file("volume"));
   const vault = startWriter(join(file("volume"), "store"), seed);
+  const closed = once(vault, "close");
+  const hasEnded = (): boolean => vault.exitCode !== null || vault.signalCode !== null;
   let said = "";
   vault.stdout.setEncoding("utf8").on("data", (text: string) => {
     said += text;
@@ -94,10 +96,14 @@ async function losePower(disk: string, seed: number, afterMs: number): Promise<s
     await sleep(afterMs);
     const { kept } = points.learn(said);
     await freezeDisk();
+    expect(/^ended .*/m.exec(said)?.[0]).toBeUndefined();
+    expect(hasEnded()).toBe(false);
     return kept;
   } finally {
-    killVictim("both", vault.pid ?? 0);
-    await once(vault, "close");
+    if (!hasEnded()) {
+      killVictim("both", vault.pid ?? 0);
+    }
+    await closed;
     points.learn(said);
     await unmount();
     run("losetup", "--detach", loop);
