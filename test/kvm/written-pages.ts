@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { openBpfFaults } from "../../src/memory/bpf-faults.ts";
 import { FakeGuest } from "../fixtures/fake-guest.ts";
-import { type FaultSource } from "../../src/memory/fault-map.ts";
+import { type FaultSource, REGION_BYTES } from "../../src/memory/fault-map.ts";
 import { PageCopy } from "../../src/memory/page-copy.ts";
 import { PageRuns } from "../../src/memory/page-runs.ts";
 import { PAGE_BYTES, planLayout } from "../../src/memory/ram-blocks.ts";
@@ -46,9 +46,10 @@ export async function followWriters({
   const shim = openShim(guest.pid);
   const lines: string[] = [];
   const note = (fields: object, message: string): void => void lines.push(`${message} ${JSON.stringify(fields)}`);
-  let haveRoundsBegun = false;
+  let stalePages = 0;
+  const letRun = (ms: number): Promise<void> => (source === "lossy" && stalePages === 0 ? block(ms) : sleep(ms));
   const tracker = new UserfaultTracker(guest.pid, blocks, shim.userfaultfd, {
-    openFaults: source === "lossy" ? (from, to) => openLossyFaults(from, to, () => haveRoundsBegun) : openBpfFaults,
+    openFaults: source === "lossy" ? openLossyFaults : openBpfFaults,
     log: { info: note, error: note },
     faultsFromBytes: 0,
     doubtMs: 0,
@@ -58,22 +59,15 @@ export async function followWriters({
     await tracker.opened;
     const copy = new KeptCopy(guest.pid, blocks, tracker);
     await guest.ask({ tag: "startWriters", block: 0, hotBytes: bytes / 16 }, "done");
-    await waitForWriters(guest.pid, copy);
+    await waitForWriters(guest.pid, copy, letRun);
     const other = new PageCopy(guest.pid, blocks);
-    let stalePages = 0;
-    haveRoundsBegun = true;
     for (let round = 1; round <= rounds; round += 1) {
       writePage(other, (round * 7919) % (bytes / PAGE_BYTES), round);
       stopProcess(guest.pid);
       copy.update();
       stalePages += round % compareEvery === 0 ? copy.countStale() : 0;
       process.kill(guest.pid, "SIGCONT");
-      const runsMs = 5 + Math.random() * 20;
-      if (source === "lossy" && stalePages === 0) {
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, runsMs);
-      } else {
-        await sleep(runsMs);
-      }
+      await letRun(5 + Math.random() * 20);
     }
     return { stalePages, lines, pagesWritten: copy.pagesWritten.slice(-rounds), scanMs: copy.scanMs.slice(-rounds) };
   } finally {
@@ -84,9 +78,9 @@ export async function followWriters({
 }
 
 /** An emulated machine takes seconds to start four threads; a guest that is stopped again and again would never get there. */
-async function waitForWriters(pid: number, copy: KeptCopy): Promise<void> {
+async function waitForWriters(pid: number, copy: KeptCopy, letRun: (ms: number) => Promise<void>): Promise<void> {
   do {
-    await sleep(3000);
+    await letRun(3000);
     stopProcess(pid);
     copy.update();
     process.kill(pid, "SIGCONT");
@@ -112,26 +106,19 @@ function stopProcess(pid: number): void {
   }
 }
 
-/** The upper half of the regions keep their counters as they were. A single region would be scanned with its neighbours. */
-async function openLossyFaults(from: number, to: number, isLossy: () => boolean): Promise<FaultSource> {
-  const real = await openBpfFaults(from, to);
-  const counters = new Uint32Array(real.counters.length);
-  const hidden = new Uint32Array(real.counters.length);
+/** Waits without giving timers a turn. */
+function block(ms: number): Promise<void> {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+  return Promise.resolve();
+}
+
+/** The kernel counts only in the lower half. Its page of counters has room for those of the upper half, which stay zero. */
+async function openLossyFaults(from: number, to: number): Promise<FaultSource> {
+  const real = await openBpfFaults(from, (from + to) / 2);
   return {
     address: real.address,
-    counters,
-    readLostCount: () => {
-      for (let at = 0; at < counters.length; at += 2) {
-        const [begun = 0, ended = 0] = real.counters.subarray(at, at + 2);
-        const hasMoved = begun === ended && ended - (hidden[at] ?? 0) !== counters[at];
-        if (hasMoved && isLossy() && at >= counters.length / 2) {
-          hidden[at] = ended - (counters[at] ?? 0);
-        }
-        counters[at] = begun - (hidden[at] ?? 0);
-        counters[at + 1] = ended - (hidden[at] ?? 0);
-      }
-      return real.readLostCount();
-    },
+    counters: new Uint32Array(real.counters.buffer, 0, 2 * Math.ceil((to - real.address) / REGION_BYTES)),
+    readLostCount: () => real.readLostCount(),
     close: () => {
       real.close();
     },
