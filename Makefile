@@ -98,7 +98,7 @@ traces: modules ## Replay the traces of make soak and make demo through the stat
 kubernetes: for-lab ## Test custom resources, chart and operator on a real API server (2 min)
 	@$(NODEJS) test/main.ts kubernetes
 
-kvm: for-kvm ## Test checkpoints, memory and takeovers on KVM, in an emulated machine (over 20 min); TEST=FILE for one file
+kvm: for-kvm ## Test checkpoints, memory and takeovers on KVM, in an emulated machine (1 hour); TEST=FILE for one file
 	@$(if $(TEST),bash test/kvm/machine/run.sh $(TEST),$(NODEJS) test/main.ts kvm)
 
 e2e: $(NEEDS_e2e) ## Test every fault of a cluster of three nodes (hours); CLUSTER=existing uses your cluster

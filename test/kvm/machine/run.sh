@@ -7,7 +7,7 @@
 #
 #   KERNEL=trixie          or backports, see disk.sh
 #   TWINRUN_SLOWNESS=10    how many times as long limits are; 1 for tests that hold a guest's clock against Node's
-#   MINUTES=60             after which it is given up
+#   MINUTES=120            after which it is given up
 #   CONSOLE=FILE           gets what the machine's kernel says
 #
 # All of that is emulated and thirty times slower than a machine, so every limit of time in there is TWINRUN_SLOWNESS times as long
@@ -28,7 +28,8 @@ jest=(node_modules/.bin/node --disable-warning=ExperimentalWarning --experimenta
   -c config/tools/jest.mjs --runInBand --verbose)
 
 machine=(
-  -accel "tcg,thread=multi,tb-size=1024" -machine q35 -smp 2 -m 4096
+  # One processor: with two, on a busy host, the kernel in there crashed in tests that run two guests at once.
+  -accel "tcg,tb-size=1024" -machine q35 -smp 1 -m 4096
   # la57: each level of page tables is walked for each level of the guest's. erms, fsrm: memory would be copied byte by byte.
   -cpu "max,la57=off,erms=off,fsrm=off"
   -append "console=ttyS0 quiet mitigations=off nokaslr no_timer_check random.trust_cpu=on audit=0 panic=-1"
@@ -80,7 +81,7 @@ run_machine() {
   done
   shift 2
   # It ends with this script, however that ends.
-  setpriv --pdeathsig TERM timeout --kill-after=10 $((${MINUTES:-60} * 60)) \
+  setpriv --pdeathsig TERM timeout --kill-after=10 $((${MINUTES:-120} * 60)) \
     "$shared/qemu10/qemu-system-x86_64" "${machine[@]}" -kernel "$kernel/vmlinuz" -initrd "$kernel/initrd.img" \
     -serial "file:$console" "${drives[@]}" "$@"
 }
@@ -129,7 +130,7 @@ order_state() {
   make_checkout "$@"
   truncate -s 16M "$work/results.tar"
   run_machine "$work/checkout.ext4" "$work/results.tar" -serial stdio -incoming "file:$state" ||
-    say "given up after ${MINUTES:-60} minutes, or its QEMU failed"
+    say "given up after ${MINUTES:-120} minutes, or its QEMU failed"
   if ! status=$(tar xOf "$work/results.tar" ./status 2>/dev/null); then
     say "the machine did not come to its end; its kernel said last:"
     tail -n 20 "$console" >&2
