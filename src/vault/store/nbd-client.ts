@@ -50,7 +50,7 @@ type Part = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => Part }
  * holes it is 0 for data.
  */
 type Extent = DiskPart & { readonly status: number };
-type Answer = { data?: Buffer; extents?: readonly Extent[]; errno?: number };
+type Answer = { data?: Buffer; extents?: readonly Extent[]; errno?: number; problem?: string };
 type Pending = DiskPart & {
   readonly answer: Answer;
   readonly resolve: (answer: Answer) => void;
@@ -276,6 +276,7 @@ export class NbdClient {
           pending.answer.extents = decodeExtents(payload, pending);
         } else if (head.type >= CHUNK_ERRORS) {
           pending.answer.errno = payload.readUInt32BE(0);
+          pending.answer.problem = payload.toString("utf8", 6, 6 + payload.readUInt16BE(4));
         }
         return next();
       },
@@ -289,7 +290,8 @@ export class NbdClient {
     if (failed === undefined) {
       pending?.resolve(pending.answer);
     } else {
-      pending?.reject(new NbdFailure(failed, `the storage daemon answered with error ${failed}`));
+      const problem = pending?.answer.problem === undefined ? "" : ` (${pending.answer.problem})`;
+      pending?.reject(new NbdFailure(failed, `the storage daemon answered with error ${failed}${problem}`));
     }
     return this.#reply();
   }
