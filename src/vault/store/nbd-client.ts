@@ -8,6 +8,7 @@
  */
 import { connect as connectSocket, type Socket } from "node:net";
 import { Failure } from "../../lib/failure.ts";
+import { type RequestGate } from "./request-gate.ts";
 
 export type NbdFailureDetail = { readonly code: "NbdFailed"; readonly errno: number };
 /** `errno` is the server's answer, or 0 where the connection ended. */
@@ -58,6 +59,7 @@ type Pending = DiskPart & {
 };
 
 export class NbdClient {
+  readonly #gate: RequestGate;
   #socket: Socket;
   #part: Part;
   #filled = 0;
@@ -68,7 +70,8 @@ export class NbdClient {
   #isGathering = false;
   #opened: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
 
-  private constructor(socket: Socket, name: string, view: NbdView) {
+  private constructor(socket: Socket, name: string, view: NbdView, gate: RequestGate) {
+    this.#gate = gate;
     this.#socket = socket;
     this.#part = {
       buffer: Buffer.alloc(GREETING_BYTES),
@@ -88,8 +91,9 @@ export class NbdClient {
     });
   }
 
-  static async connect(path: string, name: string, view: NbdView = "layers"): Promise<NbdClient> {
-    const client = new NbdClient(connectSocket({ path }), name, view);
+  /** Every request passes `gate`. */
+  static async connect(path: string, name: string, view: NbdView, gate: RequestGate): Promise<NbdClient> {
+    const client = new NbdClient(connectSocket({ path }), name, view, gate);
     await new Promise<void>((resolve, reject) => {
       client.#opened = { resolve, reject };
     });
@@ -162,7 +166,11 @@ export class NbdClient {
     }
   }
 
-  #ask(type: number, { offset, bytes }: DiskPart, data?: Buffer): Promise<Answer> {
+  #ask(type: number, part: DiskPart, data?: Buffer): Promise<Answer> {
+    return this.#gate.pass(() => this.#send(type, part, data));
+  }
+
+  #send(type: number, { offset, bytes }: DiskPart, data?: Buffer): Promise<Answer> {
     return new Promise((resolve, reject) => {
       if (this.#end !== undefined) {
         reject(this.#end);

@@ -10,6 +10,8 @@
  *
  * Why a merge is started at a filter above that layer: a job blocks the node that it is started at, and a cut has to be
  * possible meanwhile.
+ *
+ * Why requests wait while a merge rearranges the layers: QEMU 7.2 now and then fails a write that meets the end of a merge.
  */
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -21,6 +23,7 @@ import { syncPath } from "./durable-files.ts";
 import { type LayerMerge } from "./layer-chains.ts";
 import { KEY_ID, nameBacking } from "./layer-file.ts";
 import { NbdClient, type NbdView } from "./nbd-client.ts";
+import { RequestGate } from "./request-gate.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 const NBD_SOCKET = "nbd.sock";
@@ -62,6 +65,7 @@ export class StorageDaemon {
   readonly #isEncrypted: boolean;
   readonly #qmp: QmpClient;
   readonly #watches = new Set<Watch>();
+  readonly #gate = new RequestGate();
 
   private constructor(
     { process, folder, qmp }: StartedDaemon,
@@ -115,14 +119,14 @@ export class StorageDaemon {
   }
 
   /** An export of the open layer stays that of the open layer, whichever that is. */
-  async exportLayer(file: string, name: string, isWritable: boolean, view?: NbdView): Promise<NbdClient> {
+  async exportLayer(file: string, name: string, isWritable: boolean, view: NbdView = "layers"): Promise<NbdClient> {
     const options = { writable: isWritable, "allocation-depth": true };
     await this.#qmp.execute(
       "block-export-add",
       { id: name, type: "nbd", "node-name": nodeOf(file), name, ...options },
       PATIENT,
     );
-    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name, view);
+    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name, view, this.#gate);
   }
 
   /** Resolves when the layer is free again. */
@@ -156,19 +160,16 @@ export class StorageDaemon {
       PATIENT,
     );
     try {
-      await this.#qmp.execute(
-        "block-commit",
-        {
-          "job-id": MERGE,
-          device: MERGE,
-          "top-node": nodeOf(top),
-          "base-node": nodeOf(base),
-          "backing-file": nameBacking(base, this.#isEncrypted),
-          "auto-finalize": false,
-          "auto-dismiss": false,
-        },
-        PATIENT,
-      );
+      const job = {
+        "job-id": MERGE,
+        device: MERGE,
+        "top-node": nodeOf(top),
+        "base-node": nodeOf(base),
+        "backing-file": nameBacking(base, this.#isEncrypted),
+        "auto-finalize": false,
+        "auto-dismiss": false,
+      } as const;
+      await this.#gate.whileClosed(() => this.#qmp.execute("block-commit", job, PATIENT));
       await this.#finishMerge(base, below, passStep);
     } finally {
       await this.#qmp.execute("blockdev-del", { "node-name": MERGE }, PATIENT);
@@ -189,11 +190,13 @@ export class StorageDaemon {
     try {
       await this.#awaitJob(["pending"]);
       const options = { ...this.#describe(base, { backing: below, isWritable: true }), file: fileNodeOf(base) };
-      await this.#qmp.execute("blockdev-reopen", { options: [options] }, PATIENT);
+      await this.#gate.whileClosed(() => this.#qmp.execute("blockdev-reopen", { options: [options] }, PATIENT));
       await syncPath(join(this.#directory, "layers", base));
       await passStep("layersMerged");
-      await this.#qmp.execute("job-finalize", { id: MERGE }, PATIENT);
-      await this.#awaitJob(["concluded"]);
+      await this.#gate.whileClosed(async () => {
+        await this.#qmp.execute("job-finalize", { id: MERGE }, PATIENT);
+        await this.#awaitJob(["concluded"]);
+      });
     } finally {
       await this.#dismissMerge();
     }
