@@ -36,6 +36,19 @@ test.each<{
     dueMs: 106,
   },
   {
+    when: "the bound on latency has room for most of the gap beside pause and acknowledgement",
+    moment: { isBusy: true },
+    state: { packetsPerEpoch: 50, pauseMs: 4 },
+    dueMs: 128,
+  },
+  {
+    when: "pauses are so long that they leave no room in the bound on latency",
+    moment: { isBusy: true },
+    state: { packetsPerEpoch: 50, pauseMs: 10 },
+    bound: 48,
+    dueMs: 118,
+  },
+  {
     when: "a busy guest dirties memory faster than it talks",
     moment: { isBusy: true },
     state: { packetsPerEpoch: 50, silentIntervalMs: 9 },

@@ -9,7 +9,8 @@
  *   a share of its time: a gap of `GAP_PAUSES_MIN` pauses, more with the number of packets an epoch carries, up to
  *   `GAP_PAUSES_MAX`. The engine asks again every millisecond whether it is still busy. With eight clients of a database all
  *   eight replies leave together; an epoch for each would cost the guest six milliseconds each (its pause, and the caches it
- *   finds cold). The bound on added latency limits the gap to a third of it: pause and acknowledgement are the rest.
+ *   finds cold). The bound on added latency limits the gap: `RESERVE_PAUSES` pauses of it are left for pause and
+ *   acknowledgement, but a third of it is always the guest's.
  *
  * A guest that dirties memory without talking is checkpointed more often than `maxIntervalMs`, so that no epoch carries
  * more than about `DIRTY_PAGES_TARGET` pages: the copy is part of the pause.
@@ -51,7 +52,9 @@ export type PacingMoment = {
 const GAP_PAUSES_MIN = 3;
 const GAP_PAUSES_MAX = 8;
 const PACKETS_FOR_MAX_GAP = 8;
-const GAP_SHARE_OF_BOUND = 1 / 3;
+/** Pause and acknowledgement take two pauses on average, and three times as long in the slowest of a hundred epochs. */
+const RESERVE_PAUSES = 6;
+const GAP_SHARE_OF_BOUND_MIN = 1 / 3;
 const DIRTY_PAGES_TARGET = 4096;
 const SMOOTHING = 0.2;
 
@@ -97,6 +100,8 @@ function planWithoutShare(state: PacingState, moment: PacingMoment, limits: Paci
   }
   const share = Math.min(1, state.packetsPerEpoch / PACKETS_FOR_MAX_GAP);
   const wantedMs = state.pauseMs * (GAP_PAUSES_MIN + share * (GAP_PAUSES_MAX - GAP_PAUSES_MIN));
-  const gapMs = Math.min(wantedMs, limits.maxAddedLatencyMs * GAP_SHARE_OF_BOUND);
+  const boundMs = limits.maxAddedLatencyMs;
+  const allowedMs = Math.max(boundMs - RESERVE_PAUSES * state.pauseMs, boundMs * GAP_SHARE_OF_BOUND_MIN);
+  const gapMs = Math.min(wantedMs, allowedMs);
   return Math.max(earliestMs, Math.min(silentAtMs, moment.resumedAtMs + gapMs));
 }
