@@ -81,8 +81,11 @@ type CaptureOrder = {
 };
 
 const CAPTURE_TIMEOUT_MS = 10_000;
-/** The room left in the pipe, as a share of the smallest state seen. A reboot shrinks the state by a few percent. */
-const ROOM_SHARE = 0.8;
+/**
+ * The room left in the pipe, as a share of the smallest state seen. A reboot shrinks the state by a few percent. QEMU writes
+ * 32 KiB at a time, and what it gathers after the write that blocks lengthens the pause.
+ */
+const ROOM_SHARE = 0.9;
 /** "QEVM": how every QEMU migration stream begins. */
 const STREAM_MAGIC = 0x5145564d;
 const STREAM_END = 0;
