@@ -2,7 +2,10 @@ import { expect, test } from "@jest/globals";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { RequestGate } from "./request-gate.ts";
 
-test("a change waits for the requests before it, and those after it wait for the change", async () => {
+test.each([
+  ["a change waits for the requests before it, and those after it wait for the change", ["write", "merge", "read"]],
+  ["a change waits for the change before it, and requests wait for both", ["merge", "cancel", "write"]],
+])("%s", async (_, names) => {
   const gate = new RequestGate();
   const steps: string[] = [];
   const work = (name: string) => async (): Promise<void> => {
@@ -10,8 +13,9 @@ test("a change waits for the requests before it, and those after it wait for the
     await nextTurn();
     steps.push(`${name} ends`);
   };
-  await Promise.all([gate.pass(work("before")), gate.whileClosed(work("change")), gate.pass(work("after"))]);
-  expect(steps).toEqual(["before", "change", "after"].flatMap((name) => [`${name} begins`, `${name} ends`]));
+  const isChange = (name: string): boolean => name === "merge" || name === "cancel";
+  await Promise.all(names.map((name) => (isChange(name) ? gate.whileClosed(work(name)) : gate.pass(work(name)))));
+  expect(steps).toEqual(names.flatMap((name) => [`${name} begins`, `${name} ends`]));
 });
 
 test("a request or a change that fails tells its own caller, and holds nobody up", async () => {

@@ -17,8 +17,11 @@ export class RequestGate {
     }
   }
 
-  /** Runs `change` when no request is under way, and lets none begin before its end. Only one change may run at a time. */
+  /** Runs `change` when no request and no other change is under way, and lets none begin before its end. */
   async whileClosed(change: () => Promise<unknown>): Promise<void> {
+    while (this.#reopened !== undefined) {
+      await this.#reopened;
+    }
     const changed = Promise.allSettled(this.#running)
       .then(change)
       .finally(() => {

@@ -183,7 +183,11 @@ export class StorageDaemon {
 
   /** Makes the merge under way, if any, fail and leave its layers as they were. One that is about to end completes. */
   async cancelMerge(): Promise<void> {
-    await this.#qmp.execute("block-job-cancel", { device: MERGE, force: true }, PATIENT).catch(() => undefined);
+    const cancel = async (): Promise<void> => {
+      await this.#qmp.execute("block-job-cancel", { device: MERGE, force: true }, PATIENT);
+      await this.#awaitJob(["concluded"]);
+    };
+    await this.#gate.whileClosed(cancel).catch(() => undefined);
   }
 
   async #finishMerge(base: string, below: string | null, passStep: PassStep): Promise<void> {
