@@ -1,5 +1,5 @@
 /** Real processes of the fake engine, and a clock that is turned by hand. */
-import { type ChildProcess } from "node:child_process";
+import { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -32,6 +32,7 @@ beforeEach(async () => {
 afterEach(async () => {
   spares.endFollowing();
   jest.useRealTimers();
+  jest.restoreAllMocks();
   await host.close();
 });
 
@@ -64,6 +65,17 @@ test("the spare of a guest that has left the node ends, though the turn does not
   await endEngine();
   await passMinutes(15);
   await expectSpareEnded();
+});
+
+test("a spare that is slow to end is not taken for an engine, and gets no spare of its own", async () => {
+  await endEngine();
+  const kill = jest.spyOn(ChildProcess.prototype, "kill").mockImplementation(function (this: ChildProcess) {
+    Object.assign(this, { killed: true });
+    return true;
+  });
+  await passMinutes(15);
+  expect(kill).toHaveBeenCalledTimes(1);
+  expect(takeSpare()).toBeUndefined();
 });
 
 test("a spare that nobody has taken ends soon after the turn has come", async () => {

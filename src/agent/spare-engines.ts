@@ -19,7 +19,7 @@ const DEPARTED_MS = 600_000;
 
 /** The end of a process may be known before that of its channel. */
 const isWaiting = (spare: ChildProcess | undefined): boolean =>
-  spare?.connected === true && spare.exitCode === null && spare.signalCode === null;
+  spare?.connected === true && !spare.killed && spare.exitCode === null && spare.signalCode === null;
 
 export class SpareEngines {
   readonly #program: EngineProgram;
@@ -81,20 +81,25 @@ export class SpareEngines {
     directories.forEach((directory) => this.#seenAtMs.set(directory, nowMs));
     for (const [directory, seenAtMs] of this.#seenAtMs) {
       if (nowMs - seenAtMs >= DEPARTED_MS) {
-        this.take(directory)?.kill("SIGKILL");
+        // It stays listed until it has ended, or the next look would take it for an engine of the guest.
+        this.#spares.get(directory)?.kill("SIGKILL");
         this.#seenAtMs.delete(directory);
       }
     }
   }
 
   #fork(directory: string): void {
-    if (!this.#following.signal.aborted) {
-      // A spare that could not be started is not connected, and is passed over.
-      this.#spares.set(
-        directory,
-        forkEngine(this.#program, directory).on("error", () => undefined),
-      );
+    if (this.#following.signal.aborted) {
+      return;
     }
+    // A spare that could not be started is not connected, and is passed over.
+    const spare = forkEngine(this.#program, directory).on("error", () => undefined);
+    this.#spares.set(directory, spare);
+    spare.once("exit", () => {
+      if (this.#spares.get(directory) === spare) {
+        this.#spares.delete(directory);
+      }
+    });
   }
 
   /** The run directories of the guests that have an engine other than their spare. */
