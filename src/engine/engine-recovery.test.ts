@@ -115,6 +115,16 @@ test("a standby that takes over sends points of what the guest writes there, onc
   await primaryDisks.close();
 });
 
+test("a primary whose link comes and goes keeps the writes that QEMU has noted", async () => {
+  attached.primaryDisks = { sizes: [{ bytes: BYTES }] };
+  for (let loss = 0; loss < 4; loss += 1) {
+    await new Promise((resolve) => setImmediate(resolve));
+    recovery.noteUnseenWrites();
+  }
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(bitmaps).toEqual(["twinrun-unseen-1"]);
+});
+
 test("a side that lacks the quorum's leave, or its primary, sends nothing", () => {
   const settle = async (): Promise<void> => {};
   const disks = [{ id: "disk0", bytes: BYTES, path: pathOf() }];

@@ -88,7 +88,7 @@ export class EngineRecovery {
     });
     this.#renewing = setInterval(() => {
       if (options.attached.primaryDisks !== undefined) {
-        this.noteUnseenWrites();
+        this.#askQemu("renew");
       }
     }, UNSEEN_MS).unref();
   }
@@ -186,13 +186,17 @@ export class EngineRecovery {
     return new UnseenWrites(guest.qmp, new QemuFiles(guest.found).shared("unseen.sock"), disks);
   }
 
-  /** Has QEMU track the guest's disk writes, for the time in which no engine sees them. */
+  /** Has QEMU track the guest's disk writes, for the time in which no engine sees them. What it has noted so far stays. */
   noteUnseenWrites(): void {
-    const isPrimary = this.#options.attached.primaryDisks !== undefined;
-    if (isPrimary && this.source.isBlind) {
+    this.#askQemu("note");
+  }
+
+  /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */
+  #askQemu(to: "note" | "renew"): void {
+    if (this.#options.attached.primaryDisks !== undefined && this.source.isBlind) {
       return; // What was noted has still to be read.
     }
-    this.#unseenWrites?.[isPrimary ? "renew" : "note"]().catch((error: unknown) => {
+    this.#unseenWrites?.[to]().catch((error: unknown) => {
       const says = "QEMU does not note the guest's writes: after a takeover its disks are compared with the vault";
       this.#options.log.warn({ error }, says);
     });
