@@ -74,6 +74,8 @@ export class Supervised {
 
   #spawn(): void {
     const { lab, host, command, logPath, environment } = this.#options;
+    // A restart that is still due would start a second process beside this one.
+    clearTimeout(this.#timer);
     if (lab.isDestroyed || !lab.isPoweredOn(host)) {
       return;
     }
