@@ -11,6 +11,7 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { provideImage } from "../lab/images.ts";
+import { measureAgentChanges } from "./agent-change.ts";
 import { Bench } from "./bench.ts";
 import { measureBooting } from "./booting.ts";
 import { measureClock } from "./clock.ts";
@@ -49,6 +50,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   neighbour: measureNeighbour,
   takeover: measureTakeovers,
   switchover: measureSwitchovers,
+  "agent-change": measureAgentChanges,
   resync: measureResync,
   "first-copy": measureFirstCopy,
   booting: measureBooting,
