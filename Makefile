@@ -21,7 +21,7 @@ SHELL_SCRIPTS := .ci/run config/tools/setup.sh config/tools/packages.sh test/lab
   test/kvm/machine/disk.sh test/kvm/machine/init.sh test/kvm/machine/run.sh \
   test/lab/kubernetes/node.sh test/lab/kubernetes/kubevirt/launcher/recipe.sh \
   test/lab/kubernetes/kubevirt/launcher/virt-launcher-monitor.sh \
-  src/memory/shim/build.sh \
+  src/platform/memory/shim/build.sh \
   src/main/start.sh src/main/twinrun.sh src/main/kubectl-twinrun.sh src/main/kubectl_complete-twinrun.sh
 
 SEED ?=
@@ -71,7 +71,7 @@ lint: modules ## Check types, lint rules, imports, formatting and shell scripts 
 	@failed=; \
 	$(NODEJS) node_modules/eslint/bin/eslint.js -c config/tools/eslint.mjs src test & rules=$$!; \
 	$(NODEJS) node_modules/typescript/bin/tsc -p . || failed=yes; \
-	$(NODEJS) node_modules/typescript/bin/tsc -p src/web || failed=yes; \
+	$(NODEJS) node_modules/typescript/bin/tsc -p src/ui/web || failed=yes; \
 	$(DEPCRUISE) src test || failed=yes; \
 	$(PRETTIER) --check . || failed=yes; \
 	if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS) || failed=yes; \

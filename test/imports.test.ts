@@ -17,15 +17,15 @@ type Tree = Readonly<Record<string, readonly string[]>>;
 
 const rightTree: Tree = {
   "src/main/agent.ts": ["src/agent/agent.ts"],
-  "src/agent/agent.ts": ["src/decide/pair/choice.ts", "node:fs"],
+  "src/agent/agent.ts": ["src/cluster/core/pair/choice.ts", "node:fs"],
   "src/agent/agent.test.ts": ["src/agent/agent.ts", "test/lab/host.ts"],
-  "src/agent/launch/launcher.ts": ["src/agent/state-file.ts"],
-  "src/agent/state-file.ts": [],
+  "src/agent/launch/launcher.ts": ["src/platform/linux/state-file.ts"],
+  "src/platform/linux/state-file.ts": [],
   "src/api/fields.ts": ["zod"],
-  "src/decide/pair/choice.ts": ["src/decide/guest/seen.ts", "src/api/fields.ts"],
-  "src/decide/guest/seen.ts": ["src/lib/text.ts"],
+  "src/cluster/core/pair/choice.ts": ["src/cluster/core/guest/seen.ts", "src/api/fields.ts"],
+  "src/cluster/core/guest/seen.ts": ["src/lib/text.ts"],
   "src/lib/text.ts": [],
-  "src/memory/copy.ts": ["koffi"],
+  "src/platform/memory/copy.ts": ["koffi"],
   "test/lab/host.ts": ["a-test-tool"],
 };
 
@@ -33,17 +33,20 @@ const rightTree: Tree = {
 const wrong: Readonly<Record<string, Tree>> = {
   "no-cycles": { "src/lib/one.ts": ["src/lib/other.ts"], "src/lib/other.ts": ["src/lib/one.ts"] },
   "no-cycles-in-tests": { "test/lab/one.ts": ["test/lab/other.ts"], "test/lab/other.ts": ["test/lab/one.ts"] },
-  "no-orphans": { "src/net/alone.ts": [] },
-  "pure-folders-do-no-io": { "src/protocol/wrong.ts": ["node:fs"] },
-  "zod-only-at-the-border": { "src/decide/wrong.ts": ["zod"] },
-  "ffi-only-in-memory": { "src/qemu/wrong.ts": ["koffi"] },
-  "only-declared-packages": { "src/kube/wrong.ts": ["a-test-tool"] },
+  "no-orphans": { "src/platform/net/alone.ts": [] },
+  "pure-folders-do-no-io": { "src/replication/core/wrong.ts": ["node:fs"] },
+  "zod-only-at-the-border": { "src/cluster/core/wrong.ts": ["zod"] },
+  "ffi-only-in-memory": { "src/platform/qemu/wrong.ts": ["koffi"] },
+  "only-declared-packages": { "src/platform/kube/wrong.ts": ["a-test-tool"] },
   resolvable: { "test/lab/wrong.ts": ["test/lab/missing.ts"] },
   "nothing-imports-main": { "test/lab/starter.ts": ["src/main/agent.ts"] },
-  "tests-stay-out": { "src/hook/wrong.ts": ["test/lab/host.ts"] },
-  "engine-uses-only-what-it-may": { "src/engine/wrong.ts": ["src/agent/agent.ts"] },
-  "agent-launch-uses-only-what-it-may": { "src/agent/launch/wrong.ts": ["src/agent/agent.ts"] },
-  "decide-guest-uses-only-what-it-may": { "src/decide/guest/wrong.ts": ["src/decide/pair/choice.ts"] },
+  "tests-stay-out": { "src/cluster/hook/wrong.ts": ["test/lab/host.ts"] },
+  "replication-uses-only-what-it-may": { "src/replication/engine/wrong.ts": ["src/agent/agent.ts"] },
+  "pure-folders-use-pure-folders": { "src/agent/core/wrong.ts": ["src/agent/agent.ts"] },
+  "programs-load-only-what-they-may": { "src/main/engine.ts": ["src/api/fields.ts"] },
+  "cluster-core-guest-uses-only-what-it-may": {
+    "src/cluster/core/guest/wrong.ts": ["src/cluster/core/pair/choice.ts"],
+  },
 };
 
 let directory = "";
@@ -94,8 +97,10 @@ test("every kind of wrong import is named, and nothing else", () => {
 });
 
 test("every folder of src has its rule, and no rule is left of one that is gone", () => {
-  const ruled = rules.forbidden.flatMap(({ name }) => /^([a-z]+)-uses-only-what-it-may$/.exec(name)?.[1] ?? []);
-  const folders = new Set(paths.flatMap((path) => /^src\/([a-z]+)\//.exec(path)?.[1] ?? []));
+  const ruled = rules.forbidden.flatMap(
+    ({ name }) => /^([a-z]+|live-protection)-uses-only-what-it-may$/.exec(name)?.[1] ?? [],
+  );
+  const folders = new Set(paths.flatMap((path) => /^src\/([a-z-]+)\//.exec(path)?.[1] ?? []));
   folders.delete("main"); // Its files wire everything.
   expectNone([...folders].filter((folder) => !ruled.includes(folder)));
   expectNone(ruled.filter((folder) => !folders.has(folder)));

@@ -27,10 +27,10 @@ test("a literal that is spread into an object is refused everywhere, and the tim
   const right = ["f({ ...other, c });", "f({ ...(isWanted ? { a } : {}), c });", 'f([...["--flag", value], c]);'];
   const expected = {
     "src/agent/sample.ts": spread,
-    "src/web/sample.tsx": spread,
+    "src/ui/web/sample.tsx": spread,
     "test/lab/sample.ts": spread,
-    "src/decide/sample.test.ts": spread,
-    "src/decide/sample.ts": [...spread, clock],
+    "src/cluster/core/sample.test.ts": spread,
+    "src/cluster/core/sample.ts": [...spread, clock],
   };
   const text = [...spread, clock, ...right].join("\n");
   const args = ["--input-type=module", "--eval", PROGRAM, text, ...Object.keys(expected)];

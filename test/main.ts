@@ -47,7 +47,7 @@ const inPairs = "--maxWorkers=2";
 /** Tests that start no guest. */
 const light = "(tidy|imports|lint|pages|fault-table|demo|golden|fuzz|sim|model|traces|scenario|soak|monitoring)";
 
-const kubernetes = "/test/(lab/kubernetes|chart)/";
+const kubernetes = "/test/(kubernetes|lab/kubernetes|chart)/";
 const endToEnd = "/test/e2e/";
 const endToEndLong = `${endToEnd}long/`;
 const integrationLong = "/test/integration/long/";
@@ -95,7 +95,7 @@ const stages: readonly Stage[] = [
   {
     name: "kvm",
     command: [
-      ...["bash", "test/kvm/machine/run.sh", "src/memory/qemu.test.ts"],
+      ...["bash", "test/kvm/machine/run.sh", "src/platform/memory/qemu.test.ts"],
       ...["test/kvm/host-writes.test.ts", "test/kvm/written-pages.test.ts"],
       "test/contract/qemu-checkpoint.test.ts",
       "test/integration/standby-memory.test.ts",

@@ -9,12 +9,12 @@ import { parse } from "yaml";
 import { DR_POLICY_REASONS, PROTECTED_VM_REASONS, SPLIT_SITE_PAIR_REASONS } from "../src/api/conditions.ts";
 import { LIVE_PROTECTION_REASONS } from "../src/api/live-protection.ts";
 import { customResources } from "../src/api/custom-resources.ts";
-import { parseWatchdogConfig } from "../src/api/watchdog-config.ts";
-import { EXIT_STATUSES } from "../src/cli/shell/cli-failure.ts";
-import { parseCommandLine } from "../src/cli/shell/command-line.ts";
+import { parseWatchdogConfig } from "../src/monitoring/api/watchdog-config.ts";
+import { EXIT_STATUSES } from "../src/ui/cli/shell/cli-failure.ts";
+import { parseCommandLine } from "../src/ui/cli/shell/command-line.ts";
 import { isJson, type Json } from "../src/lib/json-merge.ts";
-import { parseVaultCommand, VAULT_USAGE } from "../src/vault/vault-command.ts";
-import { parseWatchdogCommand } from "../src/watchdog/watchdog-command.ts";
+import { parseVaultCommand, VAULT_USAGE } from "../src/recovery/vault/cli/vault-command.ts";
+import { parseWatchdogCommand } from "../src/monitoring/watchdog/watchdog-command.ts";
 import { expectNone, markdown, read, root, sources, texts } from "./repository.ts";
 
 const withoutBlocks = (text: string): string => text.replaceAll(/^ *```.*?^ *```/gms, "");
@@ -167,7 +167,7 @@ function hasField(schema: Schema | undefined, [name, ...rest]: readonly string[]
 }
 
 /** The names of OpenTelemetry that the operator exports. */
-const OTLP_NAMES = read("src/operator/monitoring/otlp-names.ts").text.match(/(?<=")\w+(?:[.]\w+)+(?=")/g) ?? [];
+const OTLP_NAMES = read("src/monitoring/operator/otlp-names.ts").text.match(/(?<=")\w+(?:[.]\w+)+(?=")/g) ?? [];
 /** Fields of KubeVirt, which this repository does not know, and other names that look like fields. */
 const FOREIGN_FIELDS = [
   "memory.hugepages",

@@ -3,8 +3,8 @@ import { dirname, posix } from "node:path";
 import { describe, expect, test } from "@jest/globals";
 import ts from "typescript";
 import { parse } from "yaml";
-import { parseAgentConfig } from "../src/api/agent-config.ts";
-import { parseAssignments } from "../src/api/assignment-file.ts";
+import { parseAgentConfig } from "../src/agent/api/agent-config.ts";
+import { parseAssignments } from "../src/agent/api/assignment-file.ts";
 import { expectNone, markdown, paths, read, sources, type TextFile, texts } from "./repository.ts";
 
 /** `path:line` of every line that is wrong. */
@@ -15,7 +15,10 @@ function listLines(files: readonly TextFile[], isWrong: (line: string) => boolea
 }
 
 /** Exports of src that only tests use: they read what its processes write. */
-const READ_BY_TESTS = new Set(["src/memory/shim.ts readNotedMappings", "src/protocol/trace.ts parseTraceLine"]);
+const READ_BY_TESTS = new Set([
+  "src/platform/memory/shim.ts readNotedMappings",
+  "src/replication/core/trace.ts parseTraceLine",
+]);
 
 describe("names", () => {
   const banned = /^(handle|process|do|manage)(?![a-z])/;
@@ -127,12 +130,12 @@ describe("layout", () => {
 
   test("C is only in the preload shim", () => {
     const c = paths.filter((path) => /[.](c|cc|cpp|h|hpp|s)$/i.test(path));
-    expectNone(c.filter((path) => !path.startsWith("src/memory/shim/")));
+    expectNone(c.filter((path) => !path.startsWith("src/platform/memory/shim/")));
   });
 
   test("every file of src is part of a process", () => {
     const isTest = (path: string): boolean => path.startsWith("test/") || path.endsWith(".test.ts");
-    const isStarted = (path: string): boolean => path.startsWith("src/main/") || path === "src/web/main.tsx";
+    const isStarted = (path: string): boolean => path.startsWith("src/main/") || path === "src/ui/web/main.tsx";
     const inProcesses = reach(sources.filter(({ path }) => isStarted(path) && !isTest(path)));
     const unused = sources.map(({ path }) => path).filter((path) => !isTest(path) && !inProcesses.has(path));
     expectNone(unused);

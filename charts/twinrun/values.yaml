@@ -191,7 +191,7 @@ vault:
   # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/recover-elsewhere.md.
   tlsSecret: ""
   # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
-  # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/api/vault-config.ts has all fields.
+  # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/recovery/api/vault-config.ts has all fields.
   sites: {}
   # How long points are kept: all of them, then one an hour, then one a day.
   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d }
@@ -205,7 +205,7 @@ vault:
   # A Secret in the namespace of the release whose entry `key` encrypts the points. If it is lost, so are they.
   encryptionSecret: ""
   # A second copy of the points in an S3 store with Object Lock: endpoint, bucket and the other fields of `copies` in
-  # src/api/vault-config.ts, for example { endpoint: "https://s3.example.org", bucket: twinrun-copies }.
+  # src/recovery/api/vault-config.ts, for example { endpoint: "https://s3.example.org", bucket: twinrun-copies }.
   copies: {}
   # With copies: a Secret in the namespace of the release with the entries accessKeyId and secretAccessKey. If it also has the
   # authority of the store as ca.crt, set copies.caPath to /etc/twinrun/copies/ca.crt.

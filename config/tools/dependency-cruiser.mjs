@@ -1,118 +1,43 @@
-/** Who may import whom. A folder may use its own files and the folders or files listed; nothing else. */
-const mayUse = {
-  lib: [],
-  api: ["lib"],
-  protocol: ["lib"],
-  decide: ["api", "protocol", "lib"],
-  telemetry: ["lib"],
-  // files: a kubeconfig is read as the YAML of a manifest is.
-  kube: ["files/yaml-documents.ts", "api", "lib", "telemetry"],
-  // How root reaches the files and sockets of a pod.
-  pod: ["lib"],
-  qemu: ["pod", "lib", "telemetry"],
-  memory: ["pod", "lib", "telemetry"],
-  net: ["protocol", "pod", "lib", "telemetry"],
-  engine: ["protocol", "qemu", "memory", "net", "pod", "lib", "telemetry"],
-  // net: agents exchange heartbeats over the replication links, with the same TLS as engines, and ask for its certificates.
-  // Of memory only the layout of the shim, which needs no foreign calls: an agent forbids a QEMU to run.
-  agent: ["api", "protocol", "decide", "kube", "net", "pod", "memory/shim-layout.ts", "lib", "telemetry"],
-  // It shares with the agent how processes are told apart and what it leaves behind, and with the engine how disks are prepared.
-  migrator: [
-    ...["api", "protocol", "qemu", "memory", "net", "pod", "lib", "telemetry"],
-    ...["agent/linux-process.ts", "agent/migration/migration-mark.ts", "engine/disks"],
+/** The folders in each of these, from the bottom up: none imports one that stands after it. */
+const layers = {
+  src: [
+    ...["lib", "api", "platform", "replication", "cluster"],
+    ...["recovery", "live-protection", "monitoring", "transfer"],
+    ...["agent", "operator", "ui", "main"],
   ],
-  // net: the operator issues the certificates for that TLS.
-  operator: ["api", "decide", "kube", "net", "protocol", "lib", "telemetry"],
-  quorum: ["protocol", "decide", "net", "lib", "telemetry"],
-  // memory: a guest that goes on from a recovery point gets its pages as a standby does.
-  vault: ["api", "protocol", "net", "qemu", "memory", "lib", "telemetry"],
-  // decide: what is an incident.
-  watchdog: ["api", "decide", "net", "lib", "telemetry"],
-  // Runs in the namespaces of tenants, and knows nothing of Kubernetes.
-  prober: ["api", "net", "lib", "telemetry"],
-  hook: ["api", "lib", "telemetry"],
-  image: ["lib"],
-  // Images and OVAs in files. It runs in a browser, too.
-  files: ["decide", "image", "lib"],
-  // Import and export as the command line and the console's server both do them. protocol: they talk to the volume of a pod.
-  transfer: ["api", "decide", "image", "kube", "protocol", "lib"],
-  // net: a pod fills a volume from the vault.
-  volume: ["protocol", "net", "lib"],
-  // memory: which parts of a disk are holes, and how to read a device that a QEMU writes to.
-  recovery: ["protocol", "memory", "net", "lib", "telemetry"],
-  // What the command line and the console both read of a cluster, to examine it.
-  doctor: ["api", "decide", "kube", "transfer", "lib"],
-  // Requests go to the API servers with the visitor's credentials, and nothing is decided here.
-  console: ["api", "doctor", "image", "kube", "protocol", "transfer", "lib", "telemetry"],
-  // Runs in a browser, which also opens the images that are imported.
-  web: ["api", "decide", "files", "image", "protocol", "lib"],
-  // decide: doctor judges nodes as the operator does. protocol: import and export talk to the volume of a pod. console: on a laptop
-  // it is a command.
-  cli: [
-    "api",
-    "console",
-    "decide",
-    "doctor",
-    "files",
-    "image",
-    "kube",
-    "protocol",
-    "transfer",
-    "volume",
-    "lib",
-    "telemetry",
-  ],
+  "src/platform": ["telemetry", "linux", "net", "kube", "qemu", "memory"],
+  "src/replication": ["core", "quorum", "engine"],
+  "src/replication/engine": ["disks", "journal", "guest", "session"],
+  "src/cluster": ["core", "informers", "certificates", "hook"],
+  "src/cluster/core": ["faults", "objects", "guest", "pair", "sides"],
+  "src/recovery": ["api", "core", "client", "courier", "freeze", "agent", "operator", "vault"],
+  "src/recovery/core": ["wire", "node", "plan"],
+  "src/recovery/vault": ["store", "machine", "s3", "guests", "server", "cli"],
+  "src/live-protection": ["core", "migrator"],
+  "src/monitoring": ["api", "core", "prober", "agent", "operator", "hardware", "watchdog"],
+  "src/monitoring/core": ["slowdown", "probing"],
+  "src/transfer": ["core", "files", "volume", "steps", "local"],
+  "src/agent": ["api", "core", "assignments", "launch"],
+  "src/operator": ["core", "streams"],
+  "src/ui": ["api", "core", "doctor", "console", "cli", "web"],
+  "src/ui/cli": ["shell", "display", "commands"],
+  "src/ui/web": ["components", "pages", "transfer"],
 };
-const FILES = "[^/]+[.]tsx?";
-/** The same for the rooms of a large folder. Files beside the rooms may use all rooms; a room uses only the files it lists. */
-const roomsMayUse = {
-  agent: {
-    assignments: ["state-file.ts"],
-    figures: ["linux-process.ts"],
-    freeze: ["state-file.ts"],
-    hardware: ["state-file.ts"],
-    launch: ["linux-process.ts", "state-file.ts"],
-    migration: ["launch", "engine-process.ts", "helper-process.ts", "linux-process.ts", "state-file.ts"],
-    recovery: ["engine-process.ts", "helper-process.ts", "linux-process.ts", "state-file.ts"],
-  },
-  decide: {
-    certificates: [],
-    faults: [],
-    cluster: ["faults"],
-    hardware: ["faults"],
-    monitoring: [],
-    node: ["faults"],
-    streams: ["cluster"],
-    guest: ["cluster", "faults"],
-    pair: ["guest", "cluster", "faults"],
-    probing: ["monitoring", "guest", "cluster", "faults"],
-    watchdog: ["cluster", "faults"],
-    sides: ["pair", "guest", "cluster", "faults"],
-    live: ["sides", "pair", "guest", "cluster", "faults"],
-    recovery: ["pair", "guest", "cluster", "faults"],
-    // What people are shown and can ask for: the command line and the web console say the same.
-    operations: ["cluster", "faults", "guest", "monitoring", "objective-record.ts"],
-    checks: ["operations", "watchdog", "live", "guest", "cluster", "faults"],
-  },
-  operator: { certificates: [], recovery: ["certificates"], streams: ["object-caches.ts", "operator-endpoint.ts"] },
-  protocol: {
-    recovery: ["endpoint.ts", "message-parsers.ts"],
-    migration: ["endpoint.ts", "message-parsers.ts", "quorum-record.ts"],
-  },
-  console: { transfer: [] },
-  // The files beside these rooms talk to the server and keep what it says.
-  web: { parts: [FILES], pages: ["parts", FILES], transfer: ["parts", FILES] },
-  engine: { disks: [], recovery: ["disks"], guest: ["disks"], session: ["guest", "recovery", "disks"] },
-  // Files beside the store are the vault's program: what it listens for, and whom it lets in.
-  vault: { store: [], machine: ["store"], copy: ["store"] },
-  cli: {
-    shell: [],
-    transfer: ["shell"],
-    display: ["transfer", "shell"],
-    commands: ["display", "transfer", "shell"],
-  },
+/** Folders of one layer, which do not import one another either. */
+const peers = [
+  ["recovery", "live-protection", "monitoring", "transfer"],
+  ["agent", "operator", "ui"],
+];
+/** What a program must not load, by whatever way. */
+const neverLoads = {
+  // They would cost each guest memory and time at its start.
+  "src/main/(engine|courier)": "node_modules/zod/|^src/platform/kube/",
+  // It runs in the namespaces of tenants, and knows nothing of Kubernetes.
+  "src/main/prober": "node_modules/koffi/|^src/platform/kube/",
+  "src/main/(agent|operator|quorum|console|hook|watchdog)": "node_modules/koffi/",
+  "src/ui/web/main": "^src/platform/(?!kube/yaml-documents)",
 };
-const pure = ["lib", "api", "protocol", "decide", "image"];
+const pure = "^src/lib/|^src.*/(api|core)/";
 const test = "[.]test[.]ts$";
 
 export default {
@@ -129,36 +54,36 @@ export default {
       name: "no-orphans",
       comment: "Nothing uses it. (That a process or a test reaches every file is checked by test/tidy.test.ts.)",
       severity: "error",
-      from: { orphan: true, path: "^src/", pathNot: `^src/(main|lib|web)/|${test}` },
+      from: { orphan: true, path: "^src/", pathNot: `^src/(main|lib|ui/web)/|${test}` },
       to: {},
     },
     {
       name: "pure-folders-do-no-io",
-      comment: "api, protocol, decide, image and lib are pure: no Node modules, no packages except zod in api.",
+      comment: "lib, and every api and core, are pure: no Node modules, no packages except zod in api.",
       severity: "error",
-      from: { path: `^src/(${pure.join("|")})/`, pathNot: test },
+      from: { path: pure, pathNot: test },
       to: { dependencyTypes: ["core", "npm"], pathNot: "node_modules/zod/" },
     },
     {
       name: "zod-only-at-the-border",
       comment: "What comes from outside is parsed in api; behind it types are enough.",
       severity: "error",
-      from: { path: "^src/(protocol|decide|image|lib)/" },
+      from: { path: "^src/lib/|/core/" },
       to: { path: "node_modules/zod/" },
     },
     {
       name: "ffi-only-in-memory",
       comment: "Foreign calls can corrupt a process without a word; they stay where their reviewers look.",
       severity: "error",
-      from: { pathNot: "^src/memory/|^test/fixtures/fake-guest|^node_modules/" },
+      from: { pathNot: "^src/platform/memory/|^test/fixtures/replication/fake-guest|^node_modules/" },
       to: { path: "node_modules/koffi/" },
     },
     {
       name: "only-declared-packages",
       comment:
-        "A package must stand in package.json, and what runs from src must not need a devDependency (src/web is built).",
+        "A package must stand in package.json, and what runs from src must not need a devDependency (src/ui/web is built).",
       severity: "error",
-      from: { path: "^src/", pathNot: `^src/web/|${test}` },
+      from: { path: "^src/", pathNot: `^src/ui/web/|${test}` },
       to: { dependencyTypes: ["npm-dev", "npm-no-pkg", "npm-unknown"] },
     },
     {
@@ -182,20 +107,30 @@ export default {
       from: { path: "^src/", pathNot: test },
       to: { path: `^test/|${test}` },
     },
-    ...Object.entries(mayUse).map(([folder, uses]) => ({
-      name: `${folder}-uses-only-what-it-may`,
+    {
+      name: "pure-folders-use-pure-folders",
       severity: "error",
-      from: { path: `^src/${folder}/`, pathNot: test },
-      to: { path: "^src/", pathNot: `^src/(${[folder, ...uses].join("|")})(/|$)` },
-    })),
-    ...Object.entries(roomsMayUse).flatMap(([folder, rooms]) =>
-      Object.entries(rooms).map(([room, uses]) => ({
-        name: `${folder}-${room}-uses-only-what-it-may`,
-        severity: "error",
-        from: { path: `^src/${folder}/${room}/`, pathNot: test },
-        to: { path: `^src/${folder}/`, pathNot: `^src/${folder}/(${[room, ...uses].join("|")})(/|$)` },
-      })),
+      from: { path: pure, pathNot: test },
+      to: { path: "^src/", pathNot: pure },
+    },
+    ...Object.entries(layers).flatMap(([parent, folders]) =>
+      folders.slice(0, -1).map((folder, index) => {
+        const beside = parent === "src" ? (peers.find((each) => each.includes(folder)) ?? []) : [];
+        const others = [...beside.filter((each) => each !== folder), ...folders.slice(index + 1)];
+        return {
+          name: `${parent}/${folder}-uses-only-what-it-may`.slice("src/".length).replaceAll("/", "-"),
+          severity: "error",
+          from: { path: `^${parent}/${folder}/`, pathNot: test },
+          to: { path: `^${parent}/(${others.join("|")})/` },
+        };
+      }),
     ),
+    ...Object.entries(neverLoads).map(([program, path]) => ({
+      name: "programs-load-only-what-they-may",
+      severity: "error",
+      from: { path: `^${program}[.]tsx?$` },
+      to: { path, reachable: true },
+    })),
   ],
   options: {
     tsPreCompilationDeps: true,

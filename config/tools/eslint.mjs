@@ -1,4 +1,4 @@
-/** The rules of code (src/lib, api, protocol, decide and image are pure: no clock, no randomness, no waiting). */
+/** The rules of code (src/lib, and every api and core, are pure: no clock, no randomness, no waiting). */
 import tseslint from "typescript-eslint";
 
 const root = new URL("../..", import.meta.url).pathname;
@@ -41,9 +41,9 @@ export default tseslint.config(
   {
     // A state reacts to a few of the many events or frames there are: naming all the others would hide the few.
     files: [
-      "src/protocol/{side,primary,standby}.ts",
-      "src/protocol/migration/{source,target}.ts",
-      "src/engine/**/*.ts",
+      "src/replication/core/{side,primary,standby}.ts",
+      "src/live-protection/core/switch/{source,target}.ts",
+      "src/replication/engine/**/*.ts",
     ],
     rules: {
       "@typescript-eslint/switch-exhaustiveness-check": ["error", { considerDefaultExhaustiveForUnions: true }],
@@ -51,7 +51,7 @@ export default tseslint.config(
     },
   },
   {
-    files: ["src/{lib,api,protocol,decide,image}/**/*.ts"],
+    files: ["src/lib/**/*.ts", "src/**/{api,core}/**/*.ts"],
     ignores: ["**/*.test.ts"],
     rules: {
       "no-restricted-globals": [
@@ -87,7 +87,7 @@ export default tseslint.config(
   },
   {
     // A component is what it shows, and its length is that of its markup.
-    files: ["src/web/**/*.tsx"],
+    files: ["src/ui/web/**/*.tsx"],
     rules: { "max-lines-per-function": ["error", { max: 110, skipComments: true, skipBlankLines: true }] },
   },
   {

@@ -160,7 +160,7 @@ setup_programs() {
   local missing
   missing=$(list_missing_packages | grep -xF "${for_unit// /$'\n'}" || true)
   if [ "$(id -u)" != 0 ]; then
-    say "you are not root: tests that need mounts, devices or network namespaces fail (src/agent, src/engine, src/memory)"
+    say "you are not root: tests that need mounts, devices or network namespaces fail (src/agent, src/replication/engine, src/platform/memory)"
   fi
   if [ "$missing" = "" ]; then
     return
@@ -231,19 +231,19 @@ setup_modules() {
 
 setup_shim() {
   local hash
-  hash=$(cat src/memory/shim/* | sha256sum | cut -d' ' -f1)
+  hash=$(cat src/platform/memory/shim/* | sha256sum | cut -d' ' -f1)
   if [ "$(cat build/twinrun-shim.hash 2>/dev/null)" = "$hash" ] && [ -e build/twinrun-shim.so ]; then
     return
   fi
   command -v gcc >/dev/null || setup_packages
   say "compiling build/twinrun-shim.so"
-  sh src/memory/shim/build.sh
+  sh src/platform/memory/shim/build.sh
   echo "$hash" >build/twinrun-shim.hash
 }
 
 setup_pages() {
   local hash
-  hash=$(find src/{web,api,decide,lib} config/tools/vite.mjs package-lock.json -type f -print0 | sort -z |
+  hash=$(find src config/tools/vite.mjs package-lock.json -type f -print0 | sort -z |
     xargs -0 cat | sha256sum | cut -d' ' -f1)
   if [ "$(cat build/console.hash 2>/dev/null)" = "$hash" ] && [ -e build/console/index.html ]; then
     return

@@ -1,4 +1,4 @@
-/** Builds the pages of the web console (src/web) into build/console: `make pages`. */
+/** Builds the pages of the web console (src/ui/web) into build/console: `make pages`. */
 import { join } from "node:path";
 
 const root = join(import.meta.dirname, "../..");
@@ -7,7 +7,7 @@ const root = join(import.meta.dirname, "../..");
 process.env.NODE_ENV = "production";
 
 export default {
-  root: join(root, "src/web"),
+  root: join(root, "src/ui/web"),
   logLevel: "warn",
   build: {
     outDir: join(root, "build/console"),

@@ -1,11 +1,11 @@
 import { expect, test } from "@jest/globals";
-import { buildReport } from "../../test/fixtures/engine-report.ts";
-import { buildRecoveryOrder } from "../../test/fixtures/guest-assignment.ts";
-import { parsePrometheusText, type PrometheusFamily } from "../../test/fixtures/prometheus-text.ts";
-import { type FaultEvent, type FaultRecord, stepFaults } from "../decide/faults/fault-log.ts";
-import { type CourierReport } from "../protocol/recovery/order.ts";
+import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
+import { buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
+import { parsePrometheusText, type PrometheusFamily } from "../../test/fixtures/monitoring/prometheus-text.ts";
+import { type FaultEvent, type FaultRecord, stepFaults } from "../cluster/core/faults/fault-log.ts";
+import { type CourierReport } from "../replication/core/journal/recovery-order.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
-import { type GuestRecovery } from "./recovery/courier-supervisor.ts";
+import { type GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
 
 const ended = { reason: undefined, message: "", livedMs: 1 };
 

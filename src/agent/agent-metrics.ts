@@ -6,20 +6,20 @@
  * its predecessors reported. They start anew with the agent, as Prometheus expects. Gauges of an engine that ended are
  * removed: no figure is better than an old one.
  */
-import { type FaultEffect, type FaultRecord } from "../decide/faults/fault-log.ts";
+import { type FaultEffect, type FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import {
   type CheckpointFigures,
   type DurationFigures,
   type EngineReport,
   type EngineTransition,
-} from "../protocol/assignment.ts";
-import { type Gauge, MetricsRegistry, type SummaryValue } from "../telemetry/metrics.ts";
-import { CourierMetrics } from "./recovery/courier-metrics.ts";
-import { type GuestRecovery } from "./recovery/courier-supervisor.ts";
+} from "../replication/core/assignment.ts";
+import { type Gauge, MetricsRegistry, type SummaryValue } from "../platform/telemetry/metrics.ts";
+import { CourierMetrics } from "../recovery/agent/courier-metrics.ts";
+import { type GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
 import { type EngineEnded } from "./engine-process.ts";
 import { type GuestListener } from "./guest-runner.ts";
 import { type PeerLinkStatus } from "./node-heartbeat.ts";
-import { readUsage } from "./linux-process.ts";
+import { readUsage } from "../platform/linux/linux-process.ts";
 import { type UplinkStatus } from "./uplinks.ts";
 
 const ROLES = ["starting", "primary", "standby", "fenced"] as const;

@@ -4,15 +4,21 @@ import { join } from "node:path";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, describe, expect, test } from "@jest/globals";
-import { AgentHost, type HttpAnswer, issueShared, type NodeStatus, until } from "../../test/fixtures/agent-host.ts";
-import { buildReport } from "../../test/fixtures/engine-report.ts";
-import { buildAssignment } from "../../test/fixtures/guest-assignment.ts";
-import { parsePrometheusText } from "../../test/fixtures/prometheus-text.ts";
-import { parseNodeFigures } from "../api/node-figures.ts";
-import { type FaultRecord } from "../decide/faults/fault-log.ts";
-import { type FoundGuest } from "../protocol/assignment.ts";
+import {
+  AgentHost,
+  type HttpAnswer,
+  issueShared,
+  type NodeStatus,
+  until,
+} from "../../test/fixtures/replication/agent-host.ts";
+import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
+import { buildAssignment } from "../../test/fixtures/replication/guest-assignment.ts";
+import { parsePrometheusText } from "../../test/fixtures/monitoring/prometheus-text.ts";
+import { parseNodeFigures } from "../monitoring/api/node-stats.ts";
+import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
+import { type FoundGuest } from "../replication/core/assignment.ts";
 import { type GuestStatus } from "./guest-runner.ts";
-import { readIdentity } from "./linux-process.ts";
+import { readIdentity } from "../platform/linux/linux-process.ts";
 
 const webQemu = {
   tag: "local",

@@ -1,44 +1,45 @@
 /**
  * The agent of one node: runs the engine of every guest assigned here, and nothing that is not.
  *
- * It is made when its turn has come (agent-turn.ts).
+ * It is made when its turn has come (agent-lock.ts).
  * Start, in this order: remove engines that outlived an earlier agent, adopt or remove what QEMU runs, start engines.
  * Stop: ask every engine to leave, and to hand over unless a successor waits; QEMU processes that are left run on for the next agent.
  */
 import { join } from "node:path";
 import { type HardwareFault } from "../api/hardware-fault.ts";
-import { type NodeFigures } from "../api/node-figures.ts";
-import { planAssignmentChange, type AssignmentAction } from "../decide/node/assignment-change.ts";
-import { type FaultRecord } from "../decide/faults/fault-log.ts";
-import { encodeNodeNews } from "../decide/watchdog/node-news.ts";
+import { type NodeStats } from "../monitoring/api/node-stats.ts";
+import { planAssignmentChange, type AssignmentAction } from "./core/assignment-change.ts";
+import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
+import { encodeNodeNews } from "../monitoring/watchdog/core/node-report.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
-import { type TlsCredentials } from "../net/tls.ts";
-import { WatchdogTeller } from "../net/watchdog-teller.ts";
-import { type Endpoint, type EngineTransition, type GuestAssignment } from "../protocol/assignment.ts";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
+import { type TlsCredentials } from "../platform/net/tls.ts";
+import { WatchdogClient } from "../monitoring/watchdog/watchdog-client.ts";
+import { type EngineTransition, type GuestAssignment } from "../replication/core/assignment.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
-import { type AgentTurn } from "./agent-turn.ts";
+import { type AgentLock } from "./agent-lock.ts";
 import { type AssignmentSource } from "./assignments/assignment-source.ts";
-import { COURIER_MARKER } from "./recovery/courier-runner.ts";
-import { CourierSupervisor } from "./recovery/courier-supervisor.ts";
+import { COURIER_MARKER } from "../recovery/agent/courier-runner.ts";
+import { CourierSupervisor } from "../recovery/agent/courier-supervisor.ts";
 import { ENGINE_MARKER } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
-import { LayerFigures } from "./figures/layer-figures.ts";
+import { LayerStats } from "../monitoring/agent/layer-stats.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { type GuestListener, GuestRunner, type GuestStatus, type NodeSettings } from "./guest-runner.ts";
 import { HardwareMover } from "./hardware-mover.ts";
-import { HardwareWatch } from "./hardware/hardware-watch.ts";
+import { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
-import { killMarked } from "./linux-process.ts";
-import { type MigrationMeans, MIGRATOR_MARKER } from "./migration/guest-migration.ts";
+import { killMarked } from "../platform/linux/linux-process.ts";
+import { type MigrationMeans, MIGRATOR_MARKER } from "./guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
+import { type Endpoint } from "../lib/endpoint.ts";
 
 export type AgentOptions = {
   readonly settings: NodeSettings;
-  readonly turn: AgentTurn;
+  readonly turn: AgentLock;
   /** The module of couriers: main/courier.ts. */
   readonly courierPath: string;
   readonly migration: MigrationMeans;
@@ -70,7 +71,7 @@ export class Agent implements NodeControl {
   readonly #options: AgentOptions;
   readonly #log: Log;
   readonly #metrics: AgentMetrics;
-  readonly #layers: LayerFigures;
+  readonly #layers: LayerStats;
   readonly #linkMeter = new LinkMeter();
   readonly #listener: GuestListener;
   readonly #endpoint: LocalEndpoint;
@@ -88,7 +89,7 @@ export class Agent implements NodeControl {
   readonly #hardware: HardwareWatch;
   readonly #mover: HardwareMover | undefined;
   readonly #couriers: CourierSupervisor;
-  #teller: WatchdogTeller | undefined;
+  #teller: WatchdogClient | undefined;
   #isStopping = false;
 
   constructor(options: AgentOptions) {
@@ -97,7 +98,7 @@ export class Agent implements NodeControl {
     this.#settings = settings;
     this.#log = log;
     this.#metrics = new AgentMetrics(settings.node);
-    this.#layers = new LayerFigures({
+    this.#layers = new LayerStats({
       node: settings.node,
       guests: this.#runners,
       readRttMs: (peer, link) => this.#heartbeats?.readRecentRttMs(peer, link),
@@ -231,7 +232,7 @@ export class Agent implements NodeControl {
     turn.end();
   }
 
-  #openTeller(): WatchdogTeller | undefined {
+  #openTeller(): WatchdogClient | undefined {
     const { watchdogs = [], credentials, log } = this.#options;
     const write = (): string =>
       encodeNodeNews({
@@ -240,7 +241,7 @@ export class Agent implements NodeControl {
         isLeaving: this.#isStopping,
         hardwareFaults: this.#hardware.faults,
       });
-    return watchdogs.length === 0 ? undefined : new WatchdogTeller({ endpoints: watchdogs, credentials, write, log });
+    return watchdogs.length === 0 ? undefined : new WatchdogClient({ endpoints: watchdogs, credentials, write, log });
   }
 
   writeMetrics(): string {
@@ -254,7 +255,7 @@ export class Agent implements NodeControl {
     return `${figures}${this.#layers.writeMetrics()}${this.#hardware.writeMetrics()}`;
   }
 
-  readFigures(guests: readonly string[]): Promise<NodeFigures> {
+  readFigures(guests: readonly string[]): Promise<NodeStats> {
     return this.#layers.read(guests);
   }
 
@@ -284,7 +285,7 @@ export class Agent implements NodeControl {
     return this.#runners.get(guest);
   }
 
-  /** What goes into the report of the guest's side (decide/node/side-status.ts); undefined when it is not assigned here. */
+  /** What goes into the report of the guest's side (agent/core/side-status.ts); undefined when it is not assigned here. */
   readGuest(guest: string): (GuestStatus & { readonly hardwareFaults: readonly HardwareFault[] }) | undefined {
     const status = this.#runners.get(guest)?.readStatus();
     const traffic = this.#linkMeter.read(guest);

@@ -3,10 +3,10 @@
  * of a QEMU whose disks are still coming back from there.
  */
 import { messageOf } from "../lib/failure.ts";
-import { type AgentMessage, type EngineMessage, type GuestShape } from "../protocol/assignment.ts";
+import { type AgentMessage, type EngineMessage, type GuestShape } from "../replication/core/assignment.ts";
 import { type EngineProcess } from "./engine-process.ts";
 import { type GuestSupply } from "./launch/guest-supply.ts";
-import { type BootObstacle } from "./recovery/courier-supervisor.ts";
+import { type BootObstacle } from "../recovery/agent/courier-supervisor.ts";
 
 export type BootGateOptions = {
   readonly supply: GuestSupply;

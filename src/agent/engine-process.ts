@@ -1,5 +1,5 @@
 /**
- * One engine: a child process that speaks with us over Node's IPC channel (protocol/assignment.ts says what).
+ * One engine: a child process that speaks with us over Node's IPC channel (replication/core/assignment.ts says what).
  *
  * Its end comes as `onEnded`, exactly once and after its last message. It has a session of its own, so that an interrupt
  * typed at the agent's terminal reaches the agent alone, which then stops engines in order. It carries
@@ -14,18 +14,11 @@ import { fork, spawn, type ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { type AgentMessage, type EngineExitReason, type EngineMessage } from "../protocol/assignment.ts";
-import { type EngineTotals } from "../protocol/engine-totals.ts";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
-
-export type EngineProgram = {
-  /** The module to run: main/engine.ts. */
-  readonly path: string;
-  /** Where Node keeps compiled code between runs; see {@link openEngineCache}. */
-  readonly cacheDirectory: string;
-  readonly logLevel: string;
-};
+import { type AgentMessage, type EngineExitReason, type EngineMessage } from "../replication/core/assignment.ts";
+import { type EngineTotals } from "../replication/core/engine-totals.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { type EngineProgram } from "../platform/linux/helper-process.ts";
 
 export type EngineEnded = {
   /** The reason that the engine gave; undefined when it ended without giving one. */

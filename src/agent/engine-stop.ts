@@ -1,5 +1,5 @@
 /** Asks an engine to leave, and sees to it that it does in time. */
-import { type Log } from "../telemetry/log.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { type EngineProcess } from "./engine-process.ts";
 
 export type StopOrder = {

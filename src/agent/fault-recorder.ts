@@ -12,10 +12,10 @@ import {
   listFormerUplinks,
   listRepairs,
   stepFaults,
-} from "../decide/faults/fault-log.ts";
-import { type EngineReport } from "../protocol/assignment.ts";
-import { type Log } from "../telemetry/log.ts";
-import { keepStateFile, readStateFile, removeStateFile } from "./state-file.ts";
+} from "../cluster/core/faults/fault-log.ts";
+import { type EngineReport } from "../replication/core/assignment.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 
 export type FaultRecorderOptions = {
   readonly node: string;

@@ -3,16 +3,16 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, w
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { type HeardMessage, until } from "../../test/fixtures/agent-host.ts";
-import { buildReport } from "../../test/fixtures/engine-report.ts";
-import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/guest-assignment.ts";
+import { type HeardMessage, until } from "../../test/fixtures/replication/agent-host.ts";
+import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
+import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { silentListener } from "../../test/fixtures/silent-listener.ts";
-import { type AgentMessage, type EngineMessage } from "../protocol/assignment.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { type AgentMessage, type EngineMessage } from "../replication/core/assignment.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
 
-const ENGINE = fileURLToPath(new URL("../../test/fixtures/fake-engine.ts", import.meta.url));
+const ENGINE = fileURLToPath(new URL("../../test/fixtures/replication/fake-engine.ts", import.meta.url));
 let directory = "";
 const runners: GuestRunner[] = [];
 

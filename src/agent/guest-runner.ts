@@ -21,16 +21,15 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { decideRestart, freshHistory } from "../decide/node/engine-restart.ts";
-import { isOtherShare } from "../decide/node/link-shares.ts";
-import { isToRejoin, type PeerWord, type SideRest } from "../decide/node/rejoin.ts";
-import { isPassing } from "../decide/node/side-status.ts";
+import { decideRestart, freshHistory } from "../replication/core/engine-restart.ts";
+import { isOtherShare } from "./core/link-shares.ts";
+import { isToRejoin, type PeerWord, type SideRest } from "./core/rejoin.ts";
+import { isPassing } from "./core/side-status.ts";
 import { messageOf } from "../lib/failure.ts";
 import {
   type AgentMessage,
   DISK_FAULTS_FILE,
   VERIFICATION_FILE,
-  type Endpoint,
   type EngineConfig,
   type EngineMessage,
   type EngineReport,
@@ -39,29 +38,30 @@ import {
   type GuestAssignment,
   type GuestShape,
   type OverrideOrder,
-  type TlsFiles,
-} from "../protocol/assignment.ts";
-import { type Fault, type Repair } from "../protocol/faults.ts";
-import { type MigrationReport } from "../protocol/migration/order.ts";
-import { type QuorumSeat } from "../protocol/quorum-record.ts";
-import { type GroupCutNews, type GroupCutStep } from "../protocol/recovery/group-cut.ts";
-import { type CourierReport, type Whereabouts } from "../protocol/recovery/order.ts";
-import { OTHER_SITE_FILE } from "../protocol/recovery/other-site-file.ts";
-import { type Log } from "../telemetry/log.ts";
+} from "../replication/core/assignment.ts";
+import { type Fault, type Repair } from "../replication/core/faults.ts";
+import { type MigrationReport } from "../replication/core/migration-order.ts";
+import { type QuorumSeat } from "../replication/core/quorum-record.ts";
+import { type GroupCutUpdate, type GroupCutStep } from "../replication/core/journal/group-cut.ts";
+import { type CourierReport, type Whereabouts } from "../replication/core/journal/recovery-order.ts";
+import { OTHER_SITE_FILE } from "../replication/core/journal/other-site-file.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { BootGate } from "./boot-gate.ts";
-import { type EngineEnded, EngineProcess, type EngineProgram, forkEngine } from "./engine-process.ts";
+import { type EngineEnded, EngineProcess, forkEngine } from "./engine-process.ts";
 import { stopEngine, type StopOrder } from "./engine-stop.ts";
-import { type EngineView } from "./figures/layer-figures.ts";
-import { findFreezeTarget } from "./freeze/freeze-target.ts";
-import { GuestFreezer } from "./freeze/guest-freezer.ts";
+import { type EngineView } from "../monitoring/agent/layer-stats.ts";
+import { findFreezeTarget } from "../recovery/freeze/freeze-target.ts";
+import { GuestFreezer } from "../recovery/freeze/guest-freezer.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestSupply } from "./launch/guest-supply.ts";
 import { type GuestTraffic } from "./link-meter.ts";
-import { GuestMigration, type MigrationMeans } from "./migration/guest-migration.ts";
-import { type BootObstacle } from "./recovery/courier-supervisor.ts";
+import { GuestMigration, type MigrationMeans } from "./guest-migration.ts";
+import { type BootObstacle } from "../recovery/agent/courier-supervisor.ts";
 import { type SpareEngines } from "./spare-engines.ts";
-import { keepStateFile, readStateFile, removeStateFile } from "./state-file.ts";
+import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 import { SwitchoverRequests } from "./switchover-requests.ts";
+import { type Endpoint, type TlsFiles } from "../lib/endpoint.ts";
+import { type EngineProgram } from "../platform/linux/helper-process.ts";
 
 /** What every guest of this node shares. */
 export type NodeSettings = {
@@ -77,7 +77,7 @@ export interface GuestListener {
   reported(guest: string, report: EngineReport): void;
   changed(guest: string, transition: EngineTransition): void;
   engineEnded(guest: string, ended: EngineEnded): void;
-  groupCutNews(guest: string, news: GroupCutNews): void;
+  groupCutNews(guest: string, news: GroupCutUpdate): void;
   faulted(guest: string, fault: Fault): void;
   repaired(guest: string, repair: Repair): void;
 }
@@ -256,7 +256,7 @@ export class GuestRunner {
     }, AWAIT_RECOVERY_MS).unref();
   }
 
-  /** Whether the guest is to run on unprotected; see protocol/assignment.ts. */
+  /** Whether the guest is to run on unprotected; see replication/core/assignment.ts. */
   get #isReleasing(): boolean {
     return this.#assignment.isReleasing === true;
   }
@@ -650,7 +650,7 @@ export class GuestRunner {
     }
   }
 
-  /** Under Kubernetes the operator does it, which knows from KubeVirt whether the guest is frozen (decide/sides/thaw.ts). */
+  /** Under Kubernetes the operator does it, which knows from KubeVirt whether the guest is frozen (cluster/core/sides/thaw.ts). */
   #thawTakenOver({ from, to }: EngineTransition): void {
     const hasGoneOn = from === "activating" && to === "alone";
     const mayBeFrozen = this.#assignment.recovery?.consistency === "Application";

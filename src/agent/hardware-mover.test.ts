@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { type HardwareFault } from "../api/hardware-fault.ts";
-import { isHardwareSound, markSequence } from "../protocol/node-heartbeat.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { isHardwareSound, markSequence } from "../replication/core/node-heartbeat.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestStatus } from "./guest-runner.ts";
 import { HardwareMover } from "./hardware-mover.ts";
 

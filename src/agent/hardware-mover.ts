@@ -1,11 +1,11 @@
 /** Tells the peers whether this node's hardware is sound and, where the agent is to, hands guests over while it is not. */
 import { isTrue } from "../api/conditions.ts";
-import { NO_RETURN_MS } from "../decide/faults/hardware-faults.ts";
-import { chooseGuestToMove } from "../decide/hardware/hardware-hand-over.ts";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
+import { NO_RETURN_MS } from "../cluster/core/faults/hardware-faults.ts";
+import { chooseGuestToMove } from "../monitoring/hardware/core/hardware-hand-over.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner } from "./guest-runner.ts";
-import { type HardwareWatch } from "./hardware/hardware-watch.ts";
+import { type HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
 import { type NodeHeartbeats } from "./node-heartbeat.ts";
 
 export type HardwareMoverOptions = {

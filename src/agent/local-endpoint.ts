@@ -4,7 +4,7 @@
  *   GET  /healthz                    200 while the agent runs
  *   GET  /metrics                    Prometheus text
  *   GET  /status                     JSON: the node, its guests with their last reports, its links
- *   GET  /figures?guests=A,B         JSON: the figures of every layer below these guests (api/node-figures.ts); 400 for a bad list
+ *   GET  /figures?guests=A,B         JSON: the figures of every layer below these guests (node-stats.ts); 400 for a bad list
  *   POST /guests/NAME/switchover     planned hand-over; 202 accepted, 409 refused with the reason, 404 no such guest
  *   POST /guests/NAME/start          starts a guest that shut itself down; 202, 409 when it has not
  *
@@ -18,19 +18,19 @@ import { createServer, type IncomingMessage, type RequestListener, type Server, 
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
 import { type AddressInfo, type Socket } from "node:net";
 import { type TLSSocket } from "node:tls";
-import { type NodeFigures } from "../api/node-figures.ts";
-import { parsePeerIdentity } from "../net/peer-identity.ts";
-import { mayReadFigures, type TlsCredentials } from "../net/tls.ts";
-import { type Endpoint } from "../protocol/assignment.ts";
-import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
-import { type Log } from "../telemetry/log.ts";
+import { type NodeStats } from "../monitoring/api/node-stats.ts";
+import { parsePeerIdentity } from "../platform/net/peer-identity.ts";
+import { mayReadFigures, type TlsCredentials } from "../platform/net/tls.ts";
+import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner } from "./guest-runner.ts";
+import { type Endpoint } from "../lib/endpoint.ts";
 
 /** What the endpoint shows and presses. */
 export interface NodeControl {
   writeMetrics(): string;
   readStatus(): unknown;
-  readFigures(guests: readonly string[]): Promise<NodeFigures>;
+  readFigures(guests: readonly string[]): Promise<NodeStats>;
   /** Undefined when there is no such guest. */
   findGuest(guest: string): Pick<GuestRunner, "requestSwitchover" | "startEnded"> | undefined;
 }

@@ -13,17 +13,17 @@ import {
   markSequence,
   type NodeHeartbeat as Heartbeat,
   NodeHeartbeatDecoder,
-} from "../protocol/node-heartbeat.ts";
-import { type ClosedReason, FrameConnection } from "../net/frame-connection.ts";
-import { type NetFailure } from "../net/net-failure.ts";
-import { PeerDialer } from "../net/peer-links.ts";
-import { SecureListener } from "../net/secure-listener.ts";
-import { type TlsCredentials } from "../net/tls.ts";
-import { type DurationFigures, type GuestAssignment, type Link } from "../protocol/assignment.ts";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type SeenPeer } from "../decide/node/peer-watch.ts";
-import { type Log } from "../telemetry/log.ts";
-import { SampleWindow } from "../telemetry/sample-window.ts";
+} from "../replication/core/node-heartbeat.ts";
+import { type ClosedReason, FrameConnection } from "../platform/net/frame-connection.ts";
+import { type NetFailure } from "../platform/net/net-failure.ts";
+import { PeerDialer } from "../replication/engine/session/peer-links.ts";
+import { SecureListener } from "../platform/net/secure-listener.ts";
+import { type TlsCredentials } from "../platform/net/tls.ts";
+import { type DurationFigures, type GuestAssignment, type Link } from "../replication/core/assignment.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type SeenPeer } from "./core/peer-watch.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { SampleWindow } from "../platform/telemetry/sample-window.ts";
 
 export type PeerLinkStatus = {
   readonly peer: string;

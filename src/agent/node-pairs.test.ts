@@ -2,11 +2,11 @@ import { expect, jest, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { until } from "../../test/fixtures/agent-host.ts";
-import { buildReport } from "../../test/fixtures/engine-report.ts";
-import { buildReportedSide } from "../../test/fixtures/guest-pair-rows.ts";
-import { buildGuestPair, buildSide } from "../../test/fixtures/resources.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { until } from "../../test/fixtures/replication/agent-host.ts";
+import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
+import { buildReportedSide } from "../../test/fixtures/api/guest-pair-rows.ts";
+import { buildGuestPair, buildSide } from "../../test/fixtures/cluster/resources.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { NodePairs, type NodePairsOptions, type PairControl } from "./node-pairs.ts";
 
 test("a side that rests hears what its peer reports", async () => {

@@ -2,7 +2,7 @@
  * The GuestPairs of one node, put together: followed in the cluster, made into assignments and wishes, and reported on.
  *
  *   API server --reflector--> PairAssignmentSource --assignments--> Agent --status, transitions--> PairReporter --> API server
- *                                              \--wishes--> PairWishes --switchover, failover--> Agent
+ *                                              \--wishes--> PairRequests --switchover, failover--> Agent
  *
  * The agent is made with the source and the rest needs the agent, so {@link NodePairs.attach} comes in between, before the agent
  * starts.
@@ -11,18 +11,18 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { API_VERSION } from "../api/custom-resource.ts";
 import { requestAnnotations } from "../api/requests.ts";
-import { type PairObject } from "../decide/node/pair-assignment.ts";
-import { type PeerWord } from "../decide/node/rejoin.ts";
-import { type SideStatus, type SideView } from "../decide/node/side-status.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { keyOf, kindOf, type KubeObject } from "../kube/kube-object.ts";
-import { Reflector } from "../kube/reflector.ts";
-import { type EngineTransition } from "../protocol/assignment.ts";
-import { type Log } from "../telemetry/log.ts";
+import { type PairObject } from "./core/pair-assignment.ts";
+import { type PeerWord } from "./core/rejoin.ts";
+import { type SideStatus, type SideView } from "./core/side-status.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
+import { Reflector } from "../platform/kube/reflector.ts";
+import { type EngineTransition } from "../replication/core/assignment.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner, type GuestStatus } from "./guest-runner.ts";
 import { PairAssignmentSource, type PairWatch } from "./assignments/pair-assignment-source.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
-import { PairWishes, type WishControl, type WishedGuest } from "./pair-wishes.ts";
+import { PairRequests, type WishControl, type WishedGuest } from "./pair-requests.ts";
 
 export type NodePairsOptions = {
   readonly cluster: Pick<Cluster, "listPages" | "watch" | "applyStatus">;
@@ -31,7 +31,7 @@ export type NodePairsOptions = {
   readonly runDirectory: string;
   /** A directory on the node's disk, so that its content outlives the agent's pod. */
   readonly stateDirectory: string;
-  /** A file that exists while the agent's pod is to count as not ready (decide/node/rollback.ts). */
+  /** A file that exists while the agent's pod is to count as not ready (agent/core/rollback.ts). */
   readonly unreadyPath?: string | undefined;
   readonly log: Log;
 };
@@ -58,7 +58,7 @@ export class NodePairs {
   readonly source: PairAssignmentSource;
   readonly #options: NodePairsOptions;
   readonly #watch: ReflectedPairs;
-  #wishes: PairWishes | undefined;
+  #wishes: PairRequests | undefined;
   #reporter: PairReporter | undefined;
 
   constructor(options: NodePairsOptions) {
@@ -71,7 +71,7 @@ export class NodePairs {
 
   attach(control: PairControl): void {
     const { node, runDirectory, cluster, log } = this.#options;
-    const wishes = new PairWishes({ node, runDirectory, control, log });
+    const wishes = new PairRequests({ node, runDirectory, control, log });
     const reporter = new PairReporter({
       node,
       apiVersion: API_VERSION,

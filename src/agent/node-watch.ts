@@ -6,14 +6,14 @@
  * - the links to the peers, which the guests of a node share.
  */
 import { isTrue } from "../api/conditions.ts";
-import { type FaultEvent } from "../decide/faults/fault-log.ts";
-import { planLinkShares } from "../decide/node/link-shares.ts";
-import { type PeerWatch, stepPeers } from "../decide/node/peer-watch.ts";
-import { type GuestOnUplink, planUplinkHandOver } from "../decide/node/uplink-hand-over.ts";
-import { stepUplinks, type UplinkWatch } from "../decide/node/uplink-watch.ts";
-import { type GuestAssignment } from "../protocol/assignment.ts";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
+import { type FaultEvent } from "../cluster/core/faults/fault-log.ts";
+import { planLinkShares } from "./core/link-shares.ts";
+import { type PeerWatch, stepPeers } from "./core/peer-watch.ts";
+import { type GuestOnUplink, planUplinkHandOver } from "./core/uplink-hand-over.ts";
+import { stepUplinks, type UplinkWatch } from "./core/uplink-watch.ts";
+import { type GuestAssignment } from "../replication/core/assignment.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { type FaultRecorder } from "./fault-recorder.ts";
 import { type GuestRunner } from "./guest-runner.ts";
 import { type LinkMeter } from "./link-meter.ts";

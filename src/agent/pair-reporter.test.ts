@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, test } from "@jest/globals";
-import { until } from "../../test/fixtures/agent-host.ts";
-import { buildReport } from "../../test/fixtures/engine-report.ts";
-import { type SideStatus } from "../decide/node/side-status.ts";
-import { type EngineReport } from "../protocol/assignment.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { until } from "../../test/fixtures/replication/agent-host.ts";
+import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
+import { type SideStatus } from "./core/side-status.ts";
+import { type EngineReport } from "../replication/core/assignment.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestStatus } from "./guest-runner.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 

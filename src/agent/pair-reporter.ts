@@ -2,20 +2,20 @@
  * Writes what this agent knows of its guests into the status of their GuestPairs: its own item of `sides`, by server-side apply
  * under a field manager of its own, so that the peer's agent and this one never take anything from each other.
  *
- * What is worth a write, and when, is decided in decide/node/side-status.ts. A write that fails is tried again with a growing pause,
+ * What is worth a write, and when, is decided in agent/core/side-status.ts. A write that fails is tried again with a growing pause,
  * always with what is true by then: nothing is queued, so an API server that comes back after an hour gets one write a guest.
- * What the CustomResourceDefinition of an earlier release does not know is left out (kube/schema-fit.ts).
+ * What the CustomResourceDefinition of an earlier release does not know is left out (platform/kube/crd-compatibility.ts).
  */
 import { type GuestPairStatus } from "../api/guest-pair.ts";
-import { type PairObject } from "../decide/node/pair-assignment.ts";
-import { blocksRollback } from "../decide/node/rollback.ts";
-import { decideWrite, isPassing, planSideStatus, type SideStatus, type SideView } from "../decide/node/side-status.ts";
-import { stepTakeover, type NotedTakeover, type TakeoverTrack } from "../decide/faults/takeover-track.ts";
-import { SchemaFit } from "../kube/schema-fit.ts";
-import { type EngineTransition } from "../protocol/assignment.ts";
-import { PROTOCOL_VERSION } from "../protocol/messages.ts";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
+import { type PairObject } from "./core/pair-assignment.ts";
+import { blocksRollback } from "./core/rollback.ts";
+import { decideWrite, isPassing, planSideStatus, type SideStatus, type SideView } from "./core/side-status.ts";
+import { stepTakeover, type NotedTakeover, type TakeoverTrack } from "../cluster/core/faults/takeover-track.ts";
+import { SchemaFit } from "../platform/kube/crd-compatibility.ts";
+import { type EngineTransition } from "../replication/core/assignment.ts";
+import { PROTOCOL_VERSION } from "../replication/core/messages.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestStatus } from "./guest-runner.ts";
 
 /** The part of an object that is applied. */
@@ -40,7 +40,7 @@ export type PairReporterOptions = {
   readonly isListed: () => boolean;
   /** What an agent of this node wrote before this one started. */
   readonly readWritten: (object: PairObject) => SideStatus | undefined;
-  /** Told whenever it changes whether this agent blocks a rollback (decide/node/rollback.ts); at first it does not. */
+  /** Told whenever it changes whether this agent blocks a rollback (agent/core/rollback.ts); at first it does not. */
   readonly onBlocksRollback: (isBlocking: boolean) => void;
   readonly log: Log;
 };

@@ -3,12 +3,12 @@
  * starts while the API server is away asks where the quorum was last. A list without anybody replaces nothing, for somebody
  * who might answer is better than nobody.
  */
-import { listQuorumEndpoints, type EndpointSlice } from "../decide/cluster/quorum-endpoints.ts";
-import { kindOf, type KubeObject } from "../kube/kube-object.ts";
-import { Reflector, type ReflectorTiming, type Watchable } from "../kube/reflector.ts";
-import { type Endpoint } from "../protocol/assignment.ts";
-import { type Log } from "../telemetry/log.ts";
-import { keepStateFile, readStateFile } from "./state-file.ts";
+import { listQuorumEndpoints, type EndpointSlice } from "../cluster/core/objects/quorum-endpoints.ts";
+import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
+import { Reflector, type ReflectorTiming, type Watchable } from "../platform/kube/reflector.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { keepStateFile, readStateFile } from "../platform/linux/state-file.ts";
+import { type Endpoint } from "../lib/endpoint.ts";
 
 export type QuorumEndpointsOptions = {
   readonly namespace: string;

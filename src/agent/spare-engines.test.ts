@@ -4,13 +4,13 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
-import { AgentHost, until } from "../../test/fixtures/agent-host.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { forkEngine } from "./engine-process.ts";
-import { readIdentity } from "./linux-process.ts";
+import { readIdentity } from "../platform/linux/linux-process.ts";
 import { SpareEngines } from "./spare-engines.ts";
 
-const path = fileURLToPath(new URL("../../test/fixtures/fake-engine.ts", import.meta.url));
+const path = fileURLToPath(new URL("../../test/fixtures/replication/fake-engine.ts", import.meta.url));
 let host: AgentHost;
 let engine: ChildProcess;
 let spares: SpareEngines;

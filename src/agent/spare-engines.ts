@@ -3,11 +3,12 @@
  * An engine touches nothing of a guest before it is configured.
  */
 import { type ChildProcess } from "node:child_process";
-import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
-import { sleep } from "../telemetry/sleep.ts";
-import { ENGINE_MARKER, type EngineProgram, forkEngine } from "./engine-process.ts";
-import { listEnvironments } from "./linux-process.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { sleep } from "../platform/telemetry/sleep.ts";
+import { ENGINE_MARKER, forkEngine } from "./engine-process.ts";
+import { listEnvironments } from "../platform/linux/linux-process.ts";
+import { type EngineProgram } from "../platform/linux/helper-process.ts";
 
 const LOOK_MS = 5_000;
 /** Loading takes an engine about this much of a processor, which the node's guests need too. */

@@ -1,6 +1,6 @@
 /** The planned hand-overs that an engine was asked for and has not answered yet. Each request gets exactly one answer. */
 import { randomUUID } from "node:crypto";
-import { type EngineMessage } from "../protocol/assignment.ts";
+import { type EngineMessage } from "../replication/core/assignment.ts";
 import { type EngineProcess } from "./engine-process.ts";
 
 type Answer = Pick<Extract<EngineMessage, { tag: "switchoverAnswered" }>, "accepted" | "message">;

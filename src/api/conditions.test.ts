@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
-import { type EngineConditionType } from "../protocol/assignment.ts";
+import { type EngineConditionType } from "../replication/core/assignment.ts";
 import {
   condition,
   GUEST_CONDITION_TYPES,
@@ -18,7 +18,7 @@ test("the types of the engine are ours, in the same spelling", () => {
 
 /** The engine's reasons are texts to its protocol, which does not know this folder; so the two files are compared. */
 test("every reason that the engine gives is one of its condition's", () => {
-  const report = readFileSync(new URL("../engine/session/report.ts", import.meta.url), "utf8");
+  const report = readFileSync(new URL("../replication/engine/session/report.ts", import.meta.url), "utf8");
   const inPlace = report.matchAll(/type: "(?<type>\w+)", status[^\n]*reason: (?<reasons>[^,\n]*)/g);
   const before = report.matchAll(/const reason = (?<reasons>[^;]*);\n[^\n]*type: "(?<type>\w+)"/g);
   const given = [...inPlace, ...before].flatMap(({ groups: { type = "", reasons = "" } = {} }) =>

@@ -118,3 +118,5 @@ function encodeRoot({ description, spec, status }: CustomResource): SchemaNode {
     },
   };
 }
+
+export const OPERATOR_FIELD_MANAGER = "twinrun-operator";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/judge.ts";
-import { buildDrPolicy } from "../../test/fixtures/resources.ts";
-import { drPolicyRows } from "../../test/fixtures/dr-policy-rows.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { buildDrPolicy } from "../../test/fixtures/cluster/resources.ts";
+import { drPolicyRows } from "../../test/fixtures/api/dr-policy-rows.ts";
 import { parseDrPolicy, drPolicyResource } from "./dr-policy.ts";
 
 describe("zod and the CRD take", () => {

@@ -2,7 +2,7 @@
  * What of a VirtualMachineInstance's spec cannot be protected, or not well, with the field it stands in and the remedy.
  *
  * It is said before anything is made. The hook looks again at the domain KubeVirt makes of it, the engine at the QEMU that runs
- * (hook/domain-obstacles.ts, qemu/machine.ts); they are the judges, this is early.
+ * (cluster/hook/domain-obstacles.ts, platform/qemu/machine.ts); they are the judges, this is early.
  */
 
 import { readText } from "../lib/json-merge.ts";

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "@jest/globals";
-import { guestPairRows } from "../../test/fixtures/guest-pair-rows.ts";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/judge.ts";
-import { buildGuestPair } from "../../test/fixtures/resources.ts";
+import { guestPairRows } from "../../test/fixtures/api/guest-pair-rows.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { buildGuestPair } from "../../test/fixtures/cluster/resources.ts";
 import { assert } from "../lib/assert.ts";
-import { type GuestAssignment } from "../protocol/assignment.ts";
+import { type GuestAssignment } from "../replication/core/assignment.ts";
 import { type GuestPairSpec, guestPairResource, parseGuestPair } from "./guest-pair.ts";
 
 describe("zod and the CRD take", () => {

@@ -2,7 +2,7 @@
  * GuestPair: a protected guest as its two agents need it. The operator writes the spec, each agent its own item of
  * status.sides, people only read it.
  *
- * From one spec both agents make their assignment (protocol/assignment.ts): `links` of the side with the agent's own node give
+ * From one spec both agents make their assignment (assignment.ts): `links` of the side with the agent's own node give
  * local addresses, the other side gives the peer's. QEMU is started by KubeVirt, not by the agent, so there is no command
  * line: the agent finds the QEMU of its guest and node by what the hook put into its environment (vmi-contract.ts), and asks
  * that QEMU where the named disks are. Until there is one of the shape the engine needs, `wantedShape` in the agent's report

@@ -1,10 +1,10 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "@jest/globals";
 import { parse } from "yaml";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/judge.ts";
-import { protectedVmRows } from "../../test/fixtures/protected-vm-rows.ts";
-import { buildProtectedVm, buildTemplate, type ResourceObject } from "../../test/fixtures/resources.ts";
-import { parseAssignments } from "./assignment-file.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { protectedVmRows } from "../../test/fixtures/api/protected-vm-rows.ts";
+import { buildProtectedVm, buildTemplate, type ResourceObject } from "../../test/fixtures/cluster/resources.ts";
+import { parseAssignments } from "../agent/api/assignment-file.ts";
 import { decideDetectionMs } from "./fault-tolerance.ts";
 import { parseProtectedVm, protectedVmResource } from "./protected-vm.ts";
 

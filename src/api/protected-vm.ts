@@ -421,3 +421,5 @@ export const protectedVmResource: CustomResource = {
     },
   ],
 };
+
+export const hasProbes = ({ spec }: Pick<ProtectedVm, "spec">): boolean => (spec.monitoring?.probes?.length ?? 0) > 0;

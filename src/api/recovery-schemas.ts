@@ -1,6 +1,6 @@
 /**
  * Recovery points in custom resources: what a DRPolicy says of them, what the agents of a guest need to know, and what becomes known.
- * The types behind it are those of protocol/recovery/order.ts; the compiler compares them where agents translate one into the other.
+ * The types behind it are those of recovery-order.ts; the compiler compares them where agents translate one into the other.
  */
 import { z } from "zod";
 import { counter, measure, oneOf, sequence, shortName, struct, text, time, wholeNumber } from "./fields.ts";

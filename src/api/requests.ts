@@ -103,7 +103,7 @@ export const REPLICATION_LINKS_ANNOTATION = "twinrun.dev/replication-links";
 
 /**
  * Node annotation: the node is in maintenance, and the operator empties it. Whoever begins it writes who, when and why in JSON
- * (decide/cluster/maintenance.ts), and cordons the node; any other text is a reason.
+ * (cluster/core/objects/maintenance.ts), and cordons the node; any other text is a reason.
  */
 export const MAINTENANCE_ANNOTATION = "twinrun.dev/maintenance";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/judge.ts";
-import { buildSplitSitePair } from "../../test/fixtures/resources.ts";
-import { splitSitePairRows } from "../../test/fixtures/split-site-pair-rows.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { buildSplitSitePair } from "../../test/fixtures/cluster/resources.ts";
+import { splitSitePairRows } from "../../test/fixtures/api/split-site-pair-rows.ts";
 import { parseSplitSitePair, splitSitePairResource } from "./split-site-pair.ts";
 
 describe("zod and the CRD take", () => {

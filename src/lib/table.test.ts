@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { colourPaint, decidePaint, plainPaint } from "./paint.ts";
+import { colourPaint, decidePaint, plainPaint } from "./colors.ts";
 import { type Column, measureTable, oneLine, writeTable } from "./table.ts";
 
 type Row = { readonly name: string; readonly state: string };

@@ -1,5 +1,5 @@
 /** Tables as kubectl writes them: upper-case heads, columns as wide as their widest cell, three blanks between. */
-import { type Paint, plainPaint } from "./paint.ts";
+import { type Paint, plainPaint } from "./colors.ts";
 
 export type Column<Row> = {
   readonly head: string;

@@ -10,12 +10,12 @@
  * without --shim, --cert, --key and --ca. Then guests come from GuestPairs and QEMU from launcher pods; the certificate is asked
  * for and waited for.
  *
- * --successor: wait for the end of an agent that uses the run directory, and go on at once (agent/agent-turn.ts).
+ * --successor: wait for the end of an agent that uses the run directory, and go on at once (agent/agent-lock.ts).
  * --started-link: a symbolic link that leads somewhere only while this process is the node's agent. A port cannot tell that, because
  * the agent before a successor answers on the same one.
- * --unready-file: a file that exists while a rollback waits for this agent to be replaced (decide/node/rollback.ts).
+ * --unready-file: a file that exists while a rollback waits for this agent to be replaced (agent/core/rollback.ts).
  *
- * Everything else can stand in the file (api/agent-config.ts) or in flags; a flag counts more. Ends with status 2 and every
+ * Everything else can stand in the file (agent/api/agent-config.ts) or in flags; a flag counts more. Ends with status 2 and every
  * mistake named when the configuration cannot be used. SIGTERM and SIGINT: engines hand over and leave, QEMU runs on, status 0.
  */
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from "node:fs";
@@ -25,21 +25,21 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { parse } from "yaml";
 import { Agent, type AgentOptions } from "../agent/agent.ts";
-import { takeTurn } from "../agent/agent-turn.ts";
+import { takeTurn } from "../agent/agent-lock.ts";
 import { FileAssignmentSource } from "../agent/assignments/file-assignment-source.ts";
 import { LocalLauncher } from "../agent/launch/local-launcher.ts";
-import { ensureNodeCertificate } from "../agent/node-certificate.ts";
+import { ensureNodeCertificate } from "../cluster/certificates/node-certificate.ts";
 import { NodePairs } from "../agent/node-pairs.ts";
 import { findInstanceQemu, findPodOf } from "../agent/launch/node-pods.ts";
 import { PodLauncher } from "../agent/launch/pod-launcher.ts";
 import { QuorumEndpoints } from "../agent/quorum-endpoints.ts";
-import { type AgentConfig, KUBERNETES, parseAgentConfig } from "../api/agent-config.ts";
-import { Cluster } from "../kube/cluster.ts";
+import { type AgentConfig, KUBERNETES, parseAgentConfig } from "../agent/api/agent-config.ts";
+import { Cluster } from "../platform/kube/cluster.ts";
 import { decodeText } from "../lib/decode-text.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { type TlsFiles } from "../protocol/assignment.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { type TlsFiles } from "../lib/endpoint.ts";
 
 const text = { type: "string" } as const;
 const FLAGS = {

@@ -1,5 +1,5 @@
 /**
- * The web console in a cluster: `console.ts --config=FILE`; api/console-config.ts has the file. (On a laptop it is
+ * The web console in a cluster: `console.ts --config=FILE`; ui/api/console-config.ts has the file. (On a laptop it is
  * `kubectl twinrun console`.) `console.ts --compile` only loads all its code, to fill the folder NODE_COMPILE_CACHE.
  *
  * Ends cleanly on SIGTERM and SIGINT; pages connect to another replica by themselves. Exit status 2: the flag or the configuration is
@@ -9,16 +9,16 @@ import { readFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { parse } from "yaml";
 import { InputFailure } from "../api/checked-input.ts";
-import { type ConsoleConfig, parseConsoleConfig } from "../api/console-config.ts";
-import { SIGNED_IN_PATH } from "../api/console-protocol.ts";
-import { ConsoleServer, type ConsoleTls } from "../console/console-server.ts";
-import type { IdentityProvider } from "../console/identity-provider.ts";
-import { readPageFiles } from "../console/page-files.ts";
-import { deriveSessionKey } from "../console/sealed-cookies.ts";
-import { TokenVisitors } from "../console/token-visitors.ts";
+import { type ConsoleConfig, parseConsoleConfig } from "../ui/api/console-config.ts";
+import { SIGNED_IN_PATH } from "../ui/api/console-protocol.ts";
+import { ConsoleServer, type ConsoleTls } from "../ui/console/console-server.ts";
+import type { IdentityProvider } from "../ui/console/identity-provider.ts";
+import { readPageFiles } from "../ui/console/page-files.ts";
+import { deriveSessionKey } from "../ui/console/sealed-cookies.ts";
+import { TokenAuthenticator } from "../ui/console/token-authenticator.ts";
 import { decodeText } from "../lib/decode-text.ts";
 import { Failure } from "../lib/failure.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 
 const LOOK_EVERY_MS = 60_000;
 
@@ -60,7 +60,7 @@ async function openProvider({ oidc, address }: ConsoleConfig, log: ProcessLog): 
   readSecret?.(); // A file that is missing is better found now than at the first sign-in.
   const ca = caPath === undefined ? undefined : readFileSync(caPath);
   const returnAddress = address + SIGNED_IN_PATH;
-  return new (await import("../console/identity-provider.ts")).IdentityProvider({
+  return new (await import("../ui/console/identity-provider.ts")).IdentityProvider({
     ...client,
     readSecret,
     ca,
@@ -77,7 +77,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
     ca: readFileSync(caPath),
   }));
   const { address, systemNamespace } = config;
-  const visitors = new TokenVisitors({
+  const visitors = new TokenAuthenticator({
     clusters,
     systemNamespace,
     readKey: () => deriveSessionKey(tls.key),
@@ -126,11 +126,11 @@ function end(error: unknown, log: ProcessLog): never {
 /** Loads the modules that the console otherwise loads when they are first needed. */
 async function loadAll(): Promise<unknown> {
   return [
-    (await import("../console/identity-provider.ts")).IdentityProvider,
-    (await import("../console/run-inquiry.ts")).runInquiry,
-    (await import("../console/transfer/page-import.ts")).importFromPage,
-    (await import("../console/transfer/page-export.ts")).exportToPage,
-    (await import("../kube/pod-stream.ts")).PodStream,
+    (await import("../ui/console/identity-provider.ts")).IdentityProvider,
+    (await import("../ui/console/run-inquiry.ts")).runInquiry,
+    (await import("../ui/console/transfer/page-import.ts")).importFromPage,
+    (await import("../ui/console/transfer/page-export.ts")).exportToPage,
+    (await import("../platform/kube/pod-stream.ts")).PodStream,
   ];
 }
 

@@ -4,10 +4,10 @@
  * the next one.
  */
 import { setPriority } from "node:os";
-import { type CourierConfig, type FromCourier, type ToCourier } from "../protocol/recovery/order.ts";
-import { GuestCourier } from "../recovery/guest-courier.ts";
-import { ReturnCourier } from "../recovery/return-courier.ts";
-import { createLog } from "../telemetry/log.ts";
+import { type CourierConfig, type FromCourier, type ToCourier } from "../replication/core/journal/recovery-order.ts";
+import { GuestCourier } from "../recovery/courier/guest-courier.ts";
+import { ReturnCourier } from "../recovery/courier/return-courier.ts";
+import { createLog } from "../platform/telemetry/log.ts";
 
 /** Behind guests and engines: a point may be late, a checkpoint may not. */
 const COURIER_NICE = 10;

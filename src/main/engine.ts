@@ -4,10 +4,10 @@
  */
 import { randomBytes } from "node:crypto";
 import { setPriority } from "node:os";
-import { type AgentMessage, type EngineMessage } from "../protocol/assignment.ts";
-import { Engine } from "../engine/engine.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { createLog } from "../telemetry/log.ts";
+import { type AgentMessage, type EngineMessage } from "../replication/core/assignment.ts";
+import { Engine } from "../replication/engine/engine.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { createLog } from "../platform/telemetry/log.ts";
 
 /** Engines run before guests: a heartbeat that waits for a busy guest looks like a dead host. */
 const ENGINE_NICE = -15;

@@ -2,10 +2,10 @@
  * Freezes one guest for one recovery point and thaws it again. Started by the agent with an IPC channel; the first message says where
  * the guest is. It ends when the guest is thawed, and not before: it outlives an agent that dies, and thaws the guest then.
  */
-import { type FromFreezer, type ToFreezer } from "../protocol/recovery/freeze.ts";
-import { GuestAgentClient } from "../agent/freeze/guest-agent-client.ts";
-import { GuestFreezing } from "../agent/freeze/guest-freezing.ts";
-import { LauncherClient } from "../agent/freeze/launcher-client.ts";
+import { type FromFreezer, type ToFreezer } from "../replication/core/journal/freeze.ts";
+import { GuestAgentClient } from "../recovery/freeze/guest-agent-client.ts";
+import { GuestFreezing } from "../recovery/freeze/guest-freezing.ts";
+import { LauncherClient } from "../recovery/freeze/launcher-client.ts";
 
 function begin({ tag, target }: ToFreezer): GuestFreezing {
   const begun = new GuestFreezing({

@@ -7,8 +7,8 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { callHook, callPlugin } from "../../test/fixtures/hook-client.ts";
-import { aVmi } from "../../test/fixtures/hooked-vmi.ts";
+import { callHook, callPlugin } from "../../test/fixtures/cluster/hook-client.ts";
+import { aVmi } from "../../test/fixtures/cluster/hooked-vmi.ts";
 import { describeRunningMachine } from "../api/running-machine.ts";
 import { present } from "../lib/assert.ts";
 

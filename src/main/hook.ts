@@ -1,5 +1,5 @@
 /**
- * The hook process: a sidecar of a virt-launcher pod; its flags are in hook/hook-flags.ts.
+ * The hook process: a sidecar of a virt-launcher pod; its flags are in cluster/hook/hook-flags.ts.
  *
  * To fit the 64 MB and the fifth of a core that KubeVirt gives a sidecar of a VM with Guaranteed QoS, it has to be started so:
  *
@@ -28,12 +28,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { HOOK_USAGE, parseHookFlags, type HookFlags } from "../hook/hook-flags.ts";
-import { listHookMethods, listPluginMethods } from "../hook/hook-service.ts";
-import { planHookSocket, PLUGIN_SOCKET } from "../hook/hook-socket.ts";
-import { GrpcServer } from "../hook/grpc-server.ts";
-import { deliverShim, locateShim, PLUGIN_SHIM_PATH } from "../hook/shim-delivery.ts";
-import { createLog } from "../telemetry/log.ts";
+import { HOOK_USAGE, parseHookFlags, type HookFlags } from "../cluster/hook/hook-flags.ts";
+import { listHookMethods, listPluginMethods } from "../cluster/hook/hook-service.ts";
+import { planHookSocket, PLUGIN_SOCKET } from "../cluster/hook/hook-socket.ts";
+import { GrpcServer } from "../cluster/hook/grpc-server.ts";
+import { deliverShim, locateShim, PLUGIN_SHIM_PATH } from "../cluster/hook/shim-delivery.ts";
+import { createLog } from "../platform/telemetry/log.ts";
 
 function readFlags(): HookFlags {
   try {

@@ -1,12 +1,12 @@
 /**
  * `kubectl twinrun`: reads the command line, opens the terminal, runs one command. Started by kubectl-twinrun beside this file.
  *
- * The exit status is that of src/cli/shell/cli-failure.ts; 130 after ^C. A reader that closes the pipe (`| head`) ends it quietly.
+ * The exit status is that of src/ui/cli/shell/cli-failure.ts; 130 after ^C. A reader that closes the pipe (`| head`) ends it quietly.
  */
 import { readFileSync } from "node:fs";
-import { decidePaint } from "../lib/paint.ts";
-import { run } from "../cli/run.ts";
-import { openTerminal } from "../cli/shell/terminal.ts";
+import { decidePaint } from "../lib/colors.ts";
+import { run } from "../ui/cli/run.ts";
+import { openTerminal } from "../ui/cli/shell/terminal.ts";
 
 const { version } = JSON.parse(readFileSync(new URL("../../package.json", import.meta.url), "utf8")) as {
   readonly version: string;

@@ -1,15 +1,15 @@
 /**
- * The migrator of one guest that is protected while it runs (protocol/migration/order.ts). Started by the agent with an IPC
+ * The migrator of one guest that is protected while it runs (replication/core/migration-order.ts). Started by the agent with an IPC
  * channel; the first message configures it. It ends when the channel does, and the next agent starts a new one.
  */
 import { randomBytes } from "node:crypto";
 import { setPriority } from "node:os";
-import { MigratorContext } from "../migrator/migrator-context.ts";
-import { SourceMigrator } from "../migrator/source-migrator.ts";
-import { TargetMigrator } from "../migrator/target-migrator.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { type MigratorConfig, type ToMigrator } from "../protocol/migration/order.ts";
-import { createLog } from "../telemetry/log.ts";
+import { MigratorContext } from "../live-protection/migrator/migrator-context.ts";
+import { SourceMigrator } from "../live-protection/migrator/source-migrator.ts";
+import { TargetMigrator } from "../live-protection/migrator/target-migrator.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { type MigratorConfig, type ToMigrator } from "../replication/core/migration-order.ts";
+import { createLog } from "../platform/telemetry/log.ts";
 
 /** The guest stands still while a migrator waits for a processor in the switch. */
 const MIGRATOR_NICE = -15;

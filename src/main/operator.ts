@@ -8,22 +8,22 @@
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Cluster } from "../kube/cluster.ts";
+import { Cluster } from "../platform/kube/cluster.ts";
 import { Failure } from "../lib/failure.ts";
-import { mayReadFigures, TlsCredentials } from "../net/tls.ts";
-import { WatchdogTeller } from "../net/watchdog-teller.ts";
-import { openOwnCertificate } from "../operator/certificates/own-certificate.ts";
-import { OtlpExporter } from "../operator/monitoring/otlp-exporter.ts";
-import { PeerClients } from "../operator/monitoring/peer-clients.ts";
+import { mayReadFigures, TlsCredentials } from "../platform/net/tls.ts";
+import { WatchdogClient } from "../monitoring/watchdog/watchdog-client.ts";
+import { openOwnCertificate } from "../cluster/certificates/own-certificate.ts";
+import { OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
+import { PeerClients } from "../monitoring/operator/peer-clients.ts";
 import { OperatorEndpoint } from "../operator/operator-endpoint.ts";
 import { openFailPoints } from "../operator/operator-fail-points.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { OPERATOR_USAGE, type OperatorFlags, parseOperatorFlags } from "../operator/operator-flags.ts";
 import { Operator } from "../operator/operator.ts";
-import { Recoveries } from "../operator/recovery/recoveries.ts";
+import { Recoveries } from "../recovery/operator/recoveries.ts";
 import { QuorumRecords } from "../operator/quorum-records.ts";
 import { StreamService } from "../operator/streams/stream-service.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 
 type EndpointParts = {
   readonly operator: Operator;
@@ -156,11 +156,11 @@ function tellWatchdogs(
   openCredentials: EndpointParts["openCredentials"],
   log: ProcessLog,
 ): { readonly stop: () => void } {
-  let teller: WatchdogTeller | undefined;
+  let teller: WatchdogClient | undefined;
   const write = (): string | undefined => operator.writeNews();
   if (endpoints.length > 0) {
     void openCredentials().then(
-      (credentials) => (teller = new WatchdogTeller({ endpoints, credentials, write, log })),
+      (credentials) => (teller = new WatchdogClient({ endpoints, credentials, write, log })),
       (error: unknown) => {
         log.error({ error }, "the watchdog is not told of the nodes");
       },

@@ -7,8 +7,8 @@
  */
 import { parseArgs } from "node:util";
 import { Failure, messageOf } from "../lib/failure.ts";
-import { createAuthority, issueCertificate } from "../net/pki.ts";
-import { PEER_SERVICES } from "../net/peer-identity.ts";
+import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
+import { PEER_SERVICES } from "../platform/net/peer-identity.ts";
 
 const USAGE =
   "usage: twinrun pki --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]... " +

@@ -17,23 +17,23 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { parseQuantity } from "../decide/cluster/quantity.ts";
-import { type EndpointSlice, listQuorumEndpoints } from "../decide/cluster/quorum-endpoints.ts";
+import { parseQuantity } from "../lib/quantity.ts";
+import { type EndpointSlice, listQuorumEndpoints } from "../cluster/core/objects/quorum-endpoints.ts";
 import {
   listCrowdedNodes,
   type OfferingNode,
   type PodClaim,
   readPodClaim,
   type RequestingPod,
-} from "../decide/cluster/surge-room.ts";
-import { Cluster } from "../kube/cluster.ts";
-import { hasKubeCode } from "../kube/kube-failure.ts";
-import { kindOf, type KubeObject, type ResourceKind } from "../kube/kube-object.ts";
+} from "../cluster/core/objects/surge-capacity.ts";
+import { Cluster } from "../platform/kube/cluster.ts";
+import { hasKubeCode } from "../platform/kube/kube-failure.ts";
+import { kindOf, type KubeObject, type ResourceKind } from "../platform/kube/kube-object.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
-import { QUORUM_TIMING } from "../net/quorum-connection.ts";
-import { QuorumLink } from "../net/quorum-link.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import type { Endpoint } from "../protocol/assignment.ts";
+import { QUORUM_TIMING } from "../replication/quorum/client/quorum-connection.ts";
+import { QuorumLink } from "../replication/quorum/client/quorum-link.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { type Endpoint } from "../lib/endpoint.ts";
 
 const text = { type: "string" } as const;
 const FLAGS = {

@@ -1,15 +1,15 @@
 /**
- * `twinrun prober` sends the requests of `spec.monitoring` to guests, as the operator orders; prober/prober-flags.ts has the flags.
+ * `twinrun prober` sends the requests of `spec.monitoring` to guests, as the operator orders; prober-flags.ts has the flags.
  *
  * It writes no file and needs no privilege. Ends cleanly on SIGTERM and SIGINT. Exit status 2: the flags are wrong; 1: anything else.
  */
 import { Failure, messageOf } from "../lib/failure.ts";
-import { parseNetFailure } from "../net/net-failure.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { parseProberFlags, PROBER_USAGE, type ProberFlags } from "../prober/prober-flags.ts";
-import { openProberServer } from "../prober/prober-server.ts";
-import { Prober } from "../prober/prober.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
+import { parseNetFailure } from "../platform/net/net-failure.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { parseProberFlags, PROBER_USAGE, type ProberFlags } from "../monitoring/prober/prober-flags.ts";
+import { openProberServer } from "../monitoring/prober/prober-server.ts";
+import { Prober } from "../monitoring/prober/prober.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 
 const CERTIFICATE_CHECK_MS = 15_000;
 

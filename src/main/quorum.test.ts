@@ -3,11 +3,11 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { aRequest } from "../../test/quorum/records.ts";
-import { createAuthority, issueCertificate } from "../net/pki.ts";
-import { QuorumConnection } from "../net/quorum-connection.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import type { TlsFiles } from "../protocol/assignment.ts";
+import { aRequest } from "../../test/fixtures/quorum/records.ts";
+import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
+import { QuorumConnection } from "../replication/quorum/client/quorum-connection.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { type TlsFiles } from "../lib/endpoint.ts";
 
 const SCRIPT = new URL("quorum.ts", import.meta.url).pathname;
 let directory = "";

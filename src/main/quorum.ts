@@ -1,23 +1,28 @@
 /**
- * The quorum process; its flags are in quorum/quorum-flags.ts.
+ * The quorum process; its flags are in replication/quorum/quorum-flags.ts.
  *
  * Ends cleanly on SIGTERM and SIGINT: what was asked is answered first. Exit status 2: the flags are wrong; 1: it cannot
  * serve (every address is taken, the store is locked, a certificate is missing), with a message that says what to do. Any bug
  * ends the process too: it keeps no state but the store's, and starting it anew is the best it can do.
  */
 import { Failure, messageOf } from "../lib/failure.ts";
-import { findAccess } from "../kube/access.ts";
-import { LeaseClient } from "../kube/lease-client.ts";
+import { findAccess } from "../platform/kube/access.ts";
+import { LeaseClient } from "../platform/kube/lease-client.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { EtcdStore } from "../quorum/etcd-store.ts";
-import { FileStore } from "../quorum/file-store.ts";
-import { HealthFiles } from "../telemetry/health-files.ts";
-import { LeaseStore } from "../quorum/lease-store.ts";
-import { parseQuorumFlags, QUORUM_USAGE, type QuorumFlags, type StoreChoice } from "../quorum/quorum-flags.ts";
-import { QuorumServer } from "../quorum/quorum-server.ts";
-import type { RecordStore } from "../quorum/record-store.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { EtcdStore } from "../replication/quorum/etcd-store.ts";
+import { FileStore } from "../replication/quorum/file-store.ts";
+import { HealthFiles } from "../platform/telemetry/health-files.ts";
+import { LeaseStore } from "../replication/quorum/lease-store.ts";
+import {
+  parseQuorumFlags,
+  QUORUM_USAGE,
+  type QuorumFlags,
+  type StoreChoice,
+} from "../replication/quorum/quorum-flags.ts";
+import { QuorumServer } from "../replication/quorum/quorum-server.ts";
+import type { RecordStore } from "../replication/quorum/record-store.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 
 const ANSWERS_LEAVE_MS = 200;
 

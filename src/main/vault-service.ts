@@ -1,15 +1,15 @@
 /** The running vault; vault.ts loads this only when it is to serve. */
-import { type VaultConfig } from "../api/vault-config.ts";
+import { type VaultConfig } from "../recovery/api/vault-config.ts";
 import { Failure } from "../lib/failure.ts";
-import { openFiguresEndpoint } from "../net/figures-endpoint.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { HealthFiles } from "../telemetry/health-files.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
-import { ConfigFile } from "../vault/config-file.ts";
-import { assertAlone, openControlServer } from "../vault/control-server.ts";
-import { VaultControl } from "../vault/vault-control.ts";
-import { VaultServer } from "../vault/vault-server.ts";
-import { Vault } from "../vault/vault.ts";
+import { openFiguresEndpoint } from "../platform/net/metrics-endpoint.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { HealthFiles } from "../platform/telemetry/health-files.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { ConfigFile } from "../recovery/vault/config-file.ts";
+import { assertAlone, openControlServer } from "../recovery/vault/control-server.ts";
+import { VaultControl } from "../recovery/vault/vault-control.ts";
+import { VaultServer } from "../recovery/vault/server/vault-server.ts";
+import { Vault } from "../recovery/vault/vault.ts";
 
 export async function serveVault(configPath: string): Promise<void> {
   const file = ConfigFile.open(configPath);

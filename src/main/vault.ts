@@ -1,6 +1,6 @@
 /**
  * `twinrun vault --config FILE` keeps the recovery points that sites send; `twinrun vault VERB ...` asks the vault that runs on
- * this computer, or the S3 store with copies. vault/vault-command.ts has the flags, api/vault-config.ts the file.
+ * this computer, or the S3 store with copies. vault-command.ts has the flags, vault-config.ts the file.
  *
  * Ends cleanly on SIGTERM and SIGINT; guests that were started here run on. A changed configuration is taken up while it runs.
  * Exit status 2: the flags or the configuration are wrong; 3: refused or not confirmed; 5: no vault answers; 1: anything else,
@@ -9,11 +9,11 @@
 import { InputFailure } from "../api/checked-input.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { decidePaint } from "../lib/paint.ts";
-import { ConfigFile, readCopiesConfig } from "../vault/config-file.ts";
-import { ControlFailure } from "../vault/control-client.ts";
-import { NotConfirmed, openVerbTerminal, runVaultVerb } from "../vault/run-vault-verb.ts";
-import { asksStore, parseVaultCommand, VAULT_USAGE, type VaultCommand } from "../vault/vault-command.ts";
+import { decidePaint } from "../lib/colors.ts";
+import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
+import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
+import { NotConfirmed, openVerbTerminal, runVaultVerb } from "../recovery/vault/cli/run-vault-verb.ts";
+import { asksStore, parseVaultCommand, VAULT_USAGE, type VaultCommand } from "../recovery/vault/cli/vault-command.ts";
 
 function readCommand(): VaultCommand {
   const args = process.argv.slice(2);
@@ -42,7 +42,7 @@ try {
     await (await import("./vault-service.ts")).serveVault(command.configPath);
   } else if (asksStore(command)) {
     const terminal = openVerbTerminal(decidePaint(process.stdout.isTTY, process.env));
-    const runCopyVerb = (await import("../vault/run-copy-verb.ts")).runCopyVerb;
+    const runCopyVerb = (await import("../recovery/vault/cli/run-copy-verb.ts")).runCopyVerb;
     await runCopyVerb({ command, config: readCopiesConfig(command.configPath), terminal });
   } else {
     const { runDirectory } = ConfigFile.open(command.configPath).config;

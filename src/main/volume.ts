@@ -2,7 +2,7 @@
  * What runs in the pod that holds a guest's volume, for `kubectl twinrun import` and `export`, and for a guest that is recovered.
  *
  *   node src/main/volume.ts hold                         keeps the pod until nobody has used the volume for a while
- *   node src/main/volume.ts serve read|write PATH        speaks src/protocol/volume-frames.ts on standard input and output
+ *   node src/main/volume.ts serve read|write PATH        speaks src/transfer/core/volume-frames.ts on standard input and output
  *   node src/main/volume.ts fill PATH --vault-host HOST --vault-port PORT --tls DIRECTORY --guest UID --point NUMBER --disk INDEX
  *     --bytes BYTES [--since NUMBER]                     makes the file of what the disk held at a recovery point; a file that has
  *                                                        an earlier one gets what has changed since
@@ -14,12 +14,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { messageOf } from "../lib/failure.ts";
-import { type Target } from "../net/net-failure.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { VaultReader } from "../net/vault-reader.ts";
-import { bringToPoint } from "../volume/point-change.ts";
-import { fillFromPoint, type PointFilling } from "../volume/point-fill.ts";
-import { serveVolume } from "../volume/volume-server.ts";
+import { type Target } from "../platform/net/net-failure.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { VaultReader } from "../recovery/client/vault-reader.ts";
+import { bringToPoint } from "../recovery/client/point-change.ts";
+import { fillFromPoint, type PointFilling } from "../recovery/client/point-fill.ts";
+import { serveVolume } from "../transfer/volume/volume-server.ts";
 
 /** This file is touched at every request; it is in the pod's own memory. */
 const USED_PATH = "/tmp/used";
@@ -70,13 +70,13 @@ const FILL_OPTIONS = {
   since: TEXT,
 };
 
-type FillWish = Pick<PointFilling, "path" | "disk"> & {
+type FillSpec = Pick<PointFilling, "path" | "disk"> & {
   readonly vault: Target;
   readonly tls: string;
   readonly since: number | undefined;
 };
 
-function parseFill(args: readonly string[]): FillWish {
+function parseFill(args: readonly string[]): FillSpec {
   const { values, positionals } = parseArgs({ args: [...args], options: FILL_OPTIONS, allowPositionals: true });
   const [path = ""] = positionals;
   const read = (name: keyof typeof FILL_OPTIONS): string => {

@@ -1,6 +1,7 @@
 /**
- * `twinrun watchdog --config FILE` watches the nodes from a third place and notifies people; `twinrun watchdog VERB ...` shows what is
- * open. watchdog/watchdog-command.ts has the flags, api/watchdog-config.ts the file.
+ * `twinrun watchdog --config FILE` watches the nodes from a third place and notifies people; `twinrun watchdog
+ * VERB ...` shows what is
+ * open. monitoring/watchdog/watchdog-command.ts has the flags, monitoring/api/watchdog-config.ts the file.
  *
  * Ends cleanly on SIGTERM and SIGINT: what is open stays so, and the next process goes on with it. Exit status 2: the flags or the
  * configuration are wrong; 5: there is no watchdog; 1: anything else.
@@ -9,19 +10,19 @@ import { readFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { parse } from "yaml";
 import { InputFailure } from "../api/checked-input.ts";
-import { parseWatchdogConfig, type WatchdogConfig } from "../api/watchdog-config.ts";
+import { parseWatchdogConfig, type WatchdogConfig } from "../monitoring/api/watchdog-config.ts";
 import { decodeText } from "../lib/decode-text.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { decidePaint } from "../lib/paint.ts";
-import { openFiguresEndpoint } from "../net/figures-endpoint.ts";
-import { TlsCredentials } from "../net/tls.ts";
-import { HealthFiles } from "../telemetry/health-files.ts";
-import { createLog, type ProcessLog } from "../telemetry/log.ts";
-import { NoWatchdogFailure, runWatchdogVerb } from "../watchdog/run-watchdog-verb.ts";
-import { openWatchdogServer } from "../watchdog/watchdog-server.ts";
-import { parseWatchdogCommand, WATCHDOG_USAGE, type WatchdogCommand } from "../watchdog/watchdog-command.ts";
-import { Watchdog } from "../watchdog/watchdog.ts";
+import { decidePaint } from "../lib/colors.ts";
+import { openFiguresEndpoint } from "../platform/net/metrics-endpoint.ts";
+import { TlsCredentials } from "../platform/net/tls.ts";
+import { HealthFiles } from "../platform/telemetry/health-files.ts";
+import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { NoWatchdogFailure, runWatchdogVerb } from "../monitoring/watchdog/run-watchdog-verb.ts";
+import { openWatchdogServer } from "../monitoring/watchdog/watchdog-server.ts";
+import { parseWatchdogCommand, WATCHDOG_USAGE, type WatchdogCommand } from "../monitoring/watchdog/watchdog-command.ts";
+import { Watchdog } from "../monitoring/watchdog/watchdog.ts";
 
 function readConfig(path: string): WatchdogConfig {
   let content: unknown;

@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
-import { buildPairOn, type PairOn } from "../../test/fixtures/pairs-on.ts";
-import { ROLL_PATIENCE_MS, SUCCESSOR_PLACING_MS } from "../decide/cluster/agent-roll.ts";
-import { type ResourceKind } from "../kube/kube-object.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { buildPairOn, type PairOn } from "../../test/fixtures/cluster/pairs-on.ts";
+import { ROLL_PATIENCE_MS, SUCCESSOR_PLACING_MS } from "./core/agent-roll.ts";
+import { type ResourceKind } from "../platform/kube/kube-object.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { type AgentRollerOptions, keepRollingAgents } from "./agent-roller.ts";
 
 const labels = (revision: string): object => ({ labels: { "controller-revision-hash": revision } });

@@ -8,17 +8,17 @@ import {
   type AgentRollView,
   isBeingReplaced,
   planAgentRoll,
-} from "../decide/cluster/agent-roll.ts";
-import { type ClusterNode, findCondition, isGoing, type Pod } from "../decide/cluster/cluster-objects.ts";
-import { isEtcdChanging } from "../decide/cluster/etcd-roll.ts";
-import { findMaintenance } from "../decide/cluster/maintenance.ts";
-import { type PairBrief, summarizePair } from "../decide/cluster/pair-brief.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { keyOf, kindOf, type KubeObject } from "../kube/kube-object.ts";
-import { type Log } from "../telemetry/log.ts";
-import { sleep } from "../telemetry/sleep.ts";
+} from "./core/agent-roll.ts";
+import { type ClusterNode, findCondition, isGoing, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import { isEtcdChanging } from "./core/etcd-roll.ts";
+import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
+import { type PairBrief, summarizePair } from "../cluster/core/objects/pair-brief.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { sleep } from "../platform/telemetry/sleep.ts";
 import { listEtcdMembers } from "./etcd-roller.ts";
-import { cachedKinds, type ObjectCaches } from "./object-caches.ts";
+import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
 
 export type AgentRollerOptions = {
   readonly cluster: Pick<Cluster, "list" | "createSubresource">;

@@ -2,13 +2,13 @@
  * Replaces the members of the chart's etcd one after the other when their StatefulSets have changed. Only the leading operator
  * does this.
  */
-import { findCondition, isGoing, type Pod } from "../decide/cluster/cluster-objects.ts";
-import { chooseOutdatedMember, type EtcdMember, type EtcdPod } from "../decide/cluster/etcd-roll.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { kindOf, type KubeObject } from "../kube/kube-object.ts";
-import { type Log } from "../telemetry/log.ts";
-import { sleep } from "../telemetry/sleep.ts";
-import { cachedKinds } from "./object-caches.ts";
+import { findCondition, isGoing, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import { chooseOutdatedMember, type EtcdMember, type EtcdPod } from "./core/etcd-roll.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { sleep } from "../platform/telemetry/sleep.ts";
+import { cachedKinds } from "../cluster/informers/object-caches.ts";
 
 export type EtcdRollerOptions = {
   readonly cluster: Pick<Cluster, "list" | "createSubresource">;

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { silentLog } from "../telemetry/log.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
 import { answerDrains, type GivenBackOptions } from "./given-back.ts";
 
 type Case = {

@@ -1,14 +1,14 @@
 /** Answers drains of instances that were given back with their VirtualMachine. Only the leading operator does this. */
-import { type Vmi } from "../decide/cluster/cluster-objects.ts";
-import { WITHOUT_REQUEST } from "../decide/sides/cancelled-drain.ts";
-import { answerDrain, findFormerGuest, isDrained } from "../decide/sides/given-back.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { type EventRecorder } from "../kube/event-recorder.ts";
-import { keyOf, kindOf, type KubeObject } from "../kube/kube-object.ts";
+import { type Vmi } from "../cluster/core/objects/cluster-objects.ts";
+import { WITHOUT_REQUEST } from "../cluster/core/sides/cancelled-drain.ts";
+import { answerDrain, findFormerGuest, isDrained } from "../cluster/core/sides/given-back.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { type EventRecorder } from "../platform/kube/event-recorder.ts";
+import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { readText } from "../lib/json-merge.ts";
-import { type Log } from "../telemetry/log.ts";
-import { sleep } from "../telemetry/sleep.ts";
-import { cachedKinds, type ObjectCaches } from "./object-caches.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { sleep } from "../platform/telemetry/sleep.ts";
+import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
 
 export type GivenBackOptions = {
   readonly cluster: Pick<Cluster, "list" | "patch" | "remove">;

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { type SplitSitePair } from "../api/split-site-pair.ts";
-import { type Action, type Observed } from "../decide/guest/plan-vocabulary.ts";
-import { QuorumFailure } from "../net/quorum-link.ts";
+import { type Action, type Observed } from "../cluster/core/guest/plan-types.ts";
+import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { type KubeClusterOptions, KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 
 const LOST = { host: "192.0.2.1", port: 7400 };

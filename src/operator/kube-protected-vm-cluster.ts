@@ -4,10 +4,10 @@ import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../api/split-site-pair.ts";
 import { GUEST_LABEL } from "../api/vmi-contract.ts";
-import { type ObjectName, type Vmi } from "../decide/cluster/cluster-objects.ts";
-import { listIsolatedNodes } from "../decide/faults/component-faults.ts";
-import { isFree, listUsedPorts } from "../decide/cluster/engine-ports.ts";
-import { guestNameOf, recordLeaseName } from "../decide/cluster/guest-names.ts";
+import { type ObjectName, type Vmi } from "../cluster/core/objects/cluster-objects.ts";
+import { listIsolatedNodes } from "../cluster/core/faults/component-faults.ts";
+import { isFree, listUsedPorts } from "../cluster/core/objects/engine-ports.ts";
+import { guestNameOf, recordLeaseName } from "../api/guest-names.ts";
 import {
   type Action,
   type DeletableKind,
@@ -15,28 +15,27 @@ import {
   type Observed,
   type OperatorSettings,
   type PlannedEvent,
-} from "../decide/guest/plan-vocabulary.ts";
-import { listLinkUses } from "../decide/cluster/link-room.ts";
-import { findPlaceTaken } from "../decide/pair/misplacement.ts";
-import { type Neighbour } from "../decide/cluster/neighbours.ts";
-import { summarizePair } from "../decide/cluster/pair-brief.ts";
-import { isNamedQuorum } from "../decide/pair/pair-quorum.ts";
-import { FINALIZER } from "../decide/protected-vm.ts";
-import { viewRecovered } from "../decide/recovery/recovered-view.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { type EventRecorder } from "../kube/event-recorder.ts";
-import { hasKubeCode } from "../kube/kube-failure.ts";
-import { keyOf, type KubeObject, type ResourceKind } from "../kube/kube-object.ts";
-import { type SchemaFit } from "../kube/schema-fit.ts";
+} from "../cluster/core/guest/plan-types.ts";
+import { listLinkUses } from "../cluster/core/objects/link-capacity.ts";
+import { findPlaceTaken } from "../cluster/core/pair/misplacement.ts";
+import { type Neighbour } from "../cluster/core/objects/neighbours.ts";
+import { summarizePair } from "../cluster/core/objects/pair-brief.ts";
+import { isNamedQuorum } from "../cluster/core/pair/pair-quorum.ts";
+import { FINALIZER } from "./core/protected-vm.ts";
+import { viewRecovered } from "../recovery/core/plan/recovered-view.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { type EventRecorder } from "../platform/kube/event-recorder.ts";
+import { hasKubeCode } from "../platform/kube/kube-failure.ts";
+import { keyOf, type KubeObject, type ResourceKind } from "../platform/kube/kube-object.ts";
+import { type SchemaFit } from "../platform/kube/crd-compatibility.ts";
 import { Failure } from "../lib/failure.ts";
 import { type Json } from "../lib/json-merge.ts";
-import { QuorumFailure } from "../net/quorum-link.ts";
-import { cachedKinds, type ObjectCaches } from "./object-caches.ts";
+import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
+import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
 import { type Remembered, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
-import { type Recoveries } from "./recovery/recoveries.ts";
-
-export const OPERATOR_FIELD_MANAGER = "twinrun-operator";
+import { type Recoveries } from "../recovery/operator/recoveries.ts";
+import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
 
 /** Something that has to be copied is not there. */
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}

@@ -8,8 +8,8 @@ import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
 import { type AddressInfo } from "node:net";
 import { type TLSSocket } from "node:tls";
-import { type Log } from "../telemetry/log.ts";
-import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 
 export type Address = { readonly host: string; readonly port: number };
 

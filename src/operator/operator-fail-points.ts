@@ -2,7 +2,7 @@
  * Fail points: death right after a named action, for tests of an operator that is killed at every step.
  *
  * Armed only where the environment says TWINRUN_FAIL_POINTS=1 and names a file in TWINRUN_FAIL_POINT_FILE. It is looked for after
- * every action: one line "<action> [skip]", where the action is the tag of plan-vocabulary.ts, `writeStatus` or `any`, and `skip`
+ * every action: one line "<action> [skip]", where the action is the tag of plan-types.ts, `writeStatus` or `any`, and `skip`
  * says how often to pass it unharmed. The file is removed before the process dies, so a fail point strikes once.
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";

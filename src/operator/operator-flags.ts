@@ -1,16 +1,21 @@
 /** The operator's command line, turned into what it means or into a sentence that says what is wrong with it. */
 import { parseArgs } from "node:util";
 import { HARDWARE_POLICIES } from "../api/hardware-fault.ts";
-import { parseProberSettings, type ProberSettings, PROBING_VARIABLE } from "../api/prober-settings.ts";
-import { type HookMode, type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
+import { parseProberSettings, type ProberSettings, PROBING_VARIABLE } from "../monitoring/api/prober-settings.ts";
+import { type HookMode, type OperatorSettings } from "../cluster/core/guest/plan-types.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseHostPort } from "../lib/host-port.ts";
-import { type WebTarget } from "../net/web-request.ts";
-import { LOG_LEVELS, type LogLevel } from "../telemetry/log.ts";
-import { OTLP_FLAGS_USAGE, OTLP_OPTIONS, parseOtlpFlags } from "./monitoring/otlp-flags.ts";
+import { type WebTarget } from "../platform/net/web-request.ts";
+import { LOG_LEVELS, type LogLevel } from "../platform/telemetry/log.ts";
+import { OTLP_FLAGS_USAGE, OTLP_OPTIONS, parseOtlpFlags } from "../monitoring/operator/otlp-flags.ts";
 import { type Address } from "./operator-endpoint.ts";
-import { parseVaultFlags, VAULT_OPTIONS, VAULT_FLAGS_USAGE, type VaultFlags } from "./recovery/vault-flags.ts";
+import {
+  parseVaultFlags,
+  VAULT_OPTIONS,
+  VAULT_FLAGS_USAGE,
+  type VaultFlags,
+} from "../recovery/operator/vault-flags.ts";
 
 export type OperatorFlags = {
   readonly settings: OperatorSettings;

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
-import { buildNode, buildPod } from "../../test/fixtures/doctor-facts.ts";
-import { buildPairOn, type PairOn } from "../../test/fixtures/pairs-on.ts";
-import { parsePrometheusText } from "../../test/fixtures/prometheus-text.ts";
+import { buildNode, buildPod } from "../../test/fixtures/ui/doctor-facts.ts";
+import { buildPairOn, type PairOn } from "../../test/fixtures/cluster/pairs-on.ts";
+import { parsePrometheusText } from "../../test/fixtures/monitoring/prometheus-text.ts";
 import { type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { OperatorMetrics, type OperatorView } from "./operator-metrics.ts";
 

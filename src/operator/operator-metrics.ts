@@ -4,12 +4,12 @@
  */
 import { type DrPolicyStatus } from "../api/dr-policy.ts";
 import { type ProtectedVmStatus } from "../api/protected-vm.ts";
-import { type ClusterNode, type Pod } from "../decide/cluster/cluster-objects.ts";
-import { findMaintenance } from "../decide/cluster/maintenance.ts";
-import { findNodeObstacle, type NodeObstacle } from "../decide/cluster/node-fitness.ts";
-import { listLatest, type PairLike, summarizePair } from "../decide/cluster/pair-brief.ts";
-import { findToldMigration } from "../decide/watchdog/migrating-guests.ts";
-import { type Gauge, MetricsRegistry } from "../telemetry/metrics.ts";
+import { type ClusterNode, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
+import { findNodeObstacle, type NodeObstacle } from "../cluster/core/objects/node-fitness.ts";
+import { listLatest, type PairLike, summarizePair } from "../cluster/core/objects/pair-brief.ts";
+import { findToldMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
+import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
 
 type ProtectedVmView = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };

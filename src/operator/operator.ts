@@ -2,32 +2,32 @@
  * The operator: copies of the cluster, a queue of ProtectedVMs that need a look, and a reconciler that looks. Copies are kept
  * by every replica, so that the next leader knows the cluster when it begins; only the leader works.
  */
-import { type ProberSettings } from "../api/prober-settings.ts";
-import { type OperatorSettings } from "../decide/guest/plan-vocabulary.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { EventRecorder } from "../kube/event-recorder.ts";
-import { LeaderElection, type ElectionEnd, type Leadership } from "../kube/leader-election.ts";
-import { type KubeObject } from "../kube/kube-object.ts";
-import { SchemaFit } from "../kube/schema-fit.ts";
-import { WorkQueue } from "../kube/work-queue.ts";
-import { encodeOperatorNews } from "../decide/watchdog/operator-news.ts";
-import { type Log } from "../telemetry/log.ts";
-import { type Certificates, startCertificates } from "./certificates/certificates.ts";
-import { DrPolicyReconciler, NO_POLICY } from "./dr-policy-reconciler.ts";
+import { type ProberSettings } from "../monitoring/api/prober-settings.ts";
+import { type OperatorSettings } from "../cluster/core/guest/plan-types.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { EventRecorder } from "../platform/kube/event-recorder.ts";
+import { LeaderElection, type ElectionEnd, type Leadership } from "../platform/kube/leader-election.ts";
+import { type KubeObject } from "../platform/kube/kube-object.ts";
+import { SchemaFit } from "../platform/kube/crd-compatibility.ts";
+import { WorkQueue } from "../platform/kube/work-queue.ts";
+import { encodeOperatorNews } from "../monitoring/watchdog/core/operator-report.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { type Certificates, startCertificates } from "../cluster/certificates/certificates.ts";
+import { DrPolicyReconciler, NO_POLICY } from "../recovery/operator/dr-policy-reconciler.ts";
 import { keepRollingAgents } from "./agent-roller.ts";
 import { keepRollingEtcd } from "./etcd-roller.ts";
 import { keepAnsweringDrains } from "./given-back.ts";
 import { KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
-import { MonitoringLoop } from "./monitoring/monitoring-loop.ts";
-import { type OtlpExporter } from "./monitoring/otlp-exporter.ts";
-import { ProbeMetrics } from "./monitoring/probe-metrics.ts";
-import { type MonitoringPeers } from "./monitoring/round-questions.ts";
-import { ObjectCaches } from "./object-caches.ts";
+import { MonitoringLoop } from "../monitoring/operator/monitoring-loop.ts";
+import { type OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
+import { ProbeMetrics } from "../monitoring/operator/probe-metrics.ts";
+import { type MonitoringPeers } from "../monitoring/operator/round-collector.ts";
+import { ObjectCaches } from "../cluster/informers/object-caches.ts";
 import { OperatorMetrics } from "./operator-metrics.ts";
 import { ProtectedVmReconciler } from "./protected-vm-reconciler.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
-import { type Recoveries } from "./recovery/recoveries.ts";
-import { RecoveryCredentials } from "./recovery-credentials.ts";
+import { type Recoveries } from "../recovery/operator/recoveries.ts";
+import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.ts";
 import { SplitSitePairReconciler } from "./split-site-pair-reconciler.ts";
 import { GuestSides } from "./streams/guest-sides.ts";
 

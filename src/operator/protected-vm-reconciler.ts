@@ -6,11 +6,11 @@
  * and the events it told. All of it may be lost at any moment.
  */
 import { type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
-import { type Action, type Observed, type Plan, type PlannedEvent } from "../decide/guest/plan-vocabulary.ts";
-import { planProtectedVm } from "../decide/protected-vm.ts";
-import { decideStatusWrite, withoutFigures } from "../decide/status-write.ts";
+import { type Action, type Observed, type Plan, type PlannedEvent } from "../cluster/core/guest/plan-types.ts";
+import { planProtectedVm } from "./core/protected-vm.ts";
+import { decideStatusWrite, withoutFigures } from "../cluster/core/objects/status-write.ts";
 import { Failure } from "../lib/failure.ts";
-import { type Log } from "../telemetry/log.ts";
+import { type Log } from "../platform/telemetry/log.ts";
 
 /** What is remembered of a ProtectedVM from one pass to the next. */
 export type Remembered = {
@@ -21,7 +21,7 @@ export type Remembered = {
 /** The cluster has changed since the plan was made, so a new plan is needed. */
 export class Outdated extends Failure<{ readonly code: "Outdated" }> {}
 
-/** What the reconciler needs of the cluster; implemented over src/kube, and by a simulated cluster in tests. */
+/** What the reconciler needs of the cluster; implemented over src/platform/kube, and by a simulated cluster in tests. */
 export interface ProtectedVmCluster {
   /** Reads from caches; undefined if the ProtectedVM does not exist. `key` is NAMESPACE/NAME. */
   observe(key: string, remembered: Remembered, nowMs: number): Observed | undefined;

@@ -2,11 +2,15 @@
  * Takes the records of guests that are gone out of the quorum, where its store is not the API server. A connection is made for
  * each: guests do not end often, and an operator is not needed for anything else of the quorum's.
  */
-import { type EndpointSlice, listQuorumEndpoints, type QuorumAddress } from "../decide/cluster/quorum-endpoints.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { kindOf, type KubeObject } from "../kube/kube-object.ts";
-import { QuorumConnection } from "../net/quorum-connection.ts";
-import { type TlsCredentials } from "../net/tls.ts";
+import {
+  type EndpointSlice,
+  listQuorumEndpoints,
+  type QuorumAddress,
+} from "../cluster/core/objects/quorum-endpoints.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
+import { QuorumConnection } from "../replication/quorum/client/quorum-connection.ts";
+import { type TlsCredentials } from "../platform/net/tls.ts";
 
 export type QuorumRecordsOptions = {
   readonly cluster: Pick<Cluster, "list">;

@@ -1,14 +1,14 @@
 /** Keeps the status of SplitSitePairs; there is nothing else to be done for one. */
 import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseSplitSitePair, type SplitSitePairStatus } from "../api/split-site-pair.ts";
-import { guestNameOf } from "../decide/cluster/guest-names.ts";
-import { planSplitSiteStatus, withoutSiteFigures } from "../decide/split-sites.ts";
-import { decideStatusWrite } from "../decide/status-write.ts";
-import { type Cluster } from "../kube/cluster.ts";
-import { hasKubeCode } from "../kube/kube-failure.ts";
-import { keyOf } from "../kube/kube-object.ts";
-import { OPERATOR_FIELD_MANAGER } from "./kube-protected-vm-cluster.ts";
-import { type ObjectCaches } from "./object-caches.ts";
+import { guestNameOf } from "../api/guest-names.ts";
+import { planSplitSiteStatus, withoutSiteFigures } from "./core/split-sites.ts";
+import { decideStatusWrite } from "../cluster/core/objects/status-write.ts";
+import { type Cluster } from "../platform/kube/cluster.ts";
+import { hasKubeCode } from "../platform/kube/kube-failure.ts";
+import { keyOf } from "../platform/kube/kube-object.ts";
+import { type ObjectCaches } from "../cluster/informers/object-caches.ts";
+import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
 
 export type SplitSiteReconcilerOptions = {
   readonly cluster: Pick<Cluster, "applyStatus">;

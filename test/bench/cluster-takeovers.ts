@@ -1,5 +1,5 @@
 /** When guests of a cluster ran again after a strike, as their engines wrote into the log of the agent that took them over. */
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { kubectl } from "../e2e/kubectl.ts";
 import { type Platform, systemNamespace } from "../e2e/platform.ts";

@@ -3,7 +3,7 @@
  * on another node. The stream goes straight over the pods' network, without KubeVirt's TLS proxy.
  */
 import { linkSync } from "node:fs";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { mergeJson } from "../../src/lib/json-merge.ts";
 import { buildMachine } from "../e2e/guest-manifests.ts";

@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
-import { connectWithRetry, type QmpClient } from "../../src/qemu/qmp-client.ts";
+import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import { clientClockMs } from "../lab/clients/conversation.ts";
 import { listGuestArguments, qemuBinary } from "../lab/guests.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";

@@ -3,9 +3,9 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
+import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { BALLOON_AGE_MS_MAX, TOTALS_AGE_MS_MAX } from "../../src/protocol/engine-totals.ts";
+import { BALLOON_AGE_MS_MAX, TOTALS_AGE_MS_MAX } from "../../src/replication/core/engine-totals.ts";
 import { readAgentFigures } from "../lab/agent-client.ts";
 import { round } from "../lab/clients/figures.ts";
 import { withLab } from "../lab/hosts.ts";
@@ -31,7 +31,7 @@ export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
     (100 * roundMs.reduce((sum, ms) => sum + ms)) / roundMs.length / ROUND_MS;
   const http = present(probers[0], "the cost of HTTP probes").percent;
   const agents = toPercent(rounds.map(({ agentsMs }) => agentsMs));
-  // Steady rounds need one question in the time for which a balloon's statistics serve; engine/totals-reader.test.ts holds that.
+  // Steady rounds need one question in the time for which a balloon's statistics serve; totals-reader.test.ts holds that.
   const engines = (100 * MONITORED_COUNT * Math.max(0, median(answers))) / BALLOON_AGE_MS_MAX;
   const operator = toPercent(rounds.map(({ operatorMs }) => operatorMs));
   const parts = { http, agents, engines, operator };

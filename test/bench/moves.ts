@@ -20,7 +20,8 @@ export type Moves<Move extends Interval> = {
 };
 
 /**
- * What is asked for. `echo`: a process that runs already answers from its memory. `synced writes`: the guest starts a process for each
+ * What is asked for. `echo`: a process that runs already answers from its memory. `synced writes`: the guest
+ * starts a process for each
  * request, which writes and flushes; under emulation the first one after a move finds nothing translated.
  */
 export const loads = {

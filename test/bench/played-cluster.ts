@@ -10,16 +10,16 @@ import { PairReporter } from "../../src/agent/pair-reporter.ts";
 import { type GuestStatus } from "../../src/agent/guest-runner.ts";
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
-import { type Cluster } from "../../src/kube/cluster.ts";
-import { keyOf, kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
-import { Reflector } from "../../src/kube/reflector.ts";
-import { WorkQueue } from "../../src/kube/work-queue.ts";
+import { type Cluster } from "../../src/platform/kube/cluster.ts";
+import { keyOf, kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import { Reflector } from "../../src/platform/kube/reflector.ts";
+import { WorkQueue } from "../../src/platform/kube/work-queue.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type DurationFigures, type EngineReport } from "../../src/protocol/assignment.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { addNode } from "../fixtures/cluster-node.ts";
-import { buildReport } from "../fixtures/engine-report.ts";
+import { type DurationFigures, type EngineReport } from "../../src/replication/core/assignment.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { addNode } from "../fixtures/cluster/cluster-node.ts";
+import { buildReport } from "../fixtures/replication/engine-report.ts";
 
 /** In pairs: a guest has both nodes of one, and the default range of ports is enough for half of the crowd on each. */
 export const nodePairs = [

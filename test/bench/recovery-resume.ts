@@ -10,17 +10,17 @@ import { mkdtemp, open, readFile, rm, truncate, writeFile } from "node:fs/promis
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { RecoverySource } from "../../src/engine/recovery/recovery-source.ts";
+import { RecoverySource } from "../../src/replication/engine/journal/recovery-source.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type RecoveryOrder } from "../../src/protocol/recovery/order.ts";
-import { SOURCE_SOCKET } from "../../src/protocol/recovery/source-port.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { issueShared } from "../fixtures/agent-host.ts";
-import { CourierChild } from "../fixtures/courier-child.ts";
-import { buildRecoveryOrder } from "../fixtures/guest-assignment.ts";
-import { PlayedLine } from "../fixtures/played-line.ts";
-import { readWholePoint, VaultProcess } from "../fixtures/vault-process.ts";
+import { type RecoveryOrder } from "../../src/replication/core/journal/recovery-order.ts";
+import { SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { issueShared } from "../fixtures/replication/agent-host.ts";
+import { CourierChild } from "../fixtures/recovery/courier-child.ts";
+import { buildRecoveryOrder } from "../fixtures/replication/guest-assignment.ts";
+import { PlayedLine } from "../fixtures/recovery/fake-wan.ts";
+import { readWholePoint, VaultProcess } from "../fixtures/recovery/vault-process.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type Figure } from "./row.ts";
 

@@ -3,7 +3,7 @@
  * the boot of the same guest in a plain QEMU.
  */
 import { assert, present } from "../../src/lib/assert.ts";
-import { type ControlResults } from "../../src/vault/control-messages.ts";
+import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type FarVault, openSecondSite, orderPoints } from "../lab/far-vault.ts";
 import { guestPorts } from "../lab/guests.ts";

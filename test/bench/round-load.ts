@@ -6,21 +6,21 @@
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { LayerFigures, type MeasuredGuest } from "../../src/agent/figures/layer-figures.ts";
-import { splitStat } from "../../src/agent/linux-process.ts";
+import { LayerStats, type MeasuredGuest } from "../../src/monitoring/agent/layer-stats.ts";
+import { splitStat } from "../../src/platform/linux/linux-process.ts";
 import { monitoring } from "../../src/api/monitoring.ts";
-import { parseNodeFigures } from "../../src/api/node-figures.ts";
-import { parseProbeOrder, parseProbeResults } from "../../src/api/prober-protocol.ts";
-import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
-import { keepOrdered } from "../../src/decide/probing/guest-round.ts";
-import { type ProbedGuest, type ProbedVm } from "../../src/decide/probing/probed-guest.ts";
-import { nameProbeTarget, type ReadyProber } from "../../src/decide/probing/round-plan.ts";
+import { parseNodeFigures } from "../../src/monitoring/api/node-stats.ts";
+import { parseProbeOrder, parseProbeResults } from "../../src/monitoring/api/prober-protocol.ts";
+import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
+import { keepOrdered } from "../../src/monitoring/core/probing/guest-round.ts";
+import { type ProbedGuest, type ProbedVm } from "../../src/monitoring/core/probing/probed-guest.ts";
+import { nameProbeTarget, type ReadyProber } from "../../src/monitoring/core/probing/round-plan.ts";
 import { assert } from "../../src/lib/assert.ts";
-import { GuestFindings } from "../../src/operator/monitoring/guest-findings.ts";
-import { ProbeMetrics } from "../../src/operator/monitoring/probe-metrics.ts";
-import { type EngineTotals } from "../../src/protocol/engine-totals.ts";
-import { buildReport } from "../fixtures/engine-report.ts";
-import { buildAssignment } from "../fixtures/guest-assignment.ts";
+import { GuestFindings } from "../../src/monitoring/operator/guest-findings.ts";
+import { ProbeMetrics } from "../../src/monitoring/operator/probe-metrics.ts";
+import { type EngineTotals } from "../../src/replication/core/engine-totals.ts";
+import { buildReport } from "../fixtures/replication/engine-report.ts";
+import { buildAssignment } from "../fixtures/replication/guest-assignment.ts";
 import { MONITORED_COUNT, type RoundCost } from "./monitoring-cost.ts";
 
 const warmCount = 120;
@@ -86,7 +86,7 @@ function playAgent(node: string, role: "primary" | "standby"): (totals: string, 
     };
     return { assignment: buildAssignment(), engineView, refreshTotals };
   };
-  const layers = new LayerFigures({
+  const layers = new LayerStats({
     node,
     guests: new Map(names.map((name) => [name, playGuest()])),
     readRttMs: () => 0.2,

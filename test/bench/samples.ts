@@ -7,7 +7,7 @@ import { assert } from "../../src/lib/assert.ts";
 export type Interval = { readonly fromMs: number; readonly toMs: number };
 export type TimedSample = { readonly atMs: number; readonly value: number };
 
-/** Engines write once a second (src/engine/session/sample-log.ts). */
+/** Engines write once a second (src/replication/engine/session/sample-log.ts). */
 const ENGINE_WRITES_MS = 1500;
 
 /** Every sample of an engine by name: phases of the pause, `addedLatency`, `dirtyPages`. */

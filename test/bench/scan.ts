@@ -6,13 +6,13 @@
  * own writes. In their details stand the scans of all memory, which the engine makes on such a host, with threads and without.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { FakeGuest } from "../fixtures/fake-guest.ts";
-import { openBpfFaults } from "../../src/memory/bpf-faults.ts";
-import { type FaultSource, REGION_BYTES } from "../../src/memory/fault-map.ts";
-import { PageRuns } from "../../src/memory/page-runs.ts";
-import { PAGE_BYTES, planLayout, type RamBlock } from "../../src/memory/ram-blocks.ts";
-import { openShim } from "../../src/memory/shim.ts";
-import { UserfaultTracker, type UserfaultTrackerOptions } from "../../src/memory/userfault-tracker.ts";
+import { FakeGuest } from "../fixtures/replication/fake-guest.ts";
+import { openBpfFaults } from "../../src/platform/memory/bpf-faults.ts";
+import { type FaultSource, REGION_BYTES } from "../../src/platform/memory/fault-map.ts";
+import { PageRuns } from "../../src/platform/memory/page-runs.ts";
+import { PAGE_BYTES, planLayout, type RamBlock } from "../../src/platform/memory/ram-blocks.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
+import { UserfaultTracker, type UserfaultTrackerOptions } from "../../src/platform/memory/userfault-tracker.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
 import { round } from "../lab/clients/figures.ts";

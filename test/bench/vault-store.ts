@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { randomBytes } from "node:crypto";
 import { Random } from "../../src/lib/random.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { GuestStore, type StoreOptions } from "../../src/vault/store/guest-store.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { GuestStore, type StoreOptions } from "../../src/recovery/vault/store/guest-store.ts";
 import { round } from "../lab/clients/figures.ts";
-import { DEFAULT_RETENTION } from "../fixtures/vault-retention.ts";
+import { DEFAULT_RETENTION } from "../fixtures/recovery/vault-retention.ts";
 import { type Bench } from "./bench.ts";
 import { type Figure, quantilesOf } from "./row.ts";
 

@@ -1,8 +1,8 @@
 /** How soon a person is told of a lost node, and what memory the watchdog needs for it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
-import { TELL_EVERY_MS } from "../../src/api/watchdog-news.ts";
-import { withThirdPlace } from "../fixtures/third-place.ts";
+import { TELL_EVERY_MS } from "../../src/monitoring/api/watchdog-report.ts";
+import { withThirdPlace } from "../fixtures/monitoring/third-place.ts";
 import { type Bench } from "./bench.ts";
 import { readMebibytes } from "./processor-time.ts";
 import { type Figure, quantilesOf } from "./row.ts";

@@ -6,7 +6,7 @@ import { type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { stringify } from "yaml";
-import { METRICS_CONTENT_TYPE } from "../../src/telemetry/metrics.ts";
+import { METRICS_CONTENT_TYPE } from "../../src/platform/telemetry/metrics.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { type AlertRule, encodeRules } from "./alert-rules.ts";
 import { type ChartObject, type Json } from "./chart.ts";

@@ -5,10 +5,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
 import { type FaultStatus } from "../../src/api/fault.ts";
-import { stepFaults } from "../../src/decide/faults/fault-log.ts";
+import { stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
-import { until } from "../fixtures/agent-host.ts";
-import { buildReport } from "../fixtures/engine-report.ts";
+import { until } from "../fixtures/replication/agent-host.ts";
+import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { readRules } from "./alert-rules.ts";
 import { renderChart } from "./chart.ts";

@@ -4,11 +4,11 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
 import { customResources } from "../../src/api/custom-resources.ts";
-import { parseConsoleConfig } from "../../src/api/console-config.ts";
-import { parseVaultConfig } from "../../src/api/vault-config.ts";
-import { parseWatchdogConfig } from "../../src/api/watchdog-config.ts";
+import { parseConsoleConfig } from "../../src/ui/api/console-config.ts";
+import { parseVaultConfig } from "../../src/recovery/api/vault-config.ts";
+import { parseWatchdogConfig } from "../../src/monitoring/api/watchdog-config.ts";
 import { parseOperatorFlags } from "../../src/operator/operator-flags.ts";
-import { parseQuorumFlags } from "../../src/quorum/quorum-flags.ts";
+import { parseQuorumFlags } from "../../src/replication/quorum/quorum-flags.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import {
   type ChartObject,

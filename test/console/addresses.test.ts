@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { parsePath, type Route, writePath } from "../../src/web/route.ts";
+import { parsePath, type Route, writePath } from "../../src/ui/web/route.ts";
 
 test("every page has an address that leads back to it, whatever its cluster is called", () => {
   const cluster = "arn:aws:eks:eu-central-1:1:cluster/shop & co";

@@ -3,12 +3,12 @@ import { createRequire } from "node:module";
 import { existsSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
-import { readPageFiles } from "../../src/console/page-files.ts";
-import { ConsoleServer } from "../../src/console/console-server.ts";
-import { LocalVisitor } from "../../src/console/local-visitor.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { CHROMIUM_FLAGS } from "../fixtures/chromium-flags.ts";
-import { PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { readPageFiles } from "../../src/ui/console/page-files.ts";
+import { ConsoleServer } from "../../src/ui/console/console-server.ts";
+import { LocalAuthenticator } from "../../src/ui/console/local-authenticator.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { CHROMIUM_FLAGS } from "../fixtures/ui/chromium-flags.ts";
+import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { buildSampleCluster } from "./sample-clusters.ts";
 import { playWatchdog } from "./sample-installation.ts";
 
@@ -44,14 +44,14 @@ type SecondCluster = { own: { readonly api: PlayedApiServer; readonly url: URL }
 export class ConsoleBrowser {
   readonly api: PlayedApiServer;
   readonly #server: ConsoleServer;
-  readonly #visitor: LocalVisitor;
+  readonly #visitor: LocalAuthenticator;
   readonly #browser: Browser;
   readonly #second: SecondCluster;
 
   private constructor(parts: {
     readonly api: PlayedApiServer;
     readonly server: ConsoleServer;
-    readonly visitor: LocalVisitor;
+    readonly visitor: LocalAuthenticator;
     readonly browser: Browser;
     readonly second: SecondCluster;
   }) {
@@ -74,7 +74,7 @@ export class ConsoleBrowser {
       ["plant-berlin", sourceOf(() => url)],
       ["plant-hamburg", sourceOf(() => second.own?.url ?? url)],
     ]);
-    const visitor = new LocalVisitor({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
+    const visitor = new LocalAuthenticator({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
     const files = readPageFiles();
     const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, visitors: visitor, files, log: silentLog });
     const browser = await chromium.launch({ executablePath, args: [...CHROMIUM_FLAGS] });

@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { type Locator, type Page } from "playwright-core";
 import { type WebSocket } from "ws";
-import { playScreen } from "../fixtures/played-screen.ts";
+import { playScreen } from "../fixtures/ui/fake-screen.ts";
 import { awaitNoDialog, type ConsoleBrowser, findOne, listDefects, waitUntil } from "./console-browser.ts";
 import { awaitNodeChoice } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";

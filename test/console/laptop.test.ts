@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 
 const root = join(import.meta.dirname, "../..");
 const directory = mkdtempSync(join(tmpdir(), "twinrun-console-"));

@@ -1,6 +1,6 @@
 /** The states of the pages of a machine that is protected while it runs. */
 import { type Json } from "../../src/lib/json-merge.ts";
-import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildLiveVm, changeSample } from "./sample-clusters.ts";
 import { ago, condition } from "./sample-installation.ts";

@@ -1,8 +1,8 @@
 /** Every state of every page: what the cluster has for it, what the user does, and what the page then says. */
 import { type Page } from "playwright-core";
-import { beginChangeTask, encodeChangeTask } from "../../src/decide/operations/change-steps.ts";
-import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
-import { playScreen } from "../fixtures/played-screen.ts";
+import { beginChangeTask, encodeChangeTask } from "../../src/ui/core/change-steps.ts";
+import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { playScreen } from "../fixtures/ui/fake-screen.ts";
 import { ANSWER_REFUSED, type ConsoleBrowser, type Look, type OpenPage } from "./console-browser.ts";
 import { liveStates } from "./live-states.ts";
 import { endSession, forgetSession, loseApiServer, loseConsoleServer, visitAsStranger } from "./played-troubles.ts";

@@ -3,7 +3,7 @@
  * that server and its API server.
  */
 import { type Page, type WebSocketRoute } from "playwright-core";
-import { type ConsoleClusters, type FeedMessage, type WatchRequest } from "../../src/api/console-protocol.ts";
+import { type ConsoleClusters, type FeedMessage, type WatchRequest } from "../../src/ui/api/console-protocol.ts";
 import { present } from "../../src/lib/assert.ts";
 
 const awaitShell = (page: Page): Promise<void> => page.getByRole("navigation", { name: "Pages" }).waitFor();

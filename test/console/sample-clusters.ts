@@ -1,8 +1,8 @@
 /** A cluster to look at: the objects that an API server would have, with a protected VM in each state. All names are invented. */
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
-import { buildMonitoredShop } from "../fixtures/monitored-vms.ts";
-import { type PlayedApiServer, type PlayedObject } from "../fixtures/played-api-server.ts";
+import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
+import { type PlayedApiServer, type PlayedObject } from "../fixtures/cluster/fake-api-server.ts";
 import { ago, alter, buildInstallation, condition, type Moment } from "./sample-installation.ts";
 
 type Wish = {

@@ -2,8 +2,8 @@
 import { type WebSocket } from "ws";
 import { customResources } from "../../src/api/custom-resources.ts";
 import { type Json, mergeJson } from "../../src/lib/json-merge.ts";
-import { buildNode, buildObject, buildPod, calmKubeVirt, calmWorkloads } from "../fixtures/doctor-facts.ts";
-import { type PlayedObject } from "../fixtures/played-api-server.ts";
+import { buildNode, buildObject, buildPod, calmKubeVirt, calmWorkloads } from "../fixtures/ui/doctor-facts.ts";
+import { type PlayedObject } from "../fixtures/cluster/fake-api-server.ts";
 
 export type Moment = { readonly nowMs: number };
 

@@ -1,6 +1,6 @@
 /** States of the pages about services: the map, and the probes, slowdown and advice of a machine. */
-import { buildMonitoredShop } from "../fixtures/monitored-vms.ts";
-import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
+import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildMonitoredVms, changeSample } from "./sample-clusters.ts";
 

@@ -7,19 +7,19 @@ import { type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
-import { SIGNED_IN_PATH } from "../../src/api/console-protocol.ts";
-import { ConsoleServer } from "../../src/console/console-server.ts";
-import { IdentityProvider } from "../../src/console/identity-provider.ts";
-import { readPageFiles } from "../../src/console/page-files.ts";
-import { TokenVisitors } from "../../src/console/token-visitors.ts";
+import { SIGNED_IN_PATH } from "../../src/ui/api/console-protocol.ts";
+import { ConsoleServer } from "../../src/ui/console/console-server.ts";
+import { IdentityProvider } from "../../src/ui/console/identity-provider.ts";
+import { readPageFiles } from "../../src/ui/console/page-files.ts";
+import { TokenAuthenticator } from "../../src/ui/console/token-authenticator.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type Log } from "../../src/telemetry/log.ts";
-import { awaitEnd, ConsoleVisit } from "../fixtures/console-visit.ts";
+import { type Log } from "../../src/platform/telemetry/log.ts";
+import { awaitEnd, ConsoleVisit } from "../fixtures/ui/console-visit.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
-import { ID_TOKEN_SECONDS, LoopbackProvider, providerClient } from "../fixtures/loopback-provider.ts";
-import { PlayedApiServer } from "../fixtures/played-api-server.ts";
-import { buildShownVm } from "../fixtures/shown-vms.ts";
-import { launchTrusting } from "../fixtures/trusting-chromium.ts";
+import { ID_TOKEN_SECONDS, LoopbackProvider, providerClient } from "../fixtures/ui/loopback-provider.ts";
+import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { buildShownVm } from "../fixtures/ui/vm-views.ts";
+import { launchTrusting } from "../fixtures/ui/trusting-chromium.ts";
 import { type Certificate, LabAuthority } from "../lab/kubernetes/certificates.ts";
 import { findChromium, listDefects, listUnreachable } from "./console-browser.ts";
 
@@ -59,7 +59,7 @@ async function openReplica(port: number): Promise<ConsoleServer> {
     { name: "moved", server: new URL(addressOf(redirecting)), ca: undefined, trustsOidc: true },
   ];
   const client = { issuer: provider.issuer, clientId: providerClient.id, readSecret: () => secret, scopes: [] };
-  const visitors = new TokenVisitors({
+  const visitors = new TokenAuthenticator({
     clusters,
     systemNamespace: "twinrun",
     readKey: () => Buffer.alloc(32, 1),

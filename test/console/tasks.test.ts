@@ -6,7 +6,7 @@ import { type Page } from "playwright-core";
 import { parse, parseAllDocuments } from "yaml";
 import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { readText } from "../../src/lib/json-merge.ts";
-import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { ANSWER_REFUSED, awaitNoDialog, findOne } from "./console-browser.ts";
 import { chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";

@@ -4,12 +4,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type BrowserContext, chromium, type Page } from "playwright-core";
-import { ConsoleServer } from "../../src/console/console-server.ts";
-import { LocalVisitor } from "../../src/console/local-visitor.ts";
-import { readPageFiles } from "../../src/console/page-files.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { CHROMIUM_FLAGS } from "../fixtures/chromium-flags.ts";
-import { PlayedVolumes } from "../fixtures/played-volumes.ts";
+import { ConsoleServer } from "../../src/ui/console/console-server.ts";
+import { LocalAuthenticator } from "../../src/ui/console/local-authenticator.ts";
+import { readPageFiles } from "../../src/ui/console/page-files.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { CHROMIUM_FLAGS } from "../fixtures/ui/chromium-flags.ts";
+import { PlayedVolumes } from "../fixtures/ui/fake-volumes.ts";
 
 const CLUSTER = "plant-berlin";
 /** The machine may have other things to do. */
@@ -25,7 +25,7 @@ export class TransferBench {
   readonly said: string[] = [];
   readonly #directory: string;
   readonly #context: BrowserContext;
-  readonly #visitor: LocalVisitor;
+  readonly #visitor: LocalAuthenticator;
   readonly #files = readPageFiles();
   #server: ConsoleServer | undefined;
   #port = 0;
@@ -35,7 +35,7 @@ export class TransferBench {
     this.cluster = cluster;
     this.#context = context;
     const accesses = new Map([[CLUSTER, cluster.accessOf("user")]]);
-    this.#visitor = new LocalVisitor({ accesses, current: CLUSTER, systemNamespace: "twinrun" });
+    this.#visitor = new LocalAuthenticator({ accesses, current: CLUSTER, systemNamespace: "twinrun" });
   }
 
   /** The browser has a profile on disk, as that of a user has: a private window keeps the blocks of an export in memory. */

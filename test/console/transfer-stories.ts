@@ -7,7 +7,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Locator, type Page } from "playwright-core";
-import { listOvaParts } from "../../src/image/ova-writer.ts";
+import { listOvaParts } from "../../src/transfer/core/ova-writer.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
 import { type TransferBench } from "./transfer-bench.ts";
 

@@ -1,6 +1,6 @@
 /** More states of the pages: other clusters, the details and events of a machine, and pages that cannot see their objects. */
 import { type Page } from "playwright-core";
-import { type PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildManyVms, buildPairOfWeb, changeSample } from "./sample-clusters.ts";
 

@@ -4,13 +4,18 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { openShim, type Shim } from "../../src/memory/shim.ts";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { Standby } from "../../src/qemu/standby.ts";
-import { monotonicMs } from "../../src/telemetry/clock.ts";
+import { openShim, type Shim } from "../../src/platform/memory/shim.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { Standby } from "../../src/platform/qemu/standby.ts";
+import { monotonicMs } from "../../src/platform/telemetry/clock.ts";
 import { ClockWatch, settleMs } from "../lab/clock-watch.ts";
-import { CLOCK_SECTOR, type GuestClocks, lostMs, readClocks } from "../fixtures/clock-sector.ts";
-import { cloneMemory, GuestQemu, type GuestQemuOptions, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { CLOCK_SECTOR, type GuestClocks, lostMs, readClocks } from "../fixtures/replication/clock-sector.ts";
+import {
+  cloneMemory,
+  GuestQemu,
+  type GuestQemuOptions,
+  provideQemuBuilds,
+} from "../fixtures/replication/guest-qemu.ts";
 
 const STATE_BYTES_MAX = 2 << 20;
 /** What a reading may be late by on a busy machine. */

@@ -9,12 +9,12 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { GuestPause, type PauseMark } from "../../src/engine/guest/guest-pause.ts";
-import { openShim } from "../../src/memory/shim.ts";
-import { watchGuest } from "../../src/qemu/guest-events.ts";
-import { connectWithRetry, type QmpClient } from "../../src/qemu/qmp-client.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { GuestPause, type PauseMark } from "../../src/replication/engine/guest/guest-pause.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
+import { watchGuest } from "../../src/platform/qemu/guest-events.ts";
+import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const [build] = await provideQemuBuilds();
 const cleanUps: (() => Promise<void> | void)[] = [];

@@ -23,12 +23,12 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { killProcess, listEnvironments } from "../../src/agent/linux-process.ts";
+import { killProcess, listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { QMP_PATH_IN_POD, type VmiShape } from "../../src/api/vmi-contract.ts";
-import { planDomainEdit } from "../../src/hook/domain-edit.ts";
-import { connectWithRetry } from "../../src/qemu/qmp-client.ts";
-import { listObstacles, readMachine } from "../../src/qemu/machine.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
+import { planDomainEdit } from "../../src/cluster/hook/domain-edit.ts";
+import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
+import { listObstacles, readMachine } from "../../src/platform/qemu/machine.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
 
 const golden = (name: string): string => new URL(`../golden/hook/${name}.xml`, import.meta.url).pathname;
 const shim = new URL("../../build/twinrun-shim.so", import.meta.url).pathname;

@@ -7,13 +7,19 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Checkpointer, readLastSection } from "../../src/qemu/device-state.ts";
-import { watchGuest } from "../../src/qemu/guest-events.ts";
-import { releaseWriter } from "../../src/qemu/blocking-pipe.ts";
-import { describeDeviceChange, readDevices } from "../../src/qemu/machine.ts";
-import { announceGuest, readMachineType, Standby } from "../../src/qemu/standby.ts";
-import { connectWithRetry } from "../../src/qemu/qmp-client.ts";
-import { cloneRamBlocks, cloneMemory, GuestQemu, provideQemuBuilds, readGuestMemory } from "../fixtures/guest-qemu.ts";
+import { Checkpointer, readLastSection } from "../../src/platform/qemu/device-state.ts";
+import { watchGuest } from "../../src/platform/qemu/guest-events.ts";
+import { releaseWriter } from "../../src/platform/qemu/blocking-pipe.ts";
+import { describeDeviceChange, readDevices } from "../../src/platform/qemu/machine.ts";
+import { announceGuest, readMachineType, Standby } from "../../src/platform/qemu/standby.ts";
+import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
+import {
+  cloneRamBlocks,
+  cloneMemory,
+  GuestQemu,
+  provideQemuBuilds,
+  readGuestMemory,
+} from "../fixtures/replication/guest-qemu.ts";
 
 const STATE_BYTES_MAX = 2 << 20;
 const builds = await provideQemuBuilds();
@@ -339,7 +345,8 @@ async function until(holds: () => boolean): Promise<void> {
 
 /** An engine that kills itself at the worst moments of a capture. */
 function dyingEngine(guest: GuestQemu, fifo: string, when: string): string {
-  const source = (name: string): string => JSON.stringify(new URL(`../../src/qemu/${name}`, import.meta.url).pathname);
+  const source = (name: string): string =>
+    JSON.stringify(new URL(`../../src/platform/qemu/${name}`, import.meta.url).pathname);
   const die = "process.kill(process.pid, 'SIGKILL');";
   const beforeOpen = when === "beforeOpen";
   return `

@@ -10,15 +10,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { GuestBrake } from "../../src/engine/session/guest-brake.ts";
-import { type PageStream, RamCopy } from "../../src/engine/session/ram-copy.ts";
-import { GuestMemory } from "../../src/memory/guest-memory.ts";
-import { PageRuns, PageSet } from "../../src/memory/page-runs.ts";
-import { PAGE_BYTES } from "../../src/memory/ram-blocks.ts";
-import { openShim } from "../../src/memory/shim.ts";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { GuestQemu } from "../fixtures/guest-qemu.ts";
+import { GuestThrottle } from "../../src/replication/engine/session/guest-throttle.ts";
+import { type PageStream, RamCopy } from "../../src/replication/engine/session/ram-copy.ts";
+import { GuestMemory } from "../../src/platform/memory/guest-memory.ts";
+import { PageRuns, PageSet } from "../../src/platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { GuestQemu } from "../fixtures/replication/guest-qemu.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
 
 const DISK_BYTES = 32 << 20;
@@ -87,7 +87,7 @@ test("the standby has what a disk brought that answered late", async () => {
       memory,
       stream: standby,
       lacking,
-      guest: new GuestBrake({ checkpointer, shim }, silentLog),
+      guest: new GuestThrottle({ checkpointer, shim }, silentLog),
       runs: { scanned: new PageRuns(), chunk: new PageRuns() },
       slowdownMax: () => 0,
       purpose: "protect",

@@ -5,12 +5,12 @@ import { createHash, randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { findImages, inspectImages } from "../../src/cli/transfer/image-source.ts";
-import { writeOva } from "../../src/cli/transfer/ova-export.ts";
-import { encodeTar, type TarFile } from "../../src/cli/transfer/tar.ts";
-import { openWorkDirectory, provideRawDisk } from "../../src/cli/transfer/work-directory.ts";
-import { type ImageSource, type SourceDisk } from "../../src/files/image-search.ts";
-import { encodeOvf } from "../../src/image/ovf-writer.ts";
+import { findImages, inspectImages } from "../../src/transfer/local/image-source.ts";
+import { writeOva } from "../../src/transfer/local/ova-export.ts";
+import { encodeTar, type TarFile } from "../../src/transfer/local/tar.ts";
+import { openWorkDirectory, provideRawDisk } from "../../src/transfer/local/work-directory.ts";
+import { type ImageSource, type SourceDisk } from "../../src/transfer/files/image-search.ts";
+import { encodeOvf } from "../../src/transfer/core/ovf-writer.ts";
 
 const MIB = 2 ** 20;
 const diskBytes = 64 * MIB;

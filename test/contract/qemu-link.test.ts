@@ -9,9 +9,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { Standby } from "../../src/qemu/standby.ts";
-import { cloneRamBlocks, cloneMemory, GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { Standby } from "../../src/platform/qemu/standby.ts";
+import { cloneRamBlocks, cloneMemory, GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
 const PATIENCE_MS = 60_000;

@@ -4,8 +4,8 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { listObstacles, readMachine } from "../../src/qemu/machine.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { listObstacles, readMachine } from "../../src/platform/qemu/machine.ts";
+import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
 const cleanUps: (() => Promise<void> | void)[] = [];

@@ -7,12 +7,12 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { MirrorTarget, type MirrorSink } from "../../src/engine/disks/mirror-target.ts";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { watchGuest } from "../../src/qemu/guest-events.ts";
-import { DiskMirror, removeLeftoverMirrors } from "../../src/qemu/mirror.ts";
-import { connectWithRetry } from "../../src/qemu/qmp-client.ts";
-import { COUNT_DISK_OFFSET, GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { MirrorTarget, type MirrorSink } from "../../src/replication/engine/disks/mirror-target.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { watchGuest } from "../../src/platform/qemu/guest-events.ts";
+import { DiskMirror, removeLeftoverMirrors } from "../../src/platform/qemu/mirror.ts";
+import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
+import { COUNT_DISK_OFFSET, GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
 

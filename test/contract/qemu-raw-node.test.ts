@@ -17,17 +17,17 @@ import { execFileSync } from "node:child_process";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { readMachine } from "../../src/qemu/machine.ts";
-import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../src/qemu/raw-node.ts";
-import { Standby, tellSizes } from "../../src/qemu/standby.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { readMachine } from "../../src/platform/qemu/machine.ts";
+import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../src/platform/qemu/raw-node.ts";
+import { Standby, tellSizes } from "../../src/platform/qemu/standby.ts";
 import {
   COUNT_DISK_OFFSET,
   cloneRamBlocks,
   cloneMemory,
   GuestQemu,
   provideQemuBuilds,
-} from "../fixtures/guest-qemu.ts";
+} from "../fixtures/replication/guest-qemu.ts";
 
 const STATE_BYTES_MAX = 2 << 20;
 const MIB = 1 << 20;

@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { hasRunGuest } from "../../src/protocol/assignment.ts";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { Standby } from "../../src/qemu/standby.ts";
-import { cloneRamBlocks, cloneMemory, GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { hasRunGuest } from "../../src/replication/core/assignment.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { Standby } from "../../src/platform/qemu/standby.ts";
+import { cloneRamBlocks, cloneMemory, GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const STATE_BYTES_MAX = 2 << 20;
 const builds = await provideQemuBuilds();

@@ -3,10 +3,10 @@ import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { connectWithRetry, QmpClient, type QmpEvent } from "../../src/qemu/qmp-client.ts";
-import { type QmpCommandName } from "../../src/qemu/qmp-commands.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
-import { FakeQemu } from "../fixtures/guest-qemu-fake.ts";
+import { connectWithRetry, QmpClient, type QmpEvent } from "../../src/platform/qemu/qmp-client.ts";
+import { type QmpCommandName } from "../../src/platform/qemu/qmp-commands.ts";
+import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { FakeQemu } from "../fixtures/replication/guest-qemu-fake.ts";
 
 type Monitor = { readonly path: string; readonly end: () => Promise<void> | void };
 type Kind = { readonly name: string; readonly start: (directory: string) => Promise<Monitor> };

@@ -3,10 +3,10 @@ import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { MirrorTarget } from "../../src/engine/disks/mirror-target.ts";
-import { DiskMirror } from "../../src/qemu/mirror.ts";
-import { UnseenWrites, type UnseenWrite } from "../../src/qemu/unseen-writes.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { MirrorTarget } from "../../src/replication/engine/disks/mirror-target.ts";
+import { DiskMirror } from "../../src/platform/qemu/mirror.ts";
+import { UnseenWrites, type UnseenWrite } from "../../src/platform/qemu/unseen-writes.ts";
+import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
 

@@ -10,8 +10,8 @@ import { closeSync, mkdtempSync, openSync, readdirSync, readSync, rmSync } from 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Random } from "../../src/lib/random.ts";
-import { KnownPoints, startWriter } from "../fixtures/known-points.ts";
-import { killVictim } from "../fixtures/vault-writer.ts";
+import { KnownPoints, startWriter } from "../fixtures/recovery/known-points.ts";
+import { killVictim } from "../fixtures/recovery/vault-writer.ts";
 
 const randomKills = 4 + Number(process.env["TWINRUN_VAULT_KILLS"] ?? 0);
 const victims = ["vault", "daemon", "both"];

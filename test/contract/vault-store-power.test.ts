@@ -13,9 +13,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "../../src/lib/random.ts";
-import { connectWithRetry } from "../../src/qemu/qmp-client.ts";
-import { KnownPoints, startWriter } from "../fixtures/known-points.ts";
-import { killVictim } from "../fixtures/vault-writer.ts";
+import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
+import { KnownPoints, startWriter } from "../fixtures/recovery/known-points.ts";
+import { killVictim } from "../fixtures/recovery/vault-writer.ts";
 
 const powerCuts = 2 + Number(process.env["TWINRUN_VAULT_POWER_CUTS"] ?? 0);
 const DISK_BYTES = 320 * 2 ** 20;

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { stringify } from "yaml";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type KubeObject } from "../../src/kube/kube-object.ts";
+import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { buildProtectedGuest, type ManifestWish } from "../e2e/guest-manifests.ts";
 import { Installation, tenantNamespace } from "../e2e/platform.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";

@@ -2,10 +2,10 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { kindOf } from "../../src/kube/kube-object.ts";
+import { kindOf } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { tenantNamespace } from "../e2e/platform.ts";
-import { ConsoleVisit } from "../fixtures/console-visit.ts";
+import { ConsoleVisit } from "../fixtures/ui/console-visit.ts";
 import { writeBootDisk } from "../lab/boot-disk.ts";
 import { askLab, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
 import { type Check } from "./checks.ts";

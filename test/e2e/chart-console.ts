@@ -1,6 +1,6 @@
 /** The chart's console on the lab, behind a NodePort, with a certificate of the lab's authority. */
 import { readFileSync } from "node:fs";
-import { type KubeObject } from "../../src/kube/kube-object.ts";
+import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Certificate } from "../lab/kubernetes/certificates.ts";
 import { chartValues, type Platform, type PlatformOptions, systemNamespace } from "./platform.ts";
 

@@ -1,6 +1,6 @@
 /** The points at which a migrator stands still for a test, so that a fault can strike exactly there. */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { readObjects } from "../../src/lib/json-merge.ts";
 import { kubectl } from "./kubectl.ts";
 import { rootOfNode } from "./node-processes.ts";

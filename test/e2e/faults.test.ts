@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type FaultStatus as FaultRecord } from "../../src/api/fault.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { kindOf } from "../../src/kube/kube-object.ts";
+import { kindOf } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, startPlatform, tenantNamespace } from "./platform.ts";
 import { coreFaults, vmis } from "./strikes.ts";
 import {

@@ -1,8 +1,8 @@
 /** Everything that the agents report of one machine's live protection, in its order; it is also told to people. */
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
-import { Reflector } from "../../src/kube/reflector.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { clientClockMs } from "../lab/clients/conversation.ts";
 import { type OrdinaryMachine } from "./ordinary-machine.ts";
 import { type Platform } from "./platform.ts";

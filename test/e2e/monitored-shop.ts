@@ -4,7 +4,7 @@
  */
 import { type Slowdown } from "../../src/api/monitoring-status.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type Check } from "../demo/checks.ts";
 import { type ClientLab, startClient } from "../lab/clients/client-process.ts";

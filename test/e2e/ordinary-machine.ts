@@ -1,6 +1,6 @@
 /** A VirtualMachine with a small guest that runs without Twinrun, and what its owner can see and do. */
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { kindOf, type KubeObject, type ObjectRef } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject, type ObjectRef } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { askGuest } from "../lab/guest-acts.ts";

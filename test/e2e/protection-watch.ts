@@ -1,8 +1,8 @@
 /** How long guests are unprotected, and how much of that their copies take, as the agents that run them report it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { listLatest } from "../../src/decide/cluster/pair-brief.ts";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { listLatest } from "../../src/cluster/core/objects/pair-brief.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
 import { say } from "./witness.ts";
 

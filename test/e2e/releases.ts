@@ -18,7 +18,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { PROTOCOL_VERSION } from "../../src/protocol/messages.ts";
+import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { collectOutput } from "../lab/command-output.ts";
 import { cachePath, lockFile } from "../lab/images.ts";
@@ -63,7 +63,7 @@ export function provideNextProtocol(say: Say): Promise<Release> {
       copyFileSync(join(checkout, file), join(tree, file));
     }
     replaceIn(
-      join(tree, "src/protocol/messages.ts"),
+      join(tree, "src/replication/core/messages.ts"),
       `PROTOCOL_VERSION = ${PROTOCOL_VERSION};`,
       `PROTOCOL_VERSION = ${PROTOCOL_VERSION + 1};`,
     );

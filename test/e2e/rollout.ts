@@ -1,6 +1,6 @@
 /** The pods of Twinrun while an upgrade or a rollback replaces them. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
 
 export type TwinrunPod = KubeObject & {

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { kindOf, type KubeObject } from "../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { kubectl } from "./kubectl.ts";
 import { type Platform, systemNamespace, tenantNamespace } from "./platform.ts";
 import { type ClusterFault, type Scene } from "./witness.ts";

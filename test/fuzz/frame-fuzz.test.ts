@@ -5,9 +5,9 @@
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { Failure } from "../../src/lib/failure.ts";
-import { FrameDecoder } from "../../src/protocol/frame-decoder.ts";
-import { PROTOCOL_VERSION } from "../../src/protocol/messages.ts";
-import { anyEncodedFrame, cutChunks, joinParts } from "../fixtures/wire-frames.ts";
+import { FrameDecoder } from "../../src/replication/core/frame-decoder.ts";
+import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
+import { anyEncodedFrame, cutChunks, joinParts } from "../fixtures/replication/wire-frames.ts";
 
 const MIB = 1024 * 1024;
 

@@ -1,14 +1,14 @@
 /** Files that nobody made in good faith: a parser takes them or refuses them with an ImageFailure, soon, and does nothing else. */
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
-import { ImageFailure } from "../../src/image/image-failure.ts";
-import { parseImageHeader } from "../../src/image/image-header.ts";
-import { assertReport, parseContentBytes } from "../../src/image/image-report.ts";
-import { parseManifest } from "../../src/image/ova-manifest.ts";
-import { encodeOvf } from "../../src/image/ovf-writer.ts";
-import { parseOvf } from "../../src/image/ovf.ts";
-import { parseTarExtension, parseTarHeader } from "../../src/image/tar-index.ts";
-import { encodeTarHeader } from "../../src/image/tar-writer.ts";
+import { ImageFailure } from "../../src/transfer/core/image-failure.ts";
+import { parseImageHeader } from "../../src/transfer/core/image-header.ts";
+import { assertReport, parseContentBytes } from "../../src/transfer/core/image-report.ts";
+import { parseManifest } from "../../src/transfer/core/ova-manifest.ts";
+import { encodeOvf } from "../../src/transfer/core/ovf-writer.ts";
+import { parseOvf } from "../../src/transfer/core/ovf.ts";
+import { parseTarExtension, parseTarHeader } from "../../src/transfer/core/tar-index.ts";
+import { encodeTarHeader } from "../../src/transfer/core/tar-writer.ts";
 
 const runs = { numRuns: 2_000 };
 

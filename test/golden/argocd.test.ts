@@ -3,7 +3,7 @@
  * where there is none: another language would only test itself. Argo CD runs the same with gopher-lua, which is a Lua 5.1.
  */
 import { describe, expect, test } from "@jest/globals";
-import { healthOf, lua } from "../fixtures/argocd-health.ts";
+import { healthOf, lua } from "../fixtures/cluster/argocd-health.ts";
 
 type Json = Readonly<Record<string, unknown>>;
 

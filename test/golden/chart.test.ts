@@ -28,11 +28,16 @@ describe("the files of the chart", () => {
 
   test("alerts and dashboard name metrics that there are, and every alert has its section in README.md", () => {
     const known = new Set(
-      ["agent/agent", "operator/operator", "operator/monitoring/probe", "vault/vault", "watchdog/watchdog"].flatMap(
-        (name) =>
-          [...readFileSync(join(root, `src/${name}-metrics.ts`), "utf8").matchAll(/"(twinrun_[a-z_]+)"/g)].map(
-            (match) => match[1],
-          ),
+      [
+        "agent/agent",
+        "operator/operator",
+        "monitoring/operator/probe",
+        "recovery/vault/vault",
+        "monitoring/watchdog/watchdog",
+      ].flatMap((name) =>
+        [...readFileSync(join(root, `src/${name}-metrics.ts`), "utf8").matchAll(/"(twinrun_[a-z_]+)"/g)].map(
+          (match) => match[1],
+        ),
       ),
     );
     const alerts = parse(readFileSync(join(chartPath, "files/alerts.yaml"), "utf8")) as {

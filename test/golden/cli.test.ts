@@ -1,45 +1,45 @@
 /** What kubectl twinrun prints, whole: cli/NAME.txt. UPDATE=1 writes them anew; the change is for a reviewer to see. */
 import { describe, test } from "@jest/globals";
-import { checkCluster } from "../../src/decide/checks/cluster-checks.ts";
-import { COMMAND_NAMES } from "../../src/cli/shell/command-table.ts";
-import { writeDescription } from "../../src/cli/display/description.ts";
-import { listEventColumns } from "../../src/cli/display/event-table.ts";
-import { sortEvents, type KubeEvent, type ShownPolicy } from "../../src/decide/operations/shown-objects.ts";
-import { listFaultColumns, listShownFaults, writeRemedies } from "../../src/decide/operations/fault-table.ts";
-import { writeFindings } from "../../src/decide/checks/findings.ts";
-import { checkGuest } from "../../src/decide/checks/guest-checks.ts";
-import { writeCommandHelp, writeHelp } from "../../src/cli/shell/help.ts";
+import { checkCluster } from "../../src/ui/doctor/core/cluster-checks.ts";
+import { COMMAND_NAMES } from "../../src/ui/cli/shell/command-table.ts";
+import { writeDescription } from "../../src/ui/cli/display/description.ts";
+import { listEventColumns } from "../../src/ui/cli/display/event-table.ts";
+import { sortEvents, type KubeEvent, type ShownPolicy } from "../../src/cluster/core/objects/object-views.ts";
+import { listFaultColumns, listShownFaults, writeRemedies } from "../../src/ui/core/fault-table.ts";
+import { writeFindings } from "../../src/ui/doctor/core/findings.ts";
+import { checkGuest } from "../../src/ui/doctor/core/guest-checks.ts";
+import { writeCommandHelp, writeHelp } from "../../src/ui/cli/shell/help.ts";
 import { known } from "../../src/lib/known.ts";
-import { guestColumns, judgeNode, listGuestsOn } from "../../src/decide/operations/node-maintenance.ts";
-import { checkNodes } from "../../src/decide/checks/node-checks.ts";
-import { checkPolicies } from "../../src/decide/checks/policy-checks.ts";
+import { guestColumns, judgeNode, listGuestsOn } from "../../src/ui/core/node-maintenance.ts";
+import { checkNodes } from "../../src/ui/doctor/core/node-checks.ts";
+import { checkPolicies } from "../../src/ui/doctor/core/policy-checks.ts";
 import {
   encodePoint,
   encodeLatenessRow,
   listPointColumns,
   listReportColumns,
   summarizeVms,
-} from "../../src/decide/operations/recovery-table.ts";
+} from "../../src/ui/core/recovery-table.ts";
 import { writeCsv } from "../../src/lib/csv.ts";
-import { plainPaint } from "../../src/lib/paint.ts";
-import { type ShownPair } from "../../src/decide/operations/shown-vms.ts";
-import { listStatusColumns } from "../../src/cli/display/status-table.ts";
+import { plainPaint } from "../../src/lib/colors.ts";
+import { type ShownPair } from "../../src/cluster/core/objects/vm-views.ts";
+import { listStatusColumns } from "../../src/ui/cli/display/status-table.ts";
 import { writeTable } from "../../src/lib/table.ts";
 import { type Condition } from "../../src/api/conditions.ts";
-import { encodeMaintenance } from "../../src/decide/cluster/maintenance.ts";
+import { encodeMaintenance } from "../../src/cluster/core/objects/maintenance.ts";
 import {
   buildClusterFacts,
   buildGuestFacts,
   buildNode,
   buildWorkload,
   calmWorkloads,
-} from "../fixtures/doctor-facts.ts";
+} from "../fixtures/ui/doctor-facts.ts";
 import { present } from "../../src/lib/assert.ts";
-import { buildReport } from "../fixtures/engine-report.ts";
-import { buildReportedSide } from "../fixtures/guest-pair-rows.ts";
-import { buildPairOn } from "../fixtures/pairs-on.ts";
-import { buildDrPolicy, buildGuestPair, buildSeenFault, recoveryStatus } from "../fixtures/resources.ts";
-import { buildShownVm, calmConditions, buildCondition, nowMs } from "../fixtures/shown-vms.ts";
+import { buildReport } from "../fixtures/replication/engine-report.ts";
+import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
+import { buildPairOn } from "../fixtures/cluster/pairs-on.ts";
+import { buildDrPolicy, buildGuestPair, buildSeenFault, recoveryStatus } from "../fixtures/cluster/resources.ts";
+import { buildShownVm, calmConditions, buildCondition, nowMs } from "../fixtures/ui/vm-views.ts";
 import { expectGolden } from "./golden-text.ts";
 
 const lastFailover = { cause: "no sign of node-a on any link", at: "2026-01-31T08:24:48Z", durationMs: 570, epoch: 41 };

@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse } from "yaml";
-import { type Alert } from "../../src/decide/watchdog/alerts.ts";
-import { deliverNotices, silence } from "../../src/watchdog/delivery.ts";
-import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/real-alertmanager.ts";
-import { waitToSee, WebReceiver } from "../fixtures/web-receiver.ts";
+import { type Alert } from "../../src/monitoring/watchdog/core/alerts.ts";
+import { deliverNotices, silence } from "../../src/monitoring/watchdog/delivery.ts";
+import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
+import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 
 const page = readFileSync(join(import.meta.dirname, "../../docs/watchdog.md"), "utf8");
 

@@ -9,8 +9,8 @@ import { describe, expect, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { VMI_SHAPES } from "../../src/api/vmi-contract.ts";
-import { planDomainEdit } from "../../src/hook/domain-edit.ts";
-import { locateShim } from "../../src/hook/shim-delivery.ts";
+import { planDomainEdit } from "../../src/cluster/hook/domain-edit.ts";
+import { locateShim } from "../../src/cluster/hook/shim-delivery.ts";
 
 const folder = join(import.meta.dirname, "hook");
 

@@ -2,15 +2,15 @@
 import { expect, jest, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
-import { LayerMetrics } from "../../src/agent/figures/layer-metrics.ts";
-import { writeHardwareMetrics } from "../../src/agent/hardware/hardware-metrics.ts";
-import { OtlpExporter } from "../../src/operator/monitoring/otlp-exporter.ts";
-import { ProbeMetrics } from "../../src/operator/monitoring/probe-metrics.ts";
+import { LayerMetrics } from "../../src/monitoring/agent/layer-metrics.ts";
+import { writeHardwareMetrics } from "../../src/monitoring/hardware/hardware-metrics.ts";
+import { OtlpExporter } from "../../src/monitoring/operator/otlp-exporter.ts";
+import { ProbeMetrics } from "../../src/monitoring/operator/probe-metrics.ts";
 import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
-import { MetricsRegistry } from "../../src/telemetry/metrics.ts";
-import { VaultMetrics } from "../../src/vault/vault-metrics.ts";
-import { WatchdogMetrics } from "../../src/watchdog/watchdog-metrics.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { MetricsRegistry } from "../../src/platform/telemetry/metrics.ts";
+import { VaultMetrics } from "../../src/recovery/vault/vault-metrics.ts";
+import { WatchdogMetrics } from "../../src/monitoring/watchdog/watchdog-metrics.ts";
 import { sources } from "../repository.ts";
 
 const PAGE = new URL("../../docs/metrics.md", import.meta.url);

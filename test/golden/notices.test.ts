@@ -6,20 +6,25 @@ import { join } from "node:path";
 import { parse } from "yaml";
 import { monitoring } from "../../src/api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
-import { parseWatchdogConfig } from "../../src/api/watchdog-config.ts";
-import { parseWatchdogNews } from "../../src/api/watchdog-news.ts";
-import { HARDWARE_CODES } from "../../src/decide/faults/hardware-faults.ts";
-import { writeSlowdown } from "../../src/decide/monitoring/slowdown-words.ts";
-import { buildServiceNews } from "../../src/decide/watchdog/service-news.ts";
-import { type Incident, startWatch, stepWatch, type WatchdogEvent } from "../../src/decide/watchdog/watch-state.ts";
-import { INCIDENT_CODES, type IncidentCode } from "../../src/decide/watchdog/watch-trouble.ts";
+import { parseWatchdogConfig } from "../../src/monitoring/api/watchdog-config.ts";
+import { parseWatchdogNews } from "../../src/monitoring/api/watchdog-report.ts";
+import { HARDWARE_CODES } from "../../src/cluster/core/faults/hardware-faults.ts";
+import { writeSlowdown } from "../../src/monitoring/core/slowdown/slowdown-messages.ts";
+import { buildServiceNews } from "../../src/monitoring/watchdog/core/service-report.ts";
+import {
+  type Incident,
+  startWatch,
+  stepWatch,
+  type WatchdogEvent,
+} from "../../src/monitoring/watchdog/core/watch-state.ts";
+import { INCIDENT_CODES, type IncidentCode } from "../../src/monitoring/watchdog/core/problem.ts";
 import { present } from "../../src/lib/assert.ts";
 import { encodeTime } from "../../src/lib/encode-time.ts";
-import { deliverNotices } from "../../src/watchdog/delivery.ts";
-import { failingDisk } from "../fixtures/hardware-fault.ts";
-import { buildOpenFault, PlayedSites, SITE_OF } from "../fixtures/played-sites.ts";
-import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/real-alertmanager.ts";
-import { waitToSee, WebReceiver } from "../fixtures/web-receiver.ts";
+import { deliverNotices } from "../../src/monitoring/watchdog/delivery.ts";
+import { failingDisk } from "../fixtures/monitoring/hardware-fault.ts";
+import { buildOpenFault, PlayedSites, SITE_OF } from "../fixtures/monitoring/fake-sites.ts";
+import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
+import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 
 const PAGE = new URL("../../docs/notices.md", import.meta.url);
 const SOURCES = [...Object.keys(SITE_OF), "operator"];

@@ -3,14 +3,14 @@ import { expect, test } from "@jest/globals";
 import { copyFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createAuthority, issueCertificate } from "../../src/net/pki.ts";
-import { type TlsFiles } from "../../src/protocol/assignment.ts";
+import { createAuthority, issueCertificate } from "../../src/platform/net/pki.ts";
 import { createCluster, type Cluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
 import { placeGuest } from "../lab/placement.ts";
+import { type TlsFiles } from "../../src/lib/endpoint.ts";
 
 const patienceMs = 300_000;
 

@@ -7,9 +7,9 @@ import { type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { listEnvironments } from "../../src/agent/linux-process.ts";
+import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type PointSummary } from "../../src/protocol/recovery/order.ts";
+import { type PointSummary } from "../../src/replication/core/journal/recovery-order.ts";
 import { syncedRange } from "../lab/clients/synced-disk.ts";
 import { createCluster } from "../lab/cluster.ts";
 import { type FarVault, orderPoints, startFarVault } from "../lab/far-vault.ts";
@@ -72,7 +72,7 @@ test(
 );
 
 function startClient(lab: Lab, first: PlacedGuest, second: PlacedGuest): ChildProcess {
-  const program = new URL("../fixtures/alternating-client.ts", import.meta.url).pathname;
+  const program = new URL("../fixtures/replication/alternating-client.ts", import.meta.url).pathname;
   const command = [process.execPath, program, first.address, second.address];
   return lab.spawn("c", command, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
 }

@@ -4,7 +4,7 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { QmpFailure } from "../../src/qemu/qmp-failure.ts";
+import { QmpFailure } from "../../src/platform/qemu/qmp-failure.ts";
 import { askAgent } from "../lab/guest-acts.ts";
 import { agentChannelOf } from "../lab/guests.ts";
 import { type PairHost } from "../lab/placement.ts";

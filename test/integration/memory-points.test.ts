@@ -1,7 +1,7 @@
 /** A guest goes on at another site after the loss of its own, with what nothing but its memory held. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
-import { type ControlResults } from "../../src/vault/control-messages.ts";
+import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
 import { openSecondSite, orderPoints } from "../lab/far-vault.ts";
 import { askGuest } from "../lab/guest-acts.ts";
 import { pairHosts } from "../lab/placement.ts";

@@ -2,7 +2,7 @@
 import { expect } from "@jest/globals";
 import { closeSync, openSync, readFileSync, readSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
-import { PAGE_BYTES } from "../../src/memory/ram-blocks.ts";
+import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
 import { type MigrationStory } from "./migration-story.ts";
 
 const MIB = 2 ** 20;

@@ -1,13 +1,13 @@
 /** What stories begin with in which a guest runs in an ordinary pod on host A, and is to be protected without a restart. */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { isFrozen, listEnvironments } from "../../src/agent/linux-process.ts";
+import { isFrozen, listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { hasOutcome } from "../../src/protocol/migration/order.ts";
-import { QmpClient } from "../../src/qemu/qmp-client.ts";
-import { provideQemuBuilds } from "../fixtures/guest-qemu.ts";
-import { playLibvirt } from "../fixtures/played-libvirt.ts";
+import { hasOutcome } from "../../src/replication/core/migration-order.ts";
+import { QmpClient } from "../../src/platform/qemu/qmp-client.ts";
+import { provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { playLibvirt } from "../fixtures/replication/fake-libvirt.ts";
 import { accelerator } from "../lab/accelerator.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { type GuestOptions } from "../lab/guests.ts";

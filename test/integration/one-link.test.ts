@@ -1,7 +1,7 @@
 /** One of two replication links is lost: the guest is protected all the time, whichever carried the data. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
-import { type LinkFigures } from "../../src/protocol/assignment.ts";
+import { type LinkFigures } from "../../src/replication/core/assignment.ts";
 import { type Story, patienceMs, tellToClients } from "./guest-story.ts";
 import { expectBalloonFigures, expectFigures, expectRoundTrips } from "./side-figures.ts";
 

@@ -6,22 +6,22 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { LocalEndpoint, type NodeControl } from "../../src/agent/local-endpoint.ts";
 import { NodeHeartbeats } from "../../src/agent/node-heartbeat.ts";
 import { present } from "../../src/lib/assert.ts";
-import { listenForSource } from "../../src/migrator/target-listener.ts";
-import { openFiguresEndpoint } from "../../src/net/figures-endpoint.ts";
-import { type PeerService } from "../../src/net/peer-identity.ts";
-import { PeerListener } from "../../src/net/peer-links.ts";
-import { KeptClient } from "../../src/net/prober-client.ts";
-import { connectSecurely } from "../../src/net/secure-connect.ts";
-import { mayReadFigures, TlsCredentials } from "../../src/net/tls.ts";
+import { listenForSource } from "../../src/live-protection/migrator/target-listener.ts";
+import { openFiguresEndpoint } from "../../src/platform/net/metrics-endpoint.ts";
+import { type PeerService } from "../../src/platform/net/peer-identity.ts";
+import { PeerListener } from "../../src/replication/engine/session/peer-links.ts";
+import { KeptClient } from "../../src/monitoring/operator/prober-client.ts";
+import { connectSecurely } from "../../src/platform/net/secure-connect.ts";
+import { mayReadFigures, TlsCredentials } from "../../src/platform/net/tls.ts";
 import { OperatorEndpoint } from "../../src/operator/operator-endpoint.ts";
-import { FileStore } from "../../src/quorum/file-store.ts";
-import { QuorumServer } from "../../src/quorum/quorum-server.ts";
-import { type Log, silentLog } from "../../src/telemetry/log.ts";
-import { type VaultHost, VaultServer } from "../../src/vault/vault-server.ts";
-import { openWatchdogServer } from "../../src/watchdog/watchdog-server.ts";
-import { issueShared, until } from "../fixtures/agent-host.ts";
+import { FileStore } from "../../src/replication/quorum/file-store.ts";
+import { QuorumServer } from "../../src/replication/quorum/quorum-server.ts";
+import { type Log, silentLog } from "../../src/platform/telemetry/log.ts";
+import { type VaultHost, VaultServer } from "../../src/recovery/vault/server/vault-server.ts";
+import { openWatchdogServer } from "../../src/monitoring/watchdog/watchdog-server.ts";
+import { issueShared, until } from "../fixtures/replication/agent-host.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
-import { buildAssignment } from "../fixtures/guest-assignment.ts";
+import { buildAssignment } from "../fixtures/replication/guest-assignment.ts";
 
 /** A tenant may choose the name of a namespace, so everybody here has the same name as the prober. */
 const NAME = "twin";
@@ -167,20 +167,22 @@ test("no further server takes client certificates without being tried with a pro
     (path) =>
       !path.endsWith(".test.ts") && /requestCert|SecureListener[.]open/.test(readFileSync(join(cwd, path), "utf8")),
   );
-  expect(servers.sort()).toEqual([
-    "agent/local-endpoint.ts",
-    "agent/node-heartbeat.ts",
-    "migrator/target-listener.ts",
-    "net/figures-endpoint.ts",
-    "net/peer-links.ts",
-    "net/secure-listener.ts",
-    "operator/operator-endpoint.ts",
-    // It trusts the authority of the API server's proxy, and not Twinrun's.
-    "operator/streams/stream-server.ts",
-    // Its own test tries every kind of certificate.
-    "prober/prober-server.ts",
-    "quorum/quorum-server.ts",
-    "vault/vault-server.ts",
-    "watchdog/watchdog-server.ts",
-  ]);
+  expect(servers.sort()).toEqual(
+    [
+      "agent/local-endpoint.ts",
+      "agent/node-heartbeat.ts",
+      "live-protection/migrator/target-listener.ts",
+      "platform/net/metrics-endpoint.ts",
+      "replication/engine/session/peer-links.ts",
+      "platform/net/secure-listener.ts",
+      "operator/operator-endpoint.ts",
+      // It trusts the authority of the API server's proxy, and not Twinrun's.
+      "operator/streams/stream-server.ts",
+      // Its own test tries every kind of certificate.
+      "monitoring/prober/prober-server.ts",
+      "replication/quorum/quorum-server.ts",
+      "recovery/vault/server/vault-server.ts",
+      "monitoring/watchdog/watchdog-server.ts",
+    ].sort(),
+  );
 });

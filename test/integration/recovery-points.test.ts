@@ -9,10 +9,10 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type AvailabilityMode } from "../../src/protocol/messages.ts";
-import { LACK_HEAD_FILE, SOURCE_SOCKET } from "../../src/protocol/recovery/source-port.ts";
-import { type AlternatingWord } from "../fixtures/alternating-client.ts";
-import { PointTaker, type TakenPoint } from "../fixtures/point-taker.ts";
+import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import { LACK_HEAD_FILE, SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
+import { type AlternatingWord } from "../fixtures/replication/alternating-client.ts";
+import { PointTaker, type TakenPoint } from "../fixtures/recovery/point-taker.ts";
 import { findMissingNumber, findNewestNumber, syncedRange } from "../lab/clients/synced-disk.ts";
 import { type Cluster, createCluster } from "../lab/cluster.ts";
 import { requestStart } from "../lab/agent-client.ts";
@@ -42,7 +42,7 @@ class PointWatch {
     this.#lab = lab;
     this.#cluster = cluster;
     this.#guest = guest;
-    const program = new URL("../fixtures/alternating-client.ts", import.meta.url).pathname;
+    const program = new URL("../fixtures/replication/alternating-client.ts", import.meta.url).pathname;
     this.#client = lab.spawn("c", [process.execPath, program, guest.address], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
@@ -157,7 +157,7 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       const logs = join(dirname(present(guest.specs.b.disks[0], "a disk").path), "points");
       mkdirSync(logs);
       lab.mountVolume(logs, 1024 * 1024);
-      const program = new URL("../fixtures/put-recovery-order.ts", import.meta.url).pathname;
+      const program = new URL("../fixtures/recovery/put-recovery-order.ts", import.meta.url).pathname;
       const environment = { NODE_OPTIONS: `--import=${program}` };
       const failover = { detectionTimeoutMs: 2_000 };
       const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", mode, failover, environment });

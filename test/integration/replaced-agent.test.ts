@@ -5,10 +5,10 @@
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ENGINE_MARKER } from "../../src/agent/engine-process.ts";
-import { listEnvironments } from "../../src/agent/linux-process.ts";
+import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type FoundGuest } from "../../src/protocol/assignment.ts";
-import { until } from "../fixtures/agent-host.ts";
+import { type FoundGuest } from "../../src/replication/core/assignment.ts";
+import { until } from "../fixtures/replication/agent-host.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { type PairHost } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";

@@ -1,9 +1,9 @@
 /** What the agents of both sides have to answer to `GET /figures` about a protected guest whose clients are being served. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "@jest/globals";
-import { type NodeFigures, type SideFigures } from "../../src/api/node-figures.ts";
+import { type NodeStats, type SideStats } from "../../src/monitoring/api/node-stats.ts";
 import { present } from "../../src/lib/assert.ts";
-import { parsePrometheusText } from "../fixtures/prometheus-text.ts";
+import { parsePrometheusText } from "../fixtures/monitoring/prometheus-text.ts";
 import { readAgentFigures, readAgentMetrics } from "../lab/agent-client.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { otherHost, type PairHost, pairHosts, type PlacedGuest } from "../lab/placement.ts";
@@ -13,12 +13,12 @@ const PATIENCE_MS = 60_000;
 const number = expect.any(Number);
 const schedule = { runMs: number, waitMs: number };
 
-type BothSides = { readonly primary: SideFigures; readonly standby: SideFigures };
+type BothSides = { readonly primary: SideStats; readonly standby: SideStats };
 
 export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairHost): Promise<BothSides> {
-  const waitFor = (host: PairHost, holds: (side: SideFigures) => boolean): Promise<Answer> =>
+  const waitFor = (host: PairHost, holds: (side: SideStats) => boolean): Promise<Answer> =>
     waitForFigures(lab.runDirectory(host), guest.name, holds);
-  const isMeasured = ({ disks = [] }: SideFigures): boolean => disks.length > 0;
+  const isMeasured = ({ disks = [] }: SideStats): boolean => disks.length > 0;
   const shared = {
     vcpus: { count: number, ...schedule },
     mainLoop: schedule,
@@ -53,7 +53,7 @@ export async function expectFigures(lab: Lab, guest: PlacedGuest, primary: PairH
 
 /** Only agents that exchange heartbeats know round trips, and those of a PodCluster exchange none. */
 export async function expectRoundTrips({ lab, guest }: Story): Promise<void> {
-  const isMeasured = ({ links = [] }: SideFigures): boolean => links.every(({ rttMs }) => rttMs !== undefined);
+  const isMeasured = ({ links = [] }: SideStats): boolean => links.every(({ rttMs }) => rttMs !== undefined);
   for (const host of pairHosts) {
     const { side } = await waitForFigures(lab.runDirectory(host), guest.name, isMeasured);
     expect(side.links).toHaveLength(2);
@@ -71,25 +71,25 @@ export async function expectBalloonFigures(story: Story): Promise<void> {
       await sleep(100);
     }
   });
-  const isTold = ({ memory }: SideFigures): boolean => memory?.availableBytes !== undefined;
+  const isTold = ({ memory }: SideStats): boolean => memory?.availableBytes !== undefined;
   const { side } = await waitForFigures(story.lab.runDirectory("a"), story.guest.name, isTold);
   expect(side.memory?.availableBytes).toBeGreaterThan(2 ** 20);
 }
 
 /** The totals that grow with every reply to a client. */
-function listGrowing({ vcpus, mainLoop, engine, hold, packetsCount, checkpoints }: SideFigures): readonly number[] {
+function listGrowing({ vcpus, mainLoop, engine, hold, packetsCount, checkpoints }: SideStats): readonly number[] {
   const { count, dirtyPagesCount, sentBytes, phases = {} } = checkpoints ?? {};
   const times = [hold, phases["pause"], phases["acknowledge"]].flatMap((total) => [total?.count, total?.ms]);
   const runs = [vcpus, mainLoop, engine].map((thread) => thread?.runMs);
   return [...runs, ...times, packetsCount, count, dirtyPagesCount, sentBytes].map((total) => total ?? 0);
 }
 
-type Answer = { readonly node: NodeFigures; readonly side: SideFigures };
+type Answer = { readonly node: NodeStats; readonly side: SideStats };
 
 async function waitForFigures(
   runDirectory: string,
   guest: string,
-  holds: (side: SideFigures) => boolean,
+  holds: (side: SideStats) => boolean,
 ): Promise<Answer> {
   const deadlineMs = Date.now() + PATIENCE_MS;
   for (;;) {

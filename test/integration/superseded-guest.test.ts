@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type AgentMessage } from "../../src/protocol/assignment.ts";
+import { type AgentMessage } from "../../src/replication/core/assignment.ts";
 import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab } from "../lab/hosts.ts";
@@ -28,7 +28,7 @@ test(
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);
       const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
-      const program = new URL("../fixtures/put-recovery-order.ts", import.meta.url).pathname;
+      const program = new URL("../fixtures/recovery/put-recovery-order.ts", import.meta.url).pathname;
       const cluster = await createCluster(lab, {
         guests: [guest],
         firstPrimary: "a",

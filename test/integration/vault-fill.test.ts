@@ -5,12 +5,12 @@ import { copyFileSync, mkdirSync, readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { filesOf } from "../../src/net/pki.ts";
-import { TlsCredentials } from "../../src/net/tls.ts";
-import { VaultReader } from "../../src/net/vault-reader.ts";
-import { encodeBlocks, encodeZeros } from "../../src/protocol/recovery/vault-wire.ts";
-import { VaultBench } from "../fixtures/vault-bench.ts";
-import { helloOf } from "../fixtures/vault-peer.ts";
+import { filesOf } from "../../src/platform/net/pki.ts";
+import { TlsCredentials } from "../../src/platform/net/tls.ts";
+import { VaultReader } from "../../src/recovery/client/vault-reader.ts";
+import { encodeBlocks, encodeZeros } from "../../src/recovery/core/wire/vault-wire.ts";
+import { VaultBench } from "../fixtures/recovery/vault-bench.ts";
+import { helloOf } from "../fixtures/recovery/vault-peer.ts";
 
 const run = promisify(execFile);
 const program = resolve(import.meta.dirname, "../../src/main/volume.ts");

@@ -8,12 +8,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { GuestMemory } from "../../src/memory/guest-memory.ts";
-import { PageRuns } from "../../src/memory/page-runs.ts";
-import { PAGE_BYTES } from "../../src/memory/ram-blocks.ts";
-import { openShim, usesKvm } from "../../src/memory/shim.ts";
-import { Checkpointer } from "../../src/qemu/device-state.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { GuestMemory } from "../../src/platform/memory/guest-memory.ts";
+import { PageRuns } from "../../src/platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
+import { openShim, usesKvm } from "../../src/platform/memory/shim.ts";
+import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const tracing = "/sys/kernel/debug/tracing";
 const events = ["kvm_pvclock_update", "kvm_pv_eoi"] as const;

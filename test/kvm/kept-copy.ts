@@ -1,8 +1,8 @@
 /** A copy of a guest's memory that is kept up to date by scans alone, as a standby's is, and compared with the memory itself. */
-import { PageCopy } from "../../src/memory/page-copy.ts";
-import { PageRuns } from "../../src/memory/page-runs.ts";
-import { PAGE_BYTES, type RamBlock } from "../../src/memory/ram-blocks.ts";
-import { type UserfaultTracker } from "../../src/memory/userfault-tracker.ts";
+import { PageCopy } from "../../src/platform/memory/page-copy.ts";
+import { PageRuns } from "../../src/platform/memory/page-runs.ts";
+import { PAGE_BYTES, type RamBlock } from "../../src/platform/memory/ram-blocks.ts";
+import { type UserfaultTracker } from "../../src/platform/memory/userfault-tracker.ts";
 
 const CHUNK_PAGES = 1024;
 

@@ -5,7 +5,7 @@
 import { expect, test } from "@jest/globals";
 import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
-import { findVhostDevice, usesKvm } from "../../src/memory/shim.ts";
+import { findVhostDevice, usesKvm } from "../../src/platform/memory/shim.ts";
 import { findMemories } from "../integration/migrated-memory.ts";
 import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../integration/migration-story.ts";
 import { startPlayedPlane } from "./played-plane.ts";

@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Json, mergeJson, readObjects, readPath } from "../../src/lib/json-merge.ts";
-import { PlayedApiServer } from "../fixtures/played-api-server.ts";
+import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { type PodPlane } from "../lab/pod-cluster.ts";
 

@@ -8,11 +8,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { openBpfFaults } from "../../src/memory/bpf-faults.ts";
-import { planLayout } from "../../src/memory/ram-blocks.ts";
-import { openShim } from "../../src/memory/shim.ts";
-import { UserfaultTracker } from "../../src/memory/userfault-tracker.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/guest-qemu.ts";
+import { openBpfFaults } from "../../src/platform/memory/bpf-faults.ts";
+import { planLayout } from "../../src/platform/memory/ram-blocks.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
+import { UserfaultTracker } from "../../src/platform/memory/userfault-tracker.ts";
+import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { KeptCopy } from "./kept-copy.ts";
 import { followWriters } from "./written-pages.ts";
 

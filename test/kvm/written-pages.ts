@@ -4,14 +4,14 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { openBpfFaults } from "../../src/memory/bpf-faults.ts";
-import { FakeGuest } from "../fixtures/fake-guest.ts";
-import { type FaultSource, REGION_BYTES } from "../../src/memory/fault-map.ts";
-import { PageCopy } from "../../src/memory/page-copy.ts";
-import { PageRuns } from "../../src/memory/page-runs.ts";
-import { PAGE_BYTES, planLayout } from "../../src/memory/ram-blocks.ts";
-import { openShim } from "../../src/memory/shim.ts";
-import { UserfaultTracker } from "../../src/memory/userfault-tracker.ts";
+import { openBpfFaults } from "../../src/platform/memory/bpf-faults.ts";
+import { FakeGuest } from "../fixtures/replication/fake-guest.ts";
+import { type FaultSource, REGION_BYTES } from "../../src/platform/memory/fault-map.ts";
+import { PageCopy } from "../../src/platform/memory/page-copy.ts";
+import { PageRuns } from "../../src/platform/memory/page-runs.ts";
+import { PAGE_BYTES, planLayout } from "../../src/platform/memory/ram-blocks.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
+import { UserfaultTracker } from "../../src/platform/memory/userfault-tracker.ts";
 import { KeptCopy } from "./kept-copy.ts";
 
 /** What the writers have written in a few seconds when all of them are at work. */

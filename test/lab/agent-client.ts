@@ -3,7 +3,7 @@ import { request } from "node:http";
 import { join } from "node:path";
 import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
 import { type PeerLinkStatus } from "../../src/agent/node-heartbeat.ts";
-import { type NodeFigures, parseNodeFigures } from "../../src/api/node-figures.ts";
+import { type NodeStats, parseNodeFigures } from "../../src/monitoring/api/node-stats.ts";
 
 export type AgentStatus = {
   readonly node: string;
@@ -29,7 +29,7 @@ export async function readAgentMetrics(runDirectory: string): Promise<string | u
 export async function readAgentFigures(
   runDirectory: string,
   guests: readonly string[],
-): Promise<NodeFigures | undefined> {
+): Promise<NodeStats | undefined> {
   const answer = await ask(runDirectory, "GET", `/figures?guests=${guests.join(",")}`);
   return answer?.status === 200 ? parseNodeFigures(JSON.parse(answer.body), "the agent's figures") : undefined;
 }

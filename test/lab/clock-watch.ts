@@ -5,7 +5,7 @@ import { closeSync, existsSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
-import { encodeArchive, TELL_CLOCK } from "../fixtures/guest-qemu.ts";
+import { encodeArchive, TELL_CLOCK } from "../fixtures/replication/guest-qemu.ts";
 import { type GuestImage } from "./guests.ts";
 import { type Lab } from "./hosts.ts";
 import { pairHosts, type PlacedGuest } from "./placement.ts";

@@ -9,19 +9,17 @@ import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type AssignmentFile } from "../../src/api/assignment-file.ts";
+import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
 import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import {
   type CheckpointContract,
-  type Endpoint,
   type EngineReport,
   type FailoverTiming,
   type LinkCapacity,
-  type TlsFiles,
   type TrackerMethod,
-} from "../../src/protocol/assignment.ts";
-import { type AvailabilityMode } from "../../src/protocol/messages.ts";
+} from "../../src/replication/core/assignment.ts";
+import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { readAgentStatus, requestSwitchover, type AgentStatus } from "./agent-client.ts";
 import { chooseEngineCache } from "./code-cache.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
@@ -30,6 +28,7 @@ import { issueCertificates, type LabCertificates, nodeName } from "./lab-certifi
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "./placement.ts";
 import { Supervised } from "./supervised.ts";
 import { TransitionLog, type LoggedTransition } from "./transition-log.ts";
+import { type Endpoint, type TlsFiles } from "../../src/lib/endpoint.ts";
 
 const root = new URL("../..", import.meta.url).pathname;
 export const shimPath = join(root, "build/twinrun-shim.so");
@@ -290,7 +289,7 @@ export class Cluster {
   }
 
   /**
-   * Arms death at a named step of the protocol in the engine of a guest (src/engine/fail-point.ts), and waits until that
+   * Arms death at a named step of the protocol in the engine of a guest (src/replication/engine/fail-point.ts), and waits until that
    * engine, or the next one, knows it. Needs TWINRUN_FAIL_POINTS=1 in the agents' environment.
    */
   async armFailPoint(host: PairHost, guest: string, point: string): Promise<void> {

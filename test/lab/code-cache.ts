@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { openEngineCache } from "../../src/agent/engine-process.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
 
 const programs = new URL("../../src/main/", import.meta.url).pathname;
 /** Each loads its code and ends when it is given a flag that it does not know. */

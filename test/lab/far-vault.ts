@@ -1,12 +1,15 @@
 /** A vault on the lab's third host, and the order to send recovery points of a guest there. */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type AssignmentFile } from "../../src/api/assignment-file.ts";
-import { issueCertificate } from "../../src/net/pki.ts";
-import { type TlsFiles } from "../../src/protocol/endpoint.ts";
-import { type PointKind, type PointSummary } from "../../src/protocol/recovery/order.ts";
-import { type KeptGuest } from "../../src/protocol/recovery/vault-wire.ts";
-import { type PointReading } from "../fixtures/point-reader.ts";
+import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
+import { issueCertificate } from "../../src/platform/net/pki.ts";
+import { type TlsFiles } from "../../src/lib/endpoint.ts";
+import {
+  type PointKind,
+  type PointSummary,
+  type KeptGuest,
+} from "../../src/replication/core/journal/recovery-order.ts";
+import { type PointReading } from "../fixtures/recovery/point-reader.ts";
 import { accelerator } from "./accelerator.ts";
 import { type Cluster } from "./cluster.ts";
 import { guestPorts, listGuestArguments } from "./guests.ts";
@@ -71,7 +74,7 @@ export async function startFarVault(lab: Lab, guests: Readonly<Record<string, un
       const directory = join(disk, "read");
       mkdirSync(directory, { recursive: true });
       const reading: PointReading = { vault: listen, tls: operator, guest, bytes, directory };
-      const reader = new URL("../fixtures/point-reader.ts", import.meta.url).pathname;
+      const reader = new URL("../fixtures/recovery/point-reader.ts", import.meta.url).pathname;
       const said = await lab.execute("q", [process.execPath, reader, JSON.stringify(reading)]);
       const { points } = JSON.parse(said) as KeptGuest;
       return { points, directory };

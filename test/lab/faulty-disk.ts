@@ -14,7 +14,7 @@ import { closeSync, openSync, renameSync, statSync, truncateSync, writeFileSync 
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
-import { connectWithRetry, type QmpClient } from "../../src/qemu/qmp-client.ts";
+import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import { type Lab, runCommand } from "./hosts.ts";
 import { type PairHost } from "./placement.ts";
 

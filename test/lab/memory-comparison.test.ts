@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { closeSync, openSync, readSync, writeSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
-import { QmpClient } from "../../src/qemu/qmp-client.ts";
+import { QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import { ask, patienceMs, type Story, tellToClients } from "../integration/guest-story.ts";
 import { secondMonitorOf } from "./guests.ts";
 import { compareMemory, QemuRam } from "./memory-comparison.ts";

@@ -1,6 +1,6 @@
 /**
  * The system under test on a node of Kubernetes, without a kubelet: a real API server with GuestPairs, an agent on hosts A and B
- * that follows them, a quorum on Q, and QEMUs in pods of their own (test/fixtures/launcher-pod.ts) that somebody here makes as the
+ * that follows them, a quorum on Q, and QEMUs in pods of their own (launcher-pod.ts) that somebody here makes as the
  * operator and KubeVirt would: one of the shape that a side's agent waits for, whenever that side has none.
  *
  * The API server is outside of the lab's networks; agents reach it over a relay, which can be taken away.
@@ -11,8 +11,8 @@ import { dirname, join } from "node:path";
 import { API_VERSION, encodeCrd } from "../../src/api/custom-resource.ts";
 import { guestPairResource, type GuestPairSpec, type GuestPairStatus } from "../../src/api/guest-pair.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type GuestShape } from "../../src/protocol/assignment.ts";
-import { LauncherPod, QEMU_USER } from "../fixtures/launcher-pod.ts";
+import { type GuestShape } from "../../src/replication/core/assignment.ts";
+import { LauncherPod, QEMU_USER } from "../fixtures/cluster/launcher-pod.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
 import { chooseEngineCache } from "./code-cache.ts";
 import { addressOf, type HostName, type Lab, withControlGroups } from "./hosts.ts";

@@ -1,8 +1,8 @@
 /** A model that finds nothing proves little: each of these breaks one rule on purpose, and the model must find it. */
 import { describe, expect, test } from "@jest/globals";
-import { decideQuorumRequest } from "../../src/protocol/quorum-record.ts";
-import { step } from "../../src/protocol/side.ts";
-import { type Effect, type Side, type SideEvent, type Step } from "../../src/protocol/side-state.ts";
+import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import { step } from "../../src/replication/core/side.ts";
+import { type Effect, type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
 import { type Configuration, runConfiguration } from "./configurations.ts";
 import { productionRules, type Rules } from "./shell.ts";
 

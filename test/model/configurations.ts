@@ -1,5 +1,5 @@
 /** What the model explores: small worlds, each with its faults, together everything the rules are about. */
-import { type AvailabilityMode } from "../../src/protocol/messages.ts";
+import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { explore, type Explored, isProtected } from "./explore.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
 import { type Fault, listMoves, makeMove } from "./moves.ts";

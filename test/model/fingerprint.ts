@@ -9,8 +9,8 @@
  * A world is written as a string in which each of these takes one character beyond the letters, the class in the upper four
  * bits; parts that are shared between worlds are written once. The string is renamed and hashed to 64 bits in one go.
  */
-import { type QuorumRecord, type QuorumRequest } from "../../src/protocol/quorum-record.ts";
-import { type Side } from "../../src/protocol/side-state.ts";
+import { type QuorumRecord, type QuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import { type Side } from "../../src/replication/core/side-state.ts";
 import { type Call, type Engine, type Host, type Item, type Link, type World } from "./world.ts";
 
 export type Fingerprint = { readonly low: number; readonly high: number };

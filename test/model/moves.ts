@@ -4,11 +4,11 @@
  *
  * Nothing here knows of time: any armed timer may fire before anything else happens.
  */
-import { linkOf } from "../../src/engine/guest/side-questions.ts";
-import { type Holding } from "../../src/protocol/messages.ts";
-import { startSide } from "../../src/protocol/side.ts";
-import { type QuorumRecord, type QuorumRequest, type QuorumOutcome } from "../../src/protocol/quorum-record.ts";
-import { type TimerName } from "../../src/protocol/side-state.ts";
+import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
+import { type Holding } from "../../src/replication/core/messages.ts";
+import { startSide } from "../../src/replication/core/side.ts";
+import { type QuorumRecord, type QuorumRequest, type QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
+import { type TimerName } from "../../src/replication/core/side-state.ts";
 import { Violation } from "./search.ts";
 import { Shell, type Rules } from "./shell.ts";
 import {

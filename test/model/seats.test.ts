@@ -1,7 +1,7 @@
 /** Two quorums are one: whatever is lost, late or repeated, at most one decides, and all its changes follow one another. */
 import { describe, expect, test } from "@jest/globals";
-import { decideQuorumRequest, type QuorumRecord } from "../../src/protocol/quorum-record.ts";
-import { findSeat, isLive } from "../../src/protocol/quorum-seat.ts";
+import { decideQuorumRequest, type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import { findSeat, isLive } from "../../src/replication/core/quorum-seat.ts";
 import { exploreSeats, productionSeatRules, type SeatRules } from "./seats.ts";
 
 test.each([

@@ -1,5 +1,5 @@
 /**
- * The two quorums of one guest (src/protocol/quorum-seat.ts), explored to the end: every request that either side could ever have
+ * The two quorums of one guest (quorum-seat.ts), explored to the end: every request that either side could ever have
  * made, on any version, may reach either quorum at any moment, any number of times. So no client, network, crash or clock is in the
  * model, and what holds here holds for all of them; only two promises are taken from whoever asks: a first record is asked for at
  * the preferred quorum only, and what is to be settled was really frozen at the other one.
@@ -17,8 +17,8 @@ import {
   type QuorumRecord,
   type QuorumRequest,
   type QuorumSeat,
-} from "../../src/protocol/quorum-record.ts";
-import { findSeat, isLive, otherSeat, type SeatFinding } from "../../src/protocol/quorum-seat.ts";
+} from "../../src/replication/core/quorum-record.ts";
+import { findSeat, isLive, otherSeat, type SeatFinding } from "../../src/replication/core/quorum-seat.ts";
 
 export type SeatRules = {
   readonly decide: (record: QuorumRecord | undefined, request: QuorumRequest) => QuorumDecision;

@@ -2,8 +2,8 @@
  * Carries out in a {@link World} what the protocol machine wants done, the way the engine does it, and checks on every step
  * what must never happen. What takes time in the engine (a copy, a start, an answer) is left to a move of its own (moves.ts).
  */
-import { step } from "../../src/protocol/side.ts";
-import { decideQuorumRequest } from "../../src/protocol/quorum-record.ts";
+import { step } from "../../src/replication/core/side.ts";
+import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import {
   type EffectOf,
   perform,
@@ -11,7 +11,7 @@ import {
   type Side,
   type SideEvent,
   type Step,
-} from "../../src/protocol/side-state.ts";
+} from "../../src/replication/core/side-state.ts";
 import { Violation } from "./search.ts";
 import {
   type Content,

@@ -7,9 +7,13 @@
  * letter of its own. What has been seen outside is such a string too. "Nothing seen outside may be taken back" then reads: what
  * was seen is a prefix of the past of whatever runs later.
  */
-import { type AvailabilityMode, type Message } from "../../src/protocol/messages.ts";
-import { type QuorumDecision, type QuorumRecord, type QuorumRequest } from "../../src/protocol/quorum-record.ts";
-import { type Side } from "../../src/protocol/side-state.ts";
+import { type AvailabilityMode, type Message } from "../../src/replication/core/messages.ts";
+import {
+  type QuorumDecision,
+  type QuorumRecord,
+  type QuorumRequest,
+} from "../../src/replication/core/quorum-record.ts";
+import { type Side } from "../../src/replication/core/side-state.ts";
 
 export type HostIndex = 0 | 1;
 export const NODES = ["a", "b"] as const;

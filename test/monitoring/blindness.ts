@@ -1,7 +1,7 @@
 /** Takes the figures of one layer out of a round: those that show the layer itself, not those that show its symptoms elsewhere. */
 import { type Layer } from "../../src/api/monitoring-status.ts";
-import { type SideFigures } from "../../src/api/node-figures.ts";
-import { type MeasuredSide, type MonitoringRound } from "../../src/decide/monitoring/monitoring-round.ts";
+import { type SideStats } from "../../src/monitoring/api/node-stats.ts";
+import { type MeasuredSide, type MonitoringRound } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 
 type Blind = (round: MonitoringRound) => MonitoringRound;
 type Alter = (measured: MeasuredSide) => MeasuredSide;
@@ -18,7 +18,7 @@ const onBoth =
     onPrimary(alter)(onStandby(alter)(round));
 
 const without =
-  (side: Partial<SideFigures>, node: Partial<MeasuredSide["node"]> = {}): Alter =>
+  (side: Partial<SideStats>, node: Partial<MeasuredSide["node"]> = {}): Alter =>
   (measured) => ({
     ...measured,
     node: { ...measured.node, ...node },

@@ -1,6 +1,6 @@
 /** The alarms of a time in which nothing was injected, each with what the probe's requests really took. */
-import { type MonitorEffect } from "../../src/decide/monitoring/guest-monitor.ts";
-import { gradeSlowness, medianOf, sumOf } from "../../src/decide/monitoring/request-window.ts";
+import { type MonitorEffect } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
+import { gradeSlowness, medianOf, sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { type Machine, type RecordedRound, type Recording } from "./lab/recording.ts";
 import { collectRounds, replayRounds } from "./replay.ts";
 

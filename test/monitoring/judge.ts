@@ -1,7 +1,7 @@
 /** Was the cause that was injected named? Is nobody blamed without its figures? Is there silence when nothing was injected? */
 import { type Slowdown } from "../../src/api/monitoring-status.ts";
-import { ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
-import { gradeSlowness, trimmedMeanOf } from "../../src/decide/monitoring/request-window.ts";
+import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
+import { gradeSlowness, trimmedMeanOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { encodeTime } from "../../src/lib/encode-time.ts";
 import { BLINDS } from "./blindness.ts";
 import { type Calm, judgeCalm } from "./calm-alarms.ts";

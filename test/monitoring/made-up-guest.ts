@@ -1,9 +1,13 @@
 /** A guest whose figures are made up, for tests of the monitor's rules. Tests say what is different from a healthy day. */
 import { monitoring } from "../../src/api/monitoring.ts";
 import { type MonitoringStatus, monitoringStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
-import { type ProbeSample } from "../../src/api/prober-protocol.ts";
-import { type MonitorEffect, resumeMonitor, stepMonitor } from "../../src/decide/monitoring/guest-monitor.ts";
-import { type MeasuredSide, type MonitoringRound, ROUND_MS } from "../../src/decide/monitoring/monitoring-round.ts";
+import { type ProbeSample } from "../../src/monitoring/api/prober-protocol.ts";
+import { type MonitorEffect, resumeMonitor, stepMonitor } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
+import {
+  type MeasuredSide,
+  type MonitoringRound,
+  ROUND_MS,
+} from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { present } from "../../src/lib/assert.ts";
 
 /** A request takes 40 ms: 1 on its way, 14 held, three disk requests of 3, and 16 of computing. Threads are parts of the time. */

@@ -7,7 +7,7 @@
  * left out.
  */
 import { monitoring } from "../../src/api/monitoring.ts";
-import { type NodeFigures, type SideFigures } from "../../src/api/node-figures.ts";
+import { type NodeStats, type SideStats } from "../../src/monitoring/api/node-stats.ts";
 import { type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
 
 type Total = { readonly count: number; readonly ms: number };
@@ -46,8 +46,8 @@ const EXPECTED: Readonly<Record<string, Mark["expected"]>> = {
 
 const toSchedule = ({ run, wait }: Schedule): { runMs: number; waitMs: number } => ({ runMs: run, waitMs: wait });
 
-function toNodes(layers: Layers): NodeFigures[] {
-  const node = (name: string, side: Omit<SideFigures, "guest" | "instance">): NodeFigures => ({
+function toNodes(layers: Layers): NodeStats[] {
+  const node = (name: string, side: Omit<SideStats, "guest" | "instance">): NodeStats => ({
     node: name,
     atMs: layers.at,
     coresCount: 2,

@@ -1,5 +1,5 @@
 /** The scores as tables. */
-import { sumOf } from "../../src/decide/monitoring/request-window.ts";
+import { sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { writeTable } from "../../src/lib/table.ts";
 import { type Alarm, type Calm } from "./calm-alarms.ts";
 import { type JudgedRun, type Judgement, type Score, scoreRuns } from "./judge.ts";

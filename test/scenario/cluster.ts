@@ -11,17 +11,17 @@ import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../.
 import { REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site-pair.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../src/api/vmi-contract.ts";
-import { type ClusterObject, type ObjectName, type Vmi } from "../../src/decide/cluster/cluster-objects.ts";
-import { listUsedPorts } from "../../src/decide/cluster/engine-ports.ts";
+import { type ClusterObject, type ObjectName, type Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { listUsedPorts } from "../../src/cluster/core/objects/engine-ports.ts";
 import { type HardwarePolicy } from "../../src/api/hardware-fault.ts";
-import { listIsolatedNodes } from "../../src/decide/faults/component-faults.ts";
-import { guestNameOf } from "../../src/decide/cluster/guest-names.ts";
-import { planDrPolicyStatus, type PolicyCredentials } from "../../src/decide/dr-policy-status.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../src/decide/guest/plan-vocabulary.ts";
-import { listLinkUses } from "../../src/decide/cluster/link-room.ts";
-import { summarizePair } from "../../src/decide/cluster/pair-brief.ts";
-import { FINALIZER } from "../../src/decide/protected-vm.ts";
-import { SELECTED_NODE_ANNOTATION } from "../../src/decide/pair/volume-places.ts";
+import { listIsolatedNodes } from "../../src/cluster/core/faults/component-faults.ts";
+import { guestNameOf } from "../../src/api/guest-names.ts";
+import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/core/plan/dr-policy-status.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../src/cluster/core/guest/plan-types.ts";
+import { listLinkUses } from "../../src/cluster/core/objects/link-capacity.ts";
+import { summarizePair } from "../../src/cluster/core/objects/pair-brief.ts";
+import { FINALIZER } from "../../src/operator/core/protected-vm.ts";
+import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-places.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import {
   type Given,
@@ -33,8 +33,8 @@ import {
   keepNode,
   keepPod,
   keepVmi,
-} from "../../src/operator/kept-objects.ts";
-import { viewRecovered } from "../../src/decide/recovery/recovered-view.ts";
+} from "../../src/cluster/informers/cache-transforms.ts";
+import { viewRecovered } from "../../src/recovery/core/plan/recovered-view.ts";
 import { describe, type Remembered, type ProtectedVmCluster } from "../../src/operator/protected-vm-reconciler.ts";
 
 import { parseOnce } from "./parse-once.ts";

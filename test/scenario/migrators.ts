@@ -8,7 +8,7 @@ import { parseOverrideRequest, requestAnnotations } from "../../src/api/requests
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { readText } from "../../src/lib/json-merge.ts";
-import { type ObjectName } from "../../src/decide/cluster/cluster-objects.ts";
+import { type ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { type SimulatedCluster } from "./cluster.ts";
 
 type Report = Omit<SideLiveProtection, "attempt">;

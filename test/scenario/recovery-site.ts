@@ -6,12 +6,12 @@ import {
   type ReturnAnswer,
   type ReturnStep,
   type VaultAnswer,
-} from "../../src/decide/guest/recovery-facts.ts";
-import { TEST_LABEL } from "../../src/decide/recovery/recovery-names.ts";
+} from "../../src/cluster/core/guest/recovery-facts.ts";
+import { TEST_LABEL } from "../../src/recovery/core/plan/recovery-names.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isJson, type Json, readText } from "../../src/lib/json-merge.ts";
-import { type KeptGuest, type ReturnProgress } from "../../src/protocol/recovery/vault-wire.ts";
 import { type SimulatedCluster } from "./cluster.ts";
+import { type KeptGuest, type ReturnProgress } from "../../src/replication/core/journal/recovery-order.ts";
 
 const FILL_SECONDS = 3;
 const BOOT_SECONDS = 4;

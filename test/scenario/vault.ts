@@ -4,7 +4,7 @@
  * operator makes of it.
  */
 import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { type CourierReport, type PointSummary } from "../../src/protocol/recovery/order.ts";
+import { type CourierReport, type PointSummary } from "../../src/replication/core/journal/recovery-order.ts";
 
 type Order = NonNullable<GuestPair["spec"]["recovery"]>;
 type Guest = { readonly points: PointSummary[]; copiedSeconds: number };

@@ -1,7 +1,7 @@
-/** The QEMU that a simulated engine is attached to, with what a takeover asks of it (engine/guest/attached-guest.ts). */
-import { type GuestTakeoverOptions } from "../../src/engine/takeover.ts";
-import { type EffectOf } from "../../src/protocol/side-state.ts";
-import { pause } from "../../src/telemetry/clock.ts";
+/** The QEMU that a simulated engine is attached to, with what a takeover asks of it (replication/engine/guest/attached-guest.ts). */
+import { type GuestTakeoverOptions } from "../../src/replication/engine/takeover.ts";
+import { type EffectOf } from "../../src/replication/core/side-state.ts";
+import { pause } from "../../src/platform/telemetry/clock.ts";
 import { type SimGuest } from "./guest.ts";
 import { type SimHost } from "./host.ts";
 import { type SimProcess } from "./process.ts";

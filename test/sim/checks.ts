@@ -8,9 +8,9 @@
  * - The standby equals the primary at every epoch it holds, and at the takeover.
  * - Terms and epochs never go back; no term is activated twice; each term has one owner.
  */
-import { type SyncBasis } from "../../src/protocol/messages.ts";
-import { type QuorumRecord } from "../../src/protocol/quorum-record.ts";
-import { type Side, type SideEvent } from "../../src/protocol/side-state.ts";
+import { type SyncBasis } from "../../src/replication/core/messages.ts";
+import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import { type Side, type SideEvent } from "../../src/replication/core/side-state.ts";
 import { type Packet, type SimGuest } from "./guest.ts";
 import { type Cell, hasLived, type History, isDiskWhole, isSame } from "./history.ts";
 import { type SimHost } from "./host.ts";

@@ -1,18 +1,19 @@
 /**
- * An engine process of the simulation. Whatever of its shell decides anything is src/engine's own: the loop that runs the protocol
+ * An engine process of the simulation. Whatever of its shell decides anything is src/replication/engine's own:
+ * the loop that runs the protocol
  * machine, its timers, heartbeats, sessions, the talk with the quorum, the lease of the output and the takeover. What they work on
  * is played: QEMU and its disks (guest.ts, attached-guest.ts), copies and epochs (replication.ts), the network (links.ts).
  */
-import { GuestOutput } from "../../src/engine/guest/guest-output.ts";
-import { linkOf } from "../../src/engine/guest/side-questions.ts";
-import { MachineTimers } from "../../src/engine/machine-timers.ts";
-import { QuorumTalk } from "../../src/engine/quorum-talk.ts";
-import { limitsOf } from "../../src/engine/session/heartbeats.ts";
-import { ResyncWatch } from "../../src/engine/session/resync-progress.ts";
-import { Sessions } from "../../src/engine/session/sessions.ts";
-import { SideMachine, type Taken } from "../../src/engine/side-machine.ts";
-import { GuestTakeover } from "../../src/engine/takeover.ts";
-import { type Holding, type MachineLayout } from "../../src/protocol/messages.ts";
+import { GuestOutput } from "../../src/replication/engine/guest/guest-output.ts";
+import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
+import { MachineTimers } from "../../src/replication/engine/machine-timers.ts";
+import { QuorumRequests } from "../../src/replication/engine/quorum-requests.ts";
+import { limitsOf } from "../../src/replication/engine/session/heartbeats.ts";
+import { ResyncWatch } from "../../src/replication/engine/session/resync-progress.ts";
+import { Sessions } from "../../src/replication/engine/session/sessions.ts";
+import { SideMachine, type Taken } from "../../src/replication/engine/side-machine.ts";
+import { GuestTakeover } from "../../src/replication/engine/takeover.ts";
+import { type Holding, type MachineLayout } from "../../src/replication/core/messages.ts";
 import {
   type Effect,
   type ExitReason,
@@ -21,8 +22,8 @@ import {
   type Performers,
   type Side,
   type SideEvent,
-} from "../../src/protocol/side-state.ts";
-import { type Log, silentLog } from "../../src/telemetry/log.ts";
+} from "../../src/replication/core/side-state.ts";
+import { type Log, silentLog } from "../../src/platform/telemetry/log.ts";
 import { type SimGuest } from "./guest.ts";
 import { SimAttachedGuest } from "./attached-guest.ts";
 import { type SimHost } from "./host.ts";
@@ -52,7 +53,7 @@ export class SimEngine {
   readonly #links: SimLinks;
   readonly #output: GuestOutput;
   readonly #sessions: Sessions<SimReplication, SimReception>;
-  readonly #quorum: QuorumTalk;
+  readonly #quorum: QuorumRequests;
   readonly #takeover: GuestTakeover<SimReception>;
   readonly #timers: MachineTimers;
   readonly #machine: SideMachine;
@@ -78,7 +79,7 @@ export class SimEngine {
       ends: new SimSessionEnds({ world, host, process }, this.#attached, this.#links),
     });
     const seats = world.quorum.openSeats(host, process);
-    this.#quorum = new QuorumTalk({ ...common, guest: GUEST, peerNode: peerOf(host.node), seats });
+    this.#quorum = new QuorumRequests({ ...common, guest: GUEST, peerNode: peerOf(host.node), seats });
     this.#takeover = this.#planTakeover(common.log);
     this.#timers = this.#planTimers();
     this.#machine = this.#planMachine();

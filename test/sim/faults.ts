@@ -3,7 +3,7 @@
  * at a moment, some at a step of the protocol: just before or
  * after a side performs a certain effect. Every lasting fault heals; when the plan is over everything is healed.
  */
-import { type Effect } from "../../src/protocol/side-state.ts";
+import { type Effect } from "../../src/replication/core/side-state.ts";
 import { type SimHost } from "./host.ts";
 import { type LinkName, LINKS, type NodeName, type Way } from "./network.ts";
 import { type World } from "./world.ts";

@@ -4,8 +4,8 @@
  * The guest answers numbered requests, each after a synced disk write, and does things on its own (ticks). It accepts requests
  * in order only and repeats a reply when a request comes again, as TCP would.
  */
-import { type Gate } from "../../src/engine/guest/guest-output.ts";
-import { type OutputMode } from "../../src/protocol/assignment.ts";
+import { type Gate } from "../../src/replication/engine/guest/guest-output.ts";
+import { type OutputMode } from "../../src/replication/core/assignment.ts";
 import { type World } from "./world.ts";
 import { type SimHost } from "./host.ts";
 import {
@@ -310,7 +310,7 @@ export class SimGuest implements Gate {
     }
   }
 
-  // As the gate of a real guest has it (memory/output-gate.ts).
+  // As the gate of a real guest has it (platform/memory/output-gate.ts).
 
   get mode(): OutputMode {
     return this.#mode;

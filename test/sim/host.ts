@@ -1,9 +1,9 @@
 /**
  * A host: power, its disk, the agent with its rules for restarting engines, the QEMU of the guest, the ways to quorum and clients.
  */
-import { decideRestart, freshHistory, type RestartHistory } from "../../src/decide/node/engine-restart.ts";
-import { type Holding } from "../../src/protocol/messages.ts";
-import { type ExitReason } from "../../src/protocol/side-state.ts";
+import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
+import { type Holding } from "../../src/replication/core/messages.ts";
+import { type ExitReason } from "../../src/replication/core/side-state.ts";
 import { type Cell } from "./history.ts";
 import { SimEngine } from "./engine.ts";
 import { SimDisk, SimGuest } from "./guest.ts";

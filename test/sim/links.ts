@@ -1,11 +1,11 @@
 /**
- * The links of a simulated engine: connections as engine/session/links.ts keeps them, over a network that is played (network.ts). The
+ * The links of a simulated engine: connections as links.ts keeps them, over a network that is played (network.ts). The
  * heartbeats, and the pauses before a link is dialled again, are the real ones.
  */
-import { type HeartbeatLimits, Heartbeats } from "../../src/engine/session/heartbeats.ts";
-import { DIAL_TIMING, planPauseMs } from "../../src/net/peer-links.ts";
-import { type Message } from "../../src/protocol/messages.ts";
-import { type LostBy } from "../../src/protocol/side-state.ts";
+import { type HeartbeatLimits, Heartbeats } from "../../src/replication/engine/session/heartbeats.ts";
+import { DIAL_TIMING, planPauseMs } from "../../src/replication/engine/session/peer-links.ts";
+import { type Message } from "../../src/replication/core/messages.ts";
+import { type LostBy } from "../../src/replication/core/side-state.ts";
 import { connect, type Data, type Endpoint, type Frame, type LinkName, LINKS, type NodeName } from "./network.ts";
 import { type SimProcess } from "./process.ts";
 import { type World } from "./world.ts";

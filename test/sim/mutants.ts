@@ -1,7 +1,7 @@
 /** Rules broken on purpose, one at a time. The simulator must find every one of them; what it cannot find it does not check. */
-import { decideQuorumRequest } from "../../src/protocol/quorum-record.ts";
-import { step } from "../../src/protocol/side.ts";
-import { type Effect, type Side, type SideEvent, type Step } from "../../src/protocol/side-state.ts";
+import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import { step } from "../../src/replication/core/side.ts";
+import { type Effect, type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
 import { type LinkName, type NodeName } from "./network.ts";
 import { PRODUCTION, type Rules, type World } from "./world.ts";
 

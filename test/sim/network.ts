@@ -4,8 +4,8 @@
  * A connection has two lanes each way, as FrameConnection has: what is urgent may overtake the rest. Loss shows as delay, the
  * way TCP shows it. A process that dies closes its connections; a host that loses power says nothing.
  */
-import { type Message } from "../../src/protocol/messages.ts";
-import { type LostBy } from "../../src/protocol/side-state.ts";
+import { type Message } from "../../src/replication/core/messages.ts";
+import { type LostBy } from "../../src/replication/core/side-state.ts";
 import { type Cell, type History } from "./history.ts";
 import { type Planned } from "./clock.ts";
 import { type World } from "./world.ts";

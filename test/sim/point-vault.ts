@@ -1,6 +1,6 @@
-/** The vault of point-world.ts: a model of courier-talk.ts and of the seat in vault-guest.ts, with the rules that its points obey. */
+/** The vault of point-world.ts: a model of courier-session.ts and of the seat in vault-guest.ts, with the rules of its points. */
 import { assert } from "../../src/lib/assert.ts";
-import { type Hello, nameSender } from "../../src/vault/point-shelf.ts";
+import { type Hello, nameSender } from "../../src/recovery/vault/guests/point-sink.ts";
 
 /** Rules of the vault that are broken on purpose, each with what the simulation has to say then. */
 export const vaultMutants = {

@@ -2,21 +2,22 @@
  * A simulated life of a pair, its two couriers and their vault. A seed decides the order of all steps and faults, block by block and
  * message by message, so every run can be repeated exactly.
  *
- * The product's code decides which side sends (duty.ts), what the vault lacks (vault-lack.ts), who counts as another sender
- * (point-shelf.ts) and how long a refused courier waits (courier-failure.ts). The rest of couriers and vault are models of
- * point-making.ts and courier-talk.ts; `make points` runs the real ones.
+ * The product's code decides which side sends (sender-role.ts), what the vault lacks (changed-blocks.ts), who
+ * counts as another sender
+ * (point-sink.ts) and how long a refused courier waits (courier-failure.ts). The rest of couriers and vault are models of
+ * point-producer.ts and courier-session.ts; `make points` runs the real ones.
  *
  * What must hold: each point equals the sender's disk at the cut, and none is of an older term than the vault has heard, or of a
  * guest that runs elsewhere. Once faults end the standby sends points again, and a guest that is then started elsewhere stands still.
  */
-import { GRANULE_BYTES } from "../../src/engine/disks/dirty-map.ts";
-import { beginDuty, type Duty, followDuty } from "../../src/engine/recovery/duty.ts";
-import { GranuleMap } from "../../src/engine/recovery/granule-map.ts";
-import { type Stretch, VaultLack } from "../../src/engine/recovery/vault-lack.ts";
+import { GRANULE_BYTES } from "../../src/replication/engine/disks/dirty-map.ts";
+import { beginDuty, type Duty, followDuty } from "../../src/replication/engine/journal/sender-role.ts";
+import { GranuleMap } from "../../src/replication/engine/journal/granule-map.ts";
+import { type Stretch, ChangedBlocks } from "../../src/replication/engine/journal/changed-blocks.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
-import { decideRetryMs } from "../../src/recovery/courier-failure.ts";
-import { helloOf } from "../fixtures/vault-peer.ts";
+import { decideRetryMs } from "../../src/recovery/courier/courier-failure.ts";
+import { helloOf } from "../fixtures/recovery/vault-peer.ts";
 import { SimulatedVault, vaultMutants } from "./point-vault.ts";
 
 /** Rules that are broken on purpose, each with what the simulation has to say then. */
@@ -48,7 +49,7 @@ type Piece = {
 type Courier = { log: Write[]; marks: number[]; isLogFull: boolean; piece: Piece | undefined };
 
 const granules = Array.from({ length: 16 }, (_, granule) => granule);
-const beginLack = (): VaultLack => new VaultLack(new GranuleMap([granules.length * GRANULE_BYTES]));
+const beginLack = (): ChangedBlocks => new ChangedBlocks(new GranuleMap([granules.length * GRANULE_BYTES]));
 const STEPS_WITH_FAULTS = 3_000;
 const CALM_STEPS_MAX = 20_000;
 const STEP_MS = 100;

@@ -2,7 +2,7 @@
  * A process as its host has it: killed, it does nothing any more; frozen, it does everything later, in the order in which it came.
  * Its clock is that of its host.
  */
-import { type ProcessTime } from "../../src/telemetry/clock.ts";
+import { type ProcessTime } from "../../src/platform/telemetry/clock.ts";
 import { type Clock } from "./clock.ts";
 
 type Work = () => void;

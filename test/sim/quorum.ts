@@ -10,9 +10,9 @@ import {
   type QuorumRecord,
   type QuorumRequest,
   type QuorumOutcome,
-} from "../../src/protocol/quorum-record.ts";
-import { type QuorumTalkOptions } from "../../src/engine/quorum-talk.ts";
-import { QuorumFailure } from "../../src/net/quorum-link.ts";
+} from "../../src/replication/core/quorum-record.ts";
+import { type QuorumRequestsOptions } from "../../src/replication/engine/quorum-requests.ts";
+import { QuorumFailure } from "../../src/replication/quorum/client/quorum-link.ts";
 import { type SimHost } from "./host.ts";
 import { type SimProcess } from "./process.ts";
 import { type World } from "./world.ts";
@@ -34,7 +34,7 @@ export class SimQuorum {
   }
 
   /** The quorum as an engine on that host has it. */
-  openSeats(host: SimHost, process: SimProcess): QuorumTalkOptions["seats"] {
+  openSeats(host: SimHost, process: SimProcess): QuorumRequestsOptions["seats"] {
     const failure = new QuorumFailure({ code: "QuorumClosed" }, "the quorum cannot be reached");
     const later = <Answer>(ask: (answer: (answer: Answer) => void) => void): Promise<Answer> =>
       new Promise((resolve) => {

@@ -1,14 +1,14 @@
 /**
- * The ends of a simulated session: the primary's captures and what it sends (engine/session/replication.ts), the standby's reception
- * (engine/session/reception.ts), on simulated guests. What is dirty, lacking and staged follows the same rules as there.
+ * The ends of a simulated session: the primary's captures and what it sends (replication.ts), the standby's reception
+ * (replication/engine/session/reception.ts), on simulated guests. What is dirty, lacking and staged follows the same rules as there.
  */
 import {
   type PrimaryEnd,
   type PrimaryEvents,
   type StandbyEnd,
   type StandbyEvents,
-} from "../../src/engine/session/sessions.ts";
-import { type SyncBasis } from "../../src/protocol/messages.ts";
+} from "../../src/replication/engine/session/sessions.ts";
+import { type SyncBasis } from "../../src/replication/core/messages.ts";
 import { type SimGuest } from "./guest.ts";
 import { type Cell, DISK_BLOCKS, type History, RAM_PAGES } from "./history.ts";
 import { type SimHost } from "./host.ts";

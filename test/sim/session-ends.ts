@@ -1,11 +1,11 @@
-/** Where a simulated engine has the ends of its sessions from (engine/session/session-ends.ts). */
+/** Where a simulated engine has the ends of its sessions from (replication/engine/session/session-ends.ts). */
 import {
   type PrimaryEvents,
   type SessionEnds,
   type SessionStart,
   type StandbyEvents,
-} from "../../src/engine/session/sessions.ts";
-import { type Holding, type SyncBasis } from "../../src/protocol/messages.ts";
+} from "../../src/replication/engine/session/sessions.ts";
+import { type Holding, type SyncBasis } from "../../src/replication/core/messages.ts";
 import { type SimAttachedGuest } from "./attached-guest.ts";
 import { type SimHost } from "./host.ts";
 import { type SimLinks } from "./links.ts";

@@ -3,10 +3,10 @@
  *
  *   start -> faults -> everything healed -> protection and replies are back, within LIVENESS_MS
  */
-import { step } from "../../src/protocol/side.ts";
-import { type AvailabilityMode } from "../../src/protocol/messages.ts";
-import { type QuorumRecord, type QuorumRequest } from "../../src/protocol/quorum-record.ts";
-import { planTiming, type Timing } from "../../src/protocol/timing.ts";
+import { step } from "../../src/replication/core/side.ts";
+import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import { type QuorumRecord, type QuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import { planTiming, type Timing } from "../../src/replication/core/timing.ts";
 import { Random } from "../../src/lib/random.ts";
 import { Checks, type Counts } from "./checks.ts";
 import { SimClient } from "./client.ts";

@@ -1,5 +1,5 @@
 /**
- * Deaths at a named step of the protocol (src/engine/fail-point.ts). `occasion` brings the step about where it does not come by
+ * Deaths at a named step of the protocol (fail-point.ts). `occasion` brings the step about where it does not come by
  * itself; it is chosen such that the pair survives by its rules: with the standby's help gone, the guest's QEMU is left alone.
  */
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,7 +1,8 @@
 /**
  * Two faults at once.
  *
- * Those of `survivedPairs` must go by without a client waiting for long. Those of `standstillPairs` must stop the guest safely: nobody
+ * Those of `survivedPairs` must go by without a client waiting for long. Those of `standstillPairs` must stop
+ * the guest safely: nobody
  * can go on by the rules, a person is told why, and when one of the two is over everything goes on, open connections included.
  */
 import { otherHost, type PairHost } from "../lab/placement.ts";

@@ -11,9 +11,9 @@
  * - a takeover at an epoch lies at or after every release of that session, and no later session of the same engine released
  *   anything before it.
  */
-import { type Message } from "../../src/protocol/messages.ts";
-import { type QuorumRecord } from "../../src/protocol/quorum-record.ts";
-import { type Side } from "../../src/protocol/side-state.ts";
+import { type Message } from "../../src/replication/core/messages.ts";
+import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import { type Side } from "../../src/replication/core/side-state.ts";
 import { type TraceStep } from "./replay.ts";
 
 type Activation = { readonly session: string; readonly epoch: number; readonly term: number; readonly where: string };

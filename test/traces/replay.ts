@@ -1,13 +1,13 @@
 /**
- * Replays traces of engines (protocol/trace.ts) through the production step function, line by line: traces of a long run do not
+ * Replays traces of engines (trace.ts) through the production step function, line by line: traces of a long run do not
  * fit into memory.
  *
  * A file holds the processes of one engine after one another. A process that was killed ends anywhere, at worst in the middle
  * of a line; nothing else may be wrong with a file.
  */
-import { step } from "../../src/protocol/side.ts";
-import { type Side, type SideEvent, type Step } from "../../src/protocol/side-state.ts";
-import { parseTraceLine, type TraceEvent } from "../../src/protocol/trace.ts";
+import { step } from "../../src/replication/core/side.ts";
+import { type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
+import { parseTraceLine, type TraceEvent } from "../../src/replication/core/trace.ts";
 
 export type TraceStep = { readonly event: SideEvent; readonly before: Side } & Step;
 export type StepFunction = (side: Side, event: SideEvent) => Step;

@@ -1,5 +1,5 @@
 /** All traces of some runs: each replayed, those of one guest in one directory, and so of one run, held against one another. */
-import { type Side } from "../../src/protocol/side-state.ts";
+import { type Side } from "../../src/replication/core/side-state.ts";
 import { CrossCheck } from "./cross-check.ts";
 import { FileReplay, type StepFunction, type TraceStep } from "./replay.ts";
 

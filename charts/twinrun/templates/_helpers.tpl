@@ -128,13 +128,13 @@ brackets as an IPv6 address needs them: whoever fails to find it by name would b
 {{- end }}
 {{- end -}}
 
-{{/* Asks for a file that the process touches while it is well (src/quorum/health-files.ts). Takes the file's name. */}}
+{{/* Asks for a file that the process touches while it is well (src/platform/telemetry/health-files.ts). Takes the file's name. */}}
 {{- define "twinrun.probe" -}}
 exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
 {{- end -}}
 
 {{/*
-What the operator is told about probers (src/api/prober-settings.ts); empty where guests are not probed. Takes the root. The values
+What the operator is told about probers (src/monitoring/api/prober-settings.ts); empty where guests are not probed. Takes the root. The values
 of an earlier release lack the key probing, so the defaults of values.yaml stand here once more.
 */}}
 {{- define "twinrun.probing" -}}

@@ -7189,7 +7189,7 @@ spec:
 ---
 # Source: twinrun/templates/policies/prober-pods.yaml
 # RBAC cannot say which pods somebody may make. Outside its own namespace the operator makes and deletes only probers: without a
-# token, without anything of the node, and with nothing to run but the prober (src/decide/probing/prober-pod.ts).
+# token, without anything of the node, and with nothing to run but the prober (src/monitoring/core/probing/prober-pod.ts).
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -5,7 +5,7 @@
  * set because something could not be read. `onProblem` gets a sentence when the newest version cannot be used, and
  * undefined once it can.
  */
-import { type GuestAssignment } from "../../protocol/assignment.ts";
+import { type GuestAssignment } from "../../replication/core/assignment.ts";
 
 export interface AssignmentSource {
   /** The directory on a disk that this source puts into every recovery order; absent if each order names its own. */

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { silentLog } from "../../telemetry/log.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
 import { FileAssignmentSource } from "./file-assignment-source.ts";
 
 test("a file that Windows has saved in UTF-16 is read", () => {

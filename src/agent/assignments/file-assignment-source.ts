@@ -1,5 +1,5 @@
 /**
- * Assignments from a YAML or JSON file (api/assignment-file.ts), read again whenever it changes.
+ * Assignments from a YAML or JSON file (agent/api/assignment-file.ts), read again whenever it changes.
  *
  * The directory is watched, not the file: editors and Kubernetes put a new file in its place. A look every 5 s catches what
  * the watch misses (network file systems, a directory that comes later).
@@ -11,18 +11,18 @@
 import { readFileSync, watch, type FSWatcher } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { parse } from "yaml";
-import { type AssignmentFile, parseAssignments } from "../../api/assignment-file.ts";
-import { listAssignmentProblems } from "../../decide/node/assignment-change.ts";
-import { deriveMachine } from "../../decide/node/recovered-machine.ts";
+import { type AssignmentFile, parseAssignments } from "../api/assignment-file.ts";
+import { listAssignmentProblems } from "../core/assignment-change.ts";
+import { deriveMachine } from "../../recovery/core/node/recovered-machine.ts";
 import { present } from "../../lib/assert.ts";
 import { decodeText } from "../../lib/decode-text.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { parseHostPort } from "../../lib/host-port.ts";
-import { type GuestAssignment } from "../../protocol/assignment.ts";
-import { type RecoveryOrder } from "../../protocol/recovery/order.ts";
-import { type Log } from "../../telemetry/log.ts";
+import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
 import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
-import { keepStateFile, readStateFile, removeStateFile } from "../state-file.ts";
+import { keepStateFile, readStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
 
 export type FileAssignmentSourceOptions = {
   readonly path: string;

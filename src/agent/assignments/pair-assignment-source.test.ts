@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
-import { buildReport } from "../../../test/fixtures/engine-report.ts";
-import { buildReportedSide } from "../../../test/fixtures/guest-pair-rows.ts";
-import { buildGuestPair, buildSide } from "../../../test/fixtures/resources.ts";
-import { type GuestAssignment } from "../../protocol/assignment.ts";
-import { silentLog } from "../../telemetry/log.ts";
+import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
+import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
+import { buildGuestPair, buildSide } from "../../../test/fixtures/cluster/resources.ts";
+import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
 import { type PairWatch, PairAssignmentSource } from "./pair-assignment-source.ts";
 
 /** The cluster as a test wants it. */

@@ -9,12 +9,12 @@
  */
 import { join } from "node:path";
 import { parseGuestPair } from "../../api/guest-pair.ts";
-import { listAssignmentProblems } from "../../decide/node/assignment-change.ts";
-import { type GuestWish, type PlannedGuest, planPair } from "../../decide/node/pair-assignment.ts";
+import { listAssignmentProblems } from "../core/assignment-change.ts";
+import { type RoleRequest, type PlannedGuest, planPair } from "../core/pair-assignment.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { type Log } from "../../telemetry/log.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
 import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
-import { keepStateFile, readStateFile } from "../state-file.ts";
+import { keepStateFile, readStateFile } from "../../platform/linux/state-file.ts";
 
 /** What is needed of a watch over the GuestPairs of the operator's namespace. */
 export interface PairWatch {
@@ -52,7 +52,7 @@ type GoodPair = PlannedGuest & { readonly key: string; readonly raw: unknown };
 
 export class PairAssignmentSource implements AssignmentSource {
   /** Called with the wishes of all guests whenever assignments were given, before they are. */
-  onWishes: (wishes: readonly GuestWish[]) => void = () => undefined;
+  onWishes: (wishes: readonly RoleRequest[]) => void = () => undefined;
 
   readonly #options: PairAssignmentSourceOptions;
   readonly #keptPath: string;

@@ -13,7 +13,7 @@ import {
   type GuestAssignment,
   type GuestShape,
   type QemuOrigin,
-} from "../../protocol/assignment.ts";
+} from "../../replication/core/assignment.ts";
 
 /** A living QEMU, and what it was started with: that may be older than the assignment of today. */
 export type LaunchedGuest = {

@@ -17,11 +17,11 @@ import {
   type GuestAssignment,
   type GuestShape,
   type QemuOrigin,
-} from "../../protocol/assignment.ts";
-import { type Log } from "../../telemetry/log.ts";
+} from "../../replication/core/assignment.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
 import { type GuestLauncher, type LaunchedGuest, LaunchFailure } from "./guest-launcher.ts";
-import { killProcess } from "../linux-process.ts";
-import { readRunState } from "../../net/monitor-question.ts";
+import { killProcess } from "../../platform/linux/linux-process.ts";
+import { readRunState } from "../../platform/qemu/qmp-query.ts";
 
 export type GuestSupplyOptions = {
   readonly launcher: GuestLauncher;

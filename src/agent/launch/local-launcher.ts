@@ -19,9 +19,14 @@ import { copyFile, truncate } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type FoundGuest, type GuestAssignment, type GuestShape, type QemuOrigin } from "../../protocol/assignment.ts";
-import { monotonicMs } from "../../telemetry/clock.ts";
-import { type Log } from "../../telemetry/log.ts";
+import {
+  type FoundGuest,
+  type GuestAssignment,
+  type GuestShape,
+  type QemuOrigin,
+} from "../../replication/core/assignment.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
 import { LaunchFailure, type GuestLauncher, type LaunchedGuest } from "./guest-launcher.ts";
 import {
   hasBusyThread,
@@ -33,8 +38,8 @@ import {
   readSession,
   type MarkedProcess,
   type ProcessIdentity,
-} from "../linux-process.ts";
-import { readStateFile, removeStateFile, writeStateFile } from "../state-file.ts";
+} from "../../platform/linux/linux-process.ts";
+import { readStateFile, removeStateFile, writeStateFile } from "../../platform/linux/state-file.ts";
 
 export type LocalLauncherOptions = {
   readonly node: string;

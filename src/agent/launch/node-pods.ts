@@ -4,7 +4,13 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
-import { listProcesses, type ProcessIdentity, readIdentity, readLink, readProcText } from "../linux-process.ts";
+import {
+  listProcesses,
+  type ProcessIdentity,
+  readIdentity,
+  readLink,
+  readProcText,
+} from "../../platform/linux/linux-process.ts";
 
 export type PodName = { readonly namespace: string; readonly name: string };
 

@@ -5,11 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
-import { until } from "../../../test/fixtures/agent-host.ts";
-import { buildAssignment } from "../../../test/fixtures/guest-assignment.ts";
-import { LauncherPod, type PodOptions, QEMU_USER } from "../../../test/fixtures/launcher-pod.ts";
-import { type GuestShape } from "../../protocol/assignment.ts";
-import { silentLog } from "../../telemetry/log.ts";
+import { until } from "../../../test/fixtures/replication/agent-host.ts";
+import { buildAssignment } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { LauncherPod, type PodOptions, QEMU_USER } from "../../../test/fixtures/cluster/launcher-pod.ts";
+import { type GuestShape } from "../../replication/core/assignment.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
 import { type LaunchedGuest } from "./guest-launcher.ts";
 import { PodLauncher } from "./pod-launcher.ts";
 

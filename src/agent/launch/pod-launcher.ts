@@ -21,8 +21,8 @@ import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QMP_PATH_IN_POD, qemuEnvironment, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
-import { makeDirectoryFor, readPinned, statPinned } from "../../pod/pinned-files.ts";
-import { nameInRoot, pinFile } from "../../pod/pinned-path.ts";
+import { makeDirectoryFor, readPinned, statPinned } from "../../platform/linux/pinned-files.ts";
+import { nameInRoot, pinFile } from "../../platform/linux/pinned-path.ts";
 import {
   type DiskAssignment,
   type FoundGuest,
@@ -30,9 +30,9 @@ import {
   type GuestAssignment,
   type GuestShape,
   type QemuOrigin,
-} from "../../protocol/assignment.ts";
-import { monotonicMs } from "../../telemetry/clock.ts";
-import { type Log } from "../../telemetry/log.ts";
+} from "../../replication/core/assignment.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
 import { LaunchFailure, type GuestLauncher, type LaunchedGuest, type LaunchWait } from "./guest-launcher.ts";
 import {
   isAlive,
@@ -42,10 +42,10 @@ import {
   readIdentity,
   readUser,
   type ProcessIdentity,
-} from "../linux-process.ts";
-import { readRunState } from "../../net/monitor-question.ts";
+} from "../../platform/linux/linux-process.ts";
+import { readRunState } from "../../platform/qemu/qmp-query.ts";
 import { listQemuProcesses, type PodName } from "./node-pods.ts";
-import { readStateFile, removeStateFile, writeStateFile } from "../state-file.ts";
+import { readStateFile, removeStateFile, writeStateFile } from "../../platform/linux/state-file.ts";
 
 export type PodLauncherOptions = {
   readonly node: string;

@@ -1,10 +1,10 @@
 /** Which side runs a guest now, from the operator's copies of the cluster, which every replica keeps. */
 import { type GuestPair } from "../../api/guest-pair.ts";
-import { guestNameOf } from "../../decide/cluster/guest-names.ts";
-import { summarizePair } from "../../decide/cluster/pair-brief.ts";
-import { type StreamSide } from "../../decide/streams/stream-course.ts";
-import { keyOf } from "../../kube/kube-object.ts";
-import { type ObjectCaches } from "../object-caches.ts";
+import { guestNameOf } from "../../api/guest-names.ts";
+import { summarizePair } from "../../cluster/core/objects/pair-brief.ts";
+import { type StreamSide } from "./core/stream-course.ts";
+import { keyOf } from "../../platform/kube/kube-object.ts";
+import { type ObjectCaches } from "../../cluster/informers/object-caches.ts";
 
 export type GuestPlace =
   | { readonly tag: "missing" }

@@ -1,6 +1,6 @@
 /**
  * One open stream: a client's WebSocket, joined to that of the side which runs the guest. What happens when that is another side, or
- * when something breaks off, is decided by src/decide/streams/stream-course.ts and carried out here.
+ * when something breaks off, is decided by src/operator/streams/core/stream-course.ts and carried out here.
  */
 import { type RawData, type WebSocket } from "ws";
 import { STREAM_CLOSES, type StreamClose, type StreamKind } from "../../api/guest-streams.ts";
@@ -11,10 +11,10 @@ import {
   type StreamEffect,
   type StreamEvent,
   type StreamSide,
-} from "../../decide/streams/stream-course.ts";
-import { type Log } from "../../telemetry/log.ts";
-import { keepPulse } from "../../kube/pulse.ts";
-import { cutCloseReason, relayMessage } from "../../kube/socket-relay.ts";
+} from "./core/stream-course.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { keepPulse } from "../../platform/kube/keepalive.ts";
+import { cutCloseReason, relayMessage } from "../../platform/kube/socket-relay.ts";
 import { type ClaimAnswer } from "./stream-claims.ts";
 
 export type GuestStreamParts = {

@@ -1,10 +1,10 @@
 /** The stream of one side, from KubeVirt: with the operator's own right to it, and no other right to an instance's console. */
 import { type WebSocket } from "ws";
 import { type StreamKind } from "../../api/guest-streams.ts";
-import { type StreamSide } from "../../decide/streams/stream-course.ts";
-import { type Cluster } from "../../kube/cluster.ts";
-import { KubeFailure } from "../../kube/kube-failure.ts";
-import { kindOf } from "../../kube/kube-object.ts";
+import { type StreamSide } from "./core/stream-course.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { KubeFailure } from "../../platform/kube/kube-failure.ts";
+import { kindOf } from "../../platform/kube/kube-object.ts";
 
 export type SideStreamOptions = {
   /** Whether a user who opened the screen without Twinrun keeps it. A serial line always goes to the latest user. */

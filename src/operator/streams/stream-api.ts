@@ -5,10 +5,10 @@
 import { randomUUID } from "node:crypto";
 import { type WebSocket } from "ws";
 import { type GuestStreamRequest } from "../../api/guest-streams.ts";
-import { type StreamSide } from "../../decide/streams/stream-course.ts";
-import { type Cluster } from "../../kube/cluster.ts";
-import { type Log } from "../../telemetry/log.ts";
-import { sleep } from "../../telemetry/sleep.ts";
+import { type StreamSide } from "./core/stream-course.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type ApiUser } from "./front-proxy.ts";
 import { type GuestPlace, type GuestSides } from "./guest-sides.ts";
 import { GuestStream } from "./guest-stream.ts";

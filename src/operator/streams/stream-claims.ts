@@ -7,11 +7,11 @@
  */
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type StreamKind } from "../../api/guest-streams.ts";
-import { type Cluster } from "../../kube/cluster.ts";
-import { type LeaseSpec } from "../../kube/election-state.ts";
-import { hasKubeCode } from "../../kube/kube-failure.ts";
-import { kindOf, type KubeObject } from "../../kube/kube-object.ts";
-import { encodeMicroTime } from "../../kube/micro-time.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { type LeaseSpec } from "../../platform/kube/election-state.ts";
+import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { encodeMicroTime } from "../../platform/kube/micro-time.ts";
 
 export type ClaimsCluster = Pick<Cluster, "read" | "create" | "replace" | "remove">;
 

@@ -1,7 +1,7 @@
 /** Whether a user may open the screen or the serial line of a guest: RBAC on the ProtectedVM's subresource alone says so. */
 import { STREAM_GROUP, STREAM_VERSION, type GuestStreamRequest } from "../../api/guest-streams.ts";
-import { type Cluster } from "../../kube/cluster.ts";
-import { type KubeObject } from "../../kube/kube-object.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type ApiUser } from "./front-proxy.ts";
 
 type Review = KubeObject & { readonly spec: object; readonly status?: { readonly allowed?: boolean } };

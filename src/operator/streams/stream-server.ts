@@ -14,7 +14,7 @@ import {
   STREAM_PROTOCOL,
   type GuestStreamRequest,
 } from "../../api/guest-streams.ts";
-import { type Log } from "../../telemetry/log.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
 import { type Address } from "../operator-endpoint.ts";
 import { type ApiUser, type FrontProxy, isFrontProxy, readApiUser } from "./front-proxy.ts";
 import { type StreamRefusal, refuseRequest, refuseUpgrade } from "./refusal.ts";

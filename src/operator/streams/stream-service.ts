@@ -2,11 +2,11 @@
  * Serves screens and serial lines on every replica of the operator, whoever leads, with certificates that are kept current: its own,
  * which the leading replica renews, and the authority of the API servers, which the cluster's administrator may replace.
  */
-import { type Cluster } from "../../kube/cluster.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { type TlsCredentials } from "../../net/tls.ts";
-import { type Log } from "../../telemetry/log.ts";
-import { sleep } from "../../telemetry/sleep.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type Address } from "../operator-endpoint.ts";
 import { type FrontProxy, readFrontProxy } from "./front-proxy.ts";
 import { type GuestSides } from "./guest-sides.ts";

@@ -12,9 +12,9 @@ import {
   type FeedMessage,
   KEY_PROTOCOL_PREFIX,
   WATCH_PROTOCOL,
-} from "../../../src/api/console-protocol.ts";
-import { summarizeProtection } from "../../../src/decide/operations/protection-summary.ts";
-import { type ShownVm } from "../../../src/decide/operations/shown-vms.ts";
+} from "../../../src/ui/api/console-protocol.ts";
+import { summarizeProtection } from "../../../src/ui/core/protection-summary.ts";
+import { type ShownVm } from "../../../src/cluster/core/objects/vm-views.ts";
 import { buildMachine, buildProtectedGuest, type ManifestWish } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { WEB_IMAGES } from "../../lab/kubernetes/kubevirt/data-volumes.ts";

@@ -22,7 +22,7 @@ import { parseArgs } from "node:util";
 import { parseAllDocuments } from "yaml";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type KubeObject } from "../../../src/kube/kube-object.ts";
+import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { type Check, checkOfStop, concludeDemo, concludeOnSignal } from "../checks.ts";
 import { Narrator } from "../narrator.ts";
 import { Shell } from "../shell.ts";

@@ -3,7 +3,7 @@
  * a restart, and then survives the loss of its node.
  */
 import { present } from "../../../src/lib/assert.ts";
-import { kindOf, type KubeObject } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { readText } from "../../../src/lib/json-merge.ts";
 import { buildMachine } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";

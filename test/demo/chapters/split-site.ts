@@ -3,7 +3,7 @@
  * building loses its power, then the lines between the two are cut while both are alive.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type KubeObject } from "../../../src/kube/kube-object.ts";
+import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { isReady, tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
 import { type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";

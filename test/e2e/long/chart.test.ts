@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { kindOf, type KubeObject, type ResourceKind } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject, type ResourceKind } from "../../../src/platform/kube/kube-object.ts";
 import { hookImage, twinrunImage } from "../../lab/kubernetes/images.ts";
 import { containerdSocket } from "../../lab/kubernetes/node.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";

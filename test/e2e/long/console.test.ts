@@ -6,13 +6,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type Browser, type BrowserContext, type Page } from "playwright-core";
-import { kindOf, type KubeObject } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import { findChromium } from "../../console/console-browser.ts";
 import { fill, press } from "../../console/page-states.ts";
 import { see } from "../../console/page-suite.ts";
-import { launchTrusting } from "../../fixtures/trusting-chromium.ts";
+import { launchTrusting } from "../../fixtures/ui/trusting-chromium.ts";
 import { installConsole } from "../chart-console.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type FaultStatus } from "../../../src/api/fault.ts";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { UPLINKS_ANNOTATION } from "../../../src/api/requests.ts";
-import { kindOf } from "../../../src/kube/kube-object.ts";
+import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { guestPorts } from "../../lab/guests.ts";

@@ -3,7 +3,7 @@
  * one of them, they are together again; what is done to their node neither of them loses anything by.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
-import { kindOf, type KubeObject } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { isReady, type Platform, startPlatform, systemNamespace } from "../platform.ts";

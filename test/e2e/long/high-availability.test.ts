@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../../src/api/requests.ts";
 import { vmiAnnotations } from "../../../src/api/vmi-contract.ts";
-import { kindOf } from "../../../src/kube/kube-object.ts";
+import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { assert } from "../../../src/lib/assert.ts";
 import { type Client, startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";

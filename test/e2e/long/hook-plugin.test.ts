@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { GUEST_LABEL } from "../../../src/api/vmi-contract.ts";
-import { kindOf } from "../../../src/kube/kube-object.ts";
+import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readObjects, readText } from "../../../src/lib/json-merge.ts";
 import { chartValues, type Platform, startPlatform, systemNamespace } from "../platform.ts";

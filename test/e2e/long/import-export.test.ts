@@ -10,7 +10,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { kindOf, type KubeObject, type ObjectRef } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/kube/kube-object.ts";
 import { type Json, mergeJson } from "../../../src/lib/json-merge.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";

@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { kindOf } from "../../../src/kube/kube-object.ts";
+import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { kubectl } from "../kubectl.ts";
 import { type Platform, startPlatform, systemNamespace } from "../platform.ts";

@@ -6,7 +6,7 @@
  */
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { type Json } from "../../../src/lib/json-merge.ts";
-import { hasOutcome } from "../../../src/protocol/migration/order.ts";
+import { hasOutcome } from "../../../src/replication/core/migration-order.ts";
 import { allowFailPoints, type HaltPoint, MigrationHalt } from "../fail-points.ts";
 import {
   expectSilence,

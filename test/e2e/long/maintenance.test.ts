@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OUTDATED_LABEL } from "../../../src/api/vmi-contract.ts";
-import { type KubeObject } from "../../../src/kube/kube-object.ts";
+import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, startPlatform } from "../platform.ts";
 import { rollAgents, vmis } from "../strikes.ts";

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { kindOf, type KubeObject } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Check } from "../../demo/checks.ts";
 import { twinrunImage } from "../../lab/kubernetes/images.ts";

@@ -14,7 +14,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Browser, type Locator, type Page } from "playwright-core";
 import { present } from "../../../src/lib/assert.ts";
 import { findChromium } from "../../console/console-browser.ts";
-import { launchTrusting } from "../../fixtures/trusting-chromium.ts";
+import { launchTrusting } from "../../fixtures/ui/trusting-chromium.ts";
 import { bootDiskBytes, writeBootDisk } from "../../lab/boot-disk.ts";
 import { type Client, startClient } from "../../lab/clients/client-process.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";

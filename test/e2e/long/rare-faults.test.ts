@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseGuestPair } from "../../../src/api/guest-pair.ts";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { assert, present } from "../../../src/lib/assert.ts";
-import { kindOf, type KubeObject } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { kubectl } from "../kubectl.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";

@@ -6,10 +6,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../../src/api/requests.ts";
-import { kindOf, type KubeObject, type ObjectRef } from "../../../src/kube/kube-object.ts";
+import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { isSameJson, readText } from "../../../src/lib/json-merge.ts";
-import { healthOf, lua } from "../../fixtures/argocd-health.ts";
+import { healthOf, lua } from "../../fixtures/cluster/argocd-health.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";

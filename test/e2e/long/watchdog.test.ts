@@ -7,10 +7,15 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type IncidentReport } from "../../../src/decide/watchdog/incident-report.ts";
-import { parseNotice, planAlertmanager, type ReceivedNotice, STRICT_ROUTE } from "../../fixtures/real-alertmanager.ts";
+import { type IncidentReport } from "../../../src/monitoring/watchdog/core/incident-report.ts";
+import {
+  parseNotice,
+  planAlertmanager,
+  type ReceivedNotice,
+  STRICT_ROUTE,
+} from "../../fixtures/monitoring/real-alertmanager.ts";
 import { type ServerProcess } from "../../fixtures/server-process.ts";
-import { waitToSee, WebReceiver } from "../../fixtures/web-receiver.ts";
+import { waitToSee, WebReceiver } from "../../fixtures/monitoring/web-receiver.ts";
 import { twinrun } from "../kubectl.ts";
 import { buildDatabase, database, MonitoredShop, objectiveOf } from "../monitored-shop.ts";
 import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";

@@ -1,7 +1,7 @@
 /** A guest that QEMU ends because it crashed is not taken over: at its other side it would be in the same state. */
 import { test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { QmpClient } from "../../../src/qemu/qmp-client.ts";
+import { QmpClient } from "../../../src/platform/qemu/qmp-client.ts";
 import { tellGuest } from "../../lab/guest-acts.ts";
 import { secondMonitorOf } from "../../lab/guests.ts";
 import { expectEnd, patienceMs, tellOfGuest } from "../guest-story.ts";

@@ -1,6 +1,6 @@
 /** The faults of a live migration that need no cluster; test/e2e/long has them with the operator and the real libvirt. */
 import { expect, jest, test } from "@jest/globals";
-import { readOwnQemuMajor } from "../../fixtures/guest-qemu.ts";
+import { readOwnQemuMajor } from "../../fixtures/replication/guest-qemu.ts";
 import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../migration-story.ts";
 
 jest.setTimeout(10 * MIGRATION_PATIENCE_MS);

@@ -1,7 +1,7 @@
 /** The way back into sync, by trust: what changed, what differs, or everything; within a limit, and in spite of interruptions. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
-import { type EngineReport } from "../../../src/protocol/assignment.ts";
+import { type EngineReport } from "../../../src/replication/core/assignment.ts";
 import { type Cluster, createCluster, quickFailover } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";

@@ -4,9 +4,9 @@
  */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { MARKED_SECRET, SITE_OF } from "../../fixtures/played-sites.ts";
-import { type ThirdPlace, type ThirdPlaceOptions, withThirdPlace } from "../../fixtures/third-place.ts";
-import { waitToSee } from "../../fixtures/web-receiver.ts";
+import { MARKED_SECRET, SITE_OF } from "../../fixtures/monitoring/fake-sites.ts";
+import { type ThirdPlace, type ThirdPlaceOptions, withThirdPlace } from "../../fixtures/monitoring/third-place.ts";
+import { waitToSee } from "../../fixtures/monitoring/web-receiver.ts";
 
 /** Longer than the watchdog needs to miss a node and to say so, and than it waits before it says everything again. */
 const QUIET_MS = 60_000;

@@ -12,7 +12,7 @@ const strippedPathOf = (checkout: string, name: string): string => join(checkout
 
 function stripAll(checkout: string): void {
   const patterns = ["src/**/*.ts", "test/lab/clients/*.ts", "test/kvm/machine/*.ts"];
-  for (const name of globSync(patterns, { cwd: checkout, exclude: ["**/*.test.ts", "src/web/**"] })) {
+  for (const name of globSync(patterns, { cwd: checkout, exclude: ["**/*.test.ts", "src/ui/web/**"] })) {
     const path = strippedPathOf(checkout, name);
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, stripTypeScriptTypes(readFileSync(join(checkout, name), "utf8")));

@@ -3,7 +3,7 @@
  * own requests to aggregated API servers, and the key that signs tokens of service accounts.
  *
  * Made with the openssl program, for Node cannot. Ten of them take a quarter of a second. What Twinrun itself needs between
- * its processes is made by src/net/pki.ts; these differ in that subjects carry users and groups.
+ * its processes is made by src/platform/net/pki.ts; these differ in that subjects carry users and groups.
  */
 import { execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";

@@ -6,7 +6,7 @@
  * It ends with its parent.
  */
 import { openSync, read, writeSync, constants } from "node:fs";
-import { ioctl } from "../../../src/memory/libc.ts";
+import { ioctl } from "../../../src/platform/memory/libc.ts";
 
 const TUNSETIFF = 0x400454ca;
 const IFF_TAP = 0x0002;

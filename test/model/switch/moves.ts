@@ -1,6 +1,6 @@
 /** Everything that can happen next in the world of the switch: the steps of all parties, and the faults. */
-import { type QuorumEvent } from "../../../src/protocol/migration/switch.ts";
-import { type QuorumChange, type QuorumDecision } from "../../../src/protocol/quorum-record.ts";
+import { type QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
+import { type QuorumChange, type QuorumDecision } from "../../../src/replication/core/quorum-record.ts";
 import { checkBoot, checkGuests, noteDeath } from "./checks.ts";
 import {
   abandonQuestion,

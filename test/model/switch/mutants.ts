@@ -6,8 +6,8 @@ import {
   type SourceStep,
   startSource,
   stepSource,
-} from "../../../src/protocol/migration/source.ts";
-import { askOn } from "../../../src/protocol/migration/switch.ts";
+} from "../../../src/live-protection/core/switch/source.ts";
+import { askOn } from "../../../src/live-protection/core/switch/switch.ts";
 import {
   type MigrationTarget,
   startTarget,
@@ -15,8 +15,8 @@ import {
   type TargetEffect,
   type TargetEvent,
   type TargetStep,
-} from "../../../src/protocol/migration/target.ts";
-import { decideQuorumRequest, type QuorumChange } from "../../../src/protocol/quorum-record.ts";
+} from "../../../src/live-protection/core/switch/target.ts";
+import { decideQuorumRequest, type QuorumChange } from "../../../src/replication/core/quorum-record.ts";
 import { type SwitchFault } from "./moves.ts";
 import { type SwitchRules } from "./world.ts";
 

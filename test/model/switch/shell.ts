@@ -3,9 +3,17 @@
  * changes the world that it is given.
  */
 import { unreachable } from "../../../src/lib/assert.ts";
-import { type SourceEffect, type SourceEvent, type SourceStep } from "../../../src/protocol/migration/source.ts";
-import { type QuorumEffect, type QuorumEvent } from "../../../src/protocol/migration/switch.ts";
-import { type TargetEffect, type TargetEvent, type TargetStep } from "../../../src/protocol/migration/target.ts";
+import {
+  type SourceEffect,
+  type SourceEvent,
+  type SourceStep,
+} from "../../../src/live-protection/core/switch/source.ts";
+import { type QuorumEffect, type QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
+import {
+  type TargetEffect,
+  type TargetEvent,
+  type TargetStep,
+} from "../../../src/live-protection/core/switch/target.ts";
 import { Violation } from "../search.ts";
 import { checkKill, checkOutcome } from "./checks.ts";
 import {

@@ -5,15 +5,23 @@
  * A guest that can be seen is taken to write at once, and a client to see that. So the world counts no writes, and only knows which
  * side has all of them.
  */
-import { type MigrationSource, startSource, stepSource } from "../../../src/protocol/migration/source.ts";
-import { isPastMigration, type QuorumEffect, type QuorumEvent } from "../../../src/protocol/migration/switch.ts";
+import { type MigrationSource, startSource, stepSource } from "../../../src/live-protection/core/switch/source.ts";
+import {
+  isPastMigration,
+  type QuorumEffect,
+  type QuorumEvent,
+} from "../../../src/live-protection/core/switch/switch.ts";
 import {
   type MigrationTarget,
   startTarget,
   stepTarget,
   type TargetStage,
-} from "../../../src/protocol/migration/target.ts";
-import { decideQuorumRequest, type QuorumRecord, type QuorumRequest } from "../../../src/protocol/quorum-record.ts";
+} from "../../../src/live-protection/core/switch/target.ts";
+import {
+  decideQuorumRequest,
+  type QuorumRecord,
+  type QuorumRequest,
+} from "../../../src/replication/core/quorum-record.ts";
 
 export const productionSwitchRules = { startSource, stepSource, startTarget, stepTarget, decide: decideQuorumRequest };
 export type SwitchRules = typeof productionSwitchRules;

@@ -1,6 +1,6 @@
 /** Records guests to which nothing is done, for counting false alarms: 24 probes, so an hour of it is a day of one probe. */
 import { monitoring, type MonitoringSpec, PROBES_MAX } from "../../../src/api/monitoring.ts";
-import { ROUND_MS } from "../../../src/decide/monitoring/monitoring-round.ts";
+import { ROUND_MS } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { guestPorts } from "../../lab/guests.ts";
 import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";

@@ -7,9 +7,9 @@
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ProbeOrder, type ProbeResults } from "../../../src/api/prober-protocol.ts";
+import { type ProbeOrder, type ProbeResults } from "../../../src/monitoring/api/prober-protocol.ts";
 import { assert } from "../../../src/lib/assert.ts";
-import { Prober } from "../../../src/prober/prober.ts";
+import { Prober } from "../../../src/monitoring/prober/prober.ts";
 
 export type Service = { readonly host: string; readonly port: number };
 export type ClientsOrder = { readonly order: ProbeOrder; readonly users: Service | undefined };

@@ -2,9 +2,9 @@
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type NodeFigures } from "../../../src/api/node-figures.ts";
-import { type ProbeOrder } from "../../../src/api/prober-protocol.ts";
-import { ROUND_MS } from "../../../src/decide/monitoring/monitoring-round.ts";
+import { type NodeStats } from "../../../src/monitoring/api/node-stats.ts";
+import { type ProbeOrder } from "../../../src/monitoring/api/prober-protocol.ts";
+import { ROUND_MS } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { readAgentFigures } from "../../lab/agent-client.ts";
 import { type Cluster } from "../../lab/cluster.ts";
 import { pairHosts } from "../../lab/placement.ts";
@@ -108,7 +108,7 @@ export class Recorder {
     return news;
   }
 
-  #describe(guest: MonitoredGuest, { results, usersMs }: ClientsNews, nodes: readonly NodeFigures[]): GuestRound {
+  #describe(guest: MonitoredGuest, { results, usersMs }: ClientsNews, nodes: readonly NodeStats[]): GuestRound {
     const probes = (guest.spec.probes ?? []).map(({ name }) => {
       const target = results.targets.find(({ id }) => id === `${guest.name}/${name}`);
       return [name, target?.samples ?? []] as const;

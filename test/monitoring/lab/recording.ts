@@ -9,8 +9,8 @@ import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
 import { constants, createGzip, gunzipSync } from "node:zlib";
 import { type MonitoringSpec } from "../../../src/api/monitoring.ts";
 import { type Layer } from "../../../src/api/monitoring-status.ts";
-import { type NodeFigures } from "../../../src/api/node-figures.ts";
-import { type MonitoringRound, type Probed } from "../../../src/decide/monitoring/monitoring-round.ts";
+import { type NodeStats } from "../../../src/monitoring/api/node-stats.ts";
+import { type MonitoringRound, type Probed } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
 
 export const MACHINES = ["quiet", "busy"] as const;
 export type Machine = (typeof MACHINES)[number];
@@ -45,7 +45,7 @@ export type RecordedRound = {
   /** By the names of the head's guests. */
   readonly guests: Readonly<Record<string, GuestRound>>;
   /** An agent that did not answer is left out. */
-  readonly nodes: readonly NodeFigures[];
+  readonly nodes: readonly NodeStats[];
 };
 
 export type Mark = {

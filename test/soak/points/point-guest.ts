@@ -7,14 +7,14 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { Random } from "../../../src/lib/random.ts";
-import { type VaultReader } from "../../../src/net/vault-reader.ts";
-import { type RecoveryOrder } from "../../../src/protocol/recovery/order.ts";
-import { issueShared } from "../../fixtures/agent-host.ts";
-import { CourierChild } from "../../fixtures/courier-child.ts";
-import { EngineChild } from "../../fixtures/played-engine.ts";
-import { PlayedLine } from "../../fixtures/played-line.ts";
-import { PlayedPair, type PlayedPlace, type PlayedSide } from "../../fixtures/played-pair.ts";
-import { readWholePoint, type VaultProcess } from "../../fixtures/vault-process.ts";
+import { type VaultReader } from "../../../src/recovery/client/vault-reader.ts";
+import { type RecoveryOrder } from "../../../src/replication/core/journal/recovery-order.ts";
+import { issueShared } from "../../fixtures/replication/agent-host.ts";
+import { CourierChild } from "../../fixtures/recovery/courier-child.ts";
+import { EngineChild } from "../../fixtures/replication/scripted-engine.ts";
+import { PlayedLine } from "../../fixtures/recovery/fake-wan.ts";
+import { PlayedPair, type PlayedPlace, type PlayedSide } from "../../fixtures/replication/fake-pair.ts";
+import { readWholePoint, type VaultProcess } from "../../fixtures/recovery/vault-process.ts";
 
 export type PointGuestOptions = {
   readonly name: string;

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { Random } from "../../../src/lib/random.ts";
-import { VaultProcess, type VaultVictim } from "../../fixtures/vault-process.ts";
+import { VaultProcess, type VaultVictim } from "../../fixtures/recovery/vault-process.ts";
 import { PointGuest } from "./point-guest.ts";
 
 export type PointSoakOptions = {

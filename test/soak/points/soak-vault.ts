@@ -6,7 +6,7 @@
  */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { listEnvironments } from "../../../src/agent/linux-process.ts";
+import { listEnvironments } from "../../../src/platform/linux/linux-process.ts";
 import { Random } from "../../../src/lib/random.ts";
 import { type Cluster } from "../../lab/cluster.ts";
 import { type FarVault, orderPoints, startFarVault, waitForNewPoints } from "../../lab/far-vault.ts";

@@ -33,7 +33,7 @@ metadata:
   labels:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
 data:
-  # src/api/console-config.ts has its fields.
+  # src/ui/api/console-config.ts has its fields.
   console.yaml: |
     listen: { host: 0.0.0.0, port: 8443 }
     address: {{ required "console.address must be the address as users type it, such as https://twinrun.example.org" $console.address | quote }}

@@ -1,6 +1,6 @@
 {{- if .Values.vault.enabled }}
 {{- $vault := .Values.vault }}
-# The vault's configuration; src/api/vault-config.ts says what each field means. It takes up a change within two minutes.
+# The vault's configuration; src/recovery/api/vault-config.ts says what each field means. It takes up a change within two minutes.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -3,7 +3,7 @@
 {{- if not (or $watchdog.alertmanagers $watchdog.webhook) }}
 {{- fail "watchdog.alertmanagers is empty: name an Alertmanager there, or a webhook in watchdog.webhook, so that somebody is told" }}
 {{- end }}
-# The watchdog's configuration; src/api/watchdog-config.ts says what each field means.
+# The watchdog's configuration; src/monitoring/api/watchdog-config.ts says what each field means.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -5,10 +5,10 @@
  * vmi-status.ts, launcher-pod.ts, vm-plan.ts and data-volumes.ts.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cluster } from "../../../../src/kube/cluster.ts";
-import { hasKubeCode } from "../../../../src/kube/kube-failure.ts";
-import { kindOf, type KubeObject } from "../../../../src/kube/kube-object.ts";
-import { Reflector } from "../../../../src/kube/reflector.ts";
+import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
+import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
+import { Reflector } from "../../../../src/platform/kube/reflector.ts";
 import { type Claim, type DataVolume } from "./data-volumes.ts";
 import { DataVolumeTurn } from "./data-volume-turn.ts";
 import { type LauncherImage } from "./launcher-image.ts";

@@ -1,6 +1,6 @@
 /** DataVolumes: a claim for each, and how far it is. */
-import { type Cluster } from "../../../../src/kube/cluster.ts";
-import { kindOf, type KubeObject } from "../../../../src/kube/kube-object.ts";
+import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";
 import { decideVolumePhase, planClaim, type DataVolume } from "./data-volumes.ts";
 

@@ -6,7 +6,7 @@
  */
 import { chownSync, existsSync, linkSync, mkdirSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { kindOf } from "../../../../src/kube/kube-object.ts";
+import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
 import { selectedNode, volumePathOf } from "../storage.ts";
 import { type Claim } from "./data-volumes.ts";
 import { type LauncherProcess } from "./pod-processes.ts";

@@ -7,9 +7,9 @@
  */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Cluster } from "../../../../src/kube/cluster.ts";
-import { hasKubeCode } from "../../../../src/kube/kube-failure.ts";
-import { kindOf, type KubeObject } from "../../../../src/kube/kube-object.ts";
+import { Cluster } from "../../../../src/platform/kube/cluster.ts";
+import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
+import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type ControlPlane } from "../control-plane.ts";
 import { admissionPolicies, controllerUser, kubevirtNamespace } from "./admission.ts";
 import { Controller } from "./controller.ts";

@@ -173,7 +173,7 @@ function runRecipe(target: string, say: Say): Promise<void> {
 /** Paths from the top of the checkout: our own sources, and the packages of gRPC. */
 async function listProgramFiles(): Promise<string[]> {
   const own = [
-    "test/fixtures/hook-client.ts",
+    "test/fixtures/cluster/hook-client.ts",
     ...["vmi.ts", "interfaces.ts", "domain-xml.ts", "domain-report.ts"].map(
       (name) => `test/lab/kubernetes/kubevirt/${name}`,
     ),

@@ -1,6 +1,6 @@
 /** Nodes: virt-handler's labels and heartbeat on those that are Ready, and that it is missed on the others. */
-import { type Cluster } from "../../../../src/kube/cluster.ts";
-import { kindOf } from "../../../../src/kube/kube-object.ts";
+import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";
 import { type LauncherImage } from "./launcher-image.ts";
 import { schedulableLabel } from "./launcher-pod.ts";

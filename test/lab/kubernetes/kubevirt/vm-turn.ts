@@ -1,6 +1,6 @@
 /** VirtualMachines: their instances and volumes come and go by the run strategy. */
-import { type Cluster } from "../../../../src/kube/cluster.ts";
-import { kindOf, type KubeObject } from "../../../../src/kube/kube-object.ts";
+import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { planHotplug, planInstance, planVm, planVmStatus, type Vm } from "./vm-plan.ts";

@@ -1,7 +1,7 @@
 /** VMIs: their pods, their launchers, their status. */
 import { createHash } from "node:crypto";
-import { type Cluster } from "../../../../src/kube/cluster.ts";
-import { kindOf, type KubeObject, type ObjectRef } from "../../../../src/kube/kube-object.ts";
+import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import { kindOf, type KubeObject, type ObjectRef } from "../../../../src/platform/kube/kube-object.ts";
 import { kubevirtNamespace } from "./admission.ts";
 import { type Caches } from "./controller.ts";
 import { fillVolume, importedAnnotation } from "./data-volumes.ts";

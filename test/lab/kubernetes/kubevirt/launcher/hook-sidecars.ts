@@ -2,7 +2,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { callHook } from "../../../../fixtures/hook-client.ts";
+import { callHook } from "../../../../fixtures/cluster/hook-client.ts";
 import { podPaths } from "../vmi.ts";
 
 type Sidecar = {

@@ -1,7 +1,7 @@
 /** The domain hooks of Plugins as virt-launcher calls them, after the hook sidecars. */
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { callPlugin } from "../../../../fixtures/hook-client.ts";
+import { callPlugin } from "../../../../fixtures/cluster/hook-client.ts";
 
 /** As in KubeVirt; a start that fails is tried again. */
 const readinessMs = 30_000;

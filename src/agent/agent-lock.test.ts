@@ -1,0 +1,105 @@
+/** Real agents without guests: who has the turn, and how long a start may take. */
+import { type ChildProcess } from "node:child_process";
+import { existsSync, realpathSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts";
+import { present } from "../lib/assert.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
+import { takeTurn } from "./agent-lock.ts";
+import { readIdentity } from "../platform/linux/linux-process.ts";
+
+const findFixture = (file: string): string => fileURLToPath(new URL(`../../test/fixtures/${file}`, import.meta.url));
+
+let host: AgentHost;
+beforeEach(async () => {
+  host = await AgentHost.open();
+  host.assign();
+});
+afterEach(() => host.close());
+
+test("a second agent is refused also if it knows the directory by another name", async () => {
+  await host.start();
+  const alias = join(host.directory, "alias");
+  symlinkSync(host.runDirectory, alias);
+  const refused = host.startRefused("--run-directory", alias);
+  await until("it is refused or has started", () => /another agent runs with|(agent started.*){2}/s.exec(host.output));
+  expect(host.output).toContain("another agent runs with");
+  expect(await refused).toBe(2);
+});
+
+/** Nothing else happens in this process until the other one is gone, however slow the machine is. */
+function stopAtOnce(child: ChildProcess): void {
+  const pid = present(child.pid, "a process");
+  child.kill("SIGTERM");
+  const deadlineMs = performance.now() + 60_000;
+  while (readIdentity(pid) !== undefined && performance.now() < deadlineMs) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+  }
+}
+
+test("a successor that is stopped a moment after its agent is none", async () => {
+  const program = {
+    path: findFixture("replication/fake-engine.ts"),
+    cacheDirectory: join(host.directory, "cache"),
+    logLevel: "info",
+  };
+  const runDirectory = realpathSync(host.runDirectory);
+  const turn = await takeTurn({ runDirectory, program, isSuccessor: false, log: silentLog });
+  try {
+    expect(await turn.hasSuccessor()).toBe(false);
+    const successor = await host.startSuccessor();
+    expect(await turn.hasSuccessor()).toBe(true);
+    setTimeout(() => {
+      stopAtOnce(successor);
+    }, 300);
+    expect(await turn.hasSuccessor()).toBe(false);
+  } finally {
+    turn.end();
+  }
+});
+
+describe("the time limit of an agent whose start is watched", () => {
+  const linkOf = (): string => join(host.directory, "started");
+
+  beforeEach(() => {
+    host.nodeFlags = ["--import", findFixture("leaping-timers.ts")];
+  });
+
+  /** Returns the exit status; undefined if the agent has outlived all its long timers. */
+  async function leap(agent: ChildProcess): Promise<number | undefined> {
+    const saidBefore = host.output.length;
+    agent.kill("SIGUSR2");
+    await until(
+      "time has leapt",
+      () => agent.exitCode !== null || host.output.includes("has leapt", saidBefore) || undefined,
+    );
+    return agent.exitCode ?? undefined;
+  }
+
+  async function succeed(...flags: readonly string[]): Promise<ChildProcess> {
+    await host.start();
+    const successor = await host.startSuccessor("--started-link", linkOf(), ...flags);
+    expect(await leap(successor)).toBeUndefined();
+    await host.end("SIGKILL");
+    return successor;
+  }
+
+  test("ends a start that hangs, but not the wait for the turn", async () => {
+    const missing = join(host.directory, "missing");
+    const successor = await succeed(
+      ...["--assignments", "kubernetes", "--namespace", "twinrun", "--kubeconfig", missing],
+      ...["--cert", missing],
+    );
+    await until("it hangs", () => host.output.includes("waiting for this node's certificate") || undefined);
+    expect(await leap(successor)).toBe(1);
+    await until("it says why", () => host.output.includes("the agent has not started in time") || undefined);
+  });
+
+  test("does not end an agent that has started", async () => {
+    const successor = await succeed();
+    await until("it has started", () => existsSync(linkOf()) || undefined);
+    expect(await leap(successor)).toBeUndefined();
+  });
+});

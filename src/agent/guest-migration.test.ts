@@ -1,0 +1,53 @@
+import { afterEach, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type EngineConfig } from "../replication/core/assignment.ts";
+import { type MigrationOrder } from "../replication/core/migration-order.ts";
+import { silentLog } from "../platform/telemetry/log.ts";
+import { GuestMigration } from "./guest-migration.ts";
+
+/** Answers an override with a report of all that it was sent before. */
+const MIGRATOR = `const heard = [];
+process.on("message", ({ tag }) => tag === "force"
+  ? process.send({ tag: "report", report: { attempt: "1", phase: "Waiting", message: heard.join(" ") } })
+  : heard.push(tag));`;
+
+let directory: string;
+let migration: GuestMigration;
+
+afterEach(async () => {
+  await migration.stop(0);
+  rmSync(directory, { recursive: true });
+});
+
+test.each([
+  { role: "source", isCalledOff: true, heard: "configure" },
+  { role: "source", isCalledOff: false, heard: "configure callOff" },
+  { role: "target", isCalledOff: true, heard: "configure callOff" },
+] as const)(
+  "a $role learns of a call-off once (before its start: $isCalledOff)",
+  async ({ role, isCalledOff, heard }) => {
+    directory = mkdtempSync(join(tmpdir(), "twinrun-migration-"));
+    const migratorPath = join(directory, "migrator.cjs");
+    writeFileSync(migratorPath, MIGRATOR);
+    const reported: PromiseWithResolvers<void> = Promise.withResolvers();
+    migration = new GuestMigration({
+      migratorPath,
+      findSource: () => undefined,
+      program: { path: migratorPath, cacheDirectory: directory, logLevel: "error" },
+      supply: { provide: () => undefined, cancel: () => undefined },
+      runDirectory: directory,
+      config: () => ({ checkpoint: {}, disks: [] }) as unknown as EngineConfig,
+      log: silentLog,
+      onChanged: reported.resolve,
+    });
+    const instance = { namespace: "shop", name: "web" };
+    const order: MigrationOrder = { attempt: "1", role, instance, maxPauseMs: 300, isCalledOff, hasMoved: false };
+    migration.follow(order);
+    migration.follow({ ...order, isCalledOff: true });
+    migration.force({} as Parameters<GuestMigration["force"]>[0]);
+    await reported.promise;
+    expect(migration.readReport(order)?.message).toBe(heard);
+  },
+);

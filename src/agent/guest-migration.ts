@@ -1,0 +1,258 @@
+/**
+ * Keeps the migrator of one guest running until its attempt has an outcome, and says whether the guest's engine has to wait.
+ *
+ * Invariants:
+ * - At most one migrator of the guest at any time, and none beside an engine.
+ * - An attempt that has left a mark is brought to its outcome before anything else begins, also if its order is gone: the source may
+ *   be frozen, and the target may have a guest that nobody else has.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type EngineConfig } from "../replication/core/assignment.ts";
+import {
+  type FromMigrator,
+  hasOutcome,
+  type MigrationOrder,
+  type MigrationQemu,
+  type MigrationReport,
+  type MigratorConfig,
+  type ToMigrator,
+} from "../replication/core/migration-order.ts";
+import { type Override } from "../replication/core/quorum-record.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { HelperProcess, type EngineProgram } from "../platform/linux/helper-process.ts";
+import { type GuestSupply } from "./launch/guest-supply.ts";
+import { readMigrationMark } from "../live-protection/migrator/migration-mark.ts";
+
+/** What all migrations of a node share. */
+export type MigrationMeans = {
+  /** The module of migrators: main/migrator.ts. */
+  readonly migratorPath: string;
+  /** Finds the QEMU of an ordinary instance on this node. */
+  readonly findSource: (instance: MigrationOrder["instance"]) => MigrationQemu | undefined;
+};
+
+export type GuestMigrationOptions = MigrationMeans & {
+  readonly program: EngineProgram;
+  readonly supply: Pick<GuestSupply, "provide" | "cancel">;
+  /** The guest's run directory. */
+  readonly runDirectory: string;
+  /** What an engine of the guest would be told now. */
+  readonly config: () => EngineConfig;
+  readonly log: Log;
+  /** Called when there is news, or {@link GuestMigration.follow} may answer differently. */
+  readonly onChanged: () => void;
+};
+
+type CallOff = Extract<ToMigrator, { readonly tag: "callOff" }>["why"];
+
+type Migrator = {
+  readonly process: HelperProcess<ToMigrator, FromMigrator>;
+  readonly order: MigrationOrder;
+  readonly ended: PromiseWithResolvers<void>;
+  calledOff: CallOff | undefined;
+};
+
+export const MIGRATOR_MARKER = "TWINRUN_MIGRATOR";
+const RESTART_MS = 1_000;
+/** A migrator that hangs may keep its guest standing, and only its death calls the guard. */
+const SILENCE_MS_MAX = 20_000;
+const MIB = 2 ** 20;
+
+export class GuestMigration {
+  readonly #options: GuestMigrationOptions;
+  #migrator: Migrator | undefined;
+  #report: MigrationReport | undefined;
+  /** Set between a migrator that has failed and the next one. */
+  #resting: NodeJS.Timeout | undefined;
+
+  constructor(options: GuestMigrationOptions) {
+    this.#options = options;
+  }
+
+  /** Whether `order` keeps an engine from running on this side. */
+  isOrdered(order: MigrationOrder | undefined): boolean {
+    return order !== undefined && this.readReport(order)?.phase !== "Moved";
+  }
+
+  readReport(order: MigrationOrder | undefined): MigrationReport | undefined {
+    if (order === undefined) {
+      return undefined;
+    }
+    const { attempt, hasMoved } = order;
+    const known = this.#report?.attempt === attempt ? this.#report : undefined;
+    return known ?? { attempt, phase: hasMoved ? "Moved" : "Waiting" };
+  }
+
+  /** To be called while no engine runs, whenever the order may have changed. Returns whether the engine has to wait. */
+  follow(order: MigrationOrder | undefined): boolean {
+    if (this.#migrator === undefined && this.#resting === undefined) {
+      const next = this.#findOpen(order);
+      this.#migrator = next && this.#tryToStart(next);
+    }
+    const migrator = this.#migrator;
+    const why = migrator && findCallOff(migrator.order, order);
+    if (migrator !== undefined && why !== undefined && why !== migrator.calledOff) {
+      migrator.calledOff = why;
+      migrator.process.send({ tag: "callOff", why });
+    }
+    return migrator !== undefined || this.#resting !== undefined || this.isOrdered(order);
+  }
+
+  force(override: Override): void {
+    this.#migrator?.process.send({ tag: "force", override });
+  }
+
+  /** To be called every few seconds. */
+  check(): void {
+    const { process } = this.#migrator ?? {};
+    if (process !== undefined && process.silentMs > SILENCE_MS_MAX) {
+      this.#options.log.error({ pid: process.pid }, "the migrator hangs; killing it");
+      process.kill();
+    }
+  }
+
+  /**
+   * Calls an open attempt off, and resolves with its outcome, however long that takes: nobody else would let a frozen
+   * guest go on.
+   */
+  async finish(): Promise<void> {
+    while (this.follow(undefined)) {
+      this.check();
+      await sleep(RESTART_MS / 4);
+    }
+  }
+
+  /** The source gets `timeoutMs` to let its guest go on. The target keeps what it has for the next agent. */
+  async stop(timeoutMs: number): Promise<void> {
+    const migrator = this.#migrator;
+    if (migrator?.order.role === "source") {
+      migrator.process.send({ tag: "callOff", why: "agentStops" });
+      await Promise.race([migrator.ended.promise, sleep(timeoutMs, undefined, { ref: false })]);
+    }
+    migrator?.process.kill();
+    await migrator?.ended.promise;
+    clearTimeout(this.#resting);
+    this.#resting = undefined;
+  }
+
+  /** The attempt that has no outcome yet, if any. */
+  #findOpen(order: MigrationOrder | undefined): MigrationOrder | undefined {
+    const mark = readMigrationMark(this.#options.runDirectory);
+    if (mark !== undefined && mark.outcome === undefined) {
+      return mark.order.attempt === order?.attempt ? order : mark.order;
+    }
+    this.#report = mark?.outcome ?? this.#report;
+    const report = this.readReport(order);
+    return report === undefined || hasOutcome(report) ? undefined : order;
+  }
+
+  #tryToStart(order: MigrationOrder): Migrator | undefined {
+    try {
+      return this.#start(order);
+    } catch (error) {
+      this.#options.log.error({ error }, "cannot start a migrator");
+      this.#rest(RESTART_MS);
+      return undefined;
+    }
+  }
+
+  #rest(forMs: number): void {
+    this.#resting = setTimeout(() => {
+      this.#resting = undefined;
+      this.#options.onChanged();
+    }, forMs);
+  }
+
+  #start(order: MigrationOrder): Migrator {
+    const { program, migratorPath, runDirectory, log } = this.#options;
+    const process = new HelperProcess<ToMigrator, FromMigrator>(
+      { ...program, path: migratorPath },
+      MIGRATOR_MARKER,
+      runDirectory,
+    );
+    // A source reads the call-off in its order; a target has to be told.
+    const calledOff = order.role === "source" && order.isCalledOff ? "asked" : undefined;
+    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), calledOff };
+    process.onMessage = (message) => {
+      if (this.#migrator === migrator) {
+        this.#take(migrator, message);
+      }
+    };
+    process.onEnded = (_, says) => {
+      this.#takeEnd(migrator, says);
+    };
+    log.info({ pid: process.pid, attempt: order.attempt, as: order.role }, "started a migrator");
+    process.send({ tag: "configure", config: this.#configOf(order) });
+    return migrator;
+  }
+
+  #configOf(order: MigrationOrder): MigratorConfig {
+    const config = this.#options.config();
+    const { guest, node, peerNode, port, links, runDirectory, quorum, quorums, tls, checkpoint, linkCapacity } = config;
+    // Guests that are protected already need the links too, so the copy takes at most half of what they are said to carry.
+    const capacities = [linkCapacity?.ownMiBPerSecond, linkCapacity?.peerMiBPerSecond];
+    const limit = Math.min(checkpoint.resyncMiBPerSecond ?? Infinity, ...capacities.map((each = Infinity) => each / 2));
+    return {
+      order,
+      guest,
+      node,
+      peerNode,
+      port,
+      links,
+      disks: config.disks.flatMap((disk) =>
+        "device" in disk ? [{ device: disk.device, isOfPod: disk.isOfPod === true }] : [],
+      ),
+      bytesPerSecond: Number.isFinite(limit) ? limit * MIB : undefined,
+      runDirectory,
+      quorum,
+      quorums,
+      tls,
+      qemu: order.role === "source" ? (this.#options.findSource(order.instance) ?? null) : null,
+    };
+  }
+
+  #take(migrator: Migrator, message: FromMigrator): void {
+    if (message.tag === "report") {
+      this.#report = message.report;
+      this.#options.onChanged();
+    } else if (message.tag === "targetWanted") {
+      this.#provideTarget(migrator);
+    }
+  }
+
+  #provideTarget(migrator: Migrator): void {
+    this.#options.supply.provide({
+      as: "standby",
+      fresh: true,
+      isWanted: () => this.#migrator === migrator,
+      answer: (answer) => {
+        if (answer.tag === "guestFound") {
+          migrator.process.send({ tag: "targetFound", qemu: { pid: answer.pid, startTime: answer.startTime } });
+        } else {
+          migrator.process.kill();
+        }
+      },
+    });
+  }
+
+  #takeEnd(migrator: Migrator, says: string): void {
+    const { supply, runDirectory, log, onChanged } = this.#options;
+    this.#migrator = undefined;
+    supply.cancel();
+    const mark = readMigrationMark(runDirectory);
+    if (mark?.order.attempt !== migrator.order.attempt || mark.outcome === undefined) {
+      log.warn({ says }, "the migrator has ended without an outcome");
+      // A guest that is frozen waits for the next migrator.
+      this.#rest(mark?.stage === "frozen" && says.startsWith("SIG") ? 0 : RESTART_MS);
+    }
+    migrator.ended.resolve();
+    onChanged();
+  }
+}
+
+function findCallOff(running: MigrationOrder, order: MigrationOrder | undefined): CallOff | undefined {
+  if (running.attempt !== order?.attempt) {
+    return "replaced";
+  }
+  return order.isCalledOff ? "asked" : undefined;
+}

@@ -1,0 +1,55 @@
+/** Names that are made from a ProtectedVM and stay the same for ever, whoever works them out. */
+import { sha1 } from "../lib/sha1.ts";
+import { sha256 } from "../lib/sha256.ts";
+
+const NAME_LENGTH_MAX = 63;
+
+/** The name of the guest for agents, engines and the quorum. It contains the uid, so no other guest ever gets the same name. */
+export function guestNameOf(name: string, uid: string): string {
+  return `${shorten(name, NAME_LENGTH_MAX - 9)}-${uid.replaceAll("-", "").slice(0, 8)}`;
+}
+
+/** The name of the Lease with the quorum's record of a guest, where records are Leases. */
+export const recordLeaseName = (guest: string): string => `guest-${guest}`;
+
+/** Six digits that tell one side's objects from the other's, and from those of the same name in another namespace. */
+export const sideMark = (uid: string, node: string): string => sha256(uid + node).slice(0, 6);
+
+export const sideName = (name: string, mark: string): string => `${shorten(name, NAME_LENGTH_MAX - 7)}-${mark}`;
+
+export const isOfSide = (name: string, mark: string): boolean => name.endsWith(`-${mark}`);
+
+/** A name has to end with a letter or digit. */
+const shorten = (name: string, length: number): string => name.slice(0, length).replace(/[-.]+$/, "");
+
+/** Makes a UUID of version 5 from the text. */
+export const uuidOf = (text: string): string => encodeUuid(sha256(text));
+
+const KUBEVIRT_NAMESPACE = "6a1a24a1-4061-4607-8bf4-a3963d0c5895";
+
+/**
+ * The UUID that KubeVirt gives the machine of a VirtualMachine that names none. From 1.6 on KubeVirt writes it into the
+ * VirtualMachine; before, it works it out at each start.
+ */
+export function kubevirtUuidOf(virtualMachine: string): string {
+  const namespace = KUBEVIRT_NAMESPACE.replaceAll("-", "").match(/../g) ?? [];
+  const name = new TextEncoder().encode(virtualMachine);
+  return encodeUuid(sha1(Uint8Array.from([...namespace.map((digits) => parseInt(digits, 16)), ...name])));
+}
+
+function encodeUuid(digits: string): string {
+  const variant = ((parseInt(digits.slice(16, 17), 16) & 0x3) | 0x8).toString(16);
+  return [
+    digits.slice(0, 8),
+    digits.slice(8, 12),
+    `5${digits.slice(13, 16)}`,
+    variant + digits.slice(17, 20),
+    digits.slice(20, 32),
+  ].join("-");
+}
+
+/** Makes a locally administered unicast MAC address, which is always the same for this guest and interface. */
+export function macOf(uid: string, interfaceName: string): string {
+  const digits = sha256(`${uid}/${interfaceName}`);
+  return ["02", ...[0, 2, 4, 6, 8].map((at) => digits.slice(at, at + 2))].join(":");
+}

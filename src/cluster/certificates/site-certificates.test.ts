@@ -1,0 +1,50 @@
+/** Credentials of another site, from the empty Secret that a person makes to the certificate that a vault takes. */
+import { expect, test } from "@jest/globals";
+import { SITE_LABEL, siteSecretName } from "../../api/site-credentials.ts";
+import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import { readCertificate } from "../../platform/net/certificate.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { type AuthorityCluster, AuthorityController } from "./authority-controller.ts";
+import { readSecretText, type SecretObject } from "./authority-secret.ts";
+import { listSiteLeaves } from "./site-certificates.ts";
+
+const dayMs = 86_400_000;
+const objects = new Map<string, KubeObject>();
+const store = (object: KubeObject): Promise<KubeObject> => {
+  const before = objects.get(object.metadata.name);
+  const labels = { ...before?.metadata.labels, ...object.metadata.labels };
+  objects.set(object.metadata.name, { ...before, ...object, metadata: { ...object.metadata, labels } });
+  return Promise.resolve(object);
+};
+const cluster = {
+  read: ({ name }: ObjectRef) => Promise.resolve(objects.get(name)),
+  create: store,
+  replace: store,
+  apply: store,
+  list: () =>
+    Promise.resolve({ items: [...objects.values()].filter(({ metadata }) => SITE_LABEL in (metadata.labels ?? {})) }),
+} as unknown as AuthorityCluster & Parameters<typeof listSiteLeaves>[0];
+
+const addSecret = (name: string, site: string): Promise<KubeObject> =>
+  store({ apiVersion: "v1", kind: "Secret", metadata: { name, labels: { [SITE_LABEL]: site } } });
+
+test("the operator fills it with a certificate of that site for a year, and leaves what names no site alone", async () => {
+  await addSecret(siteSecretName("hamburg"), "hamburg");
+  await addSecret("odd", "Not_A_Name");
+  const keeper = new AuthorityController(cluster, {
+    namespace: "twinrun",
+    secret: "twinrun-ca",
+    timing: { authorityMs: 3_650 * dayMs, leafMs: 90 * dayMs, announceMs: dayMs },
+    nowMs: Date.now,
+    log: silentLog,
+  });
+  await keeper.keep(await listSiteLeaves(cluster, "twinrun"));
+  const secret = objects.get("twinrun-site-hamburg") as SecretObject;
+  const certificate = readCertificate(readSecretText(secret, "tls.crt"));
+  const authority = await keeper.read();
+  expect(secret.metadata.labels).toMatchObject({ [SITE_LABEL]: "hamburg" });
+  expect(readSecretText(secret, "ca.crt")).toBe(`${authority?.current.facts.pem.trim() ?? ""}\n`);
+  expect(Math.round(((certificate?.notAfterMs ?? 0) - Date.now()) / dayMs)).toBe(365);
+  expect(secret.metadata.annotations).toMatchObject({ "twinrun.dev/issued-for": "twinrun://site/hamburg" });
+  expect(objects.get("odd")).not.toHaveProperty("data");
+});

@@ -1,0 +1,25 @@
+/**
+ * Certificates of other sites, which send their recovery points to the vault here. They are carried there by people, so they last
+ * long.
+ */
+import { SITE_LABEL } from "../../api/site-credentials.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { isPeerName } from "../../platform/net/peer-identity.ts";
+import { type LeafSecret } from "./authority-controller.ts";
+
+export const SITE_CERTIFICATE_MS = 365 * 86_400_000;
+
+/** Lists a certificate for each Secret with the label. A Secret whose label names no site is left alone. */
+export async function listSiteLeaves(
+  cluster: Pick<Cluster, "list">,
+  namespace: string,
+): Promise<readonly LeafSecret[]> {
+  const { items } = await cluster.list<KubeObject>(kindOf("v1", "Secret"), { namespace, labelSelector: SITE_LABEL });
+  return items.flatMap(({ metadata: { name: secret, labels } }) => {
+    const name = labels?.[SITE_LABEL] ?? "";
+    return isPeerName(name)
+      ? [{ secret, identity: { service: "site", name }, lifeMs: SITE_CERTIFICATE_MS } as const]
+      : [];
+  });
+}

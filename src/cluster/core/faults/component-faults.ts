@@ -1,0 +1,222 @@
+/**
+ * What has failed of a guest, put together from what its agents have seen and what Kubernetes says of their nodes, and which of
+ * it may not be used any more.
+ *
+ *   OutOfService <----> InService        as the agents say
+ *         \               /
+ *          +--> Isolated +               by the last of several incidents within an hour; ends when a person clears it
+ *
+ * A component that fails again and again does more harm than one that is away: each return costs a whole copy, and protection that
+ * lasts until the next time. It stays out until somebody has looked at it. Nothing is taken from a guest by that: whoever runs it
+ * goes on, and a standby that is in sync remains one; only a new copy is not made there.
+ *
+ * Records outlive what they were made from: an agent that lost its own, a node that is no side any more, an operator that died.
+ */
+import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
+import { FAULTS } from "./fault-catalogue.ts";
+import { INCIDENT_WINDOW_MS, INCIDENTS_MAX } from "./fault-log.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+
+/** A node with a side of the guest. */
+export type FaultSide = {
+  readonly node: string;
+  /** The faults that the node's agent reports; undefined if it has never reported or does not answer now. */
+  readonly seen: readonly SeenFault[] | undefined;
+  /** Since when Kubernetes counts the node as lost, if that lasts longer than a restart takes; undefined otherwise. */
+  readonly lostSinceMs: number | undefined;
+  /** A person has cordoned the node: if the node or its agent goes away now, that is no fault. */
+  readonly isCordoned: boolean;
+  /** The node is in maintenance, so its absence is no fault. */
+  readonly isMaintained: boolean;
+};
+
+export type FaultsInput = {
+  readonly previous: readonly FaultStatus[];
+  readonly sides: readonly FaultSide[];
+  /** Nodes that are no sides any more, but there and ready. */
+  readonly isReady: (node: string) => boolean;
+  /** A component that goes out of service this often within an hour is isolated. */
+  readonly limit: number;
+  /** What a person asks to clear: a component, a node, both as NODE/COMPONENT, or `all`. */
+  readonly clear: string | undefined;
+  readonly nowMs: number;
+};
+
+export const COMPONENT_FAULTS_MAX = 32;
+
+export function mergeFaults(input: FaultsInput): readonly FaultStatus[] {
+  const seen = [...listSeen(input), ...listLost(input)];
+  const known = seen.map((each) => mergeSeen(findSame(input.previous, each), each));
+  const others = input.previous
+    .filter((record) => findSame(known, record) === undefined)
+    .flatMap((record) => settleUnseen(record, input));
+  const cleared = [...known, ...others].map((record) => restRecord(clearRecord(record, input), input));
+  return limitFaults(cleared.map((record) => judge(record, cleared, input)));
+}
+
+type Identity = Pick<FaultStatus, "node" | "component" | "code">;
+
+const findSame = <Record extends Identity>(records: readonly Record[], { node, component, code }: Identity) =>
+  records.find((each) => each.node === node && each.component === component && each.code === code);
+
+/** Both agents may report the same fault; the later report counts. */
+function listSeen({ sides }: FaultsInput): readonly SeenFault[] {
+  const all = sides.flatMap(({ seen }) => seen ?? []).toSorted((one, other) => compareTimes(other.lastAt, one.lastAt));
+  return all.filter((record) => findSame(all, record) === record);
+}
+
+/** Nodes that Kubernetes holds for lost, as records; those that are back are settled with the rest. */
+function listLost({ sides, previous, nowMs }: FaultsInput): readonly SeenFault[] {
+  return sides.flatMap(({ node, lostSinceMs }) => {
+    // If the node does not exist any more, the time of its loss is not known.
+    const lostAt = lostSinceMs === undefined ? undefined : encodeTime(lostSinceMs === 0 ? nowMs : lostSinceMs);
+    return lostAt === undefined ? [] : [encodeLost(node, lostAt, previous)];
+  });
+}
+
+function encodeLost(node: string, lostAt: string, previous: readonly FaultStatus[]): SeenFault {
+  const identity = { node, component: "host", code: "NodeAway" } as const;
+  const known = findSame(previous, identity);
+  const isOut = previous.some(
+    (each) => each.node === node && each.component === "host" && each.repairedAt === undefined,
+  );
+  const { done, remedy } = FAULTS.NodeAway;
+  const text = { message: `Kubernetes holds ${node} for lost`, done, remedy };
+  if (known !== undefined && isSameLoss(known, lostAt)) {
+    const { firstAt, lastAt, count } = known;
+    return { ...identity, ...text, state: "OutOfService", firstAt, lastAt, count, incidents: [] };
+  }
+  const count = (known?.count ?? 0) + 1;
+  const times = { firstAt: known?.firstAt ?? lostAt, lastAt: lostAt, incidents: isOut ? [] : [lostAt] };
+  return { ...identity, ...text, ...times, state: "OutOfService", count };
+}
+
+const isSameLoss = ({ repairedAt, lastAt }: FaultStatus, lostAt: string): boolean =>
+  repairedAt === undefined || compareTimes(lastAt, lostAt) >= 0;
+
+function mergeSeen(known: FaultStatus | undefined, seen: SeenFault): FaultStatus {
+  if (known === undefined) {
+    return { ...seen };
+  }
+  // An agent that reports a lower count than the record has forgotten the earlier occurrences.
+  const isNew = compareTimes(seen.lastAt, known.lastAt) > 0;
+  const count = seen.count >= known.count ? seen.count : known.count + (isNew ? 1 : 0);
+  const firstAt = compareTimes(seen.firstAt, known.firstAt) < 0 ? seen.firstAt : known.firstAt;
+  const incidents = keepRecent([...known.incidents, ...seen.incidents]);
+  const { clearedAt } = known;
+  return { ...seen, firstAt, count, incidents, ...(clearedAt === undefined ? {} : { clearedAt }) };
+}
+
+/** The last hour before the newest: what is older has no weight any more, and nothing changes while nothing happens. */
+function keepRecent(incidents: readonly string[]): string[] {
+  const sorted = [...new Set(incidents)].toSorted(compareTimes);
+  const newestMs = Date.parse(sorted.at(-1) ?? "");
+  return sorted.filter((at) => newestMs - Date.parse(at) < INCIDENT_WINDOW_MS).slice(-INCIDENTS_MAX);
+}
+
+/** Settles a record that no agent reports any more. */
+function settleUnseen(record: FaultStatus, { sides, isReady, nowMs }: FaultsInput): readonly FaultStatus[] {
+  const { node, state, repairedAt } = record;
+  const own = sides.find((side) => side.node === node);
+  if (own === undefined && !isOfNode(record) && state !== "Isolated") {
+    return []; // Nobody will ever know whether it works.
+  }
+  const isDone =
+    repairedAt !== undefined || (own === undefined ? isOfNode(record) && isReady(node) : isBack(record, own, sides));
+  return [isDone ? { ...record, state: "InService", repairedAt: repairedAt ?? encodeTime(nowMs) } : record];
+}
+
+/** Whether the component works again: the agent that would see the fault does not report it any more. */
+function isBack(record: FaultStatus, own: FaultSide, sides: readonly FaultSide[]): boolean {
+  if (record.code === "NodeAway") {
+    return own.lostSinceMs === undefined;
+  }
+  return sides.some((side) => (side === own) !== isOfNode(record) && side.seen !== undefined);
+}
+
+/** Whether a request to clear faults includes this component. */
+export const isMeantBy = (clear: string, { node, component }: Pick<FaultStatus, "node" | "component">): boolean =>
+  clear === "all" || clear === component || clear === node || clear === `${node}/${component}`;
+
+/** Clearing makes earlier incidents stop counting, so a repeated request finds nothing left to do. */
+function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: FaultsInput): FaultStatus {
+  const clearedAt = encodeTime(nowMs);
+  if (clear !== undefined && isMeantBy(clear, record) && hasWeight(record)) {
+    return { ...withoutIsolation(record), clearedAt };
+  }
+  const isIsolated = findSame(previous, record)?.state === "Isolated";
+  return !isIsolated && isIntended(record, sides) && listWeighty(record).length > 0 ? { ...record, clearedAt } : record;
+}
+
+function isIntended(record: FaultStatus, sides: readonly FaultSide[]): boolean {
+  const own = sides.find(({ node }) => node === record.node);
+  return own?.isMaintained === true || (own?.isCordoned === true && isOfNode(record));
+}
+
+/** While a node is in maintenance its faults do not count. */
+function restRecord(record: FaultStatus, { sides, previous, nowMs }: FaultsInput): FaultStatus {
+  const isResting = sides.some(({ node, isMaintained }) => node === record.node && isMaintained);
+  const repairedAt = record.repairedAt ?? findSame(previous, record)?.repairedAt ?? encodeTime(nowMs);
+  return isResting ? { ...record, state: "InService", repairedAt } : record;
+}
+
+const isOfNode = ({ component }: FaultStatus): boolean => component === "host" || component === "agent";
+
+const hasWeight = (record: FaultStatus): boolean => record.state === "Isolated" || listWeighty(record).length > 0;
+
+/** Incidents that nobody has cleared or meant. */
+export const listWeighty = ({ incidents, clearedAt }: FaultStatus): readonly string[] =>
+  incidents.filter((at) => clearedAt === undefined || compareTimes(at, clearedAt) > 0);
+
+const withoutIsolation = (record: FaultStatus): FaultStatus => ({
+  ...record,
+  state: record.repairedAt === undefined ? "OutOfService" : "InService",
+});
+
+/**
+ * Decides whether a component is isolated. It stays isolated until it is cleared; all faults of the component are counted
+ * together.
+ */
+function judge(record: FaultStatus, all: readonly FaultStatus[], { previous, limit }: FaultsInput): FaultStatus {
+  const ofComponent = all.filter(({ node, component }) => node === record.node && component === record.component);
+  const before = findSame(previous, record);
+  const wasCleared = record.clearedAt !== before?.clearedAt;
+  const incidents = keepRecent(ofComponent.flatMap(listWeighty));
+  const isIsolated = !wasCleared && before?.state === "Isolated";
+  const isNewest = ofComponent.every(({ lastAt }) => compareTimes(lastAt, record.lastAt) <= 0);
+  return isIsolated || (incidents.length >= limit && isNewest) ? { ...record, state: "Isolated" } : record;
+}
+
+function limitFaults(records: readonly FaultStatus[]): readonly FaultStatus[] {
+  const rank = ({ state }: FaultStatus): number => ({ Isolated: 0, OutOfService: 1, InService: 2 })[state];
+  return records
+    .toSorted((one, other) => rank(one) - rank(other) || compareTimes(other.lastAt, one.lastAt))
+    .slice(0, COMPONENT_FAULTS_MAX);
+}
+
+/** Times are compared as numbers, because an agent and a server may write the same time differently. */
+const compareTimes = (one: string, other: string): number => Date.parse(one) - Date.parse(other);
+
+/** Components whose isolation keeps a new copy of the guest off their node; a link's and an uplink's do not. */
+const KEEPS_OUT = /^(host|agent|engine|qemu|memory|disk\/.*)$/;
+
+/** Why no new copy is made on a node; undefined when one may be. */
+export function findIsolation(faults: readonly FaultStatus[], node: string): FaultStatus | undefined {
+  return faults.find(
+    (record) => record.node === node && record.state === "Isolated" && KEEPS_OUT.test(record.component),
+  );
+}
+
+/** Lists nodes on which no guest should be placed anew, because a component that all guests share is isolated. */
+export function listIsolatedNodes(faults: readonly FaultStatus[]): ReadonlySet<string> {
+  const isWhole = (component: string): boolean => /^(host|agent|uplink\/.*)$/.test(component);
+  const isolated = faults.filter(({ component, state }) => state === "Isolated" && isWhole(component));
+  return new Set(isolated.map(({ node }) => node));
+}
+
+/** Links that are not to be used, by name, while there is another. */
+export function listIsolatedLinks(faults: readonly FaultStatus[]): readonly string[] {
+  return faults
+    .filter(({ component, state }) => state === "Isolated" && component.startsWith("link/"))
+    .map(({ component }) => component.slice("link/".length));
+}

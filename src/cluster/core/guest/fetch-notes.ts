@@ -1,0 +1,76 @@
+/**
+ * What is noted of CDs and read-only disks that a side fetches (fetched-disks.ts). An address may be dead years after the
+ * guest was made, and CDI tries for ever while KubeVirt waits for the volume. A guest with an empty CD on one side is better off than
+ * a guest without a standby, so such a volume is given up.
+ *
+ *   fails or hangs --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
+ *
+ * Once the empty volume is there the failure is forgotten: if somebody deletes that volume, the next one is fetched again.
+ * A disk without an address to fetch it from is `blank` from the start.
+ */
+import { readText } from "../../../lib/json-merge.ts";
+import { type DataVolume } from "../objects/cluster-objects.ts";
+import { listFetchedDisks } from "../objects/fetched-disks.ts";
+import { sideName } from "../../../api/guest-names.ts";
+import { type GuestNotes } from "../objects/guest-notes.ts";
+import { type GuestSource, listClaimVolumes, listWrittenVolumes } from "./guest-source.ts";
+import { type PairView } from "./pair-view.ts";
+import { type Observed } from "./plan-types.ts";
+
+/** On a DataVolume that is fetched from an address, and not made empty. */
+export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
+
+/** With the kubelet's pauses between restarts, a server gets about half a minute. */
+const RESTARTS_MAX = 3;
+/**
+ * An importer that never starts, or whose download stands still, counts no failure. A DataVolume does not say when it last made
+ * progress, so its age decides. No timer is needed: the operator looks again every few seconds while it waits for an instance.
+ */
+const FETCH_MAX_MS = 30 * 60_000;
+
+const isFetched = ({ metadata }: DataVolume): boolean => metadata.annotations?.[FETCHED_ANNOTATION] !== undefined;
+
+export function hasFetchFailed(dataVolume: DataVolume, nowMs: number): boolean {
+  const { phase, restartCount = 0 } = dataVolume.status ?? {};
+  const isOverdue = nowMs - Date.parse(dataVolume.metadata.creationTimestamp ?? "") >= FETCH_MAX_MS;
+  const isHopeless = phase === "Failed" || restartCount >= RESTARTS_MAX || isOverdue;
+  return isFetched(dataVolume) && phase !== "Succeeded" && isHopeless;
+}
+
+export function planFetchNotes(
+  observed: Observed,
+  source: GuestSource,
+  { sides, notes }: PairView,
+): Pick<GuestNotes, "unfetched" | "blank"> {
+  const fetchable = [...listFetchedDisks(source).keys()];
+  const fetches = fetchable.flatMap((disk) =>
+    sides
+      .filter(({ isOrigin }) => !isOrigin)
+      .map(({ mark, vmiName: { namespace } }) => {
+        const name = sideName(disk, mark);
+        const place = { namespace, name };
+        return { disk, name, dataVolume: observed.findDataVolume(place), claim: observed.findClaim(place) };
+      }),
+  );
+  const unfetched = fetches
+    .filter(({ name, dataVolume }) =>
+      dataVolume === undefined ? notes.unfetched?.includes(name) === true : hasFetchFailed(dataVolume, observed.nowMs),
+    )
+    .map(({ name }) => name);
+  // Earlier releases made all of them empty. The claim of a deleted DataVolume stays, as empty as it was, while an instance has it.
+  const madeEmpty = fetches
+    .filter(({ disk, dataVolume, claim }) =>
+      dataVolume === undefined ? claim !== undefined && notes.blank?.includes(disk) === true : !isFetched(dataVolume),
+    )
+    .map(({ disk }) => disk);
+  const blank = [...new Set([...madeEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))])];
+  return { unfetched: unfetched.length === 0 ? undefined : unfetched, blank: blank.length === 0 ? undefined : blank };
+}
+
+/** The names of CDs and read-only disks that are on claims. */
+function listUncopiedDisks(source: GuestSource): readonly string[] {
+  const written = listWrittenVolumes(source);
+  return listClaimVolumes(source)
+    .filter((volume) => !written.includes(volume))
+    .flatMap((volume) => readText(volume, "name") ?? []);
+}

@@ -1,0 +1,85 @@
+import { expect, test } from "@jest/globals";
+import { type Json } from "../../../lib/json-merge.ts";
+import { findAnySource, findSource, listCopiedDisks } from "./guest-source.ts";
+
+const source = (disk: Json, volume: Json): Parameters<typeof listCopiedDisks>[0] => ({
+  labels: {},
+  annotations: {},
+  dataVolumeTemplates: [],
+  virtualMachine: undefined,
+  spec: {
+    domain: { devices: { disks: [{ name: "data", ...disk }] } },
+    volumes: [{ name: "data", ...volume }],
+  },
+});
+
+const onVolume = { name: "data", isOfPod: false };
+const inPod = { name: "data", isOfPod: true };
+
+test.each([
+  { when: "a disk on a claim", disk: { disk: {} }, volume: { persistentVolumeClaim: {} }, copied: [onVolume] },
+  { when: "a disk on a DataVolume", disk: {}, volume: { dataVolume: { name: "data" } }, copied: [onVolume] },
+  { when: "one that is only read", disk: { disk: { readonly: true } }, volume: { dataVolume: {} }, copied: [] },
+  { when: "a CD on a claim", disk: { cdrom: {} }, volume: { persistentVolumeClaim: {} }, copied: [] },
+  { when: "a container disk", disk: { disk: {} }, volume: { containerDisk: {} }, copied: [inPod] },
+  { when: "an empty disk", disk: { disk: {} }, volume: { emptyDisk: {} }, copied: [inPod] },
+  { when: "a container disk as CD", disk: { cdrom: {} }, volume: { containerDisk: {} }, copied: [] },
+  { when: "cloud-init", disk: { disk: {} }, volume: { cloudInitNoCloud: {} }, copied: [inPod] },
+  { when: "cloud-init as CD", disk: { cdrom: {} }, volume: { cloudInitConfigDrive: {} }, copied: [inPod] },
+  { when: "a token", disk: { disk: {} }, volume: { serviceAccount: {} }, copied: [inPod] },
+  { when: "metrics", disk: { disk: {} }, volume: { downwardMetrics: {} }, copied: [] },
+])("what is copied of a guest: $when", ({ disk, volume, copied }) => {
+  expect(listCopiedDisks(source(disk, volume))).toEqual(copied);
+});
+
+test.each([
+  { when: "none", preset: {}, says: undefined },
+  { when: "an instance type", preset: { instancetype: { name: "u1.small" } }, says: "processors and memory stand in" },
+  {
+    when: "a preference",
+    preset: { preference: { name: "fedora" } },
+    says: "settings stand in preference fedora; write",
+  },
+])(
+  "what KubeVirt fills in of a VirtualMachine's instance, the other side would not have: $when",
+  ({ preset, says }) => {
+    const virtualMachine = { metadata: { name: "web" }, spec: { ...preset, template: { spec: { domain: {} } } } };
+    const protectedVm = { metadata: {}, spec: { virtualMachineRef: { name: "web" } } };
+    const observed = { protectedVm, virtualMachine, rivals: [], settings: { hookMode: "Sidecar" } };
+    const given = observed as unknown as Parameters<typeof findSource>[0];
+    expect(findSource(given)).toMatchObject(
+      says === undefined
+        ? { tag: "found" }
+        : { tag: "stalled", reason: "NotProtectable", message: expect.stringContaining(says) },
+    );
+    // Whoever protects it already can let go of it.
+    expect(findAnySource(given).tag).toBe("found");
+  },
+);
+
+const withCard = (card: Json): Json => ({ spec: { domain: { devices: { interfaces: [{ name: "lan", ...card }] } } } });
+const withSidecar = (sidecar: Json): Json => ({
+  metadata: { annotations: { "hooks.kubevirt.io/hookSidecars": JSON.stringify([sidecar]) } },
+  spec: { domain: {} },
+});
+
+test.each([
+  { hookMode: "NetworkBinding", when: "a bridge", template: withCard({ bridge: {} }) },
+  { hookMode: "NetworkBinding", when: "Twinrun's binding", template: withCard({ binding: { name: "twinrun" } }) },
+  { hookMode: "NetworkBinding", when: "no bridge", template: withCard({ masquerade: {} }), says: "bridge binding" },
+  { hookMode: "Sidecar", when: "no bridge", template: withCard({ masquerade: {} }) },
+  { hookMode: "Sidecar", when: "a sidecar of its own", template: withSidecar({ image: "other" }) },
+  { hookMode: "Sidecar", when: "a sidecar's script", template: withSidecar({ configMap: {} }), says: "a ConfigMap" },
+  {
+    hookMode: "Sidecar",
+    when: "a sidecar's volume",
+    template: withSidecar({ pvc: {} }),
+    says: "PersistentVolumeClaim",
+  },
+])("what hooks need, in the mode $hookMode: a guest with $when", ({ hookMode, template, says }) => {
+  const protectedVm = { metadata: {}, spec: { virtualMachineTemplate: { spec: { template } } } };
+  const observed = { protectedVm, settings: { hookMode } } as unknown as Parameters<typeof findSource>[0];
+  expect(findSource(observed)).toMatchObject(
+    says === undefined ? { tag: "found" } : { reason: "NotProtectable", message: expect.stringContaining(says) },
+  );
+});

@@ -1,0 +1,264 @@
+/** A guest as it is: its two sides with what belongs to each, and what the agents' reports say of both together. */
+import { isTrue } from "../../../api/conditions.ts";
+import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
+import { type GuestPair } from "../../../api/guest-pair.ts";
+import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import { requestAnnotations } from "../../../api/requests.ts";
+import { OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
+import { present } from "../../../lib/assert.ts";
+import { isGoing, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
+import { mergeFaults } from "../faults/component-faults.ts";
+import { type GuestNotes, parseNotes } from "../objects/guest-notes.ts";
+import { sideMark } from "../../../api/guest-names.ts";
+import { findLackToMove } from "../objects/hand-over-needs.ts";
+import { findMaintenance } from "../objects/maintenance.ts";
+import { LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-fitness.ts";
+import { listNodeFaults } from "../objects/node-problems.ts";
+import { type Observed } from "./plan-types.ts";
+
+export type SidePlace = "first" | "second";
+
+export type PairSide = {
+  readonly node: string;
+  readonly place: SidePlace;
+  readonly mark: string;
+  readonly vmiName: ObjectName;
+  readonly vmi: Vmi | undefined;
+  readonly report: PairReport | undefined;
+  readonly state: NodeState;
+  /** The guest was started from its volumes. */
+  readonly isOrigin: boolean;
+  /** This side is the adopted VirtualMachine's own instance. */
+  readonly isVirtualMachine: boolean;
+  /** The side does not answer: what its agent said last is not true any more. */
+  readonly isSilent: boolean;
+  /** A drain wants its instance to go. */
+  readonly isEvacuated: boolean;
+  /** A drain wanted its instance to go, and was cancelled. */
+  readonly isDrainCancelled: boolean;
+  /** The instance runs in a launcher pod of an earlier version of KubeVirt. */
+  readonly isOutdated: boolean;
+};
+
+export type PairView = {
+  readonly pair: GuestPair;
+  readonly notes: GuestNotes;
+  /** The side whose `place` is `first` comes first. */
+  readonly sides: readonly [PairSide, PairSide];
+  /** The term of the quorum's record, as last reported; 0 while there is no record. */
+  readonly term: number;
+  /** The side that runs the guest, by its own account. */
+  readonly primary: PairSide | undefined;
+  readonly standby: PairSide | undefined;
+  /** The standby could go on. */
+  readonly isInSync: boolean;
+  /**
+   * The standby is in sync and will stay. An instance that was deleted keeps its QEMU for half a minute, but no guest may move
+   * there.
+   */
+  readonly isWhole: boolean;
+  /** No side has ever run it. */
+  readonly isNew: boolean;
+  /** The guest shut itself down. */
+  readonly hasEnded: boolean;
+  /** For a moment no side says that it runs the guest, because it changes sides or its engine is replaced. */
+  readonly isBetween: boolean;
+  /** Faults of the guest's components; see component-faults.ts. */
+  readonly faults: readonly FaultStatus[];
+};
+
+/** The side that runs a guest reports at least once a minute; see side-status.ts. */
+const SILENT_AFTER_MS = 75_000;
+/** A report that is older than this does not count as a sign of a change under way. */
+const CHANGE_IS_NEWS_MS = 30_000;
+/**
+ * When the API server was away itself, nodes are found lost as soon as it is back, and all reports are old by then. Agents that live
+ * are heard within this time, on a busy node too: they try again every five seconds.
+ */
+const HEARD_WITHIN_MS = 20_000;
+
+export function viewPair(observed: Observed, pair: GuestPair): PairView {
+  const notes = parseNotes(pair) ?? guessNotes(pair, observed);
+  const [one, other] = pair.spec.sides.map((side) => viewSide(observed, { pair, notes, side }));
+  const [left, right] = [present(one, "a pair has sides"), present(other, "a pair has two sides")];
+  const sides = left.place === "first" ? ([left, right] as const) : ([right, left] as const);
+  const reports = sides.flatMap(({ report }) => (report === undefined ? [] : [report]));
+  const term = Math.max(0, ...reports.map((report) => report.term));
+  const primary = sides.find((side) => runsIn(side, term));
+  const isInSync = saysInSync(primary);
+  const isNew = term === 0;
+  const isStandbyGoing = sides.some((side) => side !== primary && side.vmi !== undefined && isGoing(side.vmi));
+  const hasEnded = primary === undefined && reports.some(({ role, term: at }) => role === "ended" && at === term);
+  return {
+    pair,
+    notes,
+    sides,
+    term,
+    primary,
+    standby: primary === undefined ? undefined : findStandby(sides, primary, isInSync),
+    isInSync,
+    isWhole: isInSync && !isStandbyGoing,
+    isNew,
+    hasEnded,
+    faults: listFaults(observed, sides),
+    isBetween: primary === undefined && !isNew && !hasEnded && sides.some((side) => isBetween(side, observed.nowMs)),
+  };
+}
+
+const saysInSync = (side: PairSide | undefined): boolean => isTrue(side?.report?.conditions, "InSync");
+
+/** Works also for a guest that has no sides yet, or none any more. */
+export function listFaults(observed: Observed, sides: readonly PairSide[]): readonly FaultStatus[] {
+  const { protectedVm, previous, nodes, agents, nowMs } = observed;
+  return mergeFaults({
+    previous: previous?.faults ?? [],
+    sides: sides.map((side) => ({
+      node: side.node,
+      seen: listSeen(side),
+      lostSinceMs: isLost(side, nowMs) ? side.state.awaySinceMs : undefined,
+      isCordoned: isCordoned(side.state),
+      isMaintained: isMaintained(side),
+    })),
+    isReady: (node) => readNodeState(node, nodes, agents).awaySinceMs === undefined,
+    limit: protectedVm.spec.failover.isolateAfterFaults,
+    clear: protectedVm.metadata.annotations?.[requestAnnotations.clearFaults],
+    nowMs,
+  });
+}
+
+const listSeen = ({ report, isSilent }: PairSide): readonly SeenFault[] | undefined =>
+  report === undefined || isSilent ? undefined : (report.faults ?? []);
+
+/** The last report counts also while its agent is silent: hardware does not mend by that. */
+export const listSideHardware = ({ state, report }: PairSide): readonly HardwareFault[] =>
+  listNodeFaults(state.node, report?.hardwareFaults);
+
+/** Two sides may both say that they run the guest: for a moment after a takeover, and for ever if the former primary is away. */
+function runsIn({ report, isSilent, node }: PairSide, term: number): boolean {
+  const isPrimary = report?.role === "primary" || report?.role === "released";
+  return isPrimary && !isSilent && report.term === term && (report.primaryNode ?? node) === node;
+}
+
+/** If the primary is in sync with a standby, the standby is there, whatever the conditions of its node say. */
+function findStandby(sides: readonly PairSide[], primary: PairSide, isInSync: boolean): PairSide | undefined {
+  return sides.find((side) => side !== primary && side.report?.role === "standby" && (isInSync || !side.isSilent));
+}
+
+/** The owner has no guest, and makes one from its disks. */
+export const isCold = ({ report }: PairSide): boolean => report !== undefined && isColdState(report.state);
+
+/** The engine of this side is about to let the other side go on. */
+export const isHandingOver = ({ report }: PairSide): boolean => report?.state === "handingOver";
+
+/**
+ * The guest is on its way to its other side, and needs both. A primary that dies meanwhile holds nothing up: its peer takes over in a
+ * later term, or it falls silent, and is no primary here in either case.
+ */
+export const isUnderWay = ({ primary }: PairView): boolean => primary !== undefined && isHandingOver(primary);
+
+/**
+ * The standby that the pair has now is in sync. After a side was replaced the primary's last report is still about the
+ * former one, and so is the next one if the agent writes it before its engine knows.
+ */
+export const isCopyWhole = ({ isInSync, primary, standby, pair }: PairView): boolean =>
+  isInSync && standby !== undefined && (primary?.report?.observedGeneration ?? 0) >= (pair.metadata.generation ?? 0);
+
+export const isColdState = (state: string): boolean => state === "coldWaiting" || state === "booting";
+
+/** A side that needs another QEMU runs nothing. */
+function isBetween({ report, node }: PairSide, nowMs: number): boolean {
+  if (report === undefined || nowMs - Date.parse(report.reportedAt) > CHANGE_IS_NEWS_MS) {
+    return false;
+  }
+  const { role, state, primaryNode, wantedShape } = report;
+  const isBeingReplaced = role === "starting" && primaryNode === node && wantedShape === undefined;
+  return isBeingReplaced || state === "activating" || role === "fenced";
+}
+
+type SideInput = {
+  readonly pair: GuestPair;
+  readonly notes: GuestNotes;
+  readonly side: GuestPair["spec"]["sides"][number];
+};
+
+function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName } }: SideInput): PairSide {
+  const { protectedVm, nodes, agents, nowMs } = observed;
+  const state = readNodeState(node, nodes, agents);
+  const report = pair.status?.sides?.find((each) => each.node === node);
+  const reportAgeMs = report === undefined ? 0 : nowMs - Date.parse(report.reportedAt);
+  const isOrigin = notes.origin === node;
+  return {
+    node,
+    place: notes.first === node ? "first" : "second",
+    mark: sideMark(protectedVm.metadata.uid ?? "", node),
+    vmiName,
+    ...viewInstance(observed, { vmi: observed.findVmi(vmiName), state, drained: notes.drained }),
+    report,
+    state,
+    isOrigin,
+    isVirtualMachine: isOrigin && protectedVm.spec.virtualMachineRef !== undefined,
+    isSilent: isAwayFor(state, nowMs, HEARD_WITHIN_MS) && reportAgeMs > SILENT_AFTER_MS,
+  };
+}
+
+type Instance = Pick<PairSide, "vmi" | "isEvacuated" | "isDrainCancelled" | "isOutdated">;
+
+type InstanceInput = {
+  readonly vmi: Vmi | undefined;
+  readonly state: NodeState;
+  readonly drained: GuestNotes["drained"];
+};
+
+function viewInstance({ settings }: Observed, { vmi, state, drained = [] }: InstanceInput): Instance {
+  const isOutdated = vmi?.metadata.labels?.[OUTDATED_LABEL] !== undefined;
+  if (vmi === undefined || !isAskedToGo(vmi) || isCordoned(state)) {
+    return { vmi, isEvacuated: isAskedToGo(vmi), isDrainCancelled: false, isOutdated };
+  }
+  const isDrainCancelled = drained.includes(vmi.metadata.uid ?? "");
+  const isRenewed = isOutdated && settings.renewsLaunchers;
+  return { vmi, isEvacuated: !isDrainCancelled && !isRenewed, isDrainCancelled, isOutdated };
+}
+
+const isAskedToGo = (vmi: Vmi | undefined): boolean => (vmi?.status?.evacuationNodeName ?? "") !== "";
+
+/** Instances that a drain asks to go, until the request is taken back. Those that are gone are forgotten at the next change. */
+export function listDrained({ sides, notes }: PairView): GuestNotes["drained"] {
+  const noted = notes.drained ?? [];
+  const instances = sides.flatMap(({ vmi, state }) => {
+    const uid = vmi?.metadata.uid ?? "";
+    const isDrained = isAskedToGo(vmi) && (isCordoned(state) || noted.includes(uid));
+    return vmi === undefined ? [] : [{ uid, isDrained }];
+  });
+  const isSame = instances.every(({ uid, isDrained }) => isDrained === noted.includes(uid));
+  const uids = instances.filter(({ isDrained }) => isDrained).map(({ uid }) => uid);
+  return isSame ? notes.drained : uids;
+}
+
+/** KubeVirt evicts outdated launchers too, if it is told to; but both sides of a guest at once. Those are renewed in turn. */
+const isCordoned = ({ node }: NodeState): boolean => node?.spec?.unschedulable === true;
+
+/**
+ * If the notes are missing, the guest keeps its sides. The side in the ProtectedVM's namespace is then taken to be the first one.
+ */
+function guessNotes({ spec }: GuestPair, { protectedVm }: Observed): GuestNotes {
+  const { namespace } = protectedVm.metadata;
+  const first = spec.sides.find(({ vmi }) => vmi.namespace === namespace) ?? spec.sides[0];
+  const node = present(first, "a pair has sides").node;
+  return { first: node, origin: node, machine: {} };
+}
+
+/** A person takes the node of this side out of service. */
+export const isMaintained = ({ state }: PairSide): boolean => findMaintenance(state.node) !== undefined;
+
+/** The node or its agent has been away for longer than a restart takes. */
+export const isLost = ({ state }: PairSide, nowMs: number): boolean => isAwayFor(state, nowMs, LOSS_GRACE_MS);
+
+export const isAwayFor = ({ awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
+  awaySinceMs !== undefined && nowMs - awaySinceMs >= ms;
+
+/** What the guest needs before it may be handed over to a standby that is in sync. */
+export const findMoveLack = (view: PairView): string | undefined =>
+  view.primary && findLackToMove(view.primary.report, peerOf(view, view.primary).report);
+
+export const peerOf = ({ sides: [first, second] }: PairView, side: PairSide): PairSide =>
+  side.node === first.node ? second : first;

@@ -1,0 +1,166 @@
+/**
+ * What a vault keeps of a guest beside its disks: the machine in a few words, for any QEMU, and the VirtualMachine as its owner wrote
+ * it, for a cluster. It leaves the site, so nothing that is secret or runs a program may be in it.
+ *
+ * A guest keeps its uid when its protection ends and begins again, so that its points go on. That is the uid of the VirtualMachine; a
+ * guest that exists only under protection has that of its ProtectedVM.
+ */
+import { type GuestPair } from "../../../api/guest-pair.ts";
+import { completeInstance } from "../../../api/kubevirt-defaults.ts";
+import { KEPT_MACHINE_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
+import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { isSecretName } from "../../../lib/secret-names.ts";
+import { readMemorySize, readSockets } from "../objects/guest-size.ts";
+import { parseQuantity } from "../../../lib/quantity.ts";
+import { type GuestSource, listCopiedDisks } from "./guest-source.ts";
+import { readOriginalSpec } from "./original-spec.ts";
+import { encodeFirmware, type GuestIdentity, macAddressOf } from "./twin-template.ts";
+
+type KeptGuest = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
+type Machine = KeptGuest["machine"];
+
+const MIB = 2 ** 20;
+
+export function encodeRecoveredGuest(source: GuestSource, identity: GuestIdentity): KeptGuest {
+  const manifest = JSON.stringify(sortFields(encodeManifest(source, identity)));
+  return {
+    uid: source.virtualMachine?.metadata.uid ?? identity.uid,
+    name: `${identity.namespace}/${identity.name}`,
+    machine: encodeMachine(source, identity),
+    ...(manifest.length > KEPT_MACHINE_LENGTH_MAX ? {} : { manifest }),
+  };
+}
+
+function encodeMachine(source: GuestSource, { uid }: GuestIdentity): Machine {
+  const { spec } = source;
+  const count = (part: string): number => Math.max(1, Number(readPath(spec, "domain", "cpu", part) ?? 1));
+  const machineType = readText(spec, "domain", "machine", "type") ?? "q35";
+  return {
+    processors: readSockets(spec) * count("cores") * count("threads"),
+    memoryMiB: Math.max(1, Math.ceil((parseQuantity(readMemorySize(spec) ?? "") ?? 0) / MIB)),
+    firmware: isJson(readPath(spec, "domain", "firmware", "bootloader", "efi")) ? "UEFI" : "BIOS",
+    chipset: machineType.includes("q35") ? "q35" : "pc",
+    disks: listDisks(source),
+    nics: readObjects(spec, "domain", "devices", "interfaces").map((device) => ({
+      mac: macAddressOf(device, uid),
+      model: chooseModel(readText(device, "model")),
+    })),
+  };
+}
+
+/** Lists the disks that are in the recovery points, the boot disk first. */
+function listDisks(source: GuestSource): Machine["disks"] {
+  const disks = readObjects(source.spec, "domain", "devices", "disks");
+  const copied = listCopiedDisks(source).map(({ name }) => {
+    const disk = disks.find((each) => readText(each, "name") === name) ?? {};
+    const bus = readText(disk, "disk", "bus") ?? readText(disk, "cdrom", "bus");
+    return { id: name, bus: chooseBus(bus), order: Number(disk["bootOrder"] ?? Infinity) };
+  });
+  return copied
+    .toSorted((one, other) => (one.order === other.order ? 0 : one.order - other.order))
+    .map(({ id, bus }) => ({ id, bus }));
+}
+
+/** SATA is KubeVirt's own default, and systems that know USB disks know it. */
+const chooseBus = (bus: string | undefined): Machine["disks"][number]["bus"] =>
+  bus === "virtio" || bus === "scsi" ? bus : "sata";
+
+/** virtio is KubeVirt's default; e1000 is the card that most systems know. */
+function chooseModel(model = "virtio"): Machine["nics"][number]["model"] {
+  return (["virtio", "e1000", "e1000e", "rtl8139"] as const).find((known) => known === model) ?? "e1000";
+}
+
+/** A VirtualMachine that is the same machine to its guest. The disks come from the points, whatever they were filled from once. */
+function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
+  const { virtualMachine } = source;
+  const owners =
+    virtualMachine === undefined
+      ? {
+          dataVolumeTemplates: source.dataVolumeTemplates,
+          template: { metadata: { labels: source.labels, annotations: source.annotations }, spec: source.spec },
+        }
+      : readOriginalSpec(virtualMachine);
+  const volumes = readObjects(owners, "dataVolumeTemplates").map(encodeEmptyVolume);
+  const { labels = {} } = virtualMachine?.metadata ?? {};
+  return {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachine",
+    metadata: {
+      name: virtualMachine?.metadata.name ?? identity.name,
+      namespace: identity.namespace,
+      labels: pickOwn(labels),
+    },
+    spec: {
+      runStrategy: "Manual",
+      ...(volumes.length === 0 ? {} : { dataVolumeTemplates: volumes }),
+      template: {
+        metadata: {
+          labels: pickOwn(readObject(owners, "template", "metadata", "labels")),
+          annotations: pickOwn(readObject(owners, "template", "metadata", "annotations")),
+        },
+        spec: encodeInstanceSpec(source, readObject(owners, "template", "spec"), identity),
+      },
+    },
+  };
+}
+
+/** The volume's source is left out, because it may be an address with a password. */
+function encodeEmptyVolume(template: Json): Json {
+  const { storage, pvc } = readObject(template, "spec");
+  return {
+    metadata: { name: readText(template, "metadata", "name") },
+    spec: { source: { blank: {} }, ...(isJson(storage) ? { storage } : {}), ...(isJson(pvc) ? { pvc } : {}) },
+  };
+}
+
+/** Twinrun's own marks, hook sidecars (which are programs), copies of the whole object, and what sounds secret stay here. */
+const FOREIGN = /^(twinrun[.]dev|hooks[.]kubevirt[.]io|kubectl[.]kubernetes[.]io)[/]/;
+
+const pickOwn = (texts: Json): Json =>
+  Object.fromEntries(Object.entries(texts).filter(([name]) => !FOREIGN.test(name) && !isSecretName(name)));
+
+/** Encodes the instance's spec with the addresses and the UUID that the guest has at this site. */
+function encodeInstanceSpec(source: GuestSource, owners: Json, { uid }: GuestIdentity): Json {
+  const spec = completeInstance(owners);
+  const interfaces = readObjects(spec, "domain", "devices", "interfaces").map((device) => ({
+    ...device,
+    macAddress: macAddressOf(findInterface(source, device), uid),
+  }));
+  return mergeJson(spec, {
+    domain: { firmware: encodeFirmware(source, uid), devices: { interfaces } },
+    volumes: readObjects(spec, "volumes").map(dropUserData),
+  });
+}
+
+/** Finds the interface as the guest has it now: an adopted VirtualMachine got its addresses at its adoption. */
+const findInterface = ({ spec }: GuestSource, device: Json): Json =>
+  readObjects(spec, "domain", "devices", "interfaces").find(({ name }) => name === device["name"]) ?? device;
+
+const USER_DATA = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
+
+/** Passwords often stand there. The guest was set up long ago, and KubeVirt wants that there is something. */
+function dropUserData(volume: Json): Json {
+  const changed = ["cloudInitNoCloud", "cloudInitConfigDrive"].flatMap((kind) => {
+    const given = volume[kind];
+    if (!isJson(given)) {
+      return [];
+    }
+    const left = Object.fromEntries(Object.entries(given).filter(([field]) => !USER_DATA.includes(field)));
+    return [[kind, Object.keys(left).length === 0 ? { userData: "#cloud-config\n" } : left] as const];
+  });
+  return { ...volume, ...Object.fromEntries(changed) };
+}
+
+/** The same object gives the same text, in whichever order its fields came. */
+function sortFields(value: unknown): unknown {
+  if (Array.isArray(value)) {
+    return value.map(sortFields);
+  }
+  return isJson(value)
+    ? Object.fromEntries(
+        Object.entries(value)
+          .toSorted(([one], [other]) => (one < other ? -1 : 1))
+          .map(([name, field]) => [name, sortFields(field)]),
+      )
+    : value;
+}

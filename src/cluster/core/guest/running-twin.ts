@@ -1,0 +1,46 @@
+/**
+ * A guest that was protected while it ran goes on as the machine that it was then, in every instance that is made for it. That ends
+ * only when no QEMU of the guest is left after a shutdown. A boot after a fault is not enough: the other side may still have a QEMU.
+ */
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
+import { isFinal } from "../objects/cluster-objects.ts";
+import { chooseMachine } from "../objects/common-machine.ts";
+import { type GuestNotes } from "../objects/guest-notes.ts";
+import { type GuestSource } from "./guest-source.ts";
+import { type PairView } from "./pair-view.ts";
+
+/** The source with the identity and the description of the machine that runs. An adopted template has those of an earlier pass. */
+export function pinRunningMachine(source: GuestSource, running: GuestNotes["running"]): GuestSource {
+  if (running === undefined) {
+    return source;
+  }
+  const { description, macs, uuid, serial } = running;
+  const others = Object.entries(source.annotations).filter(([name]) => name !== vmiAnnotations.runningMachine);
+  const own = description === undefined ? [] : [[vmiAnnotations.runningMachine, description] as const];
+  const interfaces = readObjects(source.spec, "domain", "devices", "interfaces").map((device) =>
+    mergeJson(device, { macAddress: readText(macs, readText(device, "name") ?? "") }),
+  );
+  const devices = interfaces.length === 0 ? undefined : { interfaces };
+  return {
+    ...source,
+    annotations: Object.fromEntries([...others, ...own]),
+    spec: mergeJson(source.spec, { domain: { firmware: { uuid, serial }, devices } }),
+  };
+}
+
+/** After the guest's end both nodes get a machine that they have in common, as for a guest that is started under protection. */
+export function planMachineNotes(source: GuestSource, view: PairView): Pick<GuestNotes, "machine" | "running"> {
+  const { machine, running } = view.notes;
+  const [first, second] = view.sides.map(({ state }) => state.node);
+  if (running?.description === undefined || !hasNoQemu(view) || first === undefined || second === undefined) {
+    return { machine, running };
+  }
+  const choice = chooseMachine(source.spec, first, second);
+  return choice.tag === "chosen" ? { machine: choice.machine, running: {} } : { machine, running };
+}
+
+/** An instance that a side has asked for may be made from the former notes in this very pass. */
+const hasNoQemu = ({ hasEnded, sides }: PairView): boolean =>
+  hasEnded &&
+  sides.every(({ vmi, report }) => (vmi === undefined || isFinal(vmi)) && report?.wantedShape === undefined);

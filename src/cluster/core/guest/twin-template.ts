@@ -1,0 +1,212 @@
+/**
+ * The two VirtualMachineInstances of a guest: the same machine twice, each tied to its node.
+ *
+ * The same are firmware uuid and serial, MAC addresses, machine type, processor model, PCI layout and host name. Memory and
+ * sockets cannot be added while it runs, and no free page is given back behind our back. Both start paused: KubeVirt never
+ * resumes such a guest by itself, the engine does. Applying the recipe to its own result changes nothing, for a VirtualMachine
+ * that was adopted is read again with all of it.
+ */
+import { GUEST_LABEL, HOOK_LABEL, vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
+import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
+import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
+import { type ClusterObject, type ObjectName } from "../objects/cluster-objects.ts";
+import { type MachineModel } from "../objects/common-machine.ts";
+import { encodeOwnSidecar, HOOK_ANNOTATION, listHookSidecars, listOtherSidecars } from "../objects/hook-sidecars.ts";
+import { kubevirtUuidOf, macOf, sideName, uuidOf } from "../../../api/guest-names.ts";
+import { isMemoryPluggable, readMemorySize, readSockets } from "../objects/guest-size.ts";
+import { type GuestSource } from "./guest-source.ts";
+import { type HookMode, type Marks } from "./plan-types.ts";
+import { renameReferences } from "../objects/references.ts";
+
+export type TwinTemplate = {
+  readonly source: GuestSource;
+  readonly identity: GuestIdentity;
+  readonly machine: MachineModel;
+  readonly hook: { readonly image: string; readonly mode: HookMode };
+};
+
+/** What every object that is made for a guest says about it. */
+export type GuestIdentity = {
+  readonly guest: string;
+  readonly uid: string;
+  readonly name: string;
+  readonly namespace: string;
+};
+
+export type TwinSide = {
+  readonly vmi: ObjectName;
+  /** Tells this side's objects from the other's (guest-names.ts). */
+  readonly mark: string;
+  /** The value of the node's label kubernetes.io/hostname. */
+  readonly hostname: string;
+  readonly shape: VmiShape;
+  /** The sources of volumes that are not as in the template, by volume. */
+  readonly volumes: ReadonlyMap<string, Json>;
+};
+
+const NETWORK_BINDING = "twinrun";
+
+export function encodeVmi(recipe: TwinTemplate, side: TwinSide): ClusterObject {
+  const { labels, annotations, spec } = encodeInstance(recipe, side);
+  return {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachineInstance",
+    metadata: {
+      ...side.vmi,
+      labels,
+      annotations,
+      ...ownedIn(recipe.identity, side.vmi.namespace),
+    },
+    spec,
+  };
+}
+
+/** The operator finds its objects again by these. */
+export function encodeMarks({ guest, namespace, name }: GuestIdentity): Marks {
+  return {
+    labels: { [GUEST_LABEL]: guest },
+    annotations: { [vmiAnnotations.protectedVm]: `${namespace}/${name}` },
+  };
+}
+
+/** An owner in another namespace would be taken for one that is gone, and the object for garbage. */
+export function ownedIn(
+  { namespace, name, uid }: GuestIdentity,
+  place: string,
+): { readonly ownerReferences?: readonly OwnerReference[] } & Partial<ObjectMeta> {
+  return place === namespace
+    ? { ownerReferences: [{ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name, uid }] }
+    : {};
+}
+
+export type EncodedInstance = Pick<GuestSource, "labels" | "annotations" | "spec">;
+
+/** Encodes a VirtualMachineInstance, or the template of an adopted VirtualMachine. */
+export function encodeInstance(recipe: TwinTemplate, side: TwinSide): EncodedInstance {
+  const { identity } = recipe;
+  const marks = encodeMarks(identity);
+  return {
+    labels: { ...encodeHookLabel(recipe), ...marks.labels },
+    annotations: {
+      ...encodeHook(recipe),
+      ...marks.annotations,
+      [vmiAnnotations.guest]: identity.guest,
+      [vmiAnnotations.startedAs]: side.shape,
+      "kubevirt.io/free-page-reporting-disabled": "true",
+    },
+    spec: encodeSpec(recipe, side),
+  };
+}
+
+/** The labels of the source, with the one that asks for KubeVirt's Plugin only in that mode. */
+function encodeHookLabel({ hook, source }: TwinTemplate): GuestSource["labels"] {
+  const others = Object.fromEntries(Object.entries(source.labels).filter(([name]) => name !== HOOK_LABEL));
+  return hook.mode === "Plugin" ? { ...others, [HOOK_LABEL]: "plugin" } : others;
+}
+
+/**
+ * The annotations of the source, with Twinrun's hook where the mode wants it. An adopted VirtualMachine has the hook already, perhaps
+ * of an earlier version or another mode.
+ *
+ * The hook comes last: KubeVirt hands the domain from one sidecar to the next, in the order of their containers, and its own
+ * sidecars write it anew without what they do not know, as QEMU's command line.
+ */
+function encodeHook({ hook, source: { annotations } }: TwinTemplate): GuestSource["annotations"] {
+  const others = listOtherSidecars(annotations, hook.image);
+  const isWanted = hook.mode === "Sidecar";
+  if (!isWanted && others.length === listHookSidecars(annotations).length) {
+    return annotations;
+  }
+  const sidecars = isWanted ? [...others, encodeOwnSidecar(hook.image)] : others;
+  const rest = Object.entries(annotations).filter(([name]) => name !== HOOK_ANNOTATION);
+  return {
+    ...Object.fromEntries(rest),
+    ...(sidecars.length === 0 ? {} : { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }),
+  };
+}
+
+function encodeSpec({ source, identity, machine, hook }: TwinTemplate, side: TwinSide): Json {
+  const { spec } = source;
+  const sockets = readSockets(spec);
+  const memory = readMemorySize(spec);
+  const { interfaces, networks } = encodeNetworks(spec, identity, { side, mode: hook.mode });
+  const own =
+    side.vmi.namespace === identity.namespace ? spec : renameReferences(spec, (name) => sideName(name, side.mark));
+  return mergeJson(own, {
+    hostname: readText(spec, "hostname") ?? hostnameOf(source.virtualMachine?.metadata.name ?? identity.name),
+    startStrategy: "Paused",
+    evictionStrategy: "External",
+    nodeSelector: { ...readObject(spec, "nodeSelector"), "kubernetes.io/hostname": side.hostname },
+    domain: {
+      cpu: { sockets, maxSockets: sockets, model: machine.cpuModel },
+      memory: memory === undefined ? undefined : { guest: memory, maxGuest: isMemoryPluggable(spec) ? memory : null },
+      machine: machine.type === undefined ? undefined : { type: machine.type },
+      firmware: encodeFirmware(source, identity.uid),
+      // With Terminate a reboot ends the instance, and both sides would take the guest for one that has shut down.
+      rebootPolicy: readText(spec, "domain", "rebootPolicy") === undefined ? undefined : "Reboot",
+      devices: { interfaces },
+    },
+    networks,
+    volumes: encodeVolumes(own, side),
+  });
+}
+
+/** Part of a DNS name; a VirtualMachineInstance of another name would otherwise have another one. */
+const hostnameOf = (name: string): string => name.replaceAll(".", "-").slice(0, 63).replace(/-+$/, "");
+
+/** An adopted guest keeps the UUID that it has, because cloud-init and licences go by it. */
+export function encodeFirmware({ spec, virtualMachine }: GuestSource, uid: string): Json {
+  const [uuid, serial] = ["uuid", "serial"].map((field) => readText(spec, "domain", "firmware", field));
+  return virtualMachine === undefined
+    ? { uuid: uuid ?? uuidOf(`${uid}/firmware`), serial: serial ?? uuidOf(`${uid}/serial`) }
+    : { uuid: uuid ?? kubevirtUuidOf(virtualMachine.metadata.name), serial };
+}
+
+type NetworkPlace = { readonly side: TwinSide; readonly mode: HookMode };
+
+/** KubeVirt adds a pod network where there is none, with a MAC address of chance; so it is added here. */
+function encodeNetworks(
+  spec: Json,
+  { uid, namespace }: GuestIdentity,
+  { side, mode }: NetworkPlace,
+): { readonly interfaces: readonly Json[]; readonly networks: readonly Json[] } {
+  const devices = readObject(spec, "domain", "devices");
+  const isBare = devices["interfaces"] === undefined && devices["autoattachPodInterface"] !== false;
+  const interfaces = isBare ? [{ name: "default", masquerade: {} }] : readObjects(devices, "interfaces");
+  const networks = isBare ? [{ name: "default", pod: {} }] : readObjects(spec, "networks");
+  return {
+    interfaces: interfaces.map((device) => encodeInterface(device, uid, mode)),
+    networks: side.vmi.namespace === namespace ? networks : networks.map((each) => qualifyNetwork(each, namespace)),
+  };
+}
+
+/** The address that the device names, else a stable one derived from `uid`, the uid of the ProtectedVM. */
+export const macAddressOf = (device: Json, uid: string): string =>
+  readText(device, "macAddress") ?? macOf(uid, readText(device, "name") ?? "");
+
+/** An adopted VirtualMachine may have Twinrun's binding from an earlier mode. */
+function encodeInterface(device: Json, uid: string, mode: HookMode): Json {
+  const macAddress = macAddressOf(device, uid);
+  const { bridge, binding, ...others } = device;
+  if (!isJson(bridge) && readText(binding, "name") !== NETWORK_BINDING) {
+    return { ...device, macAddress };
+  }
+  const attachment = mode === "NetworkBinding" ? { binding: { name: NETWORK_BINDING } } : { bridge: bridge ?? {} };
+  return { ...others, ...attachment, macAddress };
+}
+
+/** A network attachment without a namespace is looked for in that of the VirtualMachineInstance. */
+function qualifyNetwork(network: Json, namespace: string): Json {
+  const name = readText(network, "multus", "networkName");
+  return name === undefined || name.includes("/")
+    ? network
+    : mergeJson(network, { multus: { networkName: `${namespace}/${name}` } });
+}
+
+function encodeVolumes(spec: Json, { volumes }: TwinSide): readonly Json[] {
+  return readObjects(spec, "volumes").map((volume) => {
+    const name = readText(volume, "name") ?? "";
+    const other = volumes.get(name);
+    return other === undefined ? volume : { name, ...other };
+  });
+}

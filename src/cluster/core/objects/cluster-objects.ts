@@ -1,0 +1,168 @@
+/**
+ * The part of other people's objects that the operator reads. Every field is optional that a server may leave out.
+ *
+ * The operator's copies have these fields and no others (cache-transforms.ts, which does not compile when it forgets one), so
+ * a plan that needs another field has to name it here first.
+ */
+import { type GuestPair } from "../../../api/guest-pair.ts";
+import { type ObjectMeta } from "../../../api/object-meta.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { type InstanceOutline } from "./instance-outline.ts";
+
+export type ClusterObject = {
+  readonly apiVersion: string;
+  readonly kind: string;
+  readonly metadata: ObjectMeta;
+  readonly spec?: Json | undefined;
+};
+
+/** An object without its spec. */
+type ObjectHead = Omit<ClusterObject, "spec">;
+
+/** The caches keep only the condition Ready of nodes and pods, and the problems of nodes (node-problems.ts). */
+type ReadyCondition = {
+  readonly type: string;
+  readonly status: string;
+  readonly lastTransitionTime?: string | null | undefined;
+};
+
+export type ClusterNode = ObjectHead & {
+  readonly spec?: { readonly unschedulable?: boolean | undefined } | undefined;
+  readonly status?: {
+    readonly conditions?: readonly ReadyCondition[] | undefined;
+    readonly addresses?: readonly { readonly type: string; readonly address: string }[] | undefined;
+    readonly allocatable?: { readonly memory?: string | undefined } | undefined;
+  };
+};
+
+export type Pod = ObjectHead & {
+  readonly spec?: { readonly nodeName?: string | undefined } | undefined;
+  readonly status?: {
+    readonly conditions?: readonly ReadyCondition[] | undefined;
+    readonly containerStatuses?:
+      | readonly {
+          /** Whether its startup probe has succeeded. */
+          readonly started?: boolean | undefined;
+          readonly state?: { readonly running?: { readonly startedAt?: string } | undefined } | undefined;
+        }[]
+      | undefined;
+  };
+};
+
+export type ContainerStatus = {
+  readonly name: string;
+  readonly state?:
+    | {
+        readonly waiting?: { readonly reason?: string | undefined; readonly message?: string | undefined } | undefined;
+        readonly terminated?:
+          | {
+              readonly exitCode: number;
+              readonly reason?: string | undefined;
+              readonly message?: string | undefined;
+              readonly finishedAt?: string | null | undefined;
+            }
+          | undefined;
+      }
+    | undefined;
+};
+
+/** The pod that KubeVirt runs an instance in. It has the labels of the instance. */
+export type LauncherPod = ObjectHead & {
+  readonly status?: {
+    readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
+    readonly containerStatuses?: readonly ContainerStatus[] | undefined;
+  };
+};
+
+/** Kept whole, but for the status. */
+export type VirtualMachine = ClusterObject & {
+  readonly status?: {
+    /** The generation that KubeVirt has read last, while the VirtualMachine had an instance. */
+    readonly desiredGeneration?: number | undefined;
+    /** The strategy that KubeVirt has read last. */
+    readonly runStrategy?: string | undefined;
+    /** Only RestartRequired is kept. */
+    readonly conditions?: readonly { readonly type: string; readonly status: string }[] | undefined;
+  };
+};
+
+export const VMI_CONDITION_TYPES = ["Ready", "Synchronized", "PodScheduled", "AgentConnected"] as const;
+
+export type VmiCondition = {
+  readonly type: (typeof VMI_CONDITION_TYPES)[number];
+  readonly status: string;
+  readonly message?: string | undefined;
+};
+
+export type VmiInterface = {
+  /** The name of the network; absent for an interface that only the guest knows. */
+  readonly name?: string | undefined;
+  readonly ipAddress?: string | undefined;
+  /** Who tells of the interface, such as `domain, guest-agent`. */
+  readonly infoSource?: string | undefined;
+};
+
+export type Vmi = ObjectHead & {
+  /** Only of an instance that is no side of a guest. */
+  readonly outline?: InstanceOutline | undefined;
+  /** Only networks, volumes on claims and tolerations are kept, and only of protected guests. */
+  readonly spec?: Json | undefined;
+  readonly status?: {
+    /** Only those of protected guests are kept, with an address that can be probed. */
+    readonly interfaces?: readonly VmiInterface[] | undefined;
+    readonly phase?: string | undefined;
+    readonly nodeName?: string | undefined;
+    readonly evacuationNodeName?: string | undefined;
+    readonly launcherContainerImageVersion?: string | undefined;
+    /** `frozen` while the agent in the guest has its file systems frozen; absent once they are thawed. */
+    readonly fsFreezeStatus?: string | undefined;
+    readonly conditions?: readonly VmiCondition[] | undefined;
+  };
+};
+
+export type Claim = ObjectHead & {
+  readonly spec?:
+    | {
+        readonly volumeMode?: string | undefined;
+        readonly storageClassName?: string | undefined;
+        readonly volumeName?: string | undefined;
+        readonly resources?: Json | undefined;
+      }
+    | undefined;
+  readonly status?: {
+    readonly phase?: string | undefined;
+    readonly capacity?: Readonly<Record<string, string>> | undefined;
+  };
+};
+
+/** A PersistentVolume: what is behind a claim that is bound. */
+export type Volume = ObjectHead & { readonly spec?: { readonly nodeAffinity?: Json | undefined } | undefined };
+
+export type DataVolume = ObjectHead & {
+  readonly status?: {
+    readonly phase?: string | undefined;
+    /** How often the pod that fills it has failed. */
+    readonly restartCount?: number | undefined;
+  };
+};
+
+export type ObjectName = { readonly namespace: string; readonly name: string };
+
+export const isGoing = ({ metadata }: { readonly metadata: ObjectMeta }): boolean =>
+  metadata.deletionTimestamp !== undefined;
+
+/** Whether the guest of this instance has ended; the instance never runs another one. */
+export const isFinal = ({ status }: Vmi): boolean => status?.phase === "Succeeded" || status?.phase === "Failed";
+
+type Conditioned<Condition> = {
+  readonly status?: { readonly conditions?: readonly Condition[] | undefined } | undefined;
+};
+
+export function findCondition<Condition extends { readonly type: string }>(
+  { status }: Conditioned<Condition>,
+  type: NoInfer<Condition["type"]>,
+): Condition | undefined {
+  return status?.conditions?.find((condition) => condition.type === type);
+}
+
+export type PairReport = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];

@@ -1,0 +1,132 @@
+/**
+ * What the operator has to remember of a guest and cannot see anywhere: an annotation of its GuestPair, in JSON. Written before
+ * anything is done by it, so that an operator that dies in between goes on where it was.
+ */
+import { isJson, type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
+import { type MachineModel } from "./common-machine.ts";
+import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningNote } from "./migration-notes.ts";
+
+/** Where a group of guests was last together, and which of them were there. */
+export type GroupNote = { readonly node: string; readonly guests: readonly string[] };
+
+export const NOTES_ANNOTATION = "twinrun.dev/notes";
+
+export type GuestNotes = {
+  /** The node of the side whose objects are in the ProtectedVM's namespace. */
+  readonly first: string;
+  /** The node whose volumes the guest was started from; absent once it was replaced. Volumes elsewhere are made empty. */
+  readonly origin?: string | undefined;
+  /** The port of the guest's engines, in case somebody changes it in the GuestPair. */
+  readonly port?: number | undefined;
+  /** The machine type and processor model that both sides get for as long as the guest lives. */
+  readonly machine: MachineModel;
+  /** The last term in which both sides were in sync: a standby that is missing in it was lost. */
+  readonly inSyncTerm?: number | undefined;
+  /** When the roles were last asked for. */
+  readonly rolesAt?: string | undefined;
+  /** When another quorum was last asked for. */
+  readonly quorumAt?: string | undefined;
+  /** When the guest began to wait for its turn, or got it; see planned-work.ts. */
+  readonly turnAt?: string | undefined;
+  /** When the guest began to wait for its start from its disks; see start-order.ts. */
+  readonly startAt?: string | undefined;
+  /** Instances (their uids) that a drain of their node asked to go. When that node is uncordoned, the drain is over. */
+  readonly drained?: readonly string[] | undefined;
+  /** Only on the oldest guest of a group: where the group was last together; see guest-group.ts. */
+  readonly group?: GroupNote | undefined;
+  /** The uid of the adopted VirtualMachine; see other-machine.ts. */
+  readonly virtualMachineUid?: string | undefined;
+  /** The uids of the claims that have the guest's data, by node and volume; see owner-volumes.ts. */
+  readonly claims?: Readonly<Record<string, Readonly<Record<string, string>>>> | undefined;
+  /** The last takeover, and when an operator first saw it; see thaw.ts. */
+  readonly takeover?: { readonly term: number; readonly seenAt: string } | undefined;
+  /** Nodes that the guest or its standby has left while they predicted a failure, and when; see degraded-nodes.ts. */
+  readonly fled?: Readonly<Record<string, string>> | undefined;
+  /** Claims of CDs and read-only disks that could not be fetched and are to be made empty; see fetch-notes.ts. */
+  readonly unfetched?: readonly string[] | undefined;
+  /** CDs and read-only disks that are empty on a side. The condition Ready and doctor tell of them. */
+  readonly blank?: readonly string[] | undefined;
+  /** Only while the guest migrates out of its ordinary instance; see live-protection/core/plan/migration-plan.ts. */
+  readonly migration?: MigrationNote | undefined;
+  /** Only of a guest that ran before it was protected; see cluster/core/guest/running-twin.ts. */
+  readonly running?: RunningNote | undefined;
+};
+
+export const encodeNotes = (notes: GuestNotes): string => JSON.stringify(notes);
+
+type Noted = { readonly metadata: { readonly annotations?: Readonly<Record<string, string>> | undefined } };
+
+/** Undefined when somebody has removed or damaged the notes. */
+export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
+  const parsed = parseJson(metadata.annotations?.[NOTES_ANNOTATION] ?? "");
+  const first = readText(parsed, "first");
+  if (first === undefined) {
+    return undefined;
+  }
+  const machine = readObject(parsed, "machine");
+  const [term, port] = [readPath(parsed, "inSyncTerm"), readPath(parsed, "port")];
+  return {
+    first,
+    origin: readText(parsed, "origin"),
+    port: typeof port === "number" ? port : undefined,
+    machine: {
+      type: readText(machine, "type"),
+      cpuModel: readText(machine, "cpuModel"),
+      hostModel: readText(machine, "hostModel"),
+      cpuFeatures: readTexts(machine["cpuFeatures"]),
+    },
+    inSyncTerm: typeof term === "number" ? term : undefined,
+    rolesAt: readText(parsed, "rolesAt"),
+    quorumAt: readText(parsed, "quorumAt"),
+    turnAt: readText(parsed, "turnAt"),
+    startAt: readText(parsed, "startAt"),
+    drained: readTexts(readPath(parsed, "drained")),
+    group: parseGroup(parsed),
+    virtualMachineUid: readText(parsed, "virtualMachineUid"),
+    claims: parseClaims(readObject(parsed, "claims")),
+    takeover: parseTakeover(parsed),
+    fled: parseFled(readObject(parsed, "fled")),
+    unfetched: readTexts(readPath(parsed, "unfetched")),
+    blank: readTexts(readPath(parsed, "blank")),
+    migration: parseMigrationNote(readPath(parsed, "migration")),
+    running: parseRunningNote(readPath(parsed, "running")),
+  };
+}
+
+function parseTakeover(parsed: unknown): GuestNotes["takeover"] {
+  const [term, seenAt] = [readPath(parsed, "takeover", "term"), readText(parsed, "takeover", "seenAt")];
+  return typeof term === "number" && seenAt !== undefined ? { term, seenAt } : undefined;
+}
+
+function parseFled(fled: Json): GuestNotes["fled"] {
+  const entries = Object.entries(fled).filter((entry): entry is [string, string] => typeof entry[1] === "string");
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+function parseClaims(claims: Json): GuestNotes["claims"] {
+  const parseUids = (node: string): Readonly<Record<string, string>> =>
+    Object.fromEntries(
+      Object.entries(readObject(claims, node)).filter(
+        (entry): entry is [string, string] => typeof entry[1] === "string",
+      ),
+    );
+  const nodes = Object.keys(claims);
+  return nodes.length === 0 ? undefined : Object.fromEntries(nodes.map((node) => [node, parseUids(node)]));
+}
+
+function parseGroup(parsed: unknown): GroupNote | undefined {
+  const [node, guests] = [readText(parsed, "group", "node"), readTexts(readPath(parsed, "group", "guests"))];
+  return node === undefined || guests === undefined ? undefined : { node, guests };
+}
+
+const readTexts = (list: unknown): readonly string[] | undefined =>
+  Array.isArray(list) ? list.filter((text): text is string => typeof text === "string") : undefined;
+
+function parseJson(text: string): unknown {
+  try {
+    const parsed: unknown = JSON.parse(text);
+    return isJson(parsed) ? parsed : undefined;
+  } catch {
+    return undefined;
+  }
+}

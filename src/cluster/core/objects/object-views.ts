@@ -1,0 +1,124 @@
+/**
+ * The part of other people's objects that the command line and the web console show. Everything is optional that an API server may
+ * leave out, so that no view fails for an object that is older or newer than expected.
+ */
+import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
+import { type ObjectMeta } from "../../../api/object-meta.ts";
+import { type SplitSitePair, type SplitSitePairStatus } from "../../../api/split-site-pair.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { type ClusterObject } from "./cluster-objects.ts";
+
+/** The fields that every object has. */
+export type ObjectHead = Omit<ClusterObject, "spec">;
+
+export type KubeCondition = {
+  readonly type: string;
+  readonly status: string;
+  readonly reason?: string;
+  readonly message?: string;
+  readonly lastTransitionTime?: string;
+};
+
+export type Node = ObjectHead & {
+  readonly spec?: { readonly unschedulable?: boolean };
+  readonly status?: {
+    readonly conditions?: readonly KubeCondition[];
+    readonly capacity?: Readonly<Record<string, string>>;
+    readonly allocatable?: Readonly<Record<string, string>>;
+    readonly nodeInfo?: { readonly kernelVersion?: string; readonly architecture?: string; readonly osImage?: string };
+    readonly addresses?: readonly { readonly type: string; readonly address: string }[];
+  };
+};
+
+export type ShownSites = ObjectHead & {
+  readonly spec?: Partial<SplitSitePair["spec"]>;
+  readonly status?: Partial<SplitSitePairStatus>;
+};
+
+export type ShownPolicy = ObjectHead & {
+  readonly spec?: Partial<DrPolicy["spec"]>;
+  readonly status?: Partial<DrPolicyStatus>;
+};
+
+export type ServiceAccount = ObjectHead & { readonly imagePullSecrets?: readonly { readonly name?: string }[] };
+
+export type KubeVirt = ObjectHead & {
+  readonly spec?: {
+    readonly configuration?: {
+      readonly developerConfiguration?: {
+        readonly featureGates?: readonly string[];
+        readonly disabledFeatureGates?: readonly string[];
+        readonly useEmulation?: boolean;
+      };
+      readonly network?: { readonly binding?: Readonly<Record<string, unknown>> };
+      readonly seccompConfiguration?: {
+        readonly virtualMachineInstanceProfile?: {
+          readonly customProfile?: { readonly runtimeDefaultProfile?: boolean; readonly localhostProfile?: string };
+        };
+      };
+      readonly supportContainerResources?: readonly { readonly type?: string }[];
+    };
+  };
+  readonly status?: { readonly observedKubeVirtVersion?: string; readonly phase?: string };
+};
+
+export type ShownVmi = ObjectHead & {
+  readonly spec?: Json;
+  readonly status?: {
+    readonly phase?: string;
+    readonly nodeName?: string;
+    readonly conditions?: readonly KubeCondition[];
+  };
+};
+
+export type ShownVirtualMachine = ObjectHead & {
+  readonly spec?: {
+    readonly runStrategy?: string;
+    readonly running?: boolean;
+    readonly dataVolumeTemplates?: readonly { readonly metadata?: { readonly name?: string } }[];
+    readonly template?: { readonly metadata?: Partial<ObjectMeta>; readonly spec?: Json };
+  };
+  readonly status?: {
+    readonly printableStatus?: string;
+    readonly created?: boolean;
+    readonly ready?: boolean;
+    readonly conditions?: readonly KubeCondition[];
+  };
+};
+
+/** events.k8s.io/v1; what older recorders write stands in the deprecated fields. */
+export type KubeEvent = ObjectHead & {
+  readonly eventTime?: string | null;
+  readonly reason?: string;
+  readonly note?: string;
+  readonly type?: string;
+  readonly action?: string;
+  readonly reportingController?: string;
+  readonly regarding?: { readonly kind?: string; readonly namespace?: string; readonly name?: string };
+  readonly series?: { readonly count?: number; readonly lastObservedTime?: string };
+  readonly deprecatedCount?: number;
+  readonly deprecatedFirstTimestamp?: string | null;
+  readonly deprecatedLastTimestamp?: string | null;
+};
+
+/** When the event was seen last; older recorders write that in another field. */
+export function findEventTime(event: KubeEvent): string | undefined {
+  const times = [
+    event.series?.lastObservedTime,
+    event.deprecatedLastTimestamp,
+    event.eventTime,
+    event.deprecatedFirstTimestamp,
+    event.metadata.creationTimestamp,
+  ];
+  return times.find((time) => typeof time === "string" && time !== "") ?? undefined;
+}
+
+/** How often the event was seen. */
+export const countOccurrences = ({ series, deprecatedCount }: KubeEvent): number =>
+  series?.count ?? deprecatedCount ?? 1;
+
+/** Oldest first. */
+export function sortEvents(events: readonly KubeEvent[]): readonly KubeEvent[] {
+  const at = (event: KubeEvent): number => Date.parse(findEventTime(event) ?? "") || 0;
+  return events.toSorted((one, other) => at(one) - at(other) || one.metadata.name.localeCompare(other.metadata.name));
+}

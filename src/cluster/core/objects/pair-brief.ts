@@ -1,0 +1,95 @@
+/** A pair in a few words, for whoever has to do with another one. */
+import { type GuestPairSpec, type GuestPairStatus } from "../../../api/guest-pair.ts";
+import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import { FIRST_RELEASE_PROTOCOL } from "../../../replication/core/messages.ts";
+import { isGoing, type ObjectName, type PairReport, type Vmi } from "./cluster-objects.ts";
+import { parseNotes } from "./guest-notes.ts";
+import { findLack, findLackToMove } from "./hand-over-needs.ts";
+
+export type PairBrief = {
+  readonly guest: string;
+  readonly nodes: readonly string[];
+  /** The node that runs it, by its own account. */
+  readonly primary: string | undefined;
+  /** The guest would survive the loss of either side, or has nothing to lose because it is off or never ran. */
+  readonly isWhole: boolean;
+  /** The engines speak different protocol versions, so the pair becomes whole only when one of its agents is replaced. */
+  readonly isDivided: boolean;
+  /** When its sides were last in sync, or ceased to be. */
+  readonly syncChangedAt: string | undefined;
+  /** What the guest needs before one of its sides may be removed, and before it may be handed over; see hand-over-needs.ts. */
+  readonly lacks: string | undefined;
+  readonly lacksToMove: string | undefined;
+  readonly turnAt: string | undefined;
+  /** What the agents of its nodes say of their hardware. */
+  readonly hardwareFaults?: readonly HardwareFault[];
+};
+
+type FindVmi = (name: ObjectName) => Vmi | undefined;
+
+/** A GuestPair, checked or as somebody's newer version wrote it. */
+export type PairLike = {
+  readonly metadata: {
+    readonly name: string;
+    readonly annotations?: Readonly<Record<string, string>> | undefined;
+  };
+  readonly spec?: Partial<GuestPairSpec> | undefined;
+  readonly status?: Partial<GuestPairStatus> | undefined;
+};
+
+/** Without `findVmi` the summary does not show that a standby is about to end. */
+export function summarizePair(pair: PairLike, findVmi: FindVmi = () => undefined): PairBrief {
+  const latest = listLatest(pair);
+  const sides = pair.spec?.sides ?? [];
+  const primary = latest.find(({ role, node, primaryNode }) => role === "primary" && (primaryNode ?? node) === node);
+  return {
+    guest: pair.metadata.name,
+    nodes: sides.map(({ node }) => node),
+    primary: primary?.node,
+    isWhole: primary === undefined ? rests(pair) : isInSync(primary) && !isStandbyEnding(pair, primary.node, findVmi),
+    isDivided: isDivided(pair),
+    syncChangedAt: findInSync(primary ?? latest[0])?.lastTransitionTime,
+    lacks: findLack(primary),
+    lacksToMove: findLackToMove(
+      primary,
+      latest.find((report) => report !== primary),
+    ),
+    turnAt: parseNotes(pair)?.turnAt,
+    hardwareFaults: listReportedHardware(pair),
+  };
+}
+
+const listReportedHardware = ({ status }: PairLike): readonly HardwareFault[] =>
+  (status?.sides ?? []).flatMap(({ hardwareFaults }) => hardwareFaults ?? []);
+
+/** The newest reports. Reports of earlier terms do not count. */
+export function listLatest({ status }: PairLike): readonly PairReport[] {
+  const reports = status?.sides ?? [];
+  const term = Math.max(1, ...reports.map((report) => report.term));
+  return reports.filter((report) => report.term === term);
+}
+
+function isDivided({ spec, status }: PairLike): boolean {
+  const nodes = spec?.sides?.map(({ node }) => node) ?? [];
+  const reports = status?.sides?.filter(({ node }) => nodes.includes(node)) ?? [];
+  return new Set(reports.map(({ protocol }) => protocol ?? FIRST_RELEASE_PROTOCOL)).size > 1;
+}
+
+function isStandbyEnding({ spec }: PairLike, primary: string, findVmi: FindVmi): boolean {
+  const standby = spec?.sides?.find(({ node }) => node !== primary);
+  const vmi = standby && findVmi(standby.vmi);
+  return vmi !== undefined && isGoing(vmi);
+}
+
+/** A guest rests if it shut itself down, or if it does not migrate and both sides report that they have never read a record. */
+function rests(pair: PairLike): boolean {
+  const reports = pair.status?.sides ?? [];
+  const isMigrating = pair.spec?.liveProtection !== undefined;
+  const isNew = reports.length === pair.spec?.sides?.length && reports.every(({ term }) => term === 0);
+  return (isNew && !isMigrating) || listLatest(pair).some(({ role }) => role === "ended");
+}
+
+const findInSync = (report: PairReport | undefined): PairReport["conditions"][number] | undefined =>
+  report?.conditions.find(({ type }) => type === "InSync");
+
+const isInSync = (report: PairReport): boolean => findInSync(report)?.status === "True";

@@ -1,0 +1,50 @@
+/** The part of pods, and of what makes pods, that the command line and the web console read. */
+import { type Json } from "../../../lib/json-merge.ts";
+import { type ClusterObject } from "./cluster-objects.ts";
+import { type KubeCondition } from "./object-views.ts";
+
+export type Container = {
+  readonly name: string;
+  readonly image?: string;
+  readonly args?: readonly string[];
+  readonly command?: readonly string[];
+};
+
+export type ShownPod = Omit<ClusterObject, "spec"> & {
+  readonly spec?: {
+    readonly nodeName?: string;
+    readonly containers?: readonly Container[];
+    readonly initContainers?: readonly Container[];
+    readonly volumes?: readonly Json[];
+    readonly securityContext?: { readonly seccompProfile?: SeccompProfile };
+  };
+  readonly status?: {
+    readonly phase?: string;
+    readonly conditions?: readonly KubeCondition[];
+    readonly containerStatuses?: readonly {
+      readonly name: string;
+      readonly restartCount?: number;
+      readonly state?: { readonly running?: { readonly startedAt?: string } };
+    }[];
+  };
+};
+
+export type SeccompProfile = { readonly type?: string; readonly localhostProfile?: string };
+
+/** A Deployment, StatefulSet or DaemonSet. */
+export type Workload = Omit<ClusterObject, "spec"> & {
+  readonly spec?: {
+    readonly replicas?: number;
+    readonly template?: {
+      readonly spec?: {
+        readonly containers?: readonly Container[];
+        readonly imagePullSecrets?: readonly { readonly name?: string }[];
+      };
+    };
+  };
+  readonly status?: {
+    readonly readyReplicas?: number;
+    readonly numberReady?: number;
+    readonly desiredNumberScheduled?: number;
+  };
+};

@@ -1,0 +1,40 @@
+import { expect, test } from "@jest/globals";
+import { buildShownVm, buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
+import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import { decideStatusWrite, type StatusWrite, withoutFigures } from "./status-write.ts";
+
+const waitingFor = (what: string, status: "True" | "False" = "False"): Partial<ProtectedVmStatus> => ({
+  conditions: [buildCondition("Ready", status, "Unprotected", `waiting for ${what}`)],
+});
+const late = (message: string): Partial<ProtectedVmStatus> => ({
+  conditions: [buildCondition("LatencyWithinBound", "True", "WithinBound", message)],
+});
+const synced = (syncPercent: number): Partial<ProtectedVmStatus> => ({ disks: [{ name: "system", syncPercent }] });
+const write: StatusWrite = { tag: "write" };
+const later = (afterMs: number): StatusWrite => ({ tag: "later", afterMs });
+
+test.each<{
+  what: string;
+  from?: Partial<ProtectedVmStatus>;
+  to: Partial<ProtectedVmStatus>;
+  ageMs?: number;
+  does: StatusWrite;
+}>([
+  { what: "the first one", to: waitingFor("a"), does: write },
+  { what: "nothing new", from: waitingFor("a"), to: waitingFor("a"), does: { tag: "keep" } },
+  { what: "a condition that turns", from: waitingFor("a"), to: waitingFor("a", "True"), ageMs: 0, does: write },
+  { what: "other words so soon", from: waitingFor("a"), to: waitingFor("b"), ageMs: 300, does: later(700) },
+  { what: "other words after a second", from: waitingFor("a"), to: waitingFor("b"), ageMs: 1_000, does: write },
+  { what: "other words than somebody else's", from: waitingFor("a"), to: waitingFor("b"), does: write },
+  { what: "a figure after a second", from: synced(1), to: synced(2), ageMs: 1_000, does: later(9_000) },
+  { what: "a figure in words", from: late("4 ms"), to: late("5 ms"), ageMs: 1_000, does: later(9_000) },
+  { what: "a figure after ten seconds", from: synced(1), to: synced(2), ageMs: 10_000, does: write },
+])("$what", ({ from, to, ageMs, does }) => {
+  const status = (part: Partial<ProtectedVmStatus>): ProtectedVmStatus => ({ ...buildShownVm().status, ...part });
+  const nowMs = 60_000;
+  const written = {
+    status: from === undefined ? undefined : status(from),
+    atMs: ageMs === undefined ? undefined : nowMs - ageMs,
+  };
+  expect(decideStatusWrite(written, status(to), { withoutFigures, nowMs })).toEqual(does);
+});

@@ -1,0 +1,68 @@
+/**
+ * When a status is worth a write: at once when something is new, once a second at most when only the words of conditions are others
+ * (what is waited for changes many times while a side is made), every ten seconds at most when only figures moved. An API server
+ * keeps every version of every object for a while; two thousand guests must not fill it with decimals.
+ */
+import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import { isSameJson } from "../../../lib/json-merge.ts";
+
+const FIGURES_INTERVAL_MS = 10_000;
+const WORDS_INTERVAL_MS = 1_000;
+
+type Worded = { readonly conditions?: readonly { readonly message: string }[] | undefined };
+
+export type WrittenStatus<Status> = { readonly status: Status | undefined; readonly atMs: number | undefined };
+
+export type StatusWrite =
+  { readonly tag: "write" } | { readonly tag: "keep" } | { readonly tag: "later"; readonly afterMs: number };
+
+export type StatusWriteContext<Status> = {
+  /** The part of a status whose changes are written at once. */
+  readonly withoutFigures: (status: Status) => unknown;
+  readonly nowMs: number;
+};
+
+export function decideStatusWrite<Status extends Worded>(
+  { status, atMs }: WrittenStatus<Status>,
+  next: Status,
+  { withoutFigures, nowMs }: StatusWriteContext<Status>,
+): StatusWrite {
+  if (status === undefined || !isSameJson(withoutFigures(withoutWords(status)), withoutFigures(withoutWords(next)))) {
+    return { tag: "write" };
+  }
+  if (isSameJson(status, next)) {
+    return { tag: "keep" };
+  }
+  const isFigure = isSameJson(withoutFigures(status), withoutFigures(next));
+  const intervalMs = isFigure ? FIGURES_INTERVAL_MS : WORDS_INTERVAL_MS;
+  const ageMs = atMs === undefined ? intervalMs : nowMs - atMs;
+  return ageMs >= intervalMs ? { tag: "write" } : { tag: "later", afterMs: intervalMs - ageMs };
+}
+
+const withoutWords = <Status extends Worded>(status: Status): Status => ({
+  ...status,
+  conditions: status.conditions?.map((condition) => ({ ...condition, message: "" })),
+});
+
+export function withoutFigures(status: ProtectedVmStatus): unknown {
+  const { checkpoint, standby, links, disks, conditions, faults, disasterRecovery, recovery, ...others } = status;
+  const { policy, objectiveSeconds, countedSince, lapses } = disasterRecovery ?? {};
+  return {
+    ...others,
+    standby: standby && { node: standby.node, vmi: standby.vmi },
+    links: links?.map(({ name }) => name),
+    disasterRecovery: [policy, objectiveSeconds, countedSince, lapses],
+    recovery: recovery && {
+      ...recovery,
+      disks: recovery.disks.map(({ name, claim }) => ({ name, claim })),
+      return: recovery.return && { ...recovery.return, crossedBytes: 0 },
+    },
+    hasFigures: checkpoint !== undefined,
+    disks: disks?.map(({ name }) => name),
+    faults: faults?.map((record) => ({ ...record, count: 0, lastAt: "" })),
+    // A latency in words is a figure too.
+    conditions: conditions?.map(({ message, ...rest }) =>
+      rest.type === "LatencyWithinBound" ? rest : { ...rest, message },
+    ),
+  };
+}

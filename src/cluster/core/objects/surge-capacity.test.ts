@@ -1,0 +1,41 @@
+import { expect, test } from "@jest/globals";
+import { listCrowdedNodes, readPodClaim, type RequestingPod } from "./surge-capacity.ts";
+
+const wanted = { cpu: 0.1, memory: 256 * 2 ** 20, pods: 1 };
+const node = { metadata: { name: "node-a" }, status: { allocatable: { cpu: "2", memory: "4Gi", pods: "4" } } };
+const requesting = (cpu: string, memory: string) => ({ resources: { requests: { cpu, memory } } });
+const pod = (spec: RequestingPod["spec"], component?: string): RequestingPod => ({
+  metadata: {
+    labels:
+      component === undefined ? {} : { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": component },
+  },
+  spec: { nodeName: "node-a", ...spec },
+});
+const guest = (cpu: string, memory: string) => pod({ containers: [requesting(cpu, memory)] });
+const agent = pod(
+  { containers: [requesting("100m", "256Mi")], initContainers: [requesting("100m", "256Mi")] },
+  "agent",
+);
+const crowded = (...pods: readonly RequestingPod[]) => listCrowdedNodes([node], pods.map(readPodClaim), wanted);
+
+test("a node has room to the last thousandth of a core and the last byte", () => {
+  expect(crowded(agent, guest("1800m", "3584Mi"))).toEqual([]);
+  expect(crowded(agent, guest("1801m", "3584Mi"))).toEqual(["node-a (cpu)"]);
+  expect(crowded(agent, guest("1801m", "3585Mi"))).toEqual(["node-a (cpu, memory)"]);
+  expect(crowded(agent, pod({}), pod({}), pod({}))).toEqual(["node-a (pods)"]);
+});
+
+test("a full node without an agent gets no second one", () => {
+  expect(crowded(guest("2", "4Gi"))).toEqual([]);
+});
+
+test("neither the pod that asks nor the successor of an earlier upgrade is in the way", () => {
+  const asking = pod({ containers: [requesting("50m", "96Mi")] }, "upgrade");
+  expect(crowded(agent, agent, asking, guest("1800m", "3584Mi"))).toEqual([]);
+});
+
+test("sidecars and overhead add to a pod, and other init containers count only if they need more", () => {
+  const sidecar = { ...requesting("200m", "1Mi"), restartPolicy: "Always" };
+  const spec = { containers: [requesting("1", "1Mi")], initContainers: [sidecar, requesting("1", "8Mi")] };
+  expect(readPodClaim(pod({ ...spec, overhead: { cpu: "300m" } }))).toMatchObject({ cpu: 1.5, memory: 8 * 2 ** 20 });
+});

@@ -1,0 +1,23 @@
+/** What the workloads of an installation say about it: which part of Twinrun each is, and how it was started. */
+import { type ObjectMeta } from "../../../api/object-meta.ts";
+import { type Workload } from "./pod-views.ts";
+
+const COMPONENT_LABEL = "app.kubernetes.io/component";
+
+/** The part of Twinrun that a workload or pod is, such as `operator`. */
+export const componentOf = ({ metadata }: { readonly metadata: ObjectMeta }): string | undefined =>
+  metadata.labels?.[COMPONENT_LABEL];
+
+/** The values that the containers of a component were given as `--FLAG=VALUE` or `--FLAG VALUE`. */
+export function listFlagValues(workloads: readonly Workload[], component: string, flag: string): readonly string[] {
+  const words = workloads
+    .filter((each) => componentOf(each) === component)
+    .flatMap(({ spec }) => spec?.template?.spec?.containers ?? [])
+    .flatMap(({ command = [], args = [] }) => [...command, ...args]);
+  return words.flatMap((word, index) => {
+    if (word === `--${flag}`) {
+      return words.slice(index + 1, index + 2);
+    }
+    return word.startsWith(`--${flag}=`) ? [word.slice(flag.length + 3)] : [];
+  });
+}

@@ -1,0 +1,280 @@
+/** The GuestPair that both agents work from. It is made once for a guest, and later changed only where something asks for it. */
+import { decideDetectionMs } from "../../../api/fault-tolerance.ts";
+import { type GuestPair } from "../../../api/guest-pair.ts";
+import {
+  FULL_RESYNC_ANNOTATION,
+  encodeOverrideRequest,
+  type OverrideRequest,
+  requestAnnotations,
+  SETTLED_ANNOTATION,
+  VERIFY_ANNOTATION,
+} from "../../../api/requests.ts";
+import { hasJson, isSameJson } from "../../../lib/json-merge.ts";
+import { type ClusterNode } from "../objects/cluster-objects.ts";
+import { listIsolatedLinks } from "../faults/component-faults.ts";
+import { findFreePort } from "../objects/engine-ports.ts";
+import { planFledNote } from "./degraded-nodes.ts";
+import { planGroupNote, viewGroup } from "./guest-group.ts";
+import { type GuestNotes, encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
+import { sideMark, sideName } from "../../../api/guest-names.ts";
+import { type GuestSource, listCopiedDisks } from "../guest/guest-source.ts";
+import { readLinkCapacity } from "../objects/link-capacity.ts";
+import { type NodeLink, pairLinks, readUplinkAnnotation } from "../objects/node-fitness.ts";
+import { type RolePlan } from "./pair-roles.ts";
+import { planNewQuorum, planQuorum } from "./pair-quorum.ts";
+import { planPairRecovery } from "./pair-recovery.ts";
+import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
+import { type Placement } from "./placement.ts";
+import { type Work } from "./planned-work.ts";
+import { type DesiredPair, type Observed } from "../guest/plan-types.ts";
+import { planFetchNotes } from "../guest/fetch-notes.ts";
+import { planMachineNotes } from "../guest/running-twin.ts";
+import { planTakeoverNote } from "../guest/takeover-note.ts";
+import { planStartAt } from "./start-order.ts";
+import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
+
+type PairSpec = GuestPair["spec"];
+type SpecSide = PairSpec["sides"][number];
+type Intent = PairSpec["intent"];
+
+export type Subject = {
+  readonly observed: Observed;
+  readonly source: GuestSource;
+  readonly identity: GuestIdentity;
+};
+
+type Frame = {
+  readonly roles: PairSpec["roles"];
+  readonly sides: readonly SpecSide[];
+  readonly intent: Intent;
+  readonly port: number;
+  readonly notes: GuestNotes;
+  readonly failoverFrom: string | undefined;
+  readonly isStartAsked: boolean;
+  readonly quorum: PairSpec["quorum"];
+  readonly override?: OverrideRequest | undefined;
+  readonly settledFor?: string | undefined;
+};
+
+function encodeFrame({ observed, source, identity }: Subject, frame: Frame): DesiredPair {
+  const { spec, metadata } = observed.protectedVm;
+  const { labels, annotations } = encodeMarks(identity);
+  const disks = listCopiedDisks(source);
+  const podDisks = disks.filter(({ isOfPod }) => isOfPod).map(({ name }) => name);
+  const recovery = planPairRecovery(observed, source, identity);
+  const requests = {
+    ...(frame.failoverFrom === undefined ? {} : { [requestAnnotations.failoverFrom]: frame.failoverFrom }),
+    ...(frame.isStartAsked ? { [requestAnnotations.start]: "true" } : {}),
+    ...(frame.override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(frame.override) }),
+    ...(frame.settledFor === undefined ? {} : { [SETTLED_ANNOTATION]: frame.settledFor }),
+  };
+  return {
+    apiVersion: "twinrun.dev/v1alpha1",
+    kind: "GuestPair",
+    metadata: {
+      name: identity.guest,
+      namespace: observed.settings.namespace,
+      labels,
+      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(frame.notes), ...requests },
+    },
+    spec: {
+      guest: identity.guest,
+      mode: spec.mode,
+      roles: frame.roles,
+      sides: frame.sides.map((side) => ({ ...side, ...encodeNodeOf(observed, side) })),
+      intent: frame.intent,
+      disks: disks.map(({ name }) => name),
+      ...(podDisks.length === 0 ? {} : { podDisks }),
+      port: frame.port,
+      ...(frame.quorum === undefined ? {} : { quorum: frame.quorum }),
+      checkpoint: spec.checkpoint,
+      failover: { detectionTimeoutMs: decideDetectionMs(spec) },
+      ...encodeWishes(metadata.annotations ?? {}),
+      ...(recovery === undefined ? {} : { recovery }),
+    },
+  };
+}
+
+/** Annotations whose values are passed on; the agents act when a value changes. */
+function encodeWishes(annotations: Readonly<Record<string, string>>): Pick<PairSpec, "fullResync" | "verify"> {
+  const fullResync = annotations[FULL_RESYNC_ANNOTATION]?.slice(0, 253);
+  const verify = annotations[VERIFY_ANNOTATION]?.slice(0, 253) ?? "";
+  return { ...(fullResync === undefined ? {} : { fullResync }), ...(verify === "" ? {} : { verify }) };
+}
+
+/** What the node's annotations say; they may change at any time. */
+function encodeNodeOf({ nodes }: Observed, side: SpecSide): Pick<SpecSide, "uplinks" | "linkMiBPerSecond"> {
+  const node = nodes.find(({ metadata }) => metadata.name === side.node);
+  const uplinks = readUplinkAnnotation(node);
+  const linkMiBPerSecond = readLinkCapacity(node);
+  return {
+    ...(uplinks.length === 0 ? {} : { uplinks: [...uplinks] }),
+    ...(linkMiBPerSecond === undefined ? {} : { linkMiBPerSecond }),
+  };
+}
+
+export type Placed = Extract<Placement, { tag: "placed" }>;
+
+/** The GuestPair of a new guest; undefined when no port is free on both nodes. */
+export function encodeNewPair(subject: Subject, { first, second, machine }: Placed): DesiredPair | undefined {
+  const { observed } = subject;
+  const nodes = [first.metadata.name, second.metadata.name] as const;
+  const port = findFreePort(observed.settings.ports, observed.usedPorts, nodes);
+  if (port === undefined) {
+    return undefined;
+  }
+  const [ofFirst, ofSecond] = pairLinks(first, second);
+  return encodeFrame(subject, {
+    roles: { term: 1, primary: nodes[0] },
+    sides: [
+      encodeSide(subject, { node: nodes[0], place: "first", links: ofFirst, isOrigin: true }),
+      encodeSide(subject, { node: nodes[1], place: "second", links: ofSecond, isOrigin: false }),
+    ],
+    intent: "Protect",
+    port,
+    notes: { first: nodes[0], origin: nodes[0], port, machine, virtualMachineUid: readMachineUid(subject) },
+    failoverFrom: undefined,
+    isStartAsked: false,
+    quorum: planNewQuorum(observed.splitSitePair),
+  });
+}
+
+const readMachineUid = ({ source }: Subject): string | undefined => source.virtualMachine?.metadata.uid;
+
+type NewSide = Pick<PairSide, "node" | "place" | "isOrigin"> & { readonly links: readonly NodeLink[] };
+
+function encodeSide({ observed, source, identity }: Subject, { node, place, links, isOrigin }: NewSide): SpecSide {
+  const { guestsNamespace } = observed.settings;
+  const own = isOrigin ? source.virtualMachine?.metadata.name : undefined;
+  const vmi = {
+    namespace: place === "first" ? identity.namespace : guestsNamespace,
+    name: own ?? sideName(identity.name, sideMark(identity.uid, node)),
+  };
+  return { node, vmi, links: [...links] };
+}
+
+/** A node that takes the place of a lost one, and the port of the guest's engines from then on. */
+export type Replacement = { readonly lost: PairSide; readonly node: ClusterNode; readonly port: number };
+
+export type PairChange = {
+  readonly rolePlan: RolePlan;
+  readonly intent: Intent;
+  readonly replacement: Replacement | undefined;
+  readonly work: Work;
+  readonly claims: GuestNotes["claims"];
+};
+
+/** The pair of a guest that has one. */
+export function encodePair(subject: Subject, view: PairView, change: PairChange): DesiredPair {
+  const { rolePlan, intent, replacement, work, claims } = change;
+  const { notes } = view;
+  const sides = encodeSides(subject, view, replacement);
+  const port = replacement?.port ?? ownPort(view);
+  const { quorum, quorumAt } = planQuorum(subject.observed, view);
+  return encodeFrame(subject, {
+    roles: moveRoles(rolePlan.roles, view, sides),
+    sides,
+    intent,
+    port,
+    notes: {
+      first: replacement?.lost.place === "first" ? replacement.node.metadata.name : notes.first,
+      origin: replacement?.lost.isOrigin === true ? undefined : notes.origin,
+      port,
+      ...planMachineNotes(subject.source, view),
+      inSyncTerm: view.isInSync ? view.term : notes.inSyncTerm,
+      rolesAt: rolePlan.rolesAt,
+      quorumAt,
+      turnAt: work.turnAt,
+      startAt: planStartAt(subject.observed, view),
+      drained: listDrained(view),
+      group: planGroupNote(viewGroup(subject.observed), view.pair.metadata.name),
+      virtualMachineUid: readMachineUid(subject),
+      claims,
+      takeover: planTakeoverNote(view, subject.observed.nowMs),
+      fled: planFledNote(subject.observed, view, rolePlan, replacement?.lost),
+      ...planFetchNotes(subject.observed, subject.source, view),
+    },
+    failoverFrom: rolePlan.failoverFrom,
+    isStartAsked: rolePlan.isStartAsked,
+    quorum,
+    override: rolePlan.override,
+    settledFor: work.settledFor,
+  });
+}
+
+/** The port that the guest was given first, even if somebody has changed the GuestPair. */
+export const ownPort = ({ pair, notes }: PairView): number => notes.port ?? pair.spec.port;
+
+/** Roles must name a side. If their node is a side no longer, they name the present primary, in the earliest term allowed. */
+function moveRoles(
+  roles: PairSpec["roles"],
+  { term, primary }: PairView,
+  sides: readonly SpecSide[],
+): PairSpec["roles"] {
+  return sides.some(({ node }) => node === roles.primary) || primary === undefined
+    ? roles
+    : { term: Math.max(term, roles.term + 1), primary: primary.node };
+}
+
+function encodeSides(subject: Subject, view: PairView, replacement: Replacement | undefined): readonly SpecSide[] {
+  const { nodes } = subject.observed;
+  const sides = view.sides.map((side): SpecSide => {
+    const known = view.pair.spec.sides.find(({ node }) => node === side.node);
+    const links = known?.links ?? [];
+    return replacement?.lost.node === side.node
+      ? encodeSide(subject, { node: replacement.node.metadata.name, place: side.place, links: [], isOrigin: false })
+      : { node: side.node, vmi: side.vmiName, links };
+  });
+  const [first, second] = sides.map(({ node }) => nodes.find(({ metadata }) => metadata.name === node));
+  // A node that is gone keeps the addresses it had, and so does its peer.
+  if (first === undefined || second === undefined) {
+    return sides;
+  }
+  const links = pairLinks(first, second).map((all) => leaveOutIsolated(all, listIsolatedLinks(view.faults)));
+  return sides.map((side, index) => ({ ...side, links: [...(links[index] ?? side.links)] }));
+}
+
+/** A bad link is better than none. */
+function leaveOutIsolated(links: readonly NodeLink[], isolated: readonly string[]): readonly NodeLink[] {
+  const others = links.filter(({ name }) => !isolated.includes(name));
+  return others.length === 0 ? links : others;
+}
+
+/** Whether somebody changed the pair, or it has to change. */
+export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
+  const isAsked = (name: string): boolean => desired.metadata.annotations?.[name] !== undefined;
+  const { failoverFrom, start, forceOwner } = requestAnnotations;
+  const hasLeftover = [failoverFrom, start, forceOwner, SETTLED_ANNOTATION].some(
+    (request) => pair.metadata.annotations?.[request] !== undefined && !isAsked(request),
+  );
+  return (
+    !hasLeftover &&
+    hasJson(pair.spec, desired.spec) &&
+    isSameJson(pair.spec.recovery, desired.spec.recovery) && // A limit or the whole of it may be taken away.
+    isSameJson(pair.spec.liveProtection, desired.spec.liveProtection) &&
+    hasJson(pair.metadata.labels ?? {}, desired.metadata.labels) &&
+    hasJson(pair.metadata.annotations ?? {}, desired.metadata.annotations)
+  );
+}
+
+/**
+ * Finds a side that may be replaced: the peer runs the guest without it, and the side will not come back soon or is not wanted any
+ * more. Not while the guest is handed over to it: the peer does not say InSync then, but is not alone either.
+ */
+export function findReplaceable(view: PairView, isGivenUp: (side: PairSide) => boolean): PairSide | undefined {
+  const { primary } = view;
+  const peer = primary === undefined || isHandingOver(primary) ? undefined : peerOf(view, primary);
+  return peer !== undefined && !peer.isVirtualMachine && isGivenUp(peer) ? peer : undefined;
+}
+
+/** Why {@link encodeNewPair} has made no pair. */
+export function sayNoPort(
+  { observed }: Subject,
+  { first, second }: Placed,
+): { readonly reason: "PortsMissing"; readonly message: string } {
+  const { low, high } = observed.settings.ports;
+  const message =
+    `${first.metadata.name} and ${second.metadata.name} have no port from ${low} to ${high} that is free on both: ` +
+    "install Twinrun with a larger range (agent.enginePorts), or place the guest on other nodes";
+  return { reason: "PortsMissing", message };
+}

@@ -1,0 +1,25 @@
+/** The facts from which a placement is decided, for a new guest and for a side that needs another node. */
+import { type FaultStatus } from "../../../api/fault.ts";
+import { listAvoided } from "./anti-affinity.ts";
+import { findIsolation } from "../faults/component-faults.ts";
+import { type Subject } from "./pair-spec.ts";
+import { type PlacementInput } from "./placement.ts";
+import { type PlacementRule, resolvePlacement } from "../objects/placement-rule.ts";
+import { type Observed } from "../guest/plan-types.ts";
+
+type Own = { readonly faults: readonly FaultStatus[] } & Pick<
+  PlacementInput,
+  "current" | "unreachable" | "group" | "fullLinks"
+>;
+
+export function encodePlacementInput({ observed, source }: Subject, { faults, ...own }: Own): PlacementInput {
+  const { nodes, agents, load, isolatedNodes: isolatedForOthers } = observed;
+  const names = nodes.map(({ metadata }) => metadata.name);
+  const isolated = new Set(names.filter((name) => findIsolation(faults, name) !== undefined));
+  const rule = ruleOf(observed);
+  const avoided = listAvoided(observed);
+  return { rule, instanceSpec: source.spec, nodes, agents, load, isolated, isolatedForOthers, avoided, ...own };
+}
+
+export const ruleOf = ({ protectedVm, splitSitePair }: Observed): PlacementRule =>
+  resolvePlacement(protectedVm.spec.placement, splitSitePair);

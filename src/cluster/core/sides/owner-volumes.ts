@@ -1,0 +1,79 @@
+/**
+ * Whether the volumes that a guest is to boot from are the ones that it wrote to. What the owner boots from is copied over the other
+ * side, so a volume that was made anew would cost the last good copy as well. A name does not tell: KubeVirt and CDI make a deleted
+ * volume again by themselves. The uids of the claims are therefore kept in the pair's notes.
+ */
+import { isGoing } from "../objects/cluster-objects.ts";
+import { type GuestNotes } from "../objects/guest-notes.ts";
+import { listWrittenVolumes } from "../guest/guest-source.ts";
+import { isCold, isCopyWhole, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { readText } from "../../../lib/json-merge.ts";
+import { type Subject } from "../pair/pair-spec.ts";
+import { listSideVolumes } from "./volumes.ts";
+
+/** `uid` is undefined for a claim that is gone, is going, or has lost its volume. */
+type WrittenClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
+
+function listWrittenClaims({ observed, source, identity }: Subject, side: PairSide): readonly WrittenClaim[] {
+  const written = listWrittenVolumes(source).map((volume) => readText(volume, "name"));
+  return listSideVolumes(source, side, identity.namespace)
+    .filter(({ volume }) => written.includes(volume))
+    .map(({ volume, claim: name }) => {
+      const claim = observed.findClaim(name);
+      const isThere = claim !== undefined && !isGoing(claim) && claim.status?.phase !== "Lost";
+      return { volume, name: `${name.namespace}/${name.name}`, uid: isThere ? claim.metadata.uid : undefined };
+    });
+}
+
+/** Notes the claims of each of `sides` that is seen to have the guest's data. Nothing is noted before a copy or a migration. */
+export function planClaimNotes(subject: Subject, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
+  const { notes, primary } = view;
+  if (notes.inSyncTerm === undefined && !view.isInSync && notes.running === undefined) {
+    return undefined;
+  }
+  const entries = sides.flatMap((side) => {
+    const hasData = side === primary ? !isCold(side) : isCopyWhole(view);
+    const uids = (hasData ? readUids(subject, side) : undefined) ?? notes.claims?.[side.node];
+    return uids === undefined ? [] : [[side.node, uids] as const];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Undefined unless an instance runs from all of them. */
+function readUids(subject: Subject, side: PairSide): Readonly<Record<string, string>> | undefined {
+  const claims = listWrittenClaims(subject, side);
+  const uids = claims.flatMap(({ volume, uid }) => (uid === undefined ? [] : [[volume, uid] as const]));
+  return side.vmi?.status?.phase === "Running" && uids.length === claims.length ? Object.fromEntries(uids) : undefined;
+}
+
+/** Why the guest must not boot on this side, with the ways out; undefined if it may. */
+export function findLostVolume(subject: Subject, view: PairView, side: PairSide): string | undefined {
+  if (view.notes.inSyncTerm === undefined && view.term <= 1) {
+    return undefined;
+  }
+  const noted = view.notes.claims?.[side.node];
+  const all = listWrittenClaims(subject, side);
+  const known = all.filter(({ volume }) => noted?.[volume] !== undefined);
+  // A disk that was added to the guest since has nothing to lose.
+  const claims = known.length === 0 && !hadNoClaim(noted) ? all : known;
+  const force = (node: string): string =>
+    `kubectl twinrun failover ${subject.identity.name} -n ${subject.identity.namespace} --force-owner ${node} ` +
+    "--reason TEXT --i-know-the-other-side-is-down";
+  const { node: peer } = peerOf(view, side);
+  const elsewhere = `run it from the copy on ${peer}, which may be older (${force(peer)})`;
+  const gone = claims.find(({ uid }) => uid === undefined);
+  if (gone !== undefined) {
+    return `volume ${gone.name}, which the guest is to boot from on ${side.node}, is lost: ${elsewhere}, or restore the claim`;
+  }
+  const other = noted && claims.find(({ volume, uid }) => uid !== noted[volume]);
+  return other === undefined || isForced(view, side)
+    ? undefined
+    : `volume ${other.name} is not the one that the guest wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
+        `volume, which overwrites that copy (${force(side.node)})`;
+}
+
+const hadNoClaim = (noted: object | undefined): boolean => noted !== undefined && Object.keys(noted).length === 0;
+
+/** A person has taken the disks of this side as they are. That is used up once they were copied. */
+const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>
+  report?.override?.term === term && notes.inSyncTerm !== term;

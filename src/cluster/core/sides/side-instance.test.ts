@@ -1,0 +1,41 @@
+/** What is said while an agent does not take up an instance that runs. test/scenario has the rest of a side's life. */
+import { expect, test } from "@jest/globals";
+import { encodeOwnSidecar, HOOK_ANNOTATION } from "../objects/hook-sidecars.ts";
+import { type PairSide, type PairView } from "../guest/pair-view.ts";
+import { type Subject } from "../pair/pair-spec.ts";
+import { planSideInstance } from "./side-instance.ts";
+
+const hookImage = "registry.example/twinrun-hook:2";
+const waiting = "the agent to take up VirtualMachineInstance shop/web";
+const blame = (name: string): string =>
+  `${waiting}; if it does not, hook sidecar ${name} takes Twinrun's part out of the guest's domain, and has to be removed`;
+
+test.each([
+  { when: "none", sidecars: [], says: waiting },
+  {
+    when: "only Twinrun's of an earlier release",
+    sidecars: [encodeOwnSidecar("registry.example/twinrun-hook:1")],
+    says: waiting,
+  },
+  { when: "another one", sidecars: [{ image: "example/disks:1" }], says: blame("example/disks:1") },
+  { when: "one without an image", sidecars: [{ args: [] }], says: blame("KubeVirt's own") },
+])("a hook sidecar that may have undone the edit of the domain is named: $when", ({ sidecars, says }) => {
+  const subject = {
+    observed: { launchers: [], settings: { hookImage } },
+    source: { annotations: { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }, spec: {} },
+  };
+  const side = {
+    node: "node-a",
+    state: {},
+    vmiName: { namespace: "shop", name: "web" },
+    vmi: { metadata: { name: "web" }, status: { phase: "Running" } },
+    report: { role: "primary", wantedShape: "primary" },
+  };
+  const view = { faults: [], notes: {} };
+  const plan = planSideInstance(
+    subject as unknown as Subject,
+    view as unknown as PairView,
+    side as unknown as PairSide,
+  );
+  expect(plan).toMatchObject({ actions: [], waitsFor: says });
+});

@@ -1,0 +1,29 @@
+/** What the instance of a side is made of: the recipe of the guest, and what differs on this side. */
+import { type StalledReason } from "../../../api/conditions.ts";
+import { type VmiShape } from "../../../api/vmi-contract.ts";
+import { type Subject } from "../pair/pair-spec.ts";
+import { type PairView, type PairSide } from "../guest/pair-view.ts";
+import { type Action } from "../guest/plan-types.ts";
+import { type TwinTemplate, type TwinSide } from "../guest/twin-template.ts";
+
+/** A reason for which a person has to act. */
+export type Trouble = { readonly reason: StalledReason; readonly message: string };
+
+export type SidePlan = {
+  readonly actions: readonly Action[];
+  /** What the operator waits for, in words for people. */
+  readonly waitsFor?: string | undefined;
+  readonly trouble?: Trouble | undefined;
+};
+
+export type Missing = { readonly side: PairSide; readonly shape: VmiShape };
+
+export function encodeRecipe({ observed, source, identity }: Subject, { notes }: PairView): TwinTemplate {
+  const { hookImage, hookMode } = observed.settings;
+  return { source, identity, machine: notes.machine, hook: { image: hookImage, mode: hookMode } };
+}
+
+export function encodeTwinSide({ side, shape }: Missing, volumes: TwinSide["volumes"]): TwinSide {
+  const hostname = side.state.node?.metadata.labels?.["kubernetes.io/hostname"] ?? side.node;
+  return { vmi: side.vmiName, mark: side.mark, hostname, shape, volumes };
+}

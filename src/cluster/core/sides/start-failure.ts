@@ -1,0 +1,53 @@
+/** Why an instance does not start, as the kubelet says it of the instance's pod. KubeVirt repeats only failed downloads of images. */
+import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
+import { type ContainerStatus, type LauncherPod, type Vmi } from "../objects/cluster-objects.ts";
+
+export type StartFailure = {
+  readonly message: string;
+  /** When the container ended that never worked; undefined if the kubelet still tries, or if QEMU may have run. */
+  readonly gaveUpAtMs: number | undefined;
+};
+
+/** The reasons for which every container waits at first. */
+const USUAL_REASONS = ["PodInitializing", "ContainerCreating"];
+/** The container's program never ran. */
+const START_REASONS = ["StartError", "ContainerCannotRun"];
+
+/** The first failure in the order in which containers are started; undefined if there is none. */
+export function findStartFailure(launchers: readonly LauncherPod[], { metadata }: Vmi): StartFailure | undefined {
+  const pod = launchers.find((launcher) => launcher.metadata.labels?.[CREATED_BY_LABEL] === metadata.uid);
+  const { initContainerStatuses = [], containerStatuses = [] } = pod?.status ?? {};
+  const failures = [
+    ...initContainerStatuses.map((container) => readFailure(container, true)),
+    ...containerStatuses.map((container) => readFailure(container, false)),
+  ];
+  return failures.find((failure) => failure !== undefined);
+}
+
+function readFailure({ name, state }: ContainerStatus, isInit: boolean): StartFailure | undefined {
+  const { waiting, terminated } = state ?? {};
+  if (terminated !== undefined && terminated.exitCode !== 0) {
+    return readEnd(name, terminated, isInit);
+  }
+  const { reason = "", message = "" } = waiting ?? {};
+  return reason === "" || USUAL_REASONS.includes(reason)
+    ? undefined
+    : { message: sayContainer(name, reason, message), gaveUpAtMs: undefined };
+}
+
+type End = NonNullable<NonNullable<ContainerStatus["state"]>["terminated"]>;
+
+function readEnd(
+  name: string,
+  { exitCode, reason = "Error", message, finishedAt }: End,
+  isInit: boolean,
+): StartFailure {
+  const hasNeverWorked = isInit || START_REASONS.includes(reason);
+  return {
+    message: sayContainer(name, reason, message ?? `it ended with status ${exitCode}`),
+    gaveUpAtMs: hasNeverWorked ? Date.parse(finishedAt ?? "") || 0 : undefined,
+  };
+}
+
+const sayContainer = (name: string, reason: string, message: string): string =>
+  `container ${name} of its pod: ${[reason, message.trim()].filter((part) => part !== "").join(": ")}`;

@@ -1,0 +1,155 @@
+/**
+ * Makes a domain the machine that a guest runs as elsewhere (api/running-machine.ts); pure, and the same twice as once.
+ *
+ * Every fact of api/machine-facts.ts becomes what the description says, and what the description lacks is removed. All else stays
+ * as KubeVirt wrote it, the paths of this pod above all.
+ *
+ * KubeVirt calls the hook up to three times before a start: first with placeholder network cards, for which libvirt adds spare
+ * ports, then with what it kept of libvirt's answer, then with further ports. The description has the ports that the guest really
+ * has, so each call drops the placeholders and all other ports.
+ */
+import { DOMAIN_FACTS, listFacts, readFact, type FactRule, type MachineFacts } from "../../api/machine-facts.ts";
+import { collectFacts, type RunningMachine } from "../../api/running-machine.ts";
+import { Failure } from "../../lib/failure.ts";
+import {
+  escapeXml,
+  findChild,
+  listChildren,
+  parseXml,
+  readAttribute,
+  XmlEdits,
+  type XmlElement,
+} from "../../lib/xml-document.ts";
+
+export class MachineEditFailure extends Failure<{ readonly code: "MachineDiffers" }> {}
+
+/** Throws a {@link MachineEditFailure} if the pod was made for another machine, or an XmlFailure. */
+export function planMachineEdit(given: string, { facts }: RunningMachine): string {
+  const xml = removePlaceholders(given);
+  const domain = parseXml(xml);
+  const edit = new MachineEdit(xml);
+  edit.conform(domain, facts, DOMAIN_FACTS);
+  const differences = [...listSizeDifferences(collectFacts(xml, domain, DOMAIN_FACTS), facts), ...edit.differences];
+  if (differences.length > 0) {
+    const says =
+      `this instance cannot be the machine that the guest runs as: ${differences.join(" · ")}. ` +
+      "Its VirtualMachine was changed after the guest started; take the change back, or restart the guest";
+    throw new MachineEditFailure({ code: "MachineDiffers" }, says);
+  }
+  return edit.apply();
+}
+
+function removePlaceholders(xml: string): string {
+  const edits = new XmlEdits(xml);
+  for (const nic of listChildren(findChild(parseXml(xml), "devices"), "interface")) {
+    if (/^placeholder-[0-9]+$/.test(readAttribute(findChild(nic, "target"), "dev") ?? "")) {
+      edits.remove(nic);
+    }
+  }
+  return edits.apply();
+}
+
+/** The pod has memory and processors for the instance's own size, so that size must not be changed. */
+function listSizeDifferences(own: MachineFacts, running: MachineFacts): readonly string[] {
+  const sizes = [
+    { what: "MiB of memory", here: readMebibytes(own), there: readMebibytes(running) },
+    { what: "processors", here: countProcessors(own), there: countProcessors(running) },
+  ];
+  return sizes
+    .filter(({ here, there }) => here !== there)
+    .map(({ what, here, there }) => `the guest has ${there} ${what} and this instance ${here}`);
+}
+
+/** KubeVirt writes bytes and libvirt KiB. */
+const BYTES_OF_UNIT: ReadonlyMap<string, number> = new Map([
+  ["b", 1],
+  ["KiB", 2 ** 10],
+  ["MiB", 2 ** 20],
+  ["GiB", 2 ** 30],
+]);
+
+/** Libvirt rounds the memory up to whole MiB when it starts a guest. */
+function readMebibytes(domain: MachineFacts): number {
+  const unitBytes = BYTES_OF_UNIT.get(readFact(domain, "memory/@unit") ?? "KiB") ?? Number.NaN;
+  return Math.ceil((Number(readFact(domain, "memory/#text")) * unitBytes) / 2 ** 20);
+}
+
+function countProcessors(domain: MachineFacts): number {
+  const listed = listFacts(listFacts(domain, "vcpus")[0], "vcpu");
+  return listed.length > 0
+    ? listed.filter((vcpu) => readFact(vcpu, "@enabled") === "yes").length
+    : Number(readFact(domain, "vcpu/@current") ?? readFact(domain, "vcpu/#text"));
+}
+
+class MachineEdit {
+  /** The devices that only one of the two machines has, and that cannot be added or removed. */
+  readonly differences: string[] = [];
+  readonly #xml: string;
+  readonly #edits: XmlEdits;
+
+  constructor(xml: string) {
+    this.#xml = xml;
+    this.#edits = new XmlEdits(xml);
+  }
+
+  conform(element: XmlElement, facts: MachineFacts, rule: FactRule): void {
+    for (const name of rule.values) {
+      const value = readFact(facts, name);
+      if (name === "#text") {
+        this.#edits.setText(element, value ?? "");
+      } else if (value === undefined) {
+        this.#edits.removeAttribute(element, name.slice(1));
+      } else {
+        this.#edits.setAttribute(element, name.slice(1), value);
+      }
+    }
+    for (const [name, childRule] of rule.children) {
+      this.#conformChildren(element, name, listFacts(facts, name), childRule);
+    }
+  }
+
+  apply(): string {
+    return this.#edits.apply();
+  }
+
+  #conformChildren(parent: XmlElement, name: string, wanted: readonly MachineFacts[], rule: FactRule): void {
+    const unmatched = [...wanted];
+    for (const child of listChildren(parent, name)) {
+      const identity = identityOf(collectFacts(this.#xml, child, rule), rule);
+      const index = unmatched.findIndex((facts) => identityOf(facts, rule) === identity);
+      const [facts] = index < 0 ? [] : unmatched.splice(index, 1);
+      if (facts !== undefined || rule.presence === "shared") {
+        this.conform(child, facts ?? {}, rule);
+      } else if (rule.presence === "copied") {
+        this.#edits.remove(child);
+      } else {
+        this.differences.push(`only this instance has ${name}${identity}`);
+      }
+    }
+    for (const facts of unmatched) {
+      if (rule.presence === "backed") {
+        this.differences.push(`only the guest has ${name}${identityOf(facts, rule)}`);
+      } else {
+        this.#edits.append(parent, encodeElement(name, facts, rule));
+      }
+    }
+  }
+}
+
+/** Also for people, behind the name of the element, such as ` (data, disk, virtio)`. */
+function identityOf(facts: MachineFacts, { identity }: FactRule): string {
+  const values = identity.flatMap((path) => readFact(facts, path)?.replace(/^ua-/, "") ?? []);
+  return values.length === 0 ? "" : ` (${values.join(", ")})`;
+}
+
+function encodeElement(name: string, facts: MachineFacts, rule: FactRule): string {
+  const attributes = rule.values.flatMap((attribute) => {
+    const value = readFact(facts, attribute);
+    return value === undefined || attribute === "#text" ? [] : [` ${attribute.slice(1)}='${escapeXml(value)}'`];
+  });
+  const children = [...rule.children].flatMap(([childName, childRule]) =>
+    listFacts(facts, childName).map((child) => encodeElement(childName, child, childRule)),
+  );
+  const content = escapeXml(readFact(facts, "#text") ?? "") + children.join("");
+  return `<${name}${attributes.join("")}${content === "" ? "/>" : `>${content}</${name}>`}`;
+}

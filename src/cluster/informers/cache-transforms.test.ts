@@ -1,0 +1,55 @@
+/** Objects as the API server gives them, and what plans make of the operator's copies. */
+import { expect, test } from "@jest/globals";
+import { type PairView } from "../core/guest/pair-view.ts";
+import { findStartFailure } from "../core/sides/start-failure.ts";
+import { planThaw } from "../core/sides/thaw.ts";
+import { type Given, keepLauncher, keepVmi } from "./cache-transforms.ts";
+
+const instance = {
+  apiVersion: "kubevirt.io/v1",
+  kind: "VirtualMachineInstance",
+  metadata: { namespace: "twinrun-guests", name: "web-node-b", uid: "uid-1", labels: { "twinrun.dev/guest": "web" } },
+  status: { phase: "Running", nodeName: "node-b", fsFreezeStatus: "frozen" },
+} as Given;
+
+test("a guest that was frozen when it was taken over is thawed", () => {
+  const at = "2026-11-28T02:00:00Z";
+  const primary = {
+    vmiName: { namespace: "twinrun-guests", name: "web-node-b" },
+    report: { lastTakeover: { at, term: 2 } },
+  };
+  const view = { primary: { ...primary, vmi: keepVmi(instance) }, notes: {} } as unknown as PairView;
+  expect(planThaw(view, Date.parse(at) + 5_000).actions).toEqual([{ tag: "thawInstance", name: primary.vmiName }]);
+});
+
+const terminated = {
+  exitCode: 128,
+  reason: "StartError",
+  message: 'exec "/usr/bin/container-disk": no such file',
+  startedAt: "1970-01-01T00:00:00Z",
+  finishedAt: "2026-11-28T02:00:00Z",
+  containerID: "containerd://1",
+};
+
+test.each([
+  { when: "an image volume is missing", state: { terminated }, says: /StartError: exec .*no such file$/ },
+  {
+    when: "an image cannot be had",
+    state: { waiting: { reason: "ImagePullBackOff", message: 'Back-off pulling image "a"' } },
+    says: /ImagePullBackOff: Back-off pulling image "a"$/,
+  },
+  { when: "it has just been made", state: { waiting: { reason: "PodInitializing" } }, says: undefined },
+  { when: "all is well", state: { running: { startedAt: "2026-11-28T02:00:00Z" } }, says: undefined },
+])("the pod's own words are known when $when", ({ state, says }) => {
+  const pod = {
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { name: "virt-launcher-web", labels: { "kubevirt.io/created-by": "uid-1" } },
+    status: { initContainerStatuses: [{ name: "container-disk-binary", state }] },
+  } as Given;
+  const failure = findStartFailure([keepLauncher(pod)], keepVmi(instance));
+  expect(failure?.message).toEqual(says === undefined ? undefined : expect.stringMatching(says));
+  expect(findStartFailure([keepLauncher(pod)], { ...instance, metadata: { name: "other", uid: "uid-2" } })).toBe(
+    undefined,
+  );
+});

@@ -1,0 +1,236 @@
+/**
+ * What the operator's copies keep of each object. It is little: a cluster may have thousands of guests that are none of ours.
+ *
+ * What plans read is typed in cluster-objects.ts. A copy has to name each of those fields, so that none is forgotten
+ * here and missing there.
+ */
+import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../api/vmi-contract.ts";
+import {
+  type Claim,
+  type ClusterNode,
+  type ClusterObject,
+  type ContainerStatus,
+  type DataVolume,
+  type LauncherPod,
+  type Pod,
+  type VirtualMachine,
+  type Vmi,
+  type VmiCondition,
+  type VmiInterface,
+  VMI_CONDITION_TYPES,
+  type Volume,
+} from "../core/objects/cluster-objects.ts";
+import { outlineInstance } from "../core/objects/instance-outline.ts";
+import { isNodeProblem } from "../core/objects/node-problems.ts";
+import { claimNameOf } from "../core/guest/guest-source.ts";
+import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-places.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
+import { findSpecialKind } from "../../platform/net/special-address.ts";
+
+/** An object as the API server gives it. */
+export type Given = KubeObject & ClusterObject;
+
+/** All fields of `T`, of which none may be left out. */
+type Every<T> = { readonly [Field in keyof T]-?: T[Field] };
+type Kept<T extends { readonly spec?: unknown; readonly status?: unknown }> = Omit<T, "spec" | "status"> & {
+  readonly [Part in keyof T & ("spec" | "status")]-?: Every<NonNullable<T[Part]>>;
+};
+
+/** kubectl keeps the whole object once more in this annotation. */
+const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
+
+export function keepWhole<T extends KubeObject>(object: T): T {
+  const annotations = Object.entries(object.metadata.annotations ?? {}).filter(([name]) => name !== LAST_APPLIED);
+  return {
+    ...object,
+    metadata: { ...object.metadata, managedFields: undefined, annotations: Object.fromEntries(annotations) },
+  };
+}
+
+/** Little of the status of a VirtualMachine is kept, because KubeVirt writes it often. */
+export function keepMachine(object: Given): VirtualMachine {
+  const { apiVersion, kind, metadata, spec } = keepWhole(object);
+  const { desiredGeneration, runStrategy, conditions = [] } = (object as VirtualMachine).status ?? {};
+  const kept = conditions
+    .filter(({ type }) => type === "RestartRequired")
+    .map(({ type, status }) => ({ type, status }));
+  const status: Kept<VirtualMachine>["status"] = { desiredGeneration, runStrategy, conditions: kept };
+  return { apiVersion, kind, metadata, spec, status };
+}
+
+const keepMetadata = ({ metadata }: KubeObject): KubeObject["metadata"] => {
+  const { name, namespace, uid, resourceVersion, creationTimestamp, deletionTimestamp, labels, annotations } = metadata;
+  return { name, namespace, uid, resourceVersion, creationTimestamp, deletionTimestamp, labels, annotations };
+};
+
+/** Keeps only Twinrun's own annotations, because others are long and change often. `others` names what else is kept. */
+function keepMarks(
+  object: KubeObject,
+  others: { readonly labels?: readonly string[]; readonly annotations?: readonly string[] } = {},
+): KubeObject["metadata"] {
+  const metadata = keepMetadata(object);
+  const { labels = [], annotations = [] } = others;
+  return {
+    ...metadata,
+    annotations: pick(metadata.annotations, (name) => name.startsWith("twinrun.dev/") || annotations.includes(name)),
+    labels: pick(metadata.labels, (name) => name === GUEST_LABEL || labels.includes(name)),
+  };
+}
+
+type Texts = Readonly<Record<string, string>>;
+
+const pick = (texts: Texts | undefined, isKept: (name: string) => boolean): Texts =>
+  Object.fromEntries(Object.entries(texts ?? {}).filter(([name]) => isKept(name)));
+
+export function keepVmi(object: Given): Kept<Vmi> {
+  const { phase, nodeName, evacuationNodeName, fsFreezeStatus, launcherContainerImageVersion, conditions } =
+    (object as Vmi).status ?? {};
+  const told = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
+  const kept = told.map(({ type, status, message }): Every<VmiCondition> => ({ type, status, message }));
+  const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
+  const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(keepInterface) : undefined;
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: keepMarks(object, { labels: [OUTDATED_LABEL] }),
+    outline: isProtected ? undefined : outlineInstance(object.spec ?? {}, readObject(object, "status")),
+    spec: isProtected ? keepVmiSpec(object.spec) : {},
+    status: {
+      phase,
+      nodeName,
+      evacuationNodeName,
+      fsFreezeStatus,
+      launcherContainerImageVersion,
+      conditions: kept,
+      interfaces,
+    },
+  };
+}
+
+const keepVmiSpec = (spec: Json | undefined): Json => ({
+  networks: readObjects(spec, "networks"),
+  volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
+  tolerations: readObjects(spec, "tolerations"),
+});
+
+function keepInterface(given: Json): readonly Every<VmiInterface>[] {
+  const { ipAddress: first, ipAddresses: all } = given;
+  const name = readText(given, "name");
+  const ipAddress = findGuestAddress([first, ...(Array.isArray(all) ? (all as readonly unknown[]) : [])]);
+  return name === undefined || ipAddress === undefined
+    ? []
+    : [{ name, ipAddress, infoSource: readText(given, "infoSource") }];
+}
+
+/** The first address that a computer in a network can have. A guest agent tells what the guest likes, so the others are dropped. */
+export function findGuestAddress(given: readonly unknown[]): string | undefined {
+  return given.find((each): each is string => typeof each === "string" && findSpecialKind(each) === undefined);
+}
+
+export function keepLauncher(object: Given): Kept<LauncherPod> {
+  const { initContainerStatuses, containerStatuses } = (object as LauncherPod).status ?? {};
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: keepMarks(object, { labels: [CREATED_BY_LABEL] }),
+    status: {
+      initContainerStatuses: initContainerStatuses?.map(keepContainer),
+      containerStatuses: containerStatuses?.map(keepContainer),
+    },
+  };
+}
+
+/** The state of a running container is not kept, because nothing reads it. */
+function keepContainer({ name, state }: ContainerStatus): Every<ContainerStatus> {
+  const { waiting, terminated } = state ?? {};
+  const { exitCode, reason, message, finishedAt } = terminated ?? {};
+  return {
+    name,
+    state: {
+      waiting: waiting && { reason: waiting.reason, message: waiting.message },
+      terminated: exitCode === undefined ? undefined : { exitCode, reason, message, finishedAt },
+    },
+  };
+}
+
+export function keepClaim(object: Given): Kept<Claim> {
+  const { volumeMode, storageClassName, resources, volumeName } = (object as Claim).spec ?? {};
+  const { phase, capacity } = (object as Claim).status ?? {};
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: keepMarks(object, { annotations: [SELECTED_NODE_ANNOTATION] }),
+    spec: { volumeMode, storageClassName, resources, volumeName },
+    status: { phase, capacity },
+  };
+}
+
+export function keepDataVolume(object: Given): Kept<DataVolume> {
+  const { phase, restartCount } = (object as DataVolume).status ?? {};
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: keepMarks(object),
+    status: { phase, restartCount },
+  };
+}
+
+export function keepAffinity(object: Given): Kept<Volume> {
+  const { name, resourceVersion } = object.metadata;
+  const { nodeAffinity }: NonNullable<Volume["spec"]> = object.spec ?? {};
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: { name, resourceVersion },
+    spec: { nodeAffinity },
+  };
+}
+
+/** Heartbeats are left out: they are no news. */
+export function keepNode(object: Given): Kept<ClusterNode> {
+  const { unschedulable } = (object as ClusterNode).spec ?? {};
+  const { conditions, addresses, allocatable } = (object as ClusterNode).status ?? {};
+  const metadata = keepMetadata(object);
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: { ...metadata, annotations: pick(metadata.annotations, (name) => name.startsWith("twinrun.dev/")) },
+    spec: { unschedulable },
+    status: {
+      conditions: keepReady(conditions, isNodeProblem),
+      addresses,
+      allocatable: { memory: allocatable?.memory ?? "" },
+    },
+  };
+}
+
+type ReadyConditions = NonNullable<ClusterNode["status"]>["conditions"];
+
+type KeptCondition = NonNullable<ReadyConditions>[number];
+
+const keepReady = (
+  conditions: ReadyConditions,
+  isAlsoKept: (condition: KeptCondition) => boolean = () => false,
+): readonly Every<KeptCondition>[] =>
+  (conditions ?? [])
+    .filter((condition) => condition.type === "Ready" || isAlsoKept(condition))
+    .map(({ type, status, lastTransitionTime }) => ({ type, status, lastTransitionTime }));
+
+export function keepPod(object: Given): Kept<Pod> {
+  const { nodeName } = (object as Pod).spec ?? {};
+  const { conditions, containerStatuses } = (object as Pod).status ?? {};
+  return {
+    apiVersion: object.apiVersion,
+    kind: object.kind,
+    metadata: keepMarks(object),
+    spec: { nodeName },
+    status: {
+      conditions: keepReady(conditions),
+      containerStatuses: containerStatuses?.map(({ started, state }) => ({
+        started,
+        state: { running: state?.running },
+      })),
+    },
+  };
+}

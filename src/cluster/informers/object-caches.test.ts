@@ -1,0 +1,106 @@
+import { expect, test } from "@jest/globals";
+import { type ListPage, type WatchEvent, type WatchOptions } from "../../platform/kube/cluster.ts";
+import { type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { ObjectCaches } from "./object-caches.ts";
+
+type Listener = (event: WatchEvent<KubeObject>) => void;
+
+/** An API server with these objects; `change` is what happens next, once somebody watches. */
+function playServer(objects: readonly KubeObject[]): {
+  readonly cluster: ConstructorParameters<typeof ObjectCaches>[0]["cluster"];
+  readonly change: (object: KubeObject) => Promise<void>;
+} {
+  const listeners = new Map<string, Listener>();
+  const cluster = {
+    listPages: <T extends KubeObject>({ kind }: { readonly kind: ResourceKind }, take: (page: ListPage<T>) => void) => {
+      const items = objects.filter((object) => object.kind === kind.kind) as T[];
+      take({ items, resourceVersion: "1" });
+      return Promise.resolve("1");
+    },
+    watch: <T extends KubeObject>(
+      { kind }: ResourceKind,
+      { signal }: WatchOptions,
+      onEvent: (event: WatchEvent<T>) => void,
+    ) => {
+      listeners.set(kind, onEvent as Listener);
+      return new Promise<void>((resolve) => {
+        signal?.addEventListener("abort", () => {
+          resolve();
+        });
+      });
+    },
+    hasResource: () => Promise.resolve(true),
+  };
+  const change = async (object: KubeObject): Promise<void> => {
+    const { kind } = object;
+    while (!listeners.has(kind)) {
+      await new Promise(setImmediate);
+    }
+    listeners.get(kind)?.({ tag: "modified", object });
+  };
+  return { cluster, change };
+}
+
+const buildNode = (name: string, isReady: boolean): KubeObject =>
+  ({
+    apiVersion: "v1",
+    kind: "Node",
+    metadata: { name, resourceVersion: isReady ? "2" : "1" },
+    spec: {},
+    status: { conditions: [{ type: "Ready", status: isReady ? "True" : "False" }] },
+  }) as KubeObject;
+
+const buildVm = (name: string, inSync: "True" | "False" | undefined): KubeObject =>
+  ({
+    apiVersion: "twinrun.dev/v1alpha1",
+    kind: "ProtectedVM",
+    metadata: { namespace: "shop", name },
+    spec: { mode: "FaultTolerant", placement: {}, failover: {}, start: { order: 0 } },
+    ...(inSync === undefined ? {} : { status: { conditions: [{ type: "InSync", status: inSync }] } }),
+  }) as KubeObject;
+
+test("a node that becomes ready has those looked at that wait for one, and no others", async () => {
+  const vms = [buildVm("whole", "True"), buildVm("alone", "False"), buildVm("new", undefined)];
+  const { cluster, change } = playServer([buildNode("node-a", false), ...vms]);
+  const looked: string[] = [];
+  const caches = new ObjectCaches({
+    cluster,
+    namespace: "twinrun",
+    log: silentLog,
+    onSitesChange: () => undefined,
+    onPolicyChange: () => undefined,
+    onChange: (key) => looked.push(key),
+  });
+  await caches.start();
+  looked.length = 0;
+  await change(buildNode("node-a", true));
+  expect(looked.sort()).toEqual(["shop/alone", "shop/new"]);
+  await caches.stop();
+});
+
+test("a kind that could not be asked for is not taken for missing", async () => {
+  const machine = {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachine",
+    metadata: { namespace: "shop", name: "web" },
+  };
+  const { cluster } = playServer([machine]);
+  const asked = new Set<string>();
+  const hasResource = ({ kind }: ResourceKind): Promise<boolean> => {
+    const isBack = asked.has(kind);
+    asked.add(kind);
+    return isBack ? Promise.resolve(kind !== "DataVolume") : Promise.reject(new Error("connection refused"));
+  };
+  const caches = new ObjectCaches({
+    cluster: { ...cluster, hasResource },
+    namespace: "twinrun",
+    log: silentLog,
+    onSitesChange: () => undefined,
+    onPolicyChange: () => undefined,
+    onChange: () => undefined,
+  });
+  await caches.start();
+  expect([caches.machines.keys(), caches.hasDataVolumes]).toEqual([["shop/web"], false]);
+  await caches.stop();
+});

@@ -1,0 +1,472 @@
+/**
+ * Copies of everything the operator looks at, and word of which ProtectedVM a change concerns.
+ *
+ * KubeVirt and CDI may be missing, or come later; what they would have is then not there. Only the API server's word counts for
+ * that: plans take an object that is not in its copy for deleted.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type DrPolicy } from "../../api/dr-policy.ts";
+import { type GuestPair } from "../../api/guest-pair.ts";
+import { type ProtectedVm, hasProbes } from "../../api/protected-vm.ts";
+import { machineNameOf } from "../../api/recover-from.ts";
+import { type SplitSitePair } from "../../api/split-site-pair.ts";
+import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
+import { isTrue } from "../../api/conditions.ts";
+import {
+  type Claim,
+  type ClusterNode,
+  type ClusterObject,
+  type DataVolume,
+  type LauncherPod,
+  type Pod,
+  type VirtualMachine,
+  type Vmi,
+  type Volume,
+} from "../core/objects/cluster-objects.ts";
+import { summarizePair } from "../core/objects/pair-brief.ts";
+import { type Cluster, type ListScope } from "../../platform/kube/cluster.ts";
+import { keyOf, kindOf, type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
+import { type Change, Reflector } from "../../platform/kube/reflector.ts";
+import { isSameJson } from "../../lib/json-merge.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import {
+  type Given,
+  keepAffinity,
+  keepClaim,
+  keepDataVolume,
+  keepLauncher,
+  keepMachine,
+  keepNode,
+  keepPod,
+  keepVmi,
+  keepWhole,
+} from "./cache-transforms.ts";
+
+export const cachedKinds = {
+  protectedVm: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
+  pair: kindOf("twinrun.dev/v1alpha1", "GuestPair"),
+  splitSitePair: kindOf("twinrun.dev/v1alpha1", "SplitSitePair"),
+  drPolicy: kindOf("twinrun.dev/v1alpha1", "DRPolicy"),
+  vmi: kindOf("kubevirt.io/v1", "VirtualMachineInstance"),
+  machine: kindOf("kubevirt.io/v1", "VirtualMachine"),
+  dataVolume: kindOf("cdi.kubevirt.io/v1beta1", "DataVolume"),
+  claim: kindOf("v1", "PersistentVolumeClaim"),
+  volume: kindOf("v1", "PersistentVolume"),
+  node: kindOf("v1", "Node"),
+  pod: kindOf("v1", "Pod"),
+  secret: kindOf("v1", "Secret"),
+  configMap: kindOf("v1", "ConfigMap"),
+  lease: kindOf("coordination.k8s.io/v1", "Lease"),
+} as const;
+
+const AGENTS = "app.kubernetes.io/component=agent";
+const MISSING_RETRY_MS = 30_000;
+const UNANSWERED_RETRY_MS = 1_000;
+
+export type StoredVm = KubeObject & Pick<ProtectedVm, "spec" | "status">;
+export type StoredSites = KubeObject & Pick<SplitSitePair, "spec" | "status">;
+export type StoredPolicy = KubeObject & Pick<DrPolicy, "spec" | "status">;
+
+export type CachesOptions = {
+  readonly cluster: Pick<Cluster, "listPages" | "watch" | "hasResource">;
+  /** Where GuestPairs and agents are. */
+  readonly namespace: string;
+  /** A ProtectedVM, by its key, needs a look. */
+  readonly onChange: (key: string) => void;
+  /** A SplitSitePair, by its name, needs a look. */
+  readonly onSitesChange: (name: string) => void;
+  /** A DRPolicy, by its name, needs a look. */
+  readonly onPolicyChange: (name: string) => void;
+  readonly log: Log;
+};
+
+const inNamespace = ({ namespace, name }: { namespace?: string | undefined; name: string }): string =>
+  keyOf({ namespace, name });
+type Marked = Pick<ClusterObject, "metadata">;
+const guestOf = ({ metadata }: Marked): readonly string[] => {
+  const guest = metadata.labels?.[GUEST_LABEL];
+  return guest === undefined ? [] : [guest];
+};
+
+type Startable = Pick<Reflector<KubeObject>, "start" | "stop" | "synced">;
+
+export class ObjectCaches {
+  readonly #options: CachesOptions;
+  readonly #all: Startable[] = [];
+  /** Kinds that the cluster may not have. */
+  readonly #optional = new Map<ResourceKind, { readonly reflector: Startable; timer: NodeJS.Timeout | undefined }>();
+  readonly protectedVms: Reflector<StoredVm>;
+  readonly pairs: Reflector<KubeObject & GuestPair>;
+  readonly splitSitePairs: Reflector<StoredSites>;
+  readonly drPolicies: Reflector<StoredPolicy>;
+  readonly vmis: Reflector<Given, Vmi>;
+  /** Pods of the instances of protected guests. */
+  readonly launchers: Reflector<Given, LauncherPod>;
+  readonly machines: Reflector<Given, VirtualMachine>;
+  readonly dataVolumes: Reflector<Given, DataVolume>;
+  readonly claims: Reflector<Given, Claim>;
+  readonly volumes: Reflector<Given, Volume>;
+  readonly nodes: Reflector<Given, ClusterNode>;
+  readonly agents: Reflector<Given, Pod>;
+  #isStopped = false;
+  #hasDataVolumes = false;
+
+  constructor(options: CachesOptions) {
+    this.#options = options;
+    const { namespace } = options;
+    this.protectedVms = this.#open<StoredVm, StoredVm>({
+      kind: cachedKinds.protectedVm,
+      keep: keepWhole,
+      indexes: VM_INDEXES,
+      onChange: this.#vmChanged,
+    });
+    this.pairs = this.#open<KubeObject & GuestPair, KubeObject & GuestPair>({
+      kind: cachedKinds.pair,
+      scope: { namespace },
+      keep: keepWhole,
+      indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node) },
+      onChange: this.#pairChanged,
+    });
+    this.splitSitePairs = this.#open<StoredSites, StoredSites>({
+      kind: cachedKinds.splitSitePair,
+      isOptional: true,
+      keep: keepWhole,
+      onChange: this.#sitesChanged,
+    });
+    this.drPolicies = this.#openPolicies();
+    const perGuest = { indexes: { guest: guestOf }, onChange: this.#ownedChanged };
+    this.vmis = this.#open<Given, Vmi>({
+      kind: cachedKinds.vmi,
+      isOptional: true,
+      keep: keepVmi,
+      ...perGuest,
+      onChange: this.#vmiChanged,
+    });
+    this.launchers = this.#open<Given, LauncherPod>({
+      kind: cachedKinds.pod,
+      scope: { labelSelector: GUEST_LABEL },
+      keep: keepLauncher,
+      ...perGuest,
+    });
+    this.machines = this.#open<Given, VirtualMachine>({
+      kind: cachedKinds.machine,
+      isOptional: true,
+      keep: keepMachine,
+      onChange: this.#machineChanged,
+    });
+    this.dataVolumes = this.#open<Given, DataVolume>({
+      kind: cachedKinds.dataVolume,
+      isOptional: true,
+      keep: keepDataVolume,
+      ...perGuest,
+    });
+    this.claims = this.#open<Given, Claim>({
+      kind: cachedKinds.claim,
+      keep: keepClaim,
+      ...perGuest,
+      onChange: this.#claimChanged,
+    });
+    // A change of a volume is noticed by its claim.
+    this.volumes = this.#open<Given, Volume>({
+      kind: cachedKinds.volume,
+      keep: keepAffinity,
+      onChange: () => undefined,
+    });
+    this.nodes = this.#open<Given, ClusterNode>({
+      kind: cachedKinds.node,
+      keep: keepNode,
+      onChange: this.#nodeChanged,
+    });
+    this.agents = this.#openAgents(namespace);
+  }
+
+  #openPolicies(): Reflector<StoredPolicy> {
+    return this.#open<StoredPolicy, StoredPolicy>({
+      kind: cachedKinds.drPolicy,
+      isOptional: true,
+      keep: keepWhole,
+      onChange: this.#policyChanged,
+    });
+  }
+
+  #openAgents(namespace: string): Reflector<Given, Pod> {
+    return this.#open<Given, Pod>({
+      kind: cachedKinds.pod,
+      scope: { namespace, labelSelector: AGENTS },
+      keep: keepPod,
+      indexes: {},
+      onChange: this.#agentChanged,
+    });
+  }
+
+  /** Resolves when everything is there that the cluster has. */
+  async start(): Promise<void> {
+    const optional = [...this.#optional];
+    const present = await Promise.all(optional.map(([kind]) => this.#startOptional(kind)));
+    if (this.#isStopped) {
+      return;
+    }
+    const required = this.#all.filter(
+      (each) => ![...this.#optional.values()].some((other) => other.reflector === each),
+    );
+    required.forEach((each) => {
+      each.start();
+    });
+    const started = optional.flatMap(([, { reflector }], index) => (present[index] === true ? [reflector] : []));
+    // Launcher pods only improve messages, so the start does not wait for their cache.
+    const awaited = [...required, ...started].filter((each) => each !== this.launchers);
+    await Promise.all(awaited.map((each) => each.synced()));
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    for (const { timer } of this.#optional.values()) {
+      clearTimeout(timer);
+    }
+    await Promise.all(this.#all.map((each) => each.stop()));
+  }
+
+  get hasDataVolumes(): boolean {
+    return this.#hasDataVolumes;
+  }
+
+  /** False when the cluster has no such kind; it is looked for again. */
+  async #startOptional(kind: ResourceKind): Promise<boolean> {
+    const optional = this.#optional.get(kind);
+    const isThere = await this.#askForKind(kind);
+    if (this.#isStopped) {
+      return false;
+    }
+    if (!isThere) {
+      this.#options.log.info({ kind: kind.kind }, "the cluster has no such kind yet");
+      const timer = setTimeout(() => void this.#startOptional(kind), MISSING_RETRY_MS);
+      timer.unref();
+      if (optional !== undefined) {
+        optional.timer = timer;
+      }
+      return false;
+    }
+    this.#hasDataVolumes ||= kind === cachedKinds.dataVolume;
+    optional?.reflector.start();
+    return true;
+  }
+
+  /** Asks until the API server answers, or the caches are stopped. */
+  async #askForKind(kind: ResourceKind): Promise<boolean> {
+    const { cluster, log } = this.#options;
+    for (let tries = 0; !this.#isStopped; tries += 1) {
+      try {
+        return await cluster.hasResource(kind);
+      } catch (error) {
+        log[tries === 0 ? "warn" : "debug"](
+          { kind: kind.kind, error },
+          "cannot tell yet whether the cluster has this kind",
+        );
+        await sleep(UNANSWERED_RETRY_MS);
+      }
+    }
+    return false;
+  }
+
+  #open<T extends KubeObject, Kept>(what: {
+    readonly kind: ResourceKind;
+    readonly scope?: ListScope;
+    readonly isOptional?: boolean;
+    readonly keep: (object: T) => Kept;
+    readonly indexes?: Readonly<Record<string, (kept: Kept) => readonly string[]>>;
+    readonly onChange: (change: Change<Kept>) => void;
+  }): Reflector<T, Kept> {
+    const { cluster, log } = this.#options;
+    const { kind, scope, keep, indexes = {}, isOptional = false, onChange } = what;
+    const reflector = new Reflector<T, Kept>({ cluster, kind, scope, keep, indexes, log });
+    reflector.onChange((change) => {
+      if (!isSameJson(withoutVersion(change.before), withoutVersion(change.after))) {
+        onChange(change);
+      }
+    });
+    this.#all.push(reflector);
+    if (isOptional) {
+      this.#optional.set(kind, { reflector, timer: undefined });
+    }
+    return reflector;
+  }
+
+  /** Changes of the status are ignored, because the operator writes the status itself; but a DRPolicy sums up those of its guests. */
+  readonly #vmChanged = ({ key, before, after }: Change<StoredVm>): void => {
+    if (!isSameJson(readRecovery(before), readRecovery(after))) {
+      new Set([...listPolicies(before), ...listPolicies(after)]).forEach(this.#options.onPolicyChange);
+    }
+    const relevant = (object: StoredVm | undefined): unknown =>
+      object === undefined ? undefined : withoutVersion({ ...object, status: undefined });
+    if (!isSameJson(relevant(before), relevant(after))) {
+      this.#options.onChange(key);
+      [...listSitesOf(before), ...listSitesOf(after)].forEach(this.#options.onSitesChange);
+      [...listGroups(before), ...listGroups(after)].forEach((group) => {
+        this.#tell(this.protectedVms.listBy("group", group));
+      });
+      // A rival may have waited for its end.
+      [...listMachines(before), ...listMachines(after)].forEach((machine) => {
+        this.#tellMachine(machine);
+      });
+    }
+  };
+
+  /** Changes of the status are ignored, because the operator writes the status itself. */
+  readonly #sitesChanged = ({ key, before, after }: Change<StoredSites>): void => {
+    if (!isSameJson(before?.spec, after?.spec)) {
+      this.#options.onSitesChange(key);
+      this.#tell(this.protectedVms.listBy("sites", key));
+    }
+  };
+
+  /** Guests need to know whether their policy is usable. The rest of its status is ignored, because the operator writes it. */
+  readonly #policyChanged = ({ key, before, after }: Change<StoredPolicy>): void => {
+    if (!isSameJson(before?.spec, after?.spec)) {
+      this.#options.onPolicyChange(key);
+    }
+    const relevant = (policy: StoredPolicy | undefined): unknown => [
+      policy?.spec,
+      isTrue(policy?.status?.conditions, "Ready"),
+    ];
+    if (!isSameJson(relevant(before), relevant(after))) {
+      this.#tell(this.protectedVms.listBy("policy", key));
+    }
+  };
+
+  readonly #ownedChanged = ({ before, after }: Change<Marked>): void => {
+    // Finds the owner also when somebody has just removed the label.
+    const owner = ownerOf(after) ?? ownerOf(before);
+    if (owner !== undefined) {
+      this.#options.onChange(owner);
+    }
+  };
+
+  /** Reports of a guest's sides are also the source for the status of its sites. */
+  readonly #pairChanged = (change: Change<GuestPair>): void => {
+    this.#ownedChanged(change);
+    const owner = ownerOf(change.after) ?? ownerOf(change.before);
+    const protectedVm = owner === undefined ? undefined : this.protectedVms.get(owner);
+    listSitesOf(protectedVm).forEach(this.#options.onSitesChange);
+    listPolicies(protectedVm).forEach(this.#options.onPolicyChange);
+    if (hasMoved(change)) {
+      listGroups(protectedVm).forEach((group) => {
+        this.#tell(this.protectedVms.listBy("group", group));
+      });
+    }
+  };
+
+  readonly #vmiChanged = (change: Change<Vmi>): void => {
+    this.#ownedChanged(change);
+    this.#tellMachine(change.key);
+  };
+
+  readonly #machineChanged = ({ key }: Change<VirtualMachine>): void => {
+    this.#tellMachine(key);
+  };
+
+  readonly #nodeChanged = ({ key }: Change<ClusterNode>): void => {
+    this.#tellNode(key);
+  };
+
+  readonly #agentChanged = ({ before, after }: Change<Pod>): void => {
+    this.#tellNode((after ?? before)?.spec?.nodeName ?? "");
+  };
+
+  /** A claim that CDI makes has the name of its DataVolume, and little else of it. */
+  readonly #claimChanged = (change: Change<Claim>): void => {
+    this.#ownedChanged(change);
+    const volume = this.dataVolumes.get(change.key);
+    if (volume !== undefined) {
+      this.#ownedChanged({ key: change.key, before: undefined, after: volume });
+    }
+  };
+
+  #tellMachine(machine: string): void {
+    this.#tell(this.protectedVms.listBy("machine", machine));
+  }
+
+  #tell(protectedVms: readonly StoredVm[]): void {
+    for (const { metadata } of protectedVms) {
+      this.#options.onChange(keyOf(metadata));
+    }
+  }
+
+  /** A node's change concerns the guests that have a side there, and all guests that wait for a node. */
+  #tellNode(node: string): void {
+    this.splitSitePairs.keys().forEach((name) => {
+      this.#options.onSitesChange(name);
+    });
+    this.drPolicies.keys().forEach((name) => {
+      this.#options.onPolicyChange(name);
+    });
+    this.#tell(this.protectedVms.listBy("incomplete", ""));
+    for (const pair of this.pairs.listBy("node", node)) {
+      this.#ownedChanged({ key: "", before: undefined, after: pair });
+    }
+  }
+}
+
+const ownerOf = (object: Marked | undefined): string | undefined =>
+  object?.metadata.annotations?.[vmiAnnotations.protectedVm];
+
+function listMachines(object: StoredVm | undefined): readonly string[] {
+  const name = object && machineNameOf(object);
+  return name === undefined ? [] : [inNamespace({ namespace: object?.metadata.namespace, name })];
+}
+
+const listNamespaces = ({ metadata }: StoredVm): readonly string[] => [metadata.namespace ?? ""];
+
+/** The namespaces in which it keeps others away from its nodes. */
+const listApart = (object: StoredVm): readonly string[] =>
+  object.spec.placement.apartFrom === undefined ? [] : listNamespaces(object);
+
+function listGroups(object: StoredVm | undefined): readonly string[] {
+  const group = object?.spec.failover.group;
+  return group === undefined ? [] : [inNamespace({ namespace: object?.metadata.namespace, name: group })];
+}
+
+/** Whether the sides or the primary have changed, which the other guests of the group have to know. */
+function hasMoved({ before, after }: Change<GuestPair>): boolean {
+  const places = [before, after].map((pair) => {
+    const brief = pair && summarizePair(pair);
+    return `${brief?.nodes.join(" ") ?? ""} ${brief?.primary ?? ""}`;
+  });
+  return places[0] !== places[1];
+}
+
+/** The cached status may be a moment old: a ProtectedVM without a status counts as not in sync, too. */
+const listIncomplete = ({ status }: StoredVm): readonly string[] =>
+  status?.conditions?.some(({ type, status: value }) => type === "InSync" && value === "True") === true ? [] : [""];
+
+const VM_INDEXES = {
+  probed: (object: StoredVm) => (hasProbes(object) ? [""] : []),
+  incomplete: listIncomplete,
+  machine: listMachines,
+  sites: listSitesOf,
+  namespace: listNamespaces,
+  apart: listApart,
+  group: listGroups,
+  policy: listPolicies,
+};
+
+function listSitesOf(object: StoredVm | undefined): readonly string[] {
+  const name = object?.spec.placement.splitSitePairRef?.name;
+  return name === undefined ? [] : [name];
+}
+
+function listPolicies(object: StoredVm | undefined): readonly string[] {
+  const name = object?.spec.disasterRecovery?.policyRef.name;
+  return name === undefined ? [] : [name];
+}
+
+/** All that a DRPolicy's status has of a guest. */
+const readRecovery = (object: StoredVm | undefined): unknown => [
+  object?.spec.disasterRecovery,
+  object?.status?.disasterRecovery,
+  object?.status?.conditions?.find(({ type }) => type === "RecoveryPointFresh"),
+];
+
+function withoutVersion(object: unknown): unknown {
+  const { metadata, ...others } = (object ?? {}) as { readonly metadata?: object };
+  return object === undefined ? undefined : { ...others, metadata: { ...metadata, resourceVersion: undefined } };
+}

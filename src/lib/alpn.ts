@@ -1,0 +1,10 @@
+/** The revision of a protocol, as both ends name it to TLS (ALPN, RFC 7301). */
+
+export const REVISION_PREFIX = "twinrun/";
+
+/** The revision of a connection. `agreed` is the protocol that TLS negotiated, and no string if one end offered none. */
+export function parseRevision(agreed: string | false | null | undefined): number {
+  const revision =
+    typeof agreed === "string" && agreed.startsWith(REVISION_PREFIX) ? Number(agreed.slice(REVISION_PREFIX.length)) : 0;
+  return Number.isSafeInteger(revision) ? revision : 0;
+}

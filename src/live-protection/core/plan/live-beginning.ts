@@ -1,0 +1,166 @@
+/**
+ * The way of a VirtualMachine that runs into a pair that migrates it:
+ *
+ *   nothing speaks against it --> runStrategy Manual --> KubeVirt has read that --> the pair
+ *
+ * The migration ends with the death of the ordinary instance. With another strategy KubeVirt would then boot the old disks, while the
+ * guest runs on the other node.
+ */
+import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
+import { present } from "../../../lib/assert.ts";
+import { isGoing, type VirtualMachine, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type MachineModel, readRunningModel } from "../../../cluster/core/objects/common-machine.ts";
+import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
+import { nameDevices } from "../../../cluster/core/objects/instance-outline.ts";
+import { type Hindrance } from "../../../cluster/core/objects/migration-notes.ts";
+import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
+import { type DesiredPair, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { encodeNewPair, type Placed, sayNoPort, type Subject } from "../../../cluster/core/pair/pair-spec.ts";
+import { decidePlacement, decideReplacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
+import { planHold } from "../../../cluster/core/sides/adoption.ts";
+import { planRemains } from "../../../cluster/core/sides/rebound-volume.ts";
+import { findLiveObstacle } from "./live-obstacles.ts";
+import { isAskedAgain, type LiveFindings, type LivePlan, reportPreparing, reportRefusal } from "./live-status.ts";
+import { encodeAttempt, encodeMigratingPair } from "./migrating-pair.ts";
+
+export type LiveBeginning =
+  /** The VirtualMachine is to be as its owner wrote it. */
+  | { readonly tag: "refused"; readonly findings: LiveFindings }
+  | { readonly tag: "waiting"; readonly plan: LivePlan }
+  | { readonly tag: "ready"; readonly pair: DesiredPair; readonly findings: LiveFindings };
+
+/** `stranger` is the instance that has the guest. */
+export function decideLiveBeginning(subject: Subject, stranger: Vmi, input: PlacementInput): LiveBeginning {
+  const { observed, source } = subject;
+  const { uid: instanceUid, name } = stranger.metadata;
+  const about = { instanceUid, attempt: countAttempts(observed, stranger) };
+  const wait = (waitsFor: string, actions: LivePlan["actions"] = []): LiveBeginning => ({
+    tag: "waiting",
+    plan: { actions, findings: reportPreparing(observed, waitsFor, about), events: [] },
+  });
+  const awaited = sayAwaitedInstance(stranger);
+  if (awaited !== undefined) {
+    return wait(awaited);
+  }
+  const placement = recallRefusal(observed, stranger) ?? decideLivePlacement(subject, stranger, input);
+  if (placement.tag === "refused") {
+    return placement;
+  }
+  const pair = encodeNewPair(subject, placement);
+  if (pair === undefined) {
+    return { tag: "refused", findings: { stalled: sayNoPort(subject, placement), liveProtection: undefined } };
+  }
+  const remains = planRemains(subject);
+  if (remains !== undefined) {
+    return wait(remains.waitsFor, remains.actions);
+  }
+  const machine = present(source.virtualMachine, "a stranger is of a VirtualMachine");
+  const hold = planHold(machine);
+  return hold.length > 0 || !isStrategyRead(machine)
+    ? wait(`KubeVirt to read that VirtualMachine ${name} has runStrategy Manual`, hold)
+    : {
+        tag: "ready",
+        pair: addFirstAttempt(subject, stranger, pair),
+        findings: reportPreparing(observed, "the GuestPair", about),
+      };
+}
+
+/** Who protected a guest under a release without migrations has asked for none. A change of the spec asks for one. */
+export function recallRestartNeeded({ previous, protectedVm }: Observed, { metadata }: Vmi): LiveFindings["stalled"] {
+  const { liveProtection, observedGeneration, conditions = [] } = previous ?? {};
+  const hasWaited = conditions.some(({ type, reason }) => type === "Stalled" && reason === "RestartNeeded");
+  const message =
+    `${metadata.name} has waited for a restart since an earlier release. To protect it while it runs, repeat kubectl twinrun ` +
+    `protect ${metadata.name}, or change the ProtectedVM's spec. Or shut it down, or annotate the ProtectedVM with ` +
+    `${ALLOW_RESTART_ANNOTATION}=true`;
+  return hasWaited && liveProtection === undefined && observedGeneration === protectedVm.metadata.generation
+    ? { reason: "RestartNeeded", message }
+    : undefined;
+}
+
+function sayAwaitedInstance(stranger: Vmi): string | undefined {
+  const { name } = stranger.metadata;
+  if (isGoing(stranger)) {
+    return `the end of ${name}`;
+  }
+  return stranger.status?.phase === "Running" ? undefined : `${name} to run`;
+}
+
+/** KubeVirt leaves desiredGeneration out for an instance whose revision it cannot find. */
+function isStrategyRead({ metadata: { generation = 0 }, status }: VirtualMachine): boolean {
+  const { desiredGeneration, runStrategy } = status ?? {};
+  return desiredGeneration === undefined ? runStrategy === "Manual" : desiredGeneration >= generation;
+}
+
+/** The attempts of pairs that were given up for another place. After a refusal the count begins anew. */
+function countAttempts({ previous }: Observed, { metadata }: Vmi): number | undefined {
+  const before = previous?.liveProtection;
+  return before?.phase === "Preparing" && before.instanceUid === metadata.uid ? before.attempt : undefined;
+}
+
+type Refused = Extract<LiveBeginning, { readonly tag: "refused" }>;
+
+/** Only the status remembers how a migration has failed, because nothing else is left of it. */
+function recallRefusal(observed: Observed, { metadata }: Vmi): Refused | undefined {
+  const before = observed.previous?.liveProtection;
+  if (before?.phase !== "Refused" || isAskedAgain(observed.protectedVm.metadata, before)) {
+    return undefined;
+  }
+  const { reason, message = "", neededPauseMs, instanceUid, attempt, generation } = before;
+  const isSame = instanceUid === metadata.uid && generation === (observed.protectedVm.metadata.generation ?? 0);
+  if (reason === undefined || !isSame) {
+    return undefined;
+  }
+  const about = { instanceUid, attempt, generation };
+  return { tag: "refused", findings: reportRefusal(observed, { reason, message, neededPauseMs }, about) };
+}
+
+/** What would also keep a restarted guest from its protection is said first, so that nobody restarts it in vain. */
+function decideLivePlacement(subject: Subject, stranger: Vmi, given: PlacementInput): Placed | Refused {
+  const node = stranger.status?.nodeName ?? "";
+  const input = { ...given, group: given.group && { ...given.group, first: node } };
+  const usual = decidePlacement(input);
+  if (usual.tag === "stalled") {
+    const stalled = { reason: usual.reason, message: usual.message };
+    return { tag: "refused", findings: { stalled, liveProtection: undefined } };
+  }
+  const refuse = (hindrance: Hindrance): Refused => ({
+    tag: "refused",
+    findings: reportRefusal(subject.observed, hindrance, { instanceUid: stranger.metadata.uid }),
+  });
+  const { first } = usual;
+  const obstacle = findLiveObstacle(subject.source, stranger);
+  if (obstacle !== undefined || first.metadata.name !== node) {
+    return refuse(obstacle ?? sayUnfitSource(input, node));
+  }
+  const machine = readRunningModel(present(stranger.outline, "an instance without obstacles has an outline"), first);
+  const second = decideReplacement(input, { lost: node, stays: node }, machine);
+  return second === undefined ? refuse(sayNoTarget(machine)) : { tag: "placed", first, second, machine };
+}
+
+function sayUnfitSource({ nodes, agents }: PlacementInput, node: string): Hindrance {
+  const why = readNodeState(node, nodes, agents).obstacle ?? "spec.placement or its group does not allow it there";
+  return { reason: "SourceNodeUnfit", message: `it runs on ${node}, which cannot have a side of the guest: ${why}` };
+}
+
+export function sayNoTarget({ type, cpuModel, hostModel, cpuFeatures = [] }: MachineModel): Hindrance {
+  const features = cpuFeatures.length === 0 ? "" : ` with ${cpuFeatures.slice(0, 8).join(", ")}`;
+  const machine = `processor ${hostModel ?? cpuModel ?? "of its node"}${features}, machine type ${type ?? "unknown"}`;
+  return {
+    reason: "NoTargetNode",
+    message: `its second node cannot be the machine that runs (${machine}); let spec.placement name a node like its own`,
+  };
+}
+
+/** Makes the pair of a new guest into the pair of a migration. */
+function addFirstAttempt({ observed, identity }: Subject, stranger: Vmi, pair: DesiredPair): DesiredPair {
+  const { firmwareUuid: uuid, firmwareSerial: serial } = stranger.outline ?? {};
+  const number = (countAttempts(observed, stranger) ?? 0) + 1;
+  const devices = stranger.outline && nameDevices(stranger.outline);
+  const notes = {
+    ...present(parseNotes(pair), "a new pair has notes"),
+    running: { uuid, serial },
+    migration: encodeAttempt(observed, { instanceUid: stranger.metadata.uid ?? "", devices }, number),
+  };
+  return encodeMigratingPair(identity, pair, { notes });
+}

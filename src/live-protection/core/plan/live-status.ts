@@ -1,0 +1,102 @@
+/** What a ProtectedVM says of the migration of its guest: status.liveProtection, the condition Stalled, and events. */
+import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
+import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
+import { type ObjectMeta } from "../../../api/object-meta.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+import { mergeJson } from "../../../lib/json-merge.ts";
+import { type Hindrance } from "../../../cluster/core/objects/migration-notes.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { type Trouble } from "../../../cluster/core/sides/side-template.ts";
+import { type Migration } from "./migration-view.ts";
+
+export type LiveFindings = {
+  /** Undefined where the guest is not protected while it runs. */
+  readonly liveProtection: LiveProtectionStatus | undefined;
+  readonly stalled?: Trouble | undefined;
+  readonly waitsFor?: string | undefined;
+};
+
+export type LivePlan = {
+  readonly actions: readonly Action[];
+  readonly findings: LiveFindings;
+  readonly events: readonly PlannedEvent[];
+};
+
+const MESSAGE_LENGTH_MAX = 2_048;
+
+/** Adds the time at which the phase began, and leaves out what is undefined. */
+export function encodeLiveStatus({ previous, nowMs }: Observed, status: LiveProtectionStatus): LiveProtectionStatus {
+  const before = previous?.liveProtection;
+  const isSame = before?.phase === status.phase && before.instanceUid === status.instanceUid;
+  const since = (isSame ? before.since : undefined) ?? encodeTime(nowMs);
+  return mergeJson({}, { ...status, message: status.message?.slice(0, MESSAGE_LENGTH_MAX), since }) as typeof status;
+}
+
+type Subjected = Pick<LiveProtectionStatus, "instanceUid" | "attempt" | "generation">;
+
+/** With `generation` the refusal holds until the spec changes or somebody asks again; without, it is judged anew in each pass. */
+export function reportRefusal(observed: Observed, hindrance: Hindrance, about: Subjected): LiveFindings {
+  const { reason, message, neededPauseMs } = hindrance;
+  const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
+  const says =
+    `${name} cannot be protected while it runs: ${message}. A restart protects it: shut it down, or annotate the ` +
+    `ProtectedVM with ${ALLOW_RESTART_ANNOTATION}=true`;
+  return {
+    liveProtection: encodeLiveStatus(observed, { phase: "Refused", reason, message, neededPauseMs, ...about }),
+    stalled: { reason: "RestartNeeded", message: says },
+  };
+}
+
+/** Whether somebody has asked for another try after the refusal that `status` tells of. */
+export const isAskedAgain = (
+  { annotations }: Pick<ObjectMeta, "annotations">,
+  status: Pick<LiveProtectionStatus, "since"> | undefined,
+): boolean => status?.since !== undefined && annotations?.[TRY_AGAIN_ANNOTATION] === status.since;
+
+/** For the time in which no pair has an attempt under way. Such a status names no nodes; see cluster/core/guest/lost-pair.ts. */
+export function reportPreparing(observed: Observed, waitsFor: string, about: Subjected): LiveFindings {
+  const message = `waiting for ${waitsFor}`;
+  return { waitsFor, liveProtection: encodeLiveStatus(observed, { phase: "Preparing", message, ...about }) };
+}
+
+export const nameAttempt = ({ note, source, target }: Migration): Omit<LiveProtectionStatus, "phase"> => ({
+  sourceNode: source.node,
+  targetNode: target.node,
+  attempt: note.number,
+  instanceUid: note.instanceUid,
+});
+
+export function reportMoved(observed: Observed, migration: Migration): LiveProtectionStatus {
+  const pauseMs = migration.ofSource?.pauseMs ?? migration.ofTarget?.pauseMs;
+  return encodeLiveStatus(observed, { phase: "Moved", ...nameAttempt(migration), pauseMs });
+}
+
+export function listLiveEvents(
+  before: LiveProtectionStatus | undefined,
+  now: LiveProtectionStatus | undefined,
+): readonly PlannedEvent[] {
+  if (now === undefined || nameStage(before) === nameStage(now)) {
+    return [];
+  }
+  const { phase, sourceNode, targetNode, attempt, pauseMs, reason, message } = now;
+  if (phase === "Refused") {
+    return [{ type: "Warning", reason: "MigrationRefused", message: `${reason ?? ""}: ${message ?? ""}` }];
+  }
+  return targetNode === undefined ? [] : [sayMigration({ phase, sourceNode, targetNode, attempt, pauseMs })];
+}
+
+function sayMigration({ phase, sourceNode, targetNode, attempt = 1, pauseMs }: LiveProtectionStatus): PlannedEvent {
+  const way = `from ${sourceNode ?? ""} to ${targetNode ?? ""}`;
+  if (phase === "Moved") {
+    const stood = pauseMs === undefined ? "" : `, and stood still for ${pauseMs} ms`;
+    return { type: "Normal", reason: "Migrated", message: `the guest has moved ${way} without a restart${stood}` };
+  }
+  const again = attempt > 1 ? ` (attempt ${attempt})` : "";
+  return { type: "Normal", reason: "Migrating", message: `the guest migrates ${way} while it runs${again}` };
+}
+
+/** Statuses with the same stage are the same news. */
+function nameStage(status: LiveProtectionStatus | undefined): string {
+  const { phase, reason, attempt, targetNode } = status ?? {};
+  return JSON.stringify(phase === "Refused" || phase === "Moved" ? [phase, reason] : [attempt, targetNode]);
+}

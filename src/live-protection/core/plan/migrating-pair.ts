@@ -1,0 +1,64 @@
+/** The GuestPair during a migration. All but the order and the notes stays as it was made, so that agents have one thing to do. */
+import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
+import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../../api/requests.ts";
+import { encodeNotes, type GuestNotes, NOTES_ANNOTATION } from "../../../cluster/core/objects/guest-notes.ts";
+import { type MigrationNote } from "../../../cluster/core/objects/migration-notes.ts";
+import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { type Action, type DesiredPair, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { encodeMarks, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { isApplied } from "../../../cluster/core/pair/pair-spec.ts";
+
+export type MigratingNotes = GuestNotes & { readonly migration: MigrationNote };
+
+/** The note of an attempt that begins now. */
+export function encodeAttempt(
+  { protectedVm, nowMs }: Observed,
+  { instanceUid, devices }: Pick<MigrationNote, "instanceUid" | "devices">,
+  number: number,
+): MigrationNote {
+  return {
+    attempt: `${number}-${nowMs}`,
+    number,
+    since: new Date(nowMs).toISOString(),
+    instanceUid,
+    devices,
+    generation: protectedVm.metadata.generation ?? 0,
+    maxPauseMs: protectedVm.spec.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT,
+  };
+}
+
+type Change = { readonly notes: MigratingNotes; readonly override?: OverrideRequest | undefined };
+
+/** Recovery points begin after the move: they need an engine, and they describe the machine, which is not known yet. */
+export function encodeMigratingPair(
+  identity: GuestIdentity,
+  pair: DesiredPair,
+  { notes, override }: Change,
+): DesiredPair {
+  const { attempt, maxPauseMs, callOff, end } = notes.migration;
+  const { apiVersion, kind, metadata, spec } = pair;
+  const { labels, annotations } = encodeMarks(identity);
+  const force = override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(override) };
+  const calledOff = (callOff ?? end) === undefined ? {} : { calledOff: true };
+  const kept = Object.entries(spec).filter(([field]) => field !== "recovery");
+  return {
+    apiVersion,
+    kind,
+    metadata: {
+      name: metadata.name,
+      namespace: metadata.namespace,
+      labels,
+      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(notes), ...force },
+    },
+    spec: {
+      ...(Object.fromEntries(kept) as typeof spec),
+      liveProtection: { attempt, sourceNode: notes.first, maxPauseMs, ...calledOff },
+    },
+  };
+}
+
+/** Empty if the pair is like that already. */
+export function planMigratingPair(identity: GuestIdentity, { pair }: PairView, change: Change): readonly Action[] {
+  const desired = encodeMigratingPair(identity, pair, change);
+  return isApplied(pair, desired) ? [] : [{ tag: "applyPair", pair: desired }];
+}

@@ -1,0 +1,63 @@
+/**
+ * What becomes of a pair whose guest has stayed in its ordinary instance. It gets another attempt with a new instance on the target,
+ * or it is taken apart. The pair goes last, because its notes say why; so an operator that dies meanwhile goes on where it was.
+ */
+import { isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type Setback } from "../../../cluster/core/objects/migration-notes.ts";
+import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
+import { planReturn } from "../../../cluster/core/sides/adoption.ts";
+import { deletePair, planClearance } from "../../../cluster/core/sides/protected-vm-deletion.ts";
+import { encodeLiveStatus, type LivePlan, nameAttempt, reportPreparing, reportRefusal } from "./live-status.ts";
+import { encodeAttempt, planMigratingPair } from "./migrating-pair.ts";
+import { type Migration } from "./migration-view.ts";
+
+export type Migrating = {
+  readonly observed: Observed;
+  readonly identity: GuestIdentity;
+  readonly migration: Migration;
+};
+
+/** The former instance goes first: the target's agent would take its QEMU for the new one. */
+export function planRetry({ observed, identity, migration }: Migrating, { message }: Setback): LivePlan {
+  const { view, note, target } = migration;
+  const { vmi } = target;
+  const notes = {
+    ...view.notes,
+    running: { ...view.notes.running, description: undefined },
+    migration: encodeAttempt(observed, note, note.number + 1),
+  };
+  const ends = vmi === undefined || isGoing(vmi) ? [] : [deleteInstance(vmi, "the next attempt needs a new one")];
+  const waitsFor = `another attempt, because ${message}`;
+  const status = { phase: "Preparing", ...nameAttempt(migration), message: `waiting for ${waitsFor}` } as const;
+  return {
+    actions: vmi === undefined ? planMigratingPair(identity, view, { notes }) : ends,
+    findings: { waitsFor, liveProtection: encodeLiveStatus(observed, status) },
+    events: [],
+  };
+}
+
+/** Nothing is removed before `end` is in the notes. */
+export function planDismantling({ observed, identity, migration }: Migrating, end: Setback): LivePlan {
+  const { view, note } = migration;
+  const about = { instanceUid: note.instanceUid, attempt: note.number };
+  const findings =
+    end.sequel === "refuse"
+      ? reportRefusal(observed, end, { ...about, generation: note.generation })
+      : reportPreparing(observed, `the end of the migration, because ${end.message}`, about);
+  if (note.end === undefined) {
+    const notes = { ...view.notes, migration: { ...note, end } };
+    return { actions: planMigratingPair(identity, view, { notes }), findings, events: [] };
+  }
+  const { guest } = identity;
+  const why = "the guest has stayed in its ordinary instance";
+  const rest: readonly Action[] = [
+    { tag: "deleteCopies", guest },
+    { tag: "deleteRecord", guest, quorums: listQuorumsOf(view.pair.spec.quorum) },
+    deletePair(view, why),
+  ];
+  // A VirtualMachine that is still to be protected keeps Manual, or KubeVirt would start it without the hook.
+  const returned = end.sequel === "refuse" || isGoing(observed.protectedVm) ? planReturn(observed, guest) : [];
+  return { actions: [...returned, ...(planClearance(observed, why)?.actions ?? rest)], findings, events: [] };
+}

@@ -1,0 +1,56 @@
+/** What people ask for while a guest migrates. Only an override of the quorum can be obeyed, and only in the switch. */
+import { LAST_OVERRIDE_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
+import { type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { planRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
+import { isAway, isOwnedElsewhere, isTargetHolding, type Migration } from "./migration-view.ts";
+
+export type RequestAnswers = Pick<RolePlan, "actions" | "events" | "override" | "rolesAt">;
+
+/** Before the switch the target has half a guest, and an override that waited would hit the next attempt. */
+export function planAnswers(observed: Observed, migration: Migration): RequestAnswers {
+  const request = observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner];
+  const { source, ofSource } = migration;
+  const isUndecided = isAway(source)
+    ? ofSource?.phase !== "Stayed" && isTargetHolding(migration)
+    : ofSource?.phase === "Switch";
+  return request === undefined || isUndecided
+    ? planRoles(observed, migration.view)
+    : answerOverride(migration, request);
+}
+
+/**
+ * The target has reported that the guest has moved, but a frozen source may still be given the guest back. Undefined if there is no
+ * override to pass on or to take back; other requests wait until the guest has arrived.
+ */
+export function planLateAnswers(observed: Observed, { view, ofSource }: Migration): RequestAnswers | undefined {
+  const [isAsked, wasAsked] = [observed.protectedVm, view.pair].map(
+    ({ metadata }) => metadata.annotations?.[requestAnnotations.forceOwner] !== undefined,
+  );
+  if (ofSource?.phase !== "Switch") {
+    return undefined;
+  }
+  const takenBack = wasAsked === true ? { actions: [], events: [], rolesAt: undefined } : undefined;
+  return isAsked === true ? planRoles(observed, view) : takenBack;
+}
+
+function answerOverride(migration: Migration, request: string): RequestAnswers {
+  const { view, source, target, ofSource } = migration;
+  if (isOwnedElsewhere(migration)) {
+    const message = `the quorum's record gives the guest to ${target.node}, and the migration has ended on ${source.node}`;
+    return close({ type: "Warning", reason: "OverrideRefused", message });
+  }
+  const wasAsked = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined;
+  const override = parseOverrideRequest(request);
+  if (wasAsked && ofSource?.phase === "Stayed" && override?.node === source.node) {
+    const message = `${override.who} made ${source.node} the owner of the guest: ${override.why}`;
+    return close({ type: "Warning", reason: "OwnerForced", message }, { [LAST_OVERRIDE_ANNOTATION]: request });
+  }
+  const message = `the guest is in its ordinary instance on ${source.node}, and no other node has all of it`;
+  return close({ type: "Warning", reason: "OverrideRefused", message });
+}
+
+const close = (event: PlannedEvent, leaves?: Readonly<Record<string, string>>): RequestAnswers => ({
+  actions: [{ tag: "clearRequest", annotation: requestAnnotations.forceOwner, leaves }],
+  events: [event],
+  rolesAt: undefined,
+});

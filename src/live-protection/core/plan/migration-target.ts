@@ -1,0 +1,66 @@
+/** The instance into which a guest migrates. It is made once the source's agent has described the machine that runs. */
+import { listFacts, readFact } from "../../../api/machine-facts.ts";
+import { parseRunningMachine, type RunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
+import { canBe, refineRunningModel } from "../../../cluster/core/objects/common-machine.ts";
+import { type GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
+import { type Setback } from "../../../cluster/core/objects/migration-notes.ts";
+import { type Subject } from "../../../cluster/core/pair/pair-spec.ts";
+import { planMarks } from "../../../cluster/core/sides/object-labels.ts";
+import { planSideInstance } from "../../../cluster/core/sides/side-instance.ts";
+import { type SidePlan } from "../../../cluster/core/sides/side-template.ts";
+import { sayNoTarget } from "./live-beginning.ts";
+import { knowsMigrations, type Migration } from "./migration-view.ts";
+
+export type Description = { readonly notes?: Pick<GuestNotes, "machine" | "running">; readonly setback?: Setback };
+
+/** Takes up the description that the source has reported; empty if there is none, or it is noted already. */
+export function decideDescription({ view: { notes }, source, target, ofSource }: Migration): Description {
+  const description = ofSource?.machine;
+  if (description === undefined || notes.running?.description !== undefined) {
+    return {};
+  }
+  const described = readDescription(description);
+  if (typeof described === "string") {
+    return { setback: { reason: "MachineDiffers", message: described, sequel: "refuse" } };
+  }
+  const machine = refineRunningModel(notes.machine, described, source.state.node);
+  return target.state.node === undefined || canBe(target.state.node, machine)
+    ? { notes: { machine, running: { ...notes.running, description, macs: listMacs(described) } } }
+    : { setback: { ...sayNoTarget(machine), sequel: "refuse" } };
+}
+
+/** The text comes from a tenant's pod. Returns what is wrong with it, if it is not a description. */
+function readDescription(text: string): RunningMachine | string {
+  try {
+    return parseRunningMachine(text);
+  } catch (error) {
+    if (error instanceof RunningMachineFailure) {
+      return error.message;
+    }
+    throw error;
+  }
+}
+
+const MAC_PATTERN = /^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/i;
+
+function listMacs({ facts }: RunningMachine): Readonly<Record<string, string>> {
+  const entries = listFacts(listFacts(facts, "devices")[0], "interface").flatMap((card) => {
+    const [alias, mac = ""] = [readFact(card, "alias/@name"), readFact(card, "mac/@address")];
+    return alias !== undefined && MAC_PATTERN.test(mac) ? [[alias.replace(/^ua-/, ""), mac] as const] : [];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Plans the time before the first byte is copied. An instance that has ended is not replaced within an attempt. */
+export function planTargetInstance(subject: Subject, { view, source, target, ofSource }: Migration): SidePlan {
+  if (view.notes.running?.description === undefined) {
+    const says = ofSource?.message ?? source.report?.trouble;
+    const why = says === undefined ? "" : `: ${says}`;
+    return { actions: [], waitsFor: `the agent on ${source.node} to describe the machine that runs${why}` };
+  }
+  if (!knowsMigrations(target)) {
+    return { actions: [], waitsFor: `the agent on ${target.node}` };
+  }
+  const { actions, waitsFor, trouble } = planSideInstance(subject, view, target);
+  return { actions: target.vmi === undefined ? actions : planMarks(subject, target), waitsFor, trouble };
+}

@@ -1,0 +1,91 @@
+import { expect, test } from "@jest/globals";
+import { present } from "../../../lib/assert.ts";
+import { choosePauseMs, type CopySample, type CopyTrack, judgeCopy, tellProgress, trackCopy } from "./progress.ts";
+
+const MIB = 2 ** 20;
+const totalBytes = 1_000 * MIB;
+
+/** One sample a second; ends with the first verdict. */
+function follow(seconds: number, sampleAt: (second: number) => Omit<CopySample, "atMs" | "totalBytes">) {
+  let track: CopyTrack | undefined;
+  const pausesMs: number[] = [];
+  for (let second = 0; second <= seconds; second += 1) {
+    track = trackCopy(track, { atMs: second * 1_000, totalBytes, ...sampleAt(second) });
+    if (judgeCopy(track) !== undefined) {
+      break;
+    }
+    pausesMs.push(choosePauseMs(track, 300));
+  }
+  const last = present(track, "a track");
+  return { second: last.last.atMs / 1_000, verdict: judgeCopy(last), progress: tellProgress(last), pausesMs };
+}
+
+test("the estimate is what is left at the speed of the last seconds", () => {
+  const { progress, verdict } = follow(25, (second) => {
+    const sentBytes = (second <= 10 ? second * 50 : 500 + (second - 10) * 10) * MIB;
+    return { sentBytes, leftBytes: totalBytes - sentBytes, pass: 0 };
+  });
+  expect(progress).toEqual({ percent: 65, leftBytes: 350 * MIB, secondsLeft: 35 });
+  expect(verdict).toBeUndefined();
+});
+
+test("a first pass may take as long as it needs", () => {
+  const sampleAt = (second: number) => ({ sentBytes: second * MIB, leftBytes: totalBytes - second * MIB, pass: 1 });
+  expect(follow(900, sampleAt).verdict).toBeUndefined();
+});
+
+test("passes that get shorter are waited for, and QEMU gets a short pause meanwhile", () => {
+  const { verdict, pausesMs } = follow(200, (second) => {
+    const pass = 1 + Math.floor(second / 10);
+    return { sentBytes: second * MIB, leftBytes: totalBytes * 0.8 ** pass, pass };
+  });
+  expect(verdict).toBeUndefined();
+  expect(new Set(pausesMs)).toEqual(new Set([10]));
+});
+
+test.each([1, 4, 30])(
+  "passes of %d s that stay as long get the whole pause for a pass before they are given up",
+  (seconds) => {
+    const { verdict, pausesMs } = follow(200, (second) => ({
+      sentBytes: second * MIB,
+      leftBytes: (seconds - (second % seconds)) * MIB,
+      pass: 1 + Math.floor(second / seconds),
+    }));
+    expect(verdict?.reason).toBe("MemoryTooBusy");
+    expect(pausesMs.slice(-seconds)).toEqual(new Array(seconds).fill(300));
+  },
+);
+
+test("passes that stay as long are given up after 20 s, with the pause that would do", () => {
+  const { second, verdict } = follow(200, (at) => ({
+    sentBytes: at * 10 * MIB,
+    leftBytes: (40 - 10 * (at % 4)) * MIB,
+    pass: 1 + Math.floor(at / 4),
+  }));
+  expect(second).toBe(24);
+  expect(verdict).toEqual({
+    reason: "MemoryTooBusy",
+    message:
+      "the guest changes its memory faster than it is copied (10.0 MiB/s): after 7 passes 40 MiB were still left",
+    neededPauseMs: 4_000,
+  });
+});
+
+test("passes that are always over when they are looked at get the whole pause, too", () => {
+  const { pausesMs } = follow(5, (second) => ({ sentBytes: second * MIB, leftBytes: 0, pass: 1 + 10 * second }));
+  expect(pausesMs.at(-1)).toBe(300);
+});
+
+test("disks whose rest does not shrink are given up after a minute, without an estimate", () => {
+  const result = follow(200, (second) => ({ sentBytes: second * 5 * MIB, leftBytes: totalBytes / 2, pass: 0 }));
+  expect(result).toMatchObject({
+    second: 61,
+    verdict: { reason: "DisksTooBusy" },
+    progress: { secondsLeft: undefined },
+  });
+});
+
+test.each([0, 2])("a target that takes nothing in pass %d is not blamed on the guest", (pass) => {
+  const result = follow(200, () => ({ sentBytes: MIB, leftBytes: MIB, pass }));
+  expect(result).toMatchObject({ second: 60, verdict: { reason: "TargetLost" } });
+});

@@ -1,0 +1,128 @@
+/**
+ * How far the copy of a live migration is, how long the rest takes, and whether it will ever end.
+ *
+ * QEMU sends memory in passes, each with what the guest has changed during the one before. The copy ends only if the passes get
+ * shorter. Disks are copied in one sweep that goes back for what was written, so what is left of them has to shrink.
+ */
+import { type MigrationReport, type Stay } from "../../../replication/core/migration-order.ts";
+
+/** One look at QEMU. Sizes are in bytes. */
+export type CopySample = {
+  readonly atMs: number;
+  readonly totalBytes: number;
+  readonly leftBytes: number;
+  /** Only grows. */
+  readonly sentBytes: number;
+  /** The number of the pass over the memory; 0 while only disks are copied. */
+  readonly pass: number;
+};
+
+export type CopyTrack = {
+  readonly last: CopySample;
+  /** The sample from which speed is counted, and the one that takes its place next. */
+  readonly window: readonly [CopySample, CopySample];
+  /** When the guest's memory or disks were last seen to come closer. */
+  readonly gained: CopySample;
+  /** When anything was last seen to be sent. */
+  readonly sentAtMs: number;
+  /** The most that was left in the present pass, and in the one before. */
+  readonly passBytes: readonly [number, number];
+  /** The least that was ever left of the disks, or at the beginning of a pass. */
+  readonly leastBytes: number;
+};
+
+const WINDOW_MS = 3_000;
+/** A pass counts as shorter if it has less than this part of the shortest one before. */
+const SHORTER = 0.9;
+/** A burst of writes is waited out for this long, and for as many passes. */
+const MEMORY_PATIENCE = { ms: 20_000, passes: 3 };
+/** The other steps of a switch take several times as long, so a shorter pause is not worth another pass. */
+const SHORT_PAUSE_MS = 10;
+const DISKS_PATIENCE_MS = 60_000;
+const SILENCE_MS_MAX = 60_000;
+const MIB = 2 ** 20;
+
+export function trackCopy(track: CopyTrack | undefined, sample: CopySample): CopyTrack {
+  if (track === undefined || (track.last.pass === 0) !== (sample.pass === 0)) {
+    const { leftBytes, atMs } = sample;
+    const begun = { last: sample, window: [sample, sample], gained: sample, sentAtMs: atMs } as const;
+    return { ...begun, passBytes: [leftBytes, leftBytes], leastBytes: Infinity };
+  }
+  const [, next] = track.window;
+  return {
+    ...track,
+    ...(sample.pass === 0 ? trackDisks(track, sample) : trackMemory(track, sample)),
+    last: sample,
+    window: sample.atMs - next.atMs >= WINDOW_MS ? [next, sample] : track.window,
+    sentAtMs: sample.sentBytes > track.last.sentBytes ? sample.atMs : track.sentAtMs,
+  };
+}
+
+const trackDisks = ({ leastBytes }: CopyTrack, sample: CopySample): Partial<CopyTrack> =>
+  sample.leftBytes < leastBytes ? { gained: sample, leastBytes: sample.leftBytes } : {};
+
+function trackMemory({ last, passBytes, leastBytes }: CopyTrack, sample: CopySample): Partial<CopyTrack> {
+  const [present, before] = passBytes;
+  if (sample.pass === last.pass) {
+    return { passBytes: [Math.max(present, sample.leftBytes), before] };
+  }
+  const gain = present < leastBytes * SHORTER ? { gained: sample, leastBytes: present } : {};
+  return { ...gain, passBytes: [sample.leftBytes, present] };
+}
+
+/** The estimate goes by how fast the rest has shrunk lately; there is none while it does not. */
+export function tellProgress({
+  last,
+  window: [first],
+}: CopyTrack): Pick<MigrationReport, "percent" | "leftBytes" | "secondsLeft"> {
+  const { leftBytes, totalBytes } = last;
+  const bytesPerMs = (first.leftBytes - leftBytes) / (last.atMs - first.atMs);
+  return {
+    percent: Math.max(0, Math.floor(100 * (1 - leftBytes / Math.max(totalBytes, 1)))),
+    leftBytes,
+    secondsLeft: bytesPerMs > 0 ? Math.ceil(leftBytes / bytesPerMs / 1_000) : undefined,
+  };
+}
+
+const measureSinceGain = ({ last, gained }: CopyTrack): { readonly passes: number; readonly waitedMs: number } => ({
+  passes: last.pass - gained.pass,
+  waitedMs: last.atMs - gained.atMs,
+});
+
+/**
+ * The pause in which QEMU may send the rest of the memory now, in ms. QEMU stops the guest as soon as the rest fits, so with all of
+ * `maxPauseMs` it would stop even an idle guest for that long. It gets all of it only once another pass gains nothing.
+ */
+export function choosePauseMs(track: CopyTrack | undefined, maxPauseMs: number): number {
+  const { passes, waitedMs } = track === undefined ? { passes: 0, waitedMs: 0 } : measureSinceGain(track);
+  const isStalled = passes >= MEMORY_PATIENCE.passes - 1 || (passes > 0 && waitedMs >= MEMORY_PATIENCE.ms / 2);
+  return isStalled ? maxPauseMs : Math.min(maxPauseMs, SHORT_PAUSE_MS);
+}
+
+export type HopelessCopy = Stay & { readonly neededPauseMs?: number };
+
+/** Undefined while the copy may still end. */
+export function judgeCopy(track: CopyTrack): HopelessCopy | undefined {
+  const { last, gained, sentAtMs, passBytes } = track;
+  if (last.atMs - sentAtMs >= SILENCE_MS_MAX) {
+    return { reason: "TargetLost", message: `the other node has taken nothing for ${SILENCE_MS_MAX / 1_000} s` };
+  }
+  const { passes, waitedMs } = measureSinceGain(track);
+  const bytesPerMs = (last.sentBytes - gained.sentBytes) / waitedMs;
+  if (!(bytesPerMs > 0)) {
+    return undefined;
+  }
+  const speed = `${((bytesPerMs * 1_000) / MIB).toFixed(1)} MiB/s`;
+  if (last.pass === 0) {
+    const message = `the guest writes to its disks faster than they are copied (${speed})`;
+    return waitedMs >= DISKS_PATIENCE_MS ? { reason: "DisksTooBusy", message } : undefined;
+  }
+  if (waitedMs < MEMORY_PATIENCE.ms || passes < MEMORY_PATIENCE.passes) {
+    return undefined;
+  }
+  const changedBytes = Math.max(...passBytes);
+  const message =
+    `the guest changes its memory faster than it is copied (${speed}): after ${last.pass} passes ` +
+    `${Math.ceil(changedBytes / MIB)} MiB were still left`;
+  return { reason: "MemoryTooBusy", message, neededPauseMs: Math.ceil(changedBytes / bytesPerMs) };
+}

@@ -1,0 +1,230 @@
+/**
+ * The target's half of a live migration; switch.ts has the rules.
+ *
+ *   looking --> receiving --loaded--> holding --record names us--> starting --started--> ended(arrived)
+ *      |            |                  |   ^                          |
+ *      |            +---> ended(dropped) <-+------- QEMU is lost -----+
+ *      +--record names us--> ended(arrived), and an engine boots the guest from the disks
+ *
+ * A host that has lost its power begins in `looking` again, while the source may still count on the QEMU that it had. So the record
+ * is read in `receiving` too, and a guest that is given to this side then is handed back, from `holding`.
+ *
+ * Output is held until `endArrived`. Up to then nobody has seen the guest here, so the source may still go on in its place. That
+ * lets the guest run ahead from `loaded` on, as a primary does between two checkpoints: it warms up while the quorum is asked.
+ */
+import { unreachable } from "../../../lib/assert.ts";
+import { type QuorumRecord } from "../../../replication/core/quorum-record.ts";
+import {
+  askOn,
+  findGivingChange,
+  isPastMigration,
+  type QuorumEffect,
+  type QuorumEvent,
+  READ_LATER,
+  READ_NOW,
+  type SwitchIdentity,
+} from "./switch.ts";
+
+/** How far an earlier migrator came in this attempt, since the host's boot. */
+export type TargetStage = "none" | "receiving" | "loaded" | "arrived";
+
+export type TargetPhase = "looking" | "receiving" | "holding" | "starting" | "ended";
+
+export type MigrationTarget = {
+  readonly identity: SwitchIdentity;
+  readonly phase: TargetPhase;
+  readonly hasQemu: boolean;
+  /** Whether the source is still heard. */
+  readonly isLinked: boolean;
+  /** Whether a question to the quorum is under way. */
+  readonly isAsking: boolean;
+  /** `seen`: called off before the question that is under way was put, so its answer is newer. */
+  readonly callOff: "no" | "asked" | "seen";
+};
+
+export type TargetEvent =
+  | QuorumEvent
+  /** QEMU has the whole state, and its disks have every write. */
+  | { readonly tag: "loaded" }
+  /** The source says that the record names this side. */
+  | { readonly tag: "granted" }
+  | { readonly tag: "linkLost" }
+  /** QEMU has ended, or was killed because it failed. */
+  | { readonly tag: "qemuDied" }
+  | { readonly tag: "calledOff" }
+  | { readonly tag: "started" };
+
+export type TargetEffect =
+  | QuorumEffect
+  /**
+   * Gets a QEMU and takes the copy; answered by `loaded`, `linkLost` or `qemuDied`. Before a source has come, neither is the stage
+   * `receiving` kept nor a loss told, because both end the attempt here.
+   */
+  | { readonly tag: "receive" }
+  /** Keeps the stage `loaded`, and then tells the source. */
+  | { readonly tag: "tellLoaded" }
+  /** Lets the guest run with its output held. Nothing answers it, and nothing depends on it. */
+  | { readonly tag: "runAhead" }
+  | { readonly tag: "hangUp" }
+  /** Makes sure that QEMU lives and runs the guest, with its output held; answered by `started` or `qemuDied`. */
+  | { readonly tag: "start" }
+  /** Keeps the stage `arrived`, then opens the output, tells the source, and ends. An engine follows. */
+  | { readonly tag: "endArrived" }
+  /** Kills the QEMU, and ends. */
+  | { readonly tag: "endDropped" };
+
+export type TargetStep = { readonly target: MigrationTarget; readonly effects: readonly TargetEffect[] };
+
+export function startTarget(identity: SwitchIdentity, stage: TargetStage, hasQemu: boolean): TargetStep {
+  const target = { identity, phase: "looking", hasQemu, isLinked: false, isAsking: false, callOff: "no" } as const;
+  switch (stage) {
+    case "none":
+      return ask(target, READ_NOW);
+    case "receiving":
+      return end(target, "endDropped");
+    case "loaded":
+      return ask({ ...target, phase: "holding" }, READ_NOW);
+    case "arrived":
+      return end(target, "endArrived");
+    default:
+      return unreachable(stage);
+  }
+}
+
+export function stepTarget(before: MigrationTarget, event: TargetEvent): TargetStep {
+  const target = noteEvent(before, event);
+  switch (target.phase) {
+    case "looking":
+      return whileLooking(target, event);
+    case "receiving":
+      return whileReceiving(target, event);
+    case "holding":
+      return whileHolding(target, event);
+    case "starting":
+      return whileStarting(target, event);
+    case "ended":
+      return { target, effects: [] };
+    default:
+      return unreachable(target.phase);
+  }
+}
+
+function noteEvent(target: MigrationTarget, { tag }: TargetEvent): MigrationTarget {
+  switch (tag) {
+    case "recordRead":
+    case "recordUnread":
+    case "answered":
+      return { ...target, isAsking: false };
+    case "linkLost":
+      return { ...target, isLinked: false };
+    case "qemuDied":
+      return { ...target, hasQemu: false, isLinked: false };
+    case "calledOff":
+      return target.callOff === "no" ? { ...target, callOff: "asked" } : target;
+    default:
+      return target;
+  }
+}
+
+const end = (target: MigrationTarget, tag: "endArrived" | "endDropped"): TargetStep => ({
+  target: { ...target, phase: "ended" },
+  effects: [{ tag }],
+});
+
+/** Puts a question to the quorum, unless one is under way: the answer to that one leads to the next. */
+function ask(target: MigrationTarget, question: QuorumEffect): TargetStep {
+  const callOff = target.callOff === "no" ? "no" : "seen";
+  return target.isAsking
+    ? { target, effects: [] }
+    : { target: { ...target, isAsking: true, callOff }, effects: [question] };
+}
+
+function whileLooking(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (event.tag === "answered" && event.answer.tag === "granted") {
+    return end(target, "endArrived");
+  }
+  if (event.tag !== "recordRead") {
+    return ask(target, READ_LATER);
+  }
+  const { record } = event;
+  if (record?.owner === target.identity.node) {
+    return whenFoundOwner(target, record);
+  }
+  if (target.callOff !== "no") {
+    return end(target, "endDropped");
+  }
+  const step = ask({ ...target, phase: "receiving", hasQemu: true, isLinked: true }, READ_LATER);
+  return { ...step, effects: [{ tag: "receive" }, ...step.effects] };
+}
+
+/** This host has lost its power since the switch. Its disks are whole, and only a hand-back shows that its guest was never seen. */
+function whenFoundOwner(target: MigrationTarget, record: QuorumRecord): TargetStep {
+  if (isPastMigration(record)) {
+    return end(target, "endArrived");
+  }
+  // The first request of a hand-back may still be on its way, and runAlone makes it void.
+  return record.peerState === "InSync"
+    ? handBack(target, record)
+    : ask(target, askOn(target.identity, record, { tag: "runAlone" }));
+}
+
+/** A QEMU that this side may have now is not the one that got the guest. */
+const handBack = (target: MigrationTarget, record: QuorumRecord): TargetStep =>
+  decideOn({ ...target, phase: "holding", hasQemu: false, isLinked: false }, record);
+
+function whileReceiving(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (!target.isLinked || target.callOff !== "no") {
+    return end(target, "endDropped");
+  }
+  if (event.tag === "recordRead" && event.record?.owner === target.identity.node) {
+    return handBack(target, event.record);
+  }
+  return event.tag === "loaded"
+    ? { target: { ...target, phase: "holding" }, effects: [{ tag: "tellLoaded" }, { tag: "runAhead" }] }
+    : ask(target, READ_LATER);
+}
+
+function whileHolding(target: MigrationTarget, event: TargetEvent): TargetStep {
+  switch (event.tag) {
+    case "granted":
+      return target.hasQemu ? start(target) : ask(target, READ_NOW);
+    case "recordRead":
+      return decideOn(target, event.record);
+    case "answered":
+      return event.answer.tag === "granted" ? decideOn(target, event.answer.record) : ask(target, READ_LATER);
+    case "recordUnread":
+      return ask(target, READ_LATER);
+    case "qemuDied":
+      return hangUp(target);
+    default:
+      return ask(target, READ_NOW);
+  }
+}
+
+function hangUp(target: MigrationTarget): TargetStep {
+  const step = ask({ ...target, phase: "holding" }, READ_NOW);
+  return { ...step, effects: [{ tag: "hangUp" }, ...step.effects] };
+}
+
+const start = (target: MigrationTarget): TargetStep => ({
+  target: { ...target, phase: "starting" },
+  effects: [{ tag: "start" }],
+});
+
+function decideOn(target: MigrationTarget, record: QuorumRecord | undefined): TargetStep {
+  const { identity, hasQemu, isLinked, callOff } = target;
+  if (record?.owner === identity.node) {
+    return hasQemu ? start(target) : ask(target, askOn(identity, record, findGivingChange(record)));
+  }
+  if (record?.peerState === "InSync" && record.peer === identity.node && hasQemu) {
+    return ask(target, isLinked ? READ_LATER : askOn(identity, record, { tag: "takeOver" }));
+  }
+  return callOff === "seen" ? end(target, "endDropped") : ask(target, READ_LATER);
+}
+
+function whileStarting(target: MigrationTarget, event: TargetEvent): TargetStep {
+  if (!target.hasQemu) {
+    return hangUp(target);
+  }
+  return event.tag === "started" ? end(target, "endArrived") : { target, effects: [] };
+}

@@ -1,0 +1,66 @@
+/**
+ * Keeps the guest running until the target has read the first pass over its memory.
+ *
+ * QEMU takes for sent what is still in the buffers of the sockets. An empty page is nine bytes there, and costs the target a page
+ * fault, so a few megabytes of buffers can hold seconds of its work. That time would be part of the pause.
+ *
+ * The first pass also takes processors from the guest. It gets a rest afterwards, so that requests which the copy has slowed down
+ * do not wait for the pause as well.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type LinkMessage } from "../core/switch/link-messages.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { type MemoryRelay } from "./relay.ts";
+
+/** The relay empties the socket of the source's QEMU in this time. */
+const REFILL_MS = 5;
+const REST_MS = 300;
+/** A round with less shows that QEMU has sent what the guest changed in its rest. A busy guest has no such round. */
+const SMALL_ROUND_BYTES = 128 * 1024;
+const ROUNDS_MAX = 10;
+
+export class CatchUp {
+  /** When the first pass was over, by the monotonic clock. */
+  beganAtMs = -Infinity;
+  readonly #tellTarget: (message: LinkMessage) => void;
+  readonly #passedOnce: PromiseWithResolvers<void> = Promise.withResolvers();
+  #drained: PromiseWithResolvers<void> | undefined;
+
+  constructor(tellTarget: (message: LinkMessage) => void) {
+    this.#tellTarget = tellTarget;
+  }
+
+  /** For a QEMU with the capability switchover-ack. Never ends if the copy fails first. */
+  async run(relay: MemoryRelay): Promise<void> {
+    await this.#passedOnce.promise;
+    this.beganAtMs = monotonicMs();
+    let sentBytes = await this.#drain(relay, REST_MS);
+    for (let round = 0, roundBytes = Infinity; round < ROUNDS_MAX && roundBytes >= SMALL_ROUND_BYTES; round += 1) {
+      await sleep(REFILL_MS);
+      roundBytes = (await this.#drain(relay, 0)) - sentBytes;
+      sentBytes += roundBytes;
+    }
+    relay.allowSwitch();
+  }
+
+  /** QEMU has begun a pass that is not its first. */
+  takeLaterPass(): void {
+    this.#passedOnce.resolve();
+  }
+
+  /** The target has answered. */
+  takeDrained(): void {
+    this.#drained?.resolve();
+  }
+
+  /** Sends nothing until `restMs` after the target has read all. Resolves with the bytes that were sent so far. */
+  #drain(relay: MemoryRelay, restMs: number): Promise<number> {
+    return relay.hold(async (bytes) => {
+      this.#drained = Promise.withResolvers();
+      this.#tellTarget({ tag: "drain", bytes });
+      await this.#drained.promise;
+      await sleep(restMs);
+      return bytes;
+    });
+  }
+}

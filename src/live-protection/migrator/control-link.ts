@@ -1,0 +1,74 @@
+/** The connection on which two migrators talk (live-protection/core/switch/link-messages.ts). Silence ends it as a break does. */
+import { type TLSSocket } from "node:tls";
+import { type LinkMessage, parseLinkMessage } from "../core/switch/link-messages.ts";
+import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
+
+const BEAT_MS = 500;
+/** A link that dies in the switch keeps the guest standing for this long. A false alarm costs the whole copy. */
+const SILENCE_MS = 5_000;
+const LINE_BYTES_MAX = 512 * 1024;
+const NEWLINE = 0x0a;
+
+export class ControlLink {
+  /** Resolves with why the link has ended. */
+  readonly closed: Promise<string>;
+  readonly #socket: TLSSocket;
+  #partial = Buffer.alloc(0);
+  #stopWaiting = (): void => undefined;
+
+  constructor(socket: TLSSocket, onMessage: (message: LinkMessage) => void) {
+    this.#socket = socket;
+    const beats = setInterval(() => {
+      this.send({ tag: "beat" });
+    }, BEAT_MS);
+    let why = "the other node has closed the connection";
+    socket.on("error", (error: Error) => (why = error.message));
+    this.closed = new Promise((resolve) => {
+      socket.once("close", () => {
+        clearInterval(beats);
+        this.#stopWaiting();
+        resolve(why);
+      });
+    });
+    socket.on("data", (chunk: Buffer) => {
+      this.#awaitWord();
+      this.#parse(chunk).forEach(onMessage);
+    });
+    this.#awaitWord();
+  }
+
+  /** Does nothing once the link has ended. */
+  send(message: LinkMessage): void {
+    if (this.#socket.writable) {
+      this.#socket.write(`${JSON.stringify(message)}\n`);
+    }
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  #awaitWord(): void {
+    this.#stopWaiting();
+    this.#stopWaiting = startLateTimer(SILENCE_MS, () => {
+      this.#socket.destroy(new Error(`nothing was heard of the other node for ${SILENCE_MS / 1_000} s`));
+    });
+  }
+
+  #parse(chunk: Buffer): readonly LinkMessage[] {
+    const messages: LinkMessage[] = [];
+    this.#partial = Buffer.concat([this.#partial, chunk]);
+    try {
+      for (let end = this.#partial.indexOf(NEWLINE); end >= 0; end = this.#partial.indexOf(NEWLINE)) {
+        messages.push(parseLinkMessage(this.#partial.subarray(0, end)));
+        this.#partial = this.#partial.subarray(end + 1);
+      }
+      if (this.#partial.length > LINE_BYTES_MAX) {
+        throw new Error(`the other node has sent a line of more than ${LINE_BYTES_MAX} bytes`);
+      }
+    } catch (error) {
+      this.#socket.destroy(error as Error);
+    }
+    return messages;
+  }
+}

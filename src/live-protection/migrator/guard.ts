@@ -1,0 +1,73 @@
+/**
+ * A QEMU that has stopped its guest for the switch waits for its migrator for ever. The guard is a shell that cancels the
+ * migration if the migrator dies: it reads a pipe from the migrator, and has a connection to libvirt with the command ready.
+ */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { readProcText } from "../../platform/linux/linux-process.ts";
+import { LibvirtMonitor, type LibvirtPlace } from "../../platform/qemu/libvirt-monitor.ts";
+import { ANNOUNCE } from "../../platform/qemu/standby.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+
+/** libvirt drops the command of a client that has hung up, so the shell stays for a moment. */
+const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
+/** Where the chart mounts the node's control groups, and where they are without a container. */
+const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
+
+/** Returns what dismisses the guard. */
+export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log): Promise<() => void> {
+  const monitor = await LibvirtMonitor.open(place);
+  try {
+    const { socket, bytes } = monitor.prepareCommands([
+      { command: "migrate_cancel", args: {} },
+      // The target may have told switches that the guest is there. The later rounds come when the guest runs again.
+      { command: "announce-self", args: ANNOUNCE },
+    ]);
+    const escaped = [...bytes].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
+    // Without the agent's environment the next agent does not take it for a migrator that was left over.
+    const guard = spawn("sh", ["-c", SCRIPT, escaped], {
+      stdio: ["pipe", socket, "ignore"],
+      detached: true,
+      env: { PATH: process.env["PATH"] },
+    });
+    await once(guard, "spawn");
+    guard.stdin.on("error", () => undefined);
+    try {
+      joinControlGroups(guard.pid ?? 0, qemuPid);
+    } catch (error) {
+      log.warn(
+        { error },
+        "the guard stays in the agent's container: if that ends in the switch, the guest waits for the next",
+      );
+    }
+    return () => {
+      if (guard.stdin.writable) {
+        guard.stdin.end("dismissed\n");
+      }
+    };
+  } finally {
+    monitor.close();
+  }
+}
+
+/** A container's runtime kills whatever is in the container's control groups, so the guard goes into those of QEMU. */
+function joinControlGroups(pid: number, qemuPid: number): void {
+  const list = (member: number): readonly string[] => (readProcText(`/proc/${member}/cgroup`) ?? "").split("\n");
+  const own = list(pid);
+  for (const line of list(qemuPid).filter((each) => !own.includes(each))) {
+    writeFileSync(join(findGroup(line), "cgroup.procs"), String(pid), { flag: "r+" });
+  }
+}
+
+/** The directory of the group in a line of /proc/PID/cgroup. */
+function findGroup(line: string): string {
+  const root = CONTROL_GROUPS.find((path) => existsSync(path)) ?? "";
+  const [, controllers = "", path = ""] = /^\d+:(?:name=)?([^:]*):(.*)$/.exec(line) ?? [];
+  if (path.split("/").includes("..")) {
+    throw new Error(`QEMU's control group ${path} is outside of the agent's namespace`);
+  }
+  const isHybrid = controllers === "" && existsSync(join(root, "unified"));
+  return join(root, isHybrid ? "unified" : controllers, path);
+}

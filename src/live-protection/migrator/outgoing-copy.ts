@@ -1,0 +1,376 @@
+/**
+ * Sends a running guest to the target, up to the moment in which the target has all of it and the source's QEMU waits for the end.
+ *
+ *   disks    one mirror job after the other (disk-mirrors.ts)
+ *   memory   QEMU's own migration, which stops the guest once the target has caught up (catch-up.ts), and then waits
+ *   switch   the mirrors complete, and the migration goes on with the rest of the memory and the state of the devices
+ */
+import { type Socket } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeRunningMachine } from "../../api/running-machine.ts";
+import { messageOf } from "../../lib/failure.ts";
+import { findDisk } from "../../lib/qemu-disks.ts";
+import { type StayReason } from "../../lib/stay-reasons.ts";
+import { type LinkMessage } from "../core/switch/link-messages.ts";
+import {
+  choosePauseMs,
+  type CopySample,
+  type CopyTrack,
+  type HopelessCopy,
+  judgeCopy,
+  tellProgress,
+  trackCopy,
+} from "../core/switch/progress.ts";
+import { type LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
+import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
+import { parseDisks } from "../../platform/qemu/machine.ts";
+import { type QmpEvent } from "../../platform/qemu/qmp-client.ts";
+import { QmpFailure } from "../../platform/qemu/qmp-failure.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
+import { CatchUp } from "./catch-up.ts";
+import { type ControlLink } from "./control-link.ts";
+import { type OutgoingDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
+import { startGuard } from "./guard.ts";
+import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
+import { acceptOnce, MemoryRelay } from "./relay.ts";
+import { isMigrating, listSwitchCapabilities, type SourceQemu } from "./source-qemu.ts";
+import { TargetDialer } from "./target-dialer.ts";
+
+export type OutgoingCopyOptions = {
+  readonly context: MigratorContext;
+  readonly qemu: SourceQemu;
+  readonly monitor: LibvirtMonitor;
+  readonly onNews: (news: Partial<MigrationNews>) => void;
+  readonly onMessage: (message: LinkMessage) => void;
+  /** May be called several times, also after the target has all of the guest. */
+  readonly onFailed: (stay: HopelessCopy) => void;
+};
+
+const LOOK_MS = 250;
+const NEAR_MS = 1_500;
+const NO_LIMIT = 2 ** 40;
+/** The guest stands still for at most this long, and four times its pause, until the target has it. */
+const SWITCH_SLACK_MS = 5_000;
+/** What even a slow volume takes in a millisecond of the pause. */
+const BACKLOG_BYTES_PER_MS = 32 * 1024;
+
+export class OutgoingCopy {
+  /** When QEMU stopped the guest, in ms of Unix time. */
+  stoppedAtMs: number | undefined;
+  /** Takes the guard away; see guard.ts. */
+  dismissGuard = (): void => undefined;
+  readonly #options: OutgoingCopyOptions;
+  readonly #over = new AbortController();
+  readonly #dialer: TargetDialer;
+  readonly #stopped: PromiseWithResolvers<void> = Promise.withResolvers();
+  readonly #catchUp = new CatchUp((message) => {
+    this.tellTarget(message);
+  });
+  #link: ControlLink | undefined;
+  #relay: MemoryRelay | undefined;
+  #facts: readonly string[] = [];
+  #disks: readonly OutgoingDisk[] = [];
+  #memoryBytes = 0;
+  #track: CopyTrack | undefined;
+  #hasMigrated = false;
+  #pauseLimitMs = 0;
+  #isSwitching = false;
+  #stopSwitchTimer = (): void => undefined;
+
+  constructor(options: OutgoingCopyOptions) {
+    this.#options = options;
+    this.#dialer = new TargetDialer(options.context, this.#over.signal);
+  }
+
+  /** Whether the guest has stood still ever since its state was sent. */
+  get isWaiting(): boolean {
+    return this.#relay?.isWaiting === true;
+  }
+
+  /** Whether the guest is likely to be stopped in a moment, or has just been. */
+  get isSwitchNear(): boolean {
+    const sinceStopMs = Date.now() - (this.stoppedAtMs ?? -Infinity);
+    return [monotonicMs() - this.#catchUp.beganAtMs, sinceStopMs].some((ms) => ms >= 0 && ms < NEAR_MS);
+  }
+
+  /** Never rejects. Once it has resolved this copy sends no more commands to QEMU. */
+  async run(): Promise<void> {
+    try {
+      const mirrors = await this.#prepare();
+      await this.#copyDisks(mirrors);
+      await this.#copyMemory(mirrors);
+      await this.#switch(mirrors);
+    } catch (error) {
+      this.#fail("Interrupted", messageOf(error));
+    }
+  }
+
+  tellTarget(message: LinkMessage): void {
+    this.#link?.send(message);
+  }
+
+  /** Closes all connections. QEMU gives its migration up then, unless it waits for the switch or is frozen. */
+  hangUp(): void {
+    this.#stopSwitchTimer();
+    this.#over.abort();
+  }
+
+  #fail(reason: StayReason, message: string, more: Partial<HopelessCopy> = {}): void {
+    if (!this.#over.signal.aborted) {
+      this.#options.onFailed({ ...more, reason, message });
+    }
+  }
+
+  /** Tells of the failure, and returns the error that ends the copy. */
+  #giveUp(reason: StayReason, message: string, more?: Partial<HopelessCopy>): Error {
+    this.#fail(reason, message, more);
+    return new Error(message);
+  }
+
+  /** Waits for `promise`, but rejects when the copy is over. */
+  #unlessOver(promise: Promise<unknown>): Promise<unknown> {
+    const { signal } = this.#over;
+    const over = Promise.withResolvers<never>();
+    const abort = (): void => {
+      over.reject(signal.reason);
+    };
+    signal.addEventListener("abort", abort);
+    if (signal.aborted) {
+      abort();
+    }
+    return Promise.race([over.promise, promise]).finally(() => {
+      signal.removeEventListener("abort", abort);
+    });
+  }
+
+  async #prepare(): Promise<DiskMirrors> {
+    const { context, qemu, monitor, onNews } = this.#options;
+    await this.#assertMigratable();
+    const domain = await monitor.readDomain();
+    try {
+      onNews({ machine: describeRunningMachine(domain) });
+    } catch (error) {
+      throw this.#giveUp("MachineDiffers", messageOf(error));
+    }
+    const { link, answer } = await this.#dialer.offer({
+      readOffer: () => this.#readOffer(),
+      onMessage: (message) => {
+        if (message.tag === "loaded") {
+          this.#stopSwitchTimer();
+        } else if (message.tag === "drained") {
+          this.#catchUp.takeDrained();
+        }
+        this.#options.onMessage(message);
+      },
+      onWaiting: (why) => {
+        context.log.debug({ why }, "the target does not answer yet");
+        onNews({ message: `waiting for the instance on ${context.config.peerNode}, and for a link to its agent` });
+      },
+    });
+    this.#link = link;
+    if (answer.tag === "refused") {
+      throw this.#giveUp("MachineDiffers", answer.message);
+    }
+    void link.closed.then((why) => {
+      this.#fail("TargetLost", `the connection to ${context.config.peerNode} has ended: ${why}`);
+    });
+    void monitor.closed.then((why) => {
+      this.#fail("Interrupted", `the connection to libvirt has ended: ${why}`);
+    });
+    const connect = (): Promise<Socket> => this.#dialer.connect("disks");
+    const mirrors = new DiskMirrors({ qemu, monitor, disks: this.#disks, connect, signal: this.#over.signal });
+    await monitor.watch((event) => {
+      this.#takeEvent(event, mirrors);
+    });
+    return mirrors;
+  }
+
+  async #assertMigratable(): Promise<void> {
+    const { qemu, monitor } = this.#options;
+    const migration = await monitor.execute("query-migrate", {});
+    const { status } = await monitor.execute("query-status", {});
+    const blockers = [
+      ...qemu.findBlockers((await monitor.execute("query-version", {})).qemu),
+      ...(migration["blocked-reasons"] ?? []),
+      ...(isMigrating(migration) ? ["another migration is under way"] : []),
+      ...(status === "running" ? [] : [`the guest does not run (${status})`]),
+    ];
+    if (blockers.length > 0) {
+      throw this.#giveUp("MigrationBlocked", `QEMU cannot migrate the guest: ${blockers.join("; ")}`);
+    }
+  }
+
+  async #readOffer(): Promise<LinkMessage> {
+    const { context, monitor } = this.#options;
+    const present = parseDisks(await monitor.execute("query-block", {}));
+    this.#disks = context.config.disks.map(({ device: name }) => {
+      const disk = findDisk(present, name);
+      if (disk === undefined) {
+        throw this.#giveUp("MachineDiffers", `the running machine has no disk ${name}`);
+      }
+      return { ...disk, name };
+    });
+    const uncopied = present.find(
+      ({ isReadOnly, isFirmware, node }) =>
+        !isReadOnly && !isFirmware && !this.#disks.some((disk) => disk.node === node),
+    );
+    if (uncopied !== undefined) {
+      throw this.#giveUp("MachineDiffers", `the running machine has a disk that would not be copied: ${uncopied.qdev}`);
+    }
+    this.#memoryBytes = (await monitor.execute("query-memory-size-summary", {}))["base-memory"];
+    this.#facts = await listMachineFacts(monitor);
+    const disks = this.#disks.map(({ name, bytes }) => ({ device: name, bytes }));
+    return { tag: "offer", attempt: context.config.order.attempt, facts: this.#facts, disks };
+  }
+
+  #takeEvent(event: QmpEvent, mirrors: DiskMirrors): void {
+    const failure = mirrors.takeEvent(event);
+    if (failure !== undefined) {
+      this.#fail("TargetLost", `the copy of a disk has ended: ${failure}`);
+    } else if (event.event === "STOP") {
+      this.#takeStop(event.atMs);
+    } else if (event.event === "MIGRATION") {
+      this.#takeMigrationStatus(event.data["status"]);
+    } else if (event.event === "MIGRATION_PASS" && event.data["pass"] !== 1) {
+      this.#catchUp.takeLaterPass();
+    }
+  }
+
+  /** QEMU flushes the mirrors before it tells of the switch, so a target that hangs keeps the guest standing from here on. */
+  #takeStop(atMs: number): void {
+    const patienceMs = SWITCH_SLACK_MS + 4 * this.#options.context.config.order.maxPauseMs;
+    this.stoppedAtMs = atMs;
+    this.#stopSwitchTimer();
+    this.#stopSwitchTimer = startLateTimer(patienceMs, () => {
+      this.#fail("TargetLost", `the other node did not have the guest ${patienceMs} ms after it was stopped`);
+    });
+  }
+
+  #takeMigrationStatus(status: unknown): void {
+    if (!this.#hasMigrated) {
+      // QEMU aborts if a migration ends while a mirror of ours still writes.
+      this.#fail("MigrationBlocked", "another migration of the guest has begun");
+    } else if (status === "pre-switchover") {
+      this.#isSwitching = true;
+      this.#stopped.resolve();
+    } else if (status === "failed") {
+      this.#fail("TargetLost", "QEMU's migration has failed; the log of the new instance's QEMU may say why");
+    } else if (status === "cancelling") {
+      this.#fail("Interrupted", "somebody has cancelled QEMU's migration");
+    }
+  }
+
+  /** The start of a mirror holds QEMU up until the others have no request under way, which is long while one zeroes its target. */
+  async #copyDisks(mirrors: DiskMirrors): Promise<void> {
+    const { context } = this.#options;
+    await this.#assertMigratable();
+    context.keepStage("disks");
+    for (const disk of this.#disks.toSorted((one, other) => one.bytes - other.bytes)) {
+      await mirrors.start(disk, context.config.bytesPerSecond ?? 0);
+      await context.passPoint("disks");
+      while (!(await this.#look("Disks", mirrors))) {
+        await this.#unlessOver(sleep(LOOK_MS));
+      }
+    }
+  }
+
+  async #copyMemory(mirrors: DiskMirrors): Promise<void> {
+    const { context, qemu, monitor } = this.#options;
+    // QEMU refuses changes of the machine only while it migrates, so one may have come during the copy of the disks.
+    await this.#assertMigratable();
+    const change = compareMachineFacts(await listMachineFacts(monitor), this.#facts);
+    if (change !== undefined) {
+      throw this.#giveUp("MachineDiffers", `the machine was changed during the copy: ${change}`);
+    }
+    const names = await listSwitchCapabilities(monitor);
+    const socket = qemu.placeSocket("memory.sock");
+    const far = await this.#dialer.connect("memory");
+    await acceptOnce(socket.own, this.#over.signal, (near) => {
+      this.#relay = new MemoryRelay(near, far);
+      void (names.includes("switchover-ack") ? this.#catchUp.run(this.#relay) : undefined);
+    });
+    await mirrors.liftLimits(); // What a mirror lacks in the end lengthens the pause.
+    this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
+    this.#over.signal.throwIfAborted();
+    context.keepStage("memory");
+    const capabilities = [...names, "events"].map((capability) => ({ capability, state: true }));
+    await monitor.execute("migrate-set-capabilities", { capabilities }).catch((error: unknown) => {
+      if (error instanceof QmpFailure) {
+        context.keepStage("disks"); // Another migration has come first, and must not be cancelled as ours.
+      }
+      throw error;
+    });
+    await this.#limitPause((await mirrors.readProgress()).backlogBytes);
+    this.#over.signal.throwIfAborted();
+    this.#hasMigrated = true;
+    await monitor.execute("migrate", { uri: `unix:${socket.inQemu}` });
+    await context.passPoint("memory");
+    // A look that is under way when the guest stops must not delay the switch.
+    await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory(mirrors)]));
+  }
+
+  /** QEMU chooses the moment of the switch by memory alone. It gets next to no pause while the mirrors lack more than one carries. */
+  async #limitPause(backlogBytes: number): Promise<void> {
+    const { bytesPerSecond = NO_LIMIT, order } = this.#options.context.config;
+    const limitMs =
+      backlogBytes > order.maxPauseMs * BACKLOG_BYTES_PER_MS ? 1 : choosePauseMs(this.#track, order.maxPauseMs);
+    if (limitMs !== this.#pauseLimitMs && !this.#over.signal.aborted) {
+      this.#pauseLimitMs = limitMs;
+      const limits = { "downtime-limit": limitMs, "max-bandwidth": Math.ceil(bytesPerSecond) };
+      await this.#options.monitor.execute("migrate-set-parameters", limits);
+    }
+  }
+
+  async #followMemory(mirrors: DiskMirrors): Promise<void> {
+    while (!this.#isSwitching) {
+      await this.#look("Memory", mirrors);
+      await this.#unlessOver(sleep(LOOK_MS));
+    }
+  }
+
+  /** Reports the progress, and returns whether the mirrors have caught up. Throws if the copy cannot end. */
+  async #look(phase: "Disks" | "Memory", mirrors: DiskMirrors): Promise<boolean> {
+    const disks = await mirrors.readProgress();
+    const { isReady, isZeroing, backlogBytes } = disks;
+    const sample = await this.#readSample(phase, disks);
+    const { status } = await this.#options.monitor.execute("query-status", {});
+    if (this.#isSwitching || status === "finish-migrate") {
+      return isReady;
+    }
+    if (status !== "running") {
+      throw this.#giveUp("MigrationBlocked", `the guest has stopped running (${status})`);
+    }
+    this.#track = trackCopy(isZeroing ? undefined : this.#track, sample);
+    this.#options.onNews({ phase, message: undefined, ...tellProgress(this.#track) });
+    const hopeless = judgeCopy(this.#track);
+    if (hopeless !== undefined) {
+      throw this.#giveUp(hopeless.reason, hopeless.message, hopeless);
+    }
+    await (phase === "Memory" ? this.#limitPause(backlogBytes) : undefined);
+    return isReady;
+  }
+
+  async #readSample(phase: "Disks" | "Memory", disks: MirrorProgress): Promise<CopySample> {
+    const { ram } = phase === "Memory" ? await this.#options.monitor.execute("query-migrate", {}) : { ram: undefined };
+    const unsent = { remaining: this.#memoryBytes, transferred: 0, "dirty-sync-count": 0 };
+    const { remaining, transferred, "dirty-sync-count": pass } = ram ?? unsent;
+    return {
+      atMs: monotonicMs(),
+      totalBytes: this.#memoryBytes + disks.totalBytes,
+      leftBytes: remaining + disks.backlogBytes,
+      sentBytes: phase === "Disks" ? disks.sentBytes : transferred,
+      pass: phase === "Disks" ? 0 : Math.max(1, pass),
+    };
+  }
+
+  async #switch(mirrors: DiskMirrors): Promise<void> {
+    const { context, monitor, onNews } = this.#options;
+    await context.passPoint("preSwitchover");
+    await this.#unlessOver(mirrors.complete());
+    const stoppedMs = Math.max(0, Math.round(Date.now() - (this.stoppedAtMs ?? Date.now())));
+    this.tellTarget({ tag: "switching", stoppedMs });
+    await monitor.execute("migrate-continue", { state: "pre-switchover" });
+    onNews({ phase: "Switch", percent: 100, leftBytes: 0, secondsLeft: 0 });
+  }
+}

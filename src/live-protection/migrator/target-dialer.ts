@@ -1,0 +1,90 @@
+/** The source's connections to the target. All use the link on which the target has first answered. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type TLSSocket } from "node:tls";
+import { messageOf } from "../../lib/failure.ts";
+import { connectSecurely } from "../../platform/net/secure-connect.ts";
+import { type LinkMessage, MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
+import { type MigratorConfig } from "../../replication/core/migration-order.ts";
+import { ControlLink } from "./control-link.ts";
+import { type MigratorContext } from "./migrator-context.ts";
+
+export type Offering = {
+  /** Makes the offer; called for each connection, because the machine may change while the target is waited for. */
+  readonly readOffer: () => Promise<LinkMessage>;
+  /** Gets what the target says after its answer. */
+  readonly onMessage: (message: LinkMessage) => void;
+  /** Gets why no target has answered so far. */
+  readonly onWaiting: (why: string) => void;
+};
+
+type Answered = { readonly link: ControlLink; readonly answer: LinkMessage };
+
+const CONNECT_MS = 3_000;
+const AGAIN_MS = 500;
+
+export class TargetDialer {
+  readonly #context: MigratorContext;
+  readonly #signal: AbortSignal;
+  #route: MigratorConfig["links"][number] | undefined;
+
+  /** All connections end when `signal` is aborted. */
+  constructor(context: MigratorContext, signal: AbortSignal) {
+    this.#context = context;
+    this.#signal = signal;
+  }
+
+  /** Tries for as long as it takes: the target listens only once its pod is there. */
+  async offer(offering: Offering): Promise<Answered> {
+    for (;;) {
+      for (const route of this.#context.config.links) {
+        this.#route = route;
+        const socket = await this.connect("control").catch((error: unknown) => {
+          offering.onWaiting(messageOf(error));
+        });
+        const answered = socket && (await offerOn(socket, offering));
+        if (answered !== undefined) {
+          return answered;
+        }
+      }
+      await sleep(AGAIN_MS, undefined, { signal: this.#signal });
+    }
+  }
+
+  async connect(channel: keyof typeof MIGRATION_CHANNELS): Promise<TLSSocket> {
+    const { config, credentials } = this.#context;
+    const protocol = MIGRATION_CHANNELS[channel];
+    const { socket } = await connectSecurely({
+      target: { host: this.#route?.peerHost ?? "", port: config.port },
+      localHost: this.#route?.localHost,
+      credentials,
+      expected: { service: "node", name: config.peerNode },
+      protocols: [protocol],
+      timeoutMs: CONNECT_MS,
+      signal: this.#signal,
+    });
+    if (socket.alpnProtocol !== protocol) {
+      socket.destroy();
+      throw new Error(`the agent of ${config.peerNode} cannot take a guest that runs; upgrade it`);
+    }
+    const end = (): void => void socket.destroy();
+    this.#signal.addEventListener("abort", end);
+    socket.once("close", () => {
+      this.#signal.removeEventListener("abort", end);
+    });
+    return socket;
+  }
+}
+
+/** Undefined if the target hangs up without an answer. */
+async function offerOn(socket: TLSSocket, { readOffer, onMessage }: Offering): Promise<Answered | undefined> {
+  const { promise, resolve } = Promise.withResolvers<LinkMessage | undefined>();
+  const link = new ControlLink(socket, (message) => {
+    (message.tag === "ready" || message.tag === "refused" ? resolve : onMessage)(message);
+  });
+  void link.closed.then(() => {
+    resolve(undefined);
+  });
+  link.send(await readOffer());
+  const answer = await promise;
+  return answer && { link, answer };
+}

@@ -1,0 +1,246 @@
+/** Carries out what the target's machine decides (live-protection/core/switch/target.ts). */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type TLSSocket } from "node:tls";
+import { isAlive, killProcess } from "../../platform/linux/linux-process.ts";
+import { present, unreachable } from "../../lib/assert.ts";
+import { messageOf } from "../../lib/failure.ts";
+import { openGuestProcess } from "../../platform/memory/guest-process.ts";
+import { LINK_TEXT_MAX, type LinkMessage, MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
+import { type MigrationQemu, type ToMigrator } from "../../replication/core/migration-order.ts";
+import {
+  type MigrationTarget,
+  startTarget,
+  stepTarget,
+  type TargetEffect,
+  type TargetEvent,
+  type TargetStage,
+  type TargetStep,
+} from "../core/switch/target.ts";
+import { ControlLink } from "./control-link.ts";
+import { type MigratorContext } from "./migrator-context.ts";
+import { IncomingMemory, joinSockets } from "./relay.ts";
+import { listenForSource } from "./target-listener.ts";
+import { TargetQemu } from "./target-qemu.ts";
+
+/** A source notices the loss of the link well within this time, and hands nothing over afterwards. */
+const SOURCE_NOTICES_MS = 15_000;
+
+export class TargetMigrator {
+  readonly #context: MigratorContext;
+  #target: MigrationTarget;
+  #identity: MigrationQemu | null = null;
+  #qemu: Promise<TargetQemu> | undefined;
+  /** The link of the source whose offer was taken up. */
+  #link: ControlLink | undefined;
+  #memory: IncomingMemory | undefined;
+  readonly #switching = Promise.withResolvers<number>();
+  #trouble: string | undefined;
+
+  constructor(context: MigratorContext) {
+    this.#context = context;
+    const { found } = context;
+    const left = found?.qemu ?? null;
+    const hasQemu = left !== null && isAlive(left);
+    const first = startTarget(context.identity, (found?.stage ?? "none") as TargetStage, hasQemu);
+    this.#target = first.target;
+    if (hasQemu) {
+      this.#attach(left);
+    }
+    context.report({ phase: found?.stage === "loaded" ? "Switch" : "Waiting" });
+    this.#take(first);
+  }
+
+  takeAgentMessage(message: ToMigrator): void {
+    if (message.tag === "callOff") {
+      void this.#callOff(message.why !== "replaced");
+    } else if (message.tag === "targetFound" && this.#target.phase === "receiving") {
+      this.#attach(message.qemu);
+      this.#guard(this.#listen());
+    } else if (message.tag === "force" && this.#target.phase === "holding") {
+      void this.#context.force(message.override);
+    }
+  }
+
+  /** A source that may still hand the guest over is waited for: a guest that is given to an ended target would stand still. */
+  async #callOff(isSourceOpen: boolean): Promise<void> {
+    if (isSourceOpen && this.#context.stage !== "none") {
+      await this.#link?.closed;
+      await sleep(SOURCE_NOTICES_MS);
+    }
+    this.#post({ tag: "calledOff" });
+  }
+
+  #post(event: TargetEvent): void {
+    this.#take(stepTarget(this.#target, event));
+  }
+
+  #take({ target, effects }: TargetStep): void {
+    this.#target = target;
+    for (const effect of effects) {
+      this.#perform(effect);
+    }
+  }
+
+  #perform(effect: TargetEffect): void {
+    switch (effect.tag) {
+      case "readRecord":
+      case "ask":
+        return void this.#context.askQuorum(effect).then((event) => {
+          this.#post(event);
+        });
+      case "receive":
+        this.#context.wantTarget();
+        return;
+      case "tellLoaded":
+        this.#context.keepStage("loaded");
+        return this.#link?.send({ tag: "loaded" });
+      case "runAhead":
+        this.#guard(this.#resume());
+        return;
+      case "hangUp":
+        return this.#link?.close();
+      case "start":
+        this.#guard(this.#start());
+        return;
+      case "endArrived":
+        return void this.#endArrived();
+      case "endDropped":
+        return void this.#endDropped();
+      default:
+        return unreachable(effect);
+    }
+  }
+
+  #attach(identity: MigrationQemu): void {
+    this.#identity = identity;
+    openGuestProcess(identity.pid, identity.startTime).onDying(() => {
+      this.#takeDeath();
+    });
+    this.#qemu = TargetQemu.open(identity.pid);
+    this.#guard(this.#qemu);
+  }
+
+  #takeDeath(): void {
+    if (this.#context.stage === "none" && this.#target.phase === "receiving") {
+      // The source waits for an answer to its offer, and would never hear of an outcome.
+      this.#context.startAnew("the QEMU that was to take the guest has ended before the source came");
+    } else {
+      this.#post({ tag: "qemuDied" });
+    }
+  }
+
+  /** A QEMU with which something fails is killed, unless its guest may have been seen. The machine then hears of its death. */
+  #guard(work: Promise<unknown>): void {
+    work.catch(async (error: unknown) => {
+      this.#trouble ??= messageOf(error);
+      this.#context.log.error({ error }, "the QEMU that takes the guest has failed");
+      await (this.#context.stage === "arrived" ? undefined : this.#kill());
+    });
+  }
+
+  async #kill(): Promise<void> {
+    if (this.#identity !== null) {
+      await killProcess(this.#identity, this.#context.log);
+    }
+  }
+
+  async #listen(): Promise<void> {
+    const qemu = await present(this.#qemu, "a QEMU");
+    await listenForSource(this.#context, (socket) => {
+      this.#accept(socket, qemu);
+    });
+  }
+
+  #accept(socket: TLSSocket, qemu: TargetQemu): void {
+    const { alpnProtocol } = socket;
+    const isReceiving = this.#link !== undefined && this.#target.phase === "receiving";
+    if (alpnProtocol === MIGRATION_CHANNELS.control && this.#link === undefined) {
+      const link: ControlLink = new ControlLink(socket, (message) => {
+        this.#takeMessage(message, link, qemu);
+      });
+    } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.disks) {
+      joinSockets(socket, qemu.connect("disks"));
+    } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.memory) {
+      this.#memory = new IncomingMemory(qemu.connect("memory"), socket);
+    } else {
+      socket.destroy();
+    }
+  }
+
+  #takeMessage(message: LinkMessage, link: ControlLink, qemu: TargetQemu): void {
+    if (message.tag === "offer" && this.#link === undefined && message.attempt === this.#context.config.order.attempt) {
+      this.#link = link;
+      this.#guard(this.#receive(message, link, qemu));
+    } else if (link === this.#link) {
+      void this.#followSource(message);
+    } else if (message.tag !== "beat") {
+      link.close();
+    }
+  }
+
+  async #followSource(message: LinkMessage): Promise<void> {
+    if (message.tag === "drain") {
+      await this.#memory?.drain(message.bytes);
+      this.#link?.send({ tag: "drained" });
+    } else if (message.tag === "switching") {
+      this.#switching.resolve(message.stoppedMs);
+    } else if (message.tag === "granted") {
+      this.#post({ tag: "granted" });
+    }
+  }
+
+  async #receive(offer: Extract<LinkMessage, { tag: "offer" }>, link: ControlLink, qemu: TargetQemu): Promise<void> {
+    const context = this.#context;
+    context.keepStage("receiving", this.#identity);
+    void link.closed.then((why) => {
+      this.#trouble ??= why;
+      this.#post({ tag: "linkLost" });
+      if (this.#target.phase === "holding" && this.#target.hasQemu) {
+        context.report({ phase: "Switch" });
+      }
+    });
+    const loaded = qemu.whenLoaded();
+    const obstacle = await qemu.prepare(offer, context.config.disks).catch(messageOf);
+    if (obstacle !== undefined) {
+      this.#trouble = obstacle;
+      link.send({ tag: "refused", message: obstacle.slice(0, LINK_TEXT_MAX) });
+      return;
+    }
+    link.send({ tag: "ready" });
+    context.report({ phase: "Disks" });
+    await qemu.beginSwitch(await this.#switching.promise);
+    await loaded;
+    this.#post({ tag: "loaded" });
+  }
+
+  async #start(): Promise<void> {
+    await this.#context.passPoint("granted");
+    await this.#resume();
+    this.#post({ tag: "started" });
+  }
+
+  async #resume(): Promise<void> {
+    await this.#context.passPoint("received");
+    await (await present(this.#qemu, "a QEMU")).start();
+  }
+
+  async #endArrived(): Promise<void> {
+    const context = this.#context;
+    context.keepStage("arrived");
+    try {
+      const opened = (await this.#qemu)?.openOutput();
+      this.#link?.send({ tag: "runs" });
+      await opened;
+      await (opened === undefined ? undefined : context.letGuestSettle());
+    } catch (error) {
+      context.log.error({ error }, "the guest is this side's, and its engine has to look after its QEMU");
+    }
+    await context.end({ phase: "Moved" });
+  }
+
+  async #endDropped(): Promise<void> {
+    this.#link?.close();
+    await this.#kill();
+    await this.#context.end({ phase: "Stayed", reason: "Interrupted", message: this.#trouble });
+  }
+}

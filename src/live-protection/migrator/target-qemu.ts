@@ -1,0 +1,164 @@
+/** The QEMU that takes a running guest: it was started as a standby, and gets disks and memory by QEMU's own means. */
+import { statSync, truncateSync } from "node:fs";
+import { type Socket } from "node:net";
+import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
+import { placeDisks, type PlacedDisk } from "../../replication/engine/disks/placed-disks.ts";
+import { QemuFiles } from "../../replication/engine/disks/qemu-files.ts";
+import { makeDisksRaw } from "../../replication/engine/disks/raw-disks.ts";
+import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
+import { openShim, type Shim } from "../../platform/memory/shim.ts";
+import { StandbyTaps } from "../../platform/memory/standby-taps.ts";
+import { connectPinned, removeEntry } from "../../platform/linux/pinned-files.ts";
+import { pinFile } from "../../platform/linux/pinned-path.ts";
+import { type OfferedDisk } from "../core/switch/link-messages.ts";
+import { type MigratorConfig } from "../../replication/core/migration-order.ts";
+import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
+import { type Machine, readMachine } from "../../platform/qemu/machine.ts";
+import { QmpClient } from "../../platform/qemu/qmp-client.ts";
+import { announceGuest, type ResizedNode, tellSizes } from "../../platform/qemu/standby.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+
+type Offer = { readonly facts: readonly string[]; readonly disks: readonly OfferedDisk[] };
+
+const SOCKETS = { disks: "migration-disks.sock", memory: "migration-memory.sock" } as const;
+
+export class TargetQemu {
+  readonly #pid: number;
+  readonly #qmp: QmpClient;
+  readonly #shim: Shim;
+  readonly #files: QemuFiles;
+  readonly #resized: ResizedNode[] = [];
+  /** The nodes by which disks that the guest only reads are written. */
+  readonly #writers: string[] = [];
+  #nics: Machine["nics"] = [];
+
+  private constructor(pid: number, qmp: QmpClient, files: QemuFiles) {
+    this.#pid = pid;
+    this.#qmp = qmp;
+    this.#files = files;
+    this.#shim = openShim(pid);
+  }
+
+  static async open(pid: number): Promise<TargetQemu> {
+    const files = new QemuFiles({ qemuRoot: `/proc/${pid}/root`, sharedDirectory: SHARED_DIRECTORY_IN_POD });
+    const qmp = await QmpClient.connect(files.own(QMP_PATH_IN_POD), { connectTimeoutMs: 10_000 });
+    return new TargetQemu(pid, qmp, files);
+  }
+
+  /** Makes QEMU listen for disks and memory. Returns why it cannot take the offered machine, if so. */
+  async prepare(offer: Offer, wanted: MigratorConfig["disks"]): Promise<string | undefined> {
+    const [qmp, files] = [this.#qmp, this.#files];
+    this.#shim.setMayRun(false);
+    const difference = compareMachineFacts(offer.facts, await listMachineFacts(qmp));
+    if (difference !== undefined) {
+      return difference;
+    }
+    // An engine can make the disks of a pod raw only before their guest runs.
+    const assigned = wanted.map((disk) => ({ ...disk, id: disk.device }));
+    const onProgress = (): void => undefined;
+    const { failed } = await makeDisksRaw(assigned, { qmp, files, machine: await readMachine(qmp), onProgress });
+    const machine = await readMachine(qmp);
+    const { disks, missing } = placeDisks(assigned, machine, files);
+    const obstacles = [...failed, ...missing, ...machine.obstacles.map(({ message }) => message)];
+    const [obstacle] = obstacles.length > 0 ? obstacles : disks.flatMap((disk) => this.#fitSize(disk, offer));
+    if (obstacle === undefined) {
+      this.#nics = machine.nics;
+      await this.#listen(disks, machine);
+    }
+    return obstacle;
+  }
+
+  /** QEMU reads the size again when it activates the disk. Returns why the size cannot be had, if so. */
+  #fitSize({ id, device, path, isElastic, bytesInQemu }: PlacedDisk, offer: Offer): readonly string[] {
+    const bytes = offer.disks.find((disk) => disk.device === id)?.bytes;
+    if (bytes === bytesInQemu) {
+      return [];
+    }
+    if (bytes === undefined || !isElastic || !resizeFile(path, bytes)) {
+      return [`disk ${id} has ${bytes ?? 0} bytes in the running machine, and its new volume has ${bytesInQemu ?? 0}`];
+    }
+    this.#resized.push({ node: device, bytes });
+    return [];
+  }
+
+  async #listen(disks: readonly PlacedDisk[], machine: Machine): Promise<void> {
+    const qmp = this.#qmp;
+    const [forDisks, forMemory] = [this.#files.shared(SOCKETS.disks), this.#files.shared(SOCKETS.memory)];
+    [forDisks.own, forMemory.own].forEach(removeEntry);
+    const addr = { type: "unix", data: { path: forDisks.inQemu } } as const;
+    await qmp.execute("nbd-server-start", { addr, "max-connections": 0 });
+    for (const [index, disk] of disks.entries()) {
+      const id = `tw-${index}`;
+      const node = disk.isReadOnly ? await this.#addWriter(id, disk, machine) : disk.device;
+      await qmp.execute("block-export-add", { type: "nbd", id, "node-name": node, name: disk.id, writable: true });
+    }
+    await qmp.execute("migrate-set-capabilities", { capabilities: [{ capability: "events", state: true }] });
+    await qmp.execute("migrate-incoming", { uri: `unix:${forMemory.inQemu}` });
+  }
+
+  async #addWriter(node: string, { id, isElastic }: PlacedDisk, machine: Machine): Promise<string> {
+    const filename = parseFilename(findDisk(machine.disks, id)?.path ?? "");
+    const driver = isElastic ? "file" : "host_device";
+    await this.#qmp.execute("blockdev-add", { "node-name": node, driver, filename, locking: "off" });
+    this.#writers.push(node);
+    return node;
+  }
+
+  connect(channel: keyof typeof SOCKETS): Socket {
+    return connectPinned(this.#files.shared(SOCKETS[channel]).own);
+  }
+
+  /** Resolves when QEMU has loaded the guest's state. A QEMU that cannot load it ends. */
+  whenLoaded(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#qmp.onEvent(({ event, data }) => {
+        if (event === "MIGRATION" && data["status"] === "completed") {
+          resolve();
+        }
+      });
+    });
+  }
+
+  /**
+   * To be called when the disks are complete, and the guest has stood still for `stoppedMs`. Switches learn its new place now, so
+   * that what clients send again waits here and is answered at once. A source that goes on after all announces the guest again.
+   */
+  async beginSwitch(stoppedMs: number): Promise<void> {
+    this.#shim.setStateTakenAt(monotonicMs() - stoppedMs);
+    const taps = StandbyTaps.open(this.#pid);
+    try {
+      taps.discard();
+      taps.announce(this.#nics);
+    } finally {
+      taps.close();
+    }
+    await this.#qmp.execute("nbd-server-stop", {});
+    for (const node of this.#writers) {
+      await this.#qmp.execute("blockdev-del", { "node-name": node });
+    }
+  }
+
+  /** Lets the guest run with its output held. Does no harm if it runs already. */
+  async start(): Promise<void> {
+    this.#shim.setMayRun(true);
+    await this.#qmp.execute("cont", {});
+  }
+
+  /** From here on the guest may have been seen. */
+  async openOutput(): Promise<void> {
+    this.#shim.gate.openAndRelease();
+    await announceGuest(this.#qmp);
+    await tellSizes(this.#qmp, this.#resized);
+  }
+}
+
+/** False if the name leads to no regular file. */
+function resizeFile(name: string, bytes: number): boolean {
+  return pinFile(name).use((path) => {
+    const isFile = statSync(path).isFile();
+    if (isFile) {
+      truncateSync(path, bytes);
+    }
+    return isFile;
+  });
+}

@@ -1,0 +1,108 @@
+/**
+ * The limit on the processors of one process, and for how long it was used up. A limit may be set on any control group above the
+ * process, as Kubernetes sets one on the pod; it may change, and the process may be moved to another group.
+ */
+import { join } from "node:path";
+import { type SideStats } from "../api/node-stats.ts";
+import { type CpuGroups, findCpuGroups } from "./cpu-group.ts";
+import { KernelFile } from "./kernel-file.ts";
+
+export class CpuLimit {
+  readonly #pid: number;
+  readonly #proc: string;
+  readonly #membership: KernelFile;
+  #known: string | undefined;
+  #groups: readonly GroupLimit[] = [];
+  #throttledMs = 0;
+
+  constructor(pid: number, proc: string) {
+    this.#pid = pid;
+    this.#proc = proc;
+    this.#membership = new KernelFile(join(proc, `${pid}/cgroup`));
+  }
+
+  /** `throttledMs` counts from the first reading, and `cores` is the tightest limit. Undefined if the group cannot be read. */
+  read(): SideStats["limit"] {
+    this.#followMove();
+    if (this.#groups.length === 0) {
+      return undefined;
+    }
+    let cores = Infinity;
+    for (const group of this.#groups) {
+      const reading = group.read();
+      cores = Math.min(cores, reading.cores ?? Infinity);
+      this.#throttledMs += reading.throttledSinceMs;
+    }
+    return { throttledMs: this.#throttledMs, cores: cores === Infinity ? undefined : cores };
+  }
+
+  close(): void {
+    this.#membership.close();
+    this.#closeGroups();
+  }
+
+  #followMove(): void {
+    const membership = this.#membership.read();
+    if (membership !== this.#known) {
+      this.#known = membership;
+      this.#closeGroups();
+      const found = findCpuGroups(this.#pid, membership ?? "", this.#proc);
+      this.#groups = found?.directories.map((directory) => new GroupLimit(directory, found.version)) ?? [];
+    }
+  }
+
+  #closeGroups(): void {
+    for (const group of this.#groups) {
+      group.close();
+    }
+    this.#groups = [];
+  }
+}
+
+/** The names and units of each version; quota and period are in microseconds in both. Version 2 has the period behind the quota. */
+const FORMATS = {
+  1: { quota: "cpu.cfs_quota_us", period: "cpu.cfs_period_us", throttled: /^throttled_time (\d+)$/m, perMs: 1e6 },
+  2: { quota: "cpu.max", period: undefined, throttled: /^throttled_usec (\d+)$/m, perMs: 1e3 },
+} as const;
+
+class GroupLimit {
+  readonly #format: (typeof FORMATS)[CpuGroups["version"]];
+  readonly #quota: KernelFile;
+  readonly #period: KernelFile | undefined;
+  readonly #stat: KernelFile;
+  #throttled: number;
+  #wasLimited = false;
+
+  constructor(directory: string, version: CpuGroups["version"]) {
+    this.#format = FORMATS[version];
+    this.#quota = new KernelFile(join(directory, this.#format.quota));
+    this.#period = this.#format.period === undefined ? undefined : new KernelFile(join(directory, this.#format.period));
+    this.#stat = new KernelFile(join(directory, "cpu.stat"));
+    this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? 0;
+  }
+
+  /** `throttledSinceMs` is the time since the previous reading for which the limit was used up. */
+  read(): { readonly cores: number | undefined; readonly throttledSinceMs: number } {
+    const cores = this.#readCores();
+    const before = this.#throttled;
+    // To read cpu.stat makes the kernel add up all groups below, which is wasted on a group without a limit.
+    if (cores !== undefined || this.#wasLimited) {
+      this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? before;
+    }
+    this.#wasLimited = cores !== undefined;
+    return { cores, throttledSinceMs: Math.max(0, this.#throttled - before) / this.#format.perMs };
+  }
+
+  close(): void {
+    this.#quota.close();
+    this.#period?.close();
+    this.#stat.close();
+  }
+
+  /** Undefined without a limit, for which version 1 writes -1 and version 2 "max". */
+  #readCores(): number | undefined {
+    const [, quota, behind] = /^(\d+)(?: (\d+))?/.exec(this.#quota.read() ?? "") ?? [];
+    const period = quota === undefined ? undefined : (behind ?? this.#period?.readNumber(/^(\d+)/));
+    return period === undefined ? undefined : Number(quota) / Number(period);
+  }
+}

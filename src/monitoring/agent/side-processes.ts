@@ -1,0 +1,90 @@
+/** What the kernel knows of the QEMU and the engine of one side: their time on processors, their waits, QEMU's limit and faults. */
+import { join } from "node:path";
+import { type SideStats } from "../api/node-stats.ts";
+import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
+import { type QemuThreads } from "../../replication/core/engine-totals.ts";
+import { splitStat } from "../../platform/linux/linux-process.ts";
+import { CpuLimit } from "./cpu-limit.ts";
+import { KernelFile } from "./kernel-file.ts";
+
+export type ProcessFigures = Pick<SideStats, "vcpus" | "mainLoop" | "engine" | "limit" | "memory">;
+
+/** Places in what splitStat returns. */
+const MAJOR_FAULTS = 9;
+const START_TIME = 19;
+
+export class SideProcesses {
+  readonly #engine: KernelFile;
+  #qemu: QemuProcess | undefined;
+
+  constructor(enginePid: number, qemu: QemuThreads | undefined, proc: string) {
+    this.#engine = openSchedule(proc, enginePid, enginePid);
+    this.#qemu = qemu === undefined ? undefined : new QemuProcess(qemu, proc);
+  }
+
+  read(): ProcessFigures {
+    return { engine: readSchedule(this.#engine), ...this.#qemu?.read() };
+  }
+
+  close(): void {
+    this.#engine.close();
+    this.#qemu?.close();
+    this.#qemu = undefined;
+  }
+}
+
+class QemuProcess {
+  readonly #startTime: string;
+  readonly #stat: KernelFile;
+  readonly #mainLoop: KernelFile;
+  readonly #vcpus: readonly KernelFile[];
+  readonly #limit: CpuLimit;
+
+  constructor({ pid, startTime, vcpuThreads }: QemuThreads, proc: string) {
+    this.#startTime = startTime;
+    this.#mainLoop = openSchedule(proc, pid, pid);
+    // Under single-threaded emulation all virtual CPUs name the same thread.
+    this.#vcpus = [...new Set(vcpuThreads)].map((tid) => openSchedule(proc, pid, tid));
+    this.#limit = new CpuLimit(pid, proc);
+    this.#stat = new KernelFile(join(proc, `${pid}/stat`));
+  }
+
+  /** Returns nothing of a QEMU that is gone, or of a later process that has got its id. */
+  read(): ProcessFigures {
+    const stat = splitStat(this.#stat.read() ?? "");
+    if (stat[START_TIME] !== this.#startTime) {
+      return {};
+    }
+    return {
+      vcpus: this.#readVcpus(),
+      mainLoop: readSchedule(this.#mainLoop),
+      limit: this.#limit.read(),
+      memory: { majorFaultsCount: Number(stat[MAJOR_FAULTS]) },
+    };
+  }
+
+  close(): void {
+    for (const each of [this.#stat, this.#mainLoop, ...this.#vcpus, this.#limit]) {
+      each.close();
+    }
+  }
+
+  /** A sum that lacks a thread would be lower than the one before, so it is left out. */
+  #readVcpus(): SideStats["vcpus"] {
+    const sum = { count: this.#vcpus.length, runMs: 0, waitMs: 0 };
+    for (const file of this.#vcpus) {
+      const schedule = readSchedule(file);
+      if (schedule === undefined) {
+        return undefined;
+      }
+      sum.runMs += schedule.runMs;
+      sum.waitMs += schedule.waitMs;
+    }
+    return sum.count === 0 ? undefined : sum;
+  }
+}
+
+const openSchedule = (proc: string, pid: number, tid: number): KernelFile =>
+  new KernelFile(join(proc, `${pid}/task/${tid}/schedstat`));
+
+const readSchedule = (file: KernelFile): ThreadSchedule | undefined => parseSchedstat(file.read() ?? "");

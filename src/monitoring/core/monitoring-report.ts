@@ -1,0 +1,29 @@
+/** The part of a ProtectedVM's status that its probes fill: status.monitoring and the condition ObjectiveMet. */
+import { type ProtectedVmReason } from "../../api/conditions.ts";
+import { type ProtectedVmStatus, hasProbes } from "../../api/protected-vm.ts";
+import { type Observed } from "../../cluster/core/guest/plan-types.ts";
+import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import { judgeObjective } from "./slowdown/objective.ts";
+
+export type MonitoringReport = {
+  readonly verdicts: { readonly ObjectiveMet?: Verdict<ProtectedVmReason["ObjectiveMet"]> };
+  readonly status: Pick<ProtectedVmStatus, "monitoring">;
+};
+
+/** Both parts are empty for a guest without probes. A new leader repeats the status until it has findings of its own. */
+export function reportMonitoring(
+  observed: Pick<Observed, "protectedVm" | "previous" | "monitoring">,
+): MonitoringReport {
+  if (!hasProbes(observed.protectedVm)) {
+    return { verdicts: {}, status: {} };
+  }
+  const monitoring = observed.monitoring ?? observed.previous?.monitoring;
+  if (monitoring === "off") {
+    const message = "this installation probes no guests: set the chart's value probing.enabled to true";
+    return { verdicts: { ObjectiveMet: { status: "Unknown", reason: "NotMeasured", message } }, status: {} };
+  }
+  return {
+    verdicts: { ObjectiveMet: judgeObjective(monitoring) },
+    status: monitoring === undefined ? {} : { monitoring },
+  };
+}

@@ -1,0 +1,188 @@
+/** A guest with probes as monitoring sees it: where it runs, on which network, and at which address. */
+import { isTrue } from "../../../api/conditions.ts";
+import { type GuestPair } from "../../../api/guest-pair.ts";
+import { type MonitoringSpec } from "../../../api/monitoring.ts";
+import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
+import { type ObjectMeta } from "../../../api/object-meta.ts";
+import { type ProtectedVm } from "../../../api/protected-vm.ts";
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
+import {
+  isGoing,
+  type ObjectName,
+  type Vmi,
+  type VmiInterface,
+} from "../../../cluster/core/objects/cluster-objects.ts";
+import { claimNameOf } from "../../../cluster/core/guest/guest-source.ts";
+
+export type ProbeTarget = NonNullable<MonitoringStatus["target"]>;
+
+export type ProbedSide = {
+  readonly node: string;
+  /** The names of the side's claims by the names of its volumes. */
+  readonly claims: Readonly<Record<string, string>>;
+};
+
+export type ProbedNetwork = {
+  /** The name in the VirtualMachine. */
+  readonly name: string;
+  /** NAMESPACE/NAME of the NetworkAttachmentDefinition for probers; undefined on the pod network. */
+  readonly attachment: string | undefined;
+};
+
+export type ProbedGuest = {
+  readonly namespace: string;
+  readonly name: string;
+  readonly uid: string;
+  /** The name by which agents know the guest. */
+  readonly guest: string;
+  readonly mode: ProtectedVm["spec"]["mode"];
+  readonly spec: MonitoringSpec;
+  /** The nodes that are to have a prober for this guest. */
+  readonly nodes: readonly string[];
+  /** Undefined while the guest has no instance. */
+  readonly network: ProbedNetwork | undefined;
+  readonly tolerations: readonly Json[];
+  readonly primary: ProbedSide | undefined;
+  readonly standby: ProbedSide | undefined;
+  readonly isInSync: boolean;
+  /** The last known address; it is kept also while the guest is not probed. */
+  readonly target: ProbeTarget | undefined;
+  /** Why the guest is not probed now, with the remedy. */
+  readonly trouble: string | undefined;
+};
+
+export type ProbedVm = Pick<ProtectedVm, "spec" | "status"> & { readonly metadata: ObjectMeta };
+
+export type ProbedFacts = {
+  readonly protectedVm: ProbedVm;
+  readonly pair: GuestPair | undefined;
+  readonly findVmi: (name: ObjectName) => Vmi | undefined;
+  /** The address at which the guest was probed before. */
+  readonly known: ProbeTarget | undefined;
+};
+
+export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
+  const { metadata, spec, status = {} } = facts.protectedVm;
+  const { namespace = "", name, uid = "" } = metadata;
+  const sides = listSides(facts);
+  const [primary, standby] = [status.primary, status.standby].map((role) =>
+    sides.find(({ node }) => node === role?.node),
+  );
+  return {
+    namespace,
+    name,
+    uid,
+    guest: status.guest ?? "",
+    mode: spec.mode,
+    spec: spec.monitoring ?? {},
+    nodes: sides.map(({ node }) => node),
+    primary: primary && encodeProbedSide(primary),
+    standby: standby && encodeProbedSide(standby),
+    isInSync: isTrue(status.conditions, "InSync"),
+    ...viewReach(facts, primary, sides),
+  };
+}
+
+/** How probers reach the guest, by its instances; the one that runs it is believed first. */
+function viewReach(
+  facts: ProbedFacts,
+  primary: Side | undefined,
+  sides: readonly Side[],
+): Pick<ProbedGuest, "network" | "tolerations" | "target" | "trouble"> {
+  const { protectedVm } = facts;
+  const instances = [primary, ...sides].flatMap((side) => side?.vmi ?? []);
+  const given = findNetwork(protectedVm, instances[0]);
+  const target = given && findTarget(facts, given, { running: primary?.vmi, instances });
+  return {
+    network: given && encodeNetwork(protectedVm, given),
+    tolerations: readObjects(instances[0]?.spec, "tolerations"),
+    target: instances.length === 0 ? facts.known : target,
+    trouble: explainRest(protectedVm, primary) ?? explainTarget(protectedVm, given, target),
+  };
+}
+
+type Side = { readonly node: string; readonly vmi: Vmi | undefined };
+
+/** The guest of a recovery test has the address of the real one in its memory and on its disks, so it never gets a prober. */
+function listSides({ protectedVm, pair, findVmi }: ProbedFacts): readonly Side[] {
+  const sides = isGoing(protectedVm) || isRecoveryTest(protectedVm) ? [] : (pair?.spec.sides ?? []);
+  return sides.map(({ node, vmi }) => ({ node, vmi: findVmi(vmi) }));
+}
+
+const isRecoveryTest = ({ spec }: ProbedVm): boolean => spec.recoverFrom?.use === "Test";
+
+function encodeProbedSide({ node, vmi }: Side): ProbedSide {
+  const claims = readObjects(vmi?.spec, "volumes").flatMap((volume) => {
+    const claim = claimNameOf(volume);
+    return claim === undefined ? [] : [[readText(volume, "name") ?? "", claim] as const];
+  });
+  return { node, claims: Object.fromEntries(claims) };
+}
+
+function findNetwork({ spec }: ProbedVm, vmi: Vmi | undefined): Json | undefined {
+  const wanted = spec.monitoring?.network?.name;
+  return readObjects(vmi?.spec, "networks").find((each) => wanted === undefined || each["name"] === wanted);
+}
+
+function encodeNetwork({ metadata, spec }: ProbedVm, network: Json): ProbedNetwork {
+  const given = spec.monitoring?.network?.attachment ?? readText(network, "multus", "networkName");
+  const attachment = given === undefined || given.includes("/") ? given : `${metadata.namespace ?? ""}/${given}`;
+  return { name: readText(network, "name") ?? "", attachment };
+}
+
+type Instances = { readonly running: Vmi | undefined; readonly instances: readonly Vmi[] };
+
+function findTarget(facts: ProbedFacts, given: Json, { running, instances }: Instances): ProbeTarget | undefined {
+  const network = readText(given, "name") ?? "";
+  const reported = findInterface(running, network)?.ipAddress;
+  // An address on the pod network is the pod's, and goes to a stranger's pod when that one is gone.
+  if (given["multus"] === undefined) {
+    return reported === undefined ? undefined : { network, address: reported };
+  }
+  const known = facts.known?.network === network ? facts.known.address : undefined;
+  const ofOthers = instances.map((vmi) => findInterface(vmi, network)?.ipAddress);
+  const preferred = hasForeignAddress(facts.protectedVm, running, network) ? [known, reported] : [reported, known];
+  const address = [...preferred, ...ofOthers].find((each) => each !== undefined);
+  return address === undefined ? undefined : { network, address };
+}
+
+const findInterface = (vmi: Vmi | undefined, network: string): VmiInterface | undefined =>
+  vmi?.status?.interfaces?.find(({ name }) => name === network);
+
+/** A guest that came with its memory keeps its address. Unless its guest agent tells, the instance shows that of its own pod. */
+const hasForeignAddress = ({ spec }: ProbedVm, vmi: Vmi | undefined, network: string): boolean =>
+  spec.mode === "FaultTolerant" &&
+  vmi?.metadata.annotations?.[vmiAnnotations.startedAs] === "standby" &&
+  findInterface(vmi, network)?.infoSource?.includes("guest-agent") !== true;
+
+function explainRest(protectedVm: ProbedVm, primary: Side | undefined): string | undefined {
+  const { guestState, conditions = [] } = protectedVm.status ?? {};
+  if (isGoing(protectedVm)) {
+    return "the ProtectedVM is being deleted";
+  }
+  if (isRecoveryTest(protectedVm)) {
+    return "the guest of a recovery test is cut off from the network, and is not probed";
+  }
+  const isOff = conditions.some(({ type, reason }) => type === "Ready" && ["NotRunning", "Creating"].includes(reason));
+  if (primary?.vmi === undefined || isOff) {
+    return "the guest does not run; condition Ready says why";
+  }
+  return guestState === undefined ? undefined : `the guest is ${guestState.toLowerCase()}`;
+}
+
+function explainTarget(
+  { spec }: ProbedVm,
+  network: Json | undefined,
+  target: ProbeTarget | undefined,
+): string | undefined {
+  const wanted = spec.monitoring?.network?.name;
+  if (network === undefined) {
+    return wanted === undefined
+      ? "the guest has no network"
+      : `the guest has no network ${wanted}: put the name of one of its networks into spec.monitoring.network.name`;
+  }
+  return target === undefined
+    ? `KubeVirt reports no address of the guest on network ${readText(network, "name") ?? ""}: run qemu-guest-agent in the guest`
+    : undefined;
+}

@@ -1,0 +1,123 @@
+/** Which prober pods of a namespace are made and removed now, and which can be given orders. */
+import { isTrue } from "../../../api/conditions.ts";
+import { type ClusterNode, isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
+import { PROBER_PREFIX, type ProberPod, type WantedProber } from "./prober-pod.ts";
+
+/** The tries to make one pod that have followed one another closely. */
+export type ProberTries = {
+  readonly count: number;
+  readonly atMs: number;
+  /** Why the last try failed, in the words of the API server. */
+  readonly refusal?: string | undefined;
+};
+
+export type ProberFacts = {
+  readonly wanted: readonly WantedProber[];
+  /** The pods of the namespace that have the labels of a prober. */
+  readonly pods: readonly ProberPod[];
+  /** By the name of the pod. */
+  readonly tries: ReadonlyMap<string, ProberTries>;
+  readonly findNode: (name: string) => ClusterNode | undefined;
+  readonly nowMs: number;
+};
+
+export type ProberPlan = { readonly create: readonly WantedProber[]; readonly remove: readonly ProberPod[] };
+
+const PAUSE_MIN_MS = 5_000;
+const PAUSE_MAX_MS = 300_000;
+/** A pod that has lasted this long was a success. */
+const TRIES_KEPT_MS = 2 * PAUSE_MAX_MS;
+
+export function countTry(before: ProberTries | undefined, nowMs: number): ProberTries {
+  const isRecent = before !== undefined && nowMs - before.atMs < TRIES_KEPT_MS;
+  return { count: isRecent ? before.count + 1 : 1, atMs: nowMs };
+}
+
+/** The pause doubles, so whatever refuses, ends or deletes the pod starts no loop. */
+const isTimeToTry = (tries: ProberTries | undefined, nowMs: number): boolean =>
+  tries === undefined || nowMs - tries.atMs >= Math.min(PAUSE_MIN_MS * 2 ** (tries.count - 1), PAUSE_MAX_MS);
+
+/** A pod that has failed stays until the next try, so that its error can be read. A tenant's pod of another name is left alone. */
+export function planProbers({ wanted, pods, tries, findNode, nowMs }: ProberFacts): ProberPlan {
+  const isDue = ({ name, node }: WantedProber): boolean =>
+    explainNode(findNode(node)) === undefined && isTimeToTry(tries.get(name), nowMs);
+  const isToGo = (pod: ProberPod): boolean => {
+    const own = wanted.find(({ name }) => name === pod.metadata.name);
+    return own === undefined || ((pod.hasEnded || pod.recipe !== own.recipe) && isDue(own));
+  };
+  return {
+    create: wanted.filter((each) => isDue(each) && !pods.some(({ metadata }) => metadata.name === each.name)),
+    remove: pods.filter((pod) => pod.metadata.name.startsWith(PROBER_PREFIX) && !isGoing(pod) && isToGo(pod)),
+  };
+}
+
+/** A pod that is made on a cordoned node would undo its drain. */
+function explainNode(node: ClusterNode | undefined): string | undefined {
+  if (!isTrue(node?.status?.conditions, "Ready")) {
+    return "is not ready";
+  }
+  return node?.spec?.unschedulable === true ? "is cordoned" : undefined;
+}
+
+export type ProberState = Pick<WantedProber, "namespace" | "name" | "node" | "attachment"> &
+  (
+    | {
+        readonly tag: "ready";
+        /** Where the operator reaches the prober. */
+        readonly host: string;
+        /** Its address in the guests' network. */
+        readonly address: string | undefined;
+      }
+    | { readonly tag: "unusable"; readonly trouble: string }
+  );
+
+export function listProberStates(facts: ProberFacts): readonly ProberState[] {
+  return facts.wanted.map((wanted) => {
+    const { namespace, name, node, attachment } = wanted;
+    const place = { namespace, name, node, attachment };
+    const pod = facts.pods.find(({ metadata }) => metadata.name === name);
+    const trouble = pod === undefined ? explainAbsence(wanted, facts) : explainPod(wanted, pod, facts);
+    return trouble === undefined && pod?.host !== undefined
+      ? { ...place, tag: "ready", host: pod.host, address: pod.addresses?.[attachment ?? ""] }
+      : { ...place, tag: "unusable", trouble: trouble ?? sayStarting(wanted) };
+  });
+}
+
+const sayLook = ({ namespace, name }: WantedProber): string => `see kubectl describe pod ${name} -n ${namespace}`;
+
+/** Why the network of a pod cannot be set up stands only in its events, which the operator may not read. */
+function sayStarting(wanted: WantedProber): string {
+  const { node, attachment } = wanted;
+  const check =
+    attachment === undefined ? "" : `check that attachment ${attachment} exists and has a free address, and `;
+  return `the prober on ${node} is not ready yet; if that lasts, ${check}${sayLook(wanted)}`;
+}
+
+/** The remedy comes before the words of others, which may be cut off. */
+function explainAbsence({ name, node }: WantedProber, { tries, findNode }: ProberFacts): string {
+  const ofNode = explainNode(findNode(node));
+  if (ofNode !== undefined) {
+    return `there is no prober on ${node}, which ${ofNode}`;
+  }
+  const refusal = tries.get(name)?.refusal;
+  return refusal === undefined
+    ? `the prober on ${node} is being made`
+    : `the prober on ${node} cannot be made; let the quota and the policies of the namespace admit it: ${refusal}`;
+}
+
+const sayReplaced = (node: string, ofNode: string | undefined): string =>
+  `the prober on ${node} is being replaced${ofNode === undefined ? "" : `, and its node ${ofNode}`}`;
+
+function explainPod(wanted: WantedProber, pod: ProberPod, { findNode }: ProberFacts): string | undefined {
+  const { node, attachment } = wanted;
+  if (isGoing(pod) || pod.recipe !== wanted.recipe) {
+    return sayReplaced(node, explainNode(findNode(node)));
+  }
+  if (pod.host === undefined) {
+    return pod.error === undefined ? undefined : `the prober on ${node} does not run; ${sayLook(wanted)}: ${pod.error}`;
+  }
+  return attachment !== undefined && pod.addresses !== undefined && pod.addresses[attachment] === undefined
+    ? `the prober gets no address in network ${attachment}: put a NetworkAttachmentDefinition of the same network ` +
+        "that has an ipam section into spec.monitoring.network.attachment"
+    : undefined;
+}

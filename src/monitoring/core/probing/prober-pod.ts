@@ -1,0 +1,147 @@
+/**
+ * The pods of probers: one for each namespace, network and node that has a side of a guest with probes.
+ *
+ * They are in the tenant's namespace, so a probe reaches nothing that the tenant could not reach, and credentials are mounted where
+ * they are. A pod belongs to the namespace's Secret with the probers' certificate, and the Secret to the ProtectedVMs: so all of it
+ * goes with the last of them, and `kubectl drain` finds a controller. The chart's policy prober-pods.yaml refuses any other shape.
+ */
+import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
+import { PROBER_PORT } from "../../api/prober-protocol.ts";
+import { type ProberSettings } from "../../api/prober-settings.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { sha256 } from "../../../lib/sha256.ts";
+import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type ProbedGuest } from "./probed-guest.ts";
+
+export const PROBER_SECRET = "twinrun-prober-tls";
+export const PROBER_PREFIX = "twinrun-prober-";
+export const PROBER_LABELS = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "prober" };
+/** A hash of all that a running pod cannot change. */
+export const RECIPE_ANNOTATION = "twinrun.dev/recipe";
+
+/** What is kept of a pod with the labels of a prober. A tenant can write all of it. */
+export type ProberPod = {
+  readonly metadata: ObjectMeta;
+  readonly recipe: string | undefined;
+  readonly hasEnded: boolean;
+  /** The address on the pod network, while the pod is ready. */
+  readonly host: string | undefined;
+  /** The pod's address by NAMESPACE/NAME of each attachment in which it has one; undefined if Multus tells nothing. */
+  readonly addresses: Readonly<Record<string, string>> | undefined;
+  /** Why the pod does not run, in the words of the kubelet. */
+  readonly error: string | undefined;
+};
+
+export type WantedProber = {
+  readonly namespace: string;
+  readonly name: string;
+  readonly node: string;
+  readonly attachment: string | undefined;
+  /** Those of all guests in the network, so that any of its probers can take over any of them. */
+  readonly secrets: readonly string[];
+  readonly tolerations: readonly Json[];
+  readonly recipe: string;
+};
+
+/** `guests` are those of one namespace. */
+export function listWantedProbers(guests: readonly ProbedGuest[], settings: ProberSettings): readonly WantedProber[] {
+  const connected = guests.filter(({ network }) => network !== undefined);
+  return [...Map.groupBy(connected, ({ network }) => network?.attachment)].flatMap(([attachment, members]) => {
+    const secrets = [...new Set(members.flatMap(listCredentials))].sort();
+    const recipe = sha256(JSON.stringify([encodeProberSpec(settings, secrets), attachment])).slice(0, 16);
+    const tolerations = new Map(members.flatMap((each) => each.tolerations).map((one) => [JSON.stringify(one), one]));
+    return [...new Set(members.flatMap(({ nodes }) => nodes))].sort().map((node) => ({
+      namespace: members[0]?.namespace ?? "",
+      name: PROBER_PREFIX + sha256(`${node} ${attachment ?? ""}`).slice(0, 10),
+      node,
+      attachment,
+      secrets,
+      tolerations: [...tolerations.values()],
+      recipe,
+    }));
+  });
+}
+
+const listCredentials = ({ spec }: ProbedGuest): readonly string[] =>
+  (spec.probes ?? []).flatMap(({ postgres, redis }) => (postgres ?? redis)?.credentialsSecretRef?.name ?? []);
+
+/** Any one owner keeps the Secret, and the operator names others when these go. */
+const OWNERS_MAX = 8;
+
+/** The owners of the Secret of a namespace, whose guests are given. */
+export const listSecretOwners = (guests: readonly ProbedGuest[]): readonly OwnerReference[] =>
+  guests
+    .filter(({ nodes }) => nodes.length > 0)
+    .map(({ name, uid }) => ({ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name, uid }))
+    .sort((one, other) => (one.name < other.name ? -1 : 1))
+    .slice(0, OWNERS_MAX);
+
+/** The pod is bound to its node without the scheduler, so only taints that evict need the tolerations of the guests. */
+export function encodeProberPod(wanted: WantedProber, settings: ProberSettings, secretUid: string): ClusterObject {
+  const { namespace, name, node, attachment, secrets, tolerations, recipe } = wanted;
+  const [place, network] = attachment?.split("/") ?? [];
+  const networks = JSON.stringify([{ name: network, namespace: place }]);
+  return {
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: {
+      namespace,
+      name,
+      // The proxy of a service mesh would answer connections in the guest's place.
+      labels: { ...PROBER_LABELS, "sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none" },
+      annotations: {
+        [RECIPE_ANNOTATION]: recipe,
+        "linkerd.io/inject": "disabled",
+        "cluster-autoscaler.kubernetes.io/safe-to-evict": "true",
+        ...(attachment === undefined ? {} : { "k8s.v1.cni.cncf.io/networks": networks }),
+      },
+      ownerReferences: [{ apiVersion: "v1", kind: "Secret", name: PROBER_SECRET, uid: secretUid, controller: true }],
+    },
+    spec: { ...encodeProberSpec(settings, secrets), nodeName: node, tolerations },
+  };
+}
+
+const TLS_DIRECTORY = "/etc/twinrun/tls";
+const CREDENTIALS_DIRECTORY = "/etc/twinrun/credentials";
+
+/** There is no emptyDir, because `kubectl drain` refuses to evict a pod that has one. */
+function encodeProberSpec(settings: ProberSettings, secrets: readonly string[]): Json {
+  const sources = secrets.map((name) => ({
+    secret: { name, optional: true, items: ["username", "password"].map((key) => ({ key, path: `${name}/${key}` })) },
+  }));
+  return {
+    automountServiceAccountToken: false,
+    enableServiceLinks: false,
+    terminationGracePeriodSeconds: 2,
+    imagePullSecrets: settings.pullSecrets.map((name) => ({ name })),
+    securityContext: settings.securityContext,
+    containers: [encodeProberContainer(settings)],
+    volumes: [
+      { name: "tls", secret: { secretName: PROBER_SECRET, defaultMode: 0o440 } },
+      { name: "credentials", projected: { sources, defaultMode: 0o440 } },
+    ],
+  };
+}
+
+const encodeProberContainer = ({ image, pullPolicy, resources }: ProberSettings): Json => ({
+  name: "prober",
+  image,
+  imagePullPolicy: pullPolicy,
+  command: ["node", "--max-semi-space-size=1", "src/main/prober.ts"],
+  args: [
+    // The prober does not listen in the guests' network.
+    ...["--listen", `[$(POD_IP)]:${PROBER_PORT}`],
+    ...["--cert", `${TLS_DIRECTORY}/tls.crt`, "--key", `${TLS_DIRECTORY}/tls.key`, "--ca", `${TLS_DIRECTORY}/ca.crt`],
+    ...["--credentials", CREDENTIALS_DIRECTORY],
+  ],
+  env: [{ name: "POD_IP", valueFrom: { fieldRef: { fieldPath: "status.podIP" } } }],
+  ports: [{ name: "orders", containerPort: PROBER_PORT }],
+  startupProbe: { tcpSocket: { port: PROBER_PORT }, periodSeconds: 2, failureThreshold: 150 },
+  terminationMessagePolicy: "FallbackToLogsOnError",
+  resources,
+  securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ["ALL"] } },
+  volumeMounts: [
+    { name: "tls", mountPath: TLS_DIRECTORY, readOnly: true },
+    { name: "credentials", mountPath: CREDENTIALS_DIRECTORY, readOnly: true },
+  ],
+});

@@ -1,0 +1,113 @@
+/** Who is asked what in one round: an order for each prober, and the guests whose figures each node is asked for. */
+import { type ProbeSpec } from "../../../api/monitoring.ts";
+import { type ProbeOrder, TARGETS_MAX } from "../../api/prober-protocol.ts";
+import { type ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type ProbedGuest } from "./probed-guest.ts";
+import { type ProberState } from "./prober-plan.ts";
+import { listServices, type ServiceAddress } from "./service-address.ts";
+
+export type ReadyProber = Extract<ProberState, { tag: "ready" }>;
+
+export type NamespaceFacts = {
+  readonly guests: readonly ProbedGuest[];
+  readonly probers: readonly ProberState[];
+  /** Whether the prober failed to answer in the round before. */
+  readonly isSilent: (prober: ReadyProber) => boolean;
+  readonly findService: (name: string) => ServiceAddress;
+  readonly findNode: (name: string) => ClusterNode | undefined;
+};
+
+/** Where a guest is probed from, or why it is not. */
+export type Vantage =
+  { readonly prober: ReadyProber; readonly path: string | undefined } | { readonly trouble: string };
+
+export type ProbingPlan = {
+  /** Every ready prober has one: an empty order ends its earlier probes, and shows when a silent prober is back. */
+  readonly orders: ReadonlyMap<ReadyProber, ProbeOrder>;
+  readonly vantages: ReadonlyMap<ProbedGuest, Vantage>;
+};
+
+/** The uid keeps the samples of a deleted guest from one that has got its name. */
+export const nameProbeTarget = ({ uid }: ProbedGuest, name: string): string => `${uid}/probe/${name}`;
+/** Guests that depend on one Service share its probe. */
+export const nameServiceTarget = (service: string): string => `service/${service}`;
+
+export const findNodeAddress = (node: ClusterNode | undefined): string | undefined =>
+  node?.status?.addresses?.find(({ type }) => type === "InternalIP")?.address;
+
+type Target = ProbeOrder["targets"][number];
+type Draft = { readonly targets: Map<string, Target>; readonly paths: Set<string> };
+
+/** Plans for one namespace, so no order holds anything of another. */
+export function planProbing(facts: NamespaceFacts): ProbingPlan {
+  const ready = facts.probers.filter((prober) => prober.tag === "ready");
+  const drafts = new Map(
+    ready.map((prober): [ReadyProber, Draft] => [prober, { targets: new Map(), paths: new Set() }]),
+  );
+  const vantages = new Map(facts.guests.map((guest) => [guest, assignGuest(guest, facts, drafts)]));
+  const orders = [...drafts].map(([prober, { targets, paths }]): [ReadyProber, ProbeOrder] => [
+    prober,
+    { targets: [...targets.values()], paths: [...paths] },
+  ]);
+  return { orders: new Map(orders), vantages };
+}
+
+/** Adds the guest's targets to the draft of the best prober that has room for them. */
+function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: ReadonlyMap<ReadyProber, Draft>): Vantage {
+  if (guest.trouble !== undefined) {
+    return { trouble: guest.trouble };
+  }
+  const targets = listTargets(guest, facts);
+  const probers = rankProbers(guest, facts);
+  for (const prober of probers.filter((each) => each.tag === "ready")) {
+    const draft = drafts.get(prober);
+    if (draft !== undefined && draft.targets.size + targets.length <= TARGETS_MAX) {
+      const path = prober.node === guest.primary?.node ? undefined : findPath(guest, probers, facts);
+      targets.forEach((target) => draft.targets.set(target.id, target));
+      if (path !== undefined) {
+        draft.paths.add(path);
+      }
+      return { prober, path };
+    }
+  }
+  const full = `the probers of this network have ${TARGETS_MAX} probes each: remove probes, or move guests to another namespace`;
+  return { trouble: probers.find((each) => each.tag === "unusable")?.trouble ?? full };
+}
+
+/** The standby's prober comes first. That on the guest's own node sees no network between them, and shares the node's troubles. */
+function rankProbers(guest: ProbedGuest, { probers, isSilent }: NamespaceFacts): readonly ProberState[] {
+  const rank = (prober: ProberState): number => {
+    const place = prober.node === guest.primary?.node ? 2 : Number(!guest.nodes.includes(prober.node));
+    return prober.tag === "ready" && isSilent(prober) ? place + 3 : place;
+  };
+  return probers
+    .filter(({ attachment }) => attachment === guest.network?.attachment)
+    .sort((one, other) => rank(one) - rank(other));
+}
+
+function findPath(guest: ProbedGuest, probers: readonly ProberState[], facts: NamespaceFacts): string | undefined {
+  const node = guest.primary?.node ?? "";
+  if (guest.network?.attachment === undefined) {
+    return findNodeAddress(facts.findNode(node));
+  }
+  const beside = probers.find((prober) => prober.node === node);
+  return beside?.tag === "ready" ? beside.address : undefined;
+}
+
+function listTargets(guest: ProbedGuest, { findService }: NamespaceFacts): readonly Target[] {
+  const address = guest.target?.address ?? "";
+  const own = (guest.spec.probes ?? []).map((each) => ({
+    id: nameProbeTarget(guest, each.name),
+    address,
+    probe: each,
+  }));
+  const services = listServices(guest).flatMap((name) => {
+    const found = findService(name);
+    return "trouble" in found
+      ? []
+      : [{ id: nameServiceTarget(name), address: found.address, probe: encodeConnect(found.port) }];
+  });
+  return [...own, ...services];
+}
+
+const encodeConnect = (port: number): ProbeSpec => ({ name: "service", port, reconnect: true });

@@ -1,0 +1,71 @@
+/** What of a guest's findings is told: which are worth a write of the status, and the events. */
+import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
+import { isSameJson } from "../../../lib/json-merge.ts";
+import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { type MonitorEffect } from "../slowdown/guest-monitor.ts";
+
+const NEWS_INTERVAL_MS = 10_000;
+/** Figures that wander are told less often than states, or a thousand guests on busy nodes would write without end. */
+const MOVED_INTERVAL_MS = 60_000;
+/** Usage and small changes are written this often, which bounds what a change of leader loses. */
+const QUIET_INTERVAL_MS = 600_000;
+
+/** Whether `next` is to replace `told` in the status. */
+export function isWorthTelling(told: MonitoringStatus | undefined, next: MonitoringStatus): boolean {
+  if (told === undefined) {
+    return true;
+  }
+  // The clock of the leader before may have been ahead.
+  const ageMs = Math.abs(Date.parse(next.at) - Date.parse(told.at));
+  if (!isSameJson(keepWords(told), keepWords(next))) {
+    return ageMs >= NEWS_INTERVAL_MS;
+  }
+  return ageMs >= (hasMovedClearly(told, next) ? MOVED_INTERVAL_MS : QUIET_INTERVAL_MS);
+}
+
+const keepWords = ({ probes, dependencies, slowdown, target }: MonitoringStatus): unknown => ({
+  target,
+  probes: probes.map(({ name, state, trouble, latencyMs, healthyMs }) => ({
+    name,
+    state,
+    trouble,
+    figures: [latencyMs !== undefined, healthyMs !== undefined],
+  })),
+  dependencies: dependencies?.map(({ kind, name, state, trouble }) => ({ kind, name, state, trouble })),
+  slowdown: slowdown && [
+    slowdown.since,
+    slowdown.until,
+    slowdown.says,
+    slowdown.causes,
+    slowdown.remedy,
+    slowdown.changes,
+  ],
+});
+
+/** The two have the same probes and dependencies. */
+function hasMovedClearly(told: MonitoringStatus, next: MonitoringStatus): boolean {
+  const listMs = ({ probes, dependencies = [] }: MonitoringStatus): readonly number[] =>
+    [...probes, ...dependencies].map(({ latencyMs = 0 }) => latencyMs);
+  const before = listMs(told);
+  const isFar = (ms: number, was = 0): boolean => Math.abs(ms - was) >= Math.max(5, 0.3 * was);
+  const hasShareMoved = next.probes.some(
+    ({ withinPercent = 100 }, index) => Math.abs(withinPercent - (told.probes[index]?.withinPercent ?? 100)) >= 5,
+  );
+  return hasShareMoved || listMs(next).some((ms, index) => isFar(ms, before[index]));
+}
+
+export function encodeMonitorEvent(effect: MonitorEffect): PlannedEvent {
+  switch (effect.tag) {
+    case "slowdownBegan":
+      return { type: "Warning", reason: "ServiceSlow", message: effect.slowdown.says };
+    case "slowdownEnded": {
+      const { probe, since } = effect.slowdown;
+      const message = `the slowdown of probe ${probe} that began at ${since} is over`;
+      return { type: "Normal", reason: "SlowdownEnded", message };
+    }
+    case "probeFailed":
+      return { type: "Warning", reason: "ProbeFailed", message: effect.says };
+    case "probeRecovered":
+      return { type: "Normal", reason: "ProbeRecovered", message: effect.says };
+  }
+}

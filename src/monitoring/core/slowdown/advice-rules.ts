@@ -1,0 +1,231 @@
+/** The rules of advice.ts. Each says what it has seen, what to change, and what that costs protection. */
+import { type MonitoringSpec, probeKindOf, type ProbeSpec } from "../../../api/monitoring.ts";
+import { type Layer, type MonitoringStatus, type UsageDay } from "../../../api/monitoring-status.ts";
+import { round } from "../../../lib/round.ts";
+import { usageDayOf } from "./usage.ts";
+
+export type AdvisedGuest = {
+  readonly namespace: string;
+  readonly name: string;
+  readonly mode: "FaultTolerant" | "HighAvailability";
+  /** The VirtualMachine that is protected; undefined for a guest that is made from a template. */
+  readonly machine: string | undefined;
+  readonly spec: MonitoringSpec;
+  readonly status: MonitoringStatus | undefined;
+  readonly primary: string | undefined;
+  readonly standby: string | undefined;
+  /** When the guest came to the node that runs it; undefined if it is not known to have run elsewhere. */
+  readonly movedAtMs: number | undefined;
+  /** The median time for which output is held, in milliseconds. */
+  readonly holdMs: number | undefined;
+};
+
+export type AdviceStep = {
+  readonly code: "HigherLimit" | "AnotherNode" | "MoreVcpus" | "KeptConnections" | "HighAvailability" | "FewerVcpus";
+  readonly says: string;
+  readonly evidence: string;
+  /** What the step costs protection. */
+  readonly cost: string;
+  /** How the step is taken, with the field to change. */
+  readonly how: string;
+  readonly command?: string | undefined;
+};
+
+type Evidence = {
+  readonly guest: AdvisedGuest;
+  /** Every day at the guest's present size, the latest first; also today, and days that were hardly measured. */
+  readonly all: readonly UsageDay[];
+  /** The last two weeks of measured days. */
+  readonly recent: readonly UsageDay[];
+};
+
+const SLOWDOWNS_MIN = 3;
+const THROTTLED_SHARE_MAX = 0.05;
+/** Processors that are busier than this make requests wait, so no step may lead there. */
+const BUSY_SHARE_MAX = 0.8;
+/** The closing of a month may run at any hour. */
+const MONTH_END_MINUTES_MIN = 20 * 60;
+const DAY_MS = 86_400_000;
+
+const sumDays = (days: readonly UsageDay[], read: (day: UsageDay) => number): number =>
+  days.reduce((sum, day) => sum + read(day), 0);
+
+const countSlowdowns = (days: readonly UsageDay[], cause: Layer): number =>
+  sumDays(days, ({ slowdowns }) => slowdowns?.find(({ layer }) => layer === cause)?.count ?? 0);
+
+const findPeak = (days: readonly UsageDay[]): number => Math.max(0, ...days.map((day) => day.busiestHourVcpus));
+const vcpusOf = ([latest]: readonly UsageDay[]): number => latest?.vcpusCount ?? 1;
+/** A step is a quarter of the processors, and at least one. */
+const stepOf = (vcpusCount: number): number => Math.max(1, Math.floor(vcpusCount / 4));
+const sayVcpus = (count: number): string => `${count} ${count === 1 ? "vCPU" : "vCPUs"}`;
+
+/** The sentence about the busiest hour of `days`. */
+export const sayPeak = (days: readonly UsageDay[]): string =>
+  `In the busiest hour of ${days.length} days it wanted ${round(findPeak(days))} of its ${sayVcpus(vcpusOf(days))} (p99).`;
+
+/** `field` is below `domain` in the spec of the guest. */
+const sayChange = ({ machine }: AdvisedGuest, field: string, value: string): string =>
+  machine === undefined
+    ? `Shut the guest down from inside, set spec.virtualMachineTemplate.spec.template.spec.domain.${field} to ${value}, and start it again.`
+    : `End the protection, set spec.template.spec.domain.${field} of VirtualMachine ${machine} to ${value}, restart it, and protect it again.`;
+
+/** The rest of `cpu`, such as the model, has to stay. Sockets and threads multiply the cores. */
+const sayCores = (guest: AdvisedGuest, count: number): string =>
+  sayChange(guest, "cpu.cores", `${count} (with one socket and one thread)`);
+
+const RESTART_COST = "The guest is restarted once, and is unprotected until its standby is in sync again.";
+
+function adviseHigherLimit({ guest, recent }: Evidence): AdviceStep | undefined {
+  const busySeconds = sumDays(recent, (day) => day.busySeconds);
+  const share = sumDays(recent, (day) => day.throttledSeconds) / Math.max(1, busySeconds);
+  const limitCores = recent[0]?.limitCores;
+  if (share <= THROTTLED_SHARE_MAX || limitCores === undefined) {
+    return undefined;
+  }
+  // A quarter more, rounded up to half a processor.
+  const cores = Math.ceil(limitCores * 1.25 * 2) / 2;
+  return {
+    code: "HigherLimit",
+    says: `Raise the processor limit of ${guest.name} from ${round(limitCores)} to ${cores}.`,
+    evidence: `In ${recent.length} days it waited for its own limit for ${round(share * 100)} % of its busy time; more than 5 % is too much.`,
+    cost: `${RESTART_COST} A guest that gets more done changes more memory, so its checkpoints may grow.`,
+    how: sayChange(guest, "resources.limits.cpu", String(cores)),
+  };
+}
+
+function adviseAnotherNode({ guest, recent }: Evidence): AdviceStep | undefined {
+  const { name, namespace, primary, standby, movedAtMs } = guest;
+  // Slowdowns on the node that the guest has left say nothing against this one.
+  const here = recent.filter(({ day }) => movedAtMs === undefined || day > usageDayOf(movedAtMs));
+  // Engine does not count: it may be the standby's, and checkpoints need the engines of both nodes wherever the guest runs.
+  const count = countSlowdowns(here, "NodeProcessor");
+  if (count < SLOWDOWNS_MIN || primary === undefined) {
+    return undefined;
+  }
+  return {
+    code: "AnotherNode",
+    says: `Run ${name} on another node than ${primary}.`,
+    evidence: `In ${here.length} days other work on ${primary} was the cause of ${count} slowdowns.`,
+    cost:
+      `A switchover costs nothing, but a takeover brings the guest back to ${primary}. With other nodes in spec.placement it ` +
+      "is unprotected while each new side is copied.",
+    how:
+      standby === undefined
+        ? "Name nodes with less work in spec.placement."
+        : `Switch over to ${standby}. If that node is as busy, name nodes with less work in spec.placement.`,
+    command: standby === undefined ? undefined : `kubectl twinrun switchover ${name} --to ${standby} -n ${namespace}`,
+  };
+}
+
+function adviseMoreVcpus({ guest, recent }: Evidence): AdviceStep | undefined {
+  const count = countSlowdowns(recent, "GuestLoad");
+  if (count < SLOWDOWNS_MIN) {
+    return undefined;
+  }
+  const before = vcpusOf(recent);
+  const after = before + stepOf(before);
+  const { limitCores = Infinity } = recent[0] ?? {};
+  const limit = limitCores < after ? ` Raise resources.limits.cpu there to ${after} as well.` : "";
+  return {
+    code: "MoreVcpus",
+    says: `Give ${guest.name} ${sayVcpus(after)} instead of ${before}.`,
+    evidence: `Its own load was the cause of ${count} slowdowns. ${sayPeak(recent)}`,
+    cost: `${RESTART_COST} Both nodes need room for it, and more processors change more memory, so checkpoints may grow.`,
+    how: sayCores(guest, after) + limit,
+  };
+}
+
+/** A probe that only opens a connection or makes a handshake has no connection that it could keep. */
+const couldKeepConnection = (probe: ProbeSpec): boolean =>
+  !["tcp", "tls"].includes(probeKindOf(probe)) || (probe.tcp ?? probe.tls)?.send !== undefined;
+
+function adviseKeptConnections({ guest }: Evidence): AdviceStep | undefined {
+  const [worst] = (guest.spec.probes ?? [])
+    .filter(couldKeepConnection)
+    .map((probe) => ({
+      probe,
+      trips: guest.status?.probes.find(({ name }) => name === probe.name)?.roundTripsCount ?? 0,
+    }))
+    .sort((one, other) => other.trips - one.trips);
+  if (guest.mode !== "FaultTolerant" || worst === undefined || worst.trips < 2) {
+    return undefined;
+  }
+  const { probe, trips } = worst;
+  const saving =
+    guest.holdMs === undefined ? "" : ` A kept connection saves up to ${round((trips - 1) * guest.holdMs)} ms of each.`;
+  return {
+    code: "KeptConnections",
+    says: `Let the clients of ${guest.name} keep their connections to port ${probe.port} open.`,
+    evidence: `A request of probe ${probe.name} takes ${trips} round trips, and each waits for a checkpoint.${saving}`,
+    cost: "Nothing. Open connections survive a takeover.",
+    how: probe.reconnect
+      ? `Give the clients keep-alive or a pool of connections, then set reconnect of probe ${probe.name} to false in spec.monitoring.probes.`
+      : `Probe ${probe.name} keeps its connection if it may: see that the server does not close it after each answer.`,
+  };
+}
+
+function adviseHighAvailability({ guest, recent }: Evidence): AdviceStep | undefined {
+  const minutes = recent.map(({ heldOverObjectiveMinutes = 0 }) => heldOverObjectiveMinutes);
+  if (guest.mode !== "FaultTolerant" || minutes.includes(0)) {
+    return undefined;
+  }
+  const { name, namespace } = guest;
+  return {
+    code: "HighAvailability",
+    says: `Change ${name} to HighAvailability, or promise its users less.`,
+    evidence:
+      `On each of ${recent.length} days it missed an objective only because output waits for checkpoints, for ` +
+      `${Math.min(...minutes)} to ${Math.max(...minutes)} minutes a day.`,
+    cost:
+      "Clients notice the loss of a node: the guest boots on the other one with every write, but without its memory and its " +
+      "connections. It is unprotected for a while after the change.",
+    how: "Set spec.mode to HighAvailability. The guest runs on meanwhile.",
+    command: `kubectl patch pvm ${name} -n ${namespace} --type merge -p '{"spec":{"mode":"HighAvailability"}}'`,
+  };
+}
+
+/**
+ * How many month-ends, the last two days of a month and the first of the next, were measured all through. Undefined unless the guest
+ * could do with fewer processors on every one of `days`.
+ */
+export function countQuietMonthEnds(days: readonly UsageDay[]): number | undefined {
+  const count = vcpusOf(days);
+  const peak = findPeak(days);
+  if (peak >= count / 2 || peak >= (count - stepOf(count)) * BUSY_SHARE_MAX || countSlowdowns(days, "GuestLoad") > 0) {
+    return undefined;
+  }
+  const seen = new Set(days.filter((day) => day.minutesCount >= MONTH_END_MINUTES_MIN).map(({ day }) => day));
+  const isSeenBefore = (day: string, back: number): boolean => seen.has(usageDayOf(Date.parse(day) - back * DAY_MS));
+  return [...seen].filter(
+    (day) => /^\d{4}-(0[1-9]|1[0-2])-01$/.test(day) && isSeenBefore(day, 1) && isSeenBefore(day, 2),
+  ).length;
+}
+
+function adviseFewerVcpus({ guest, all }: Evidence): AdviceStep | undefined {
+  const monthEnds = countQuietMonthEnds(all) ?? 0;
+  if (monthEnds < 2) {
+    return undefined;
+  }
+  const before = vcpusOf(all);
+  const after = before - stepOf(before);
+  return {
+    code: "FewerVcpus",
+    says: `${guest.name} can do with ${sayVcpus(after)} instead of ${before}.`,
+    evidence: `${sayPeak(all)} These days include ${monthEnds} month-ends; the end of a quarter or a year may need more.`,
+    cost: `${RESTART_COST} Afterwards it needs less room on both nodes.`,
+    how: sayCores(guest, after),
+  };
+}
+
+/**
+ * The first rule that finds something is the step to take. More processors do not help a guest that may not use those it has,
+ * and what costs no protection comes before what does.
+ */
+export const ADVICE_RULES: readonly ((evidence: Evidence) => AdviceStep | undefined)[] = [
+  adviseHigherLimit,
+  adviseAnotherNode,
+  adviseMoreVcpus,
+  adviseKeptConnections,
+  adviseHighAvailability,
+  adviseFewerVcpus,
+];

@@ -1,0 +1,50 @@
+/** Advice on the size and place of a guest, from the days of usage.ts: only after two weeks, and one step at a time. */
+import { type UsageDay } from "../../../api/monitoring-status.ts";
+import { ADVICE_RULES, type AdviceStep, type AdvisedGuest, countQuietMonthEnds, sayPeak } from "./advice-rules.ts";
+import { usageDayOf } from "./usage.ts";
+
+/** Two weeks have every day of the week twice. */
+const ADVICE_DAYS = 14;
+/** A guest that runs only in office hours is advised, too. */
+const DAY_MINUTES_MIN = 6 * 60;
+
+export type Advice =
+  | { readonly tag: "tooEarly"; readonly says: string; readonly missingDaysCount: number }
+  | { readonly tag: "fits"; readonly says: string }
+  /** `later` was found as well, and may be gone once `step` is taken. */
+  | { readonly tag: "step"; readonly says: string; readonly step: AdviceStep; readonly later: readonly AdviceStep[] };
+
+export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
+  const today = usageDayOf(nowMs);
+  const kept = (guest.status?.usage ?? [])
+    .filter(({ day }) => day <= today)
+    .sort((one, other) => (one.day < other.day ? 1 : -1));
+  const all = takeSameSize(kept);
+  const whole = all.filter(({ day, minutesCount }) => day < today && minutesCount >= DAY_MINUTES_MIN);
+  if (whole.length < ADVICE_DAYS) {
+    const missingDaysCount = ADVICE_DAYS - whole.length;
+    const since = all.length < kept.length ? " since its processors or its limit were changed" : "";
+    const missing = missingDaysCount === 1 ? "1 is missing" : `${missingDaysCount} are missing`;
+    const says = `Advice needs ${ADVICE_DAYS} measured days. ${guest.name} has ${whole.length}${since}; ${missing}.`;
+    return { tag: "tooEarly", says, missingDaysCount };
+  }
+  const evidence = { guest, all, recent: whole.slice(0, ADVICE_DAYS) };
+  const [step, ...later] = ADVICE_RULES.flatMap((rule) => rule(evidence) ?? []);
+  return step === undefined ? { tag: "fits", says: sayFit(guest, all) } : { tag: "step", says: step.says, step, later };
+}
+
+/** What a guest of another size has used says nothing about this one. `days` begin with the latest. */
+function takeSameSize(days: readonly UsageDay[]): readonly UsageDay[] {
+  const [latest] = days;
+  const end = days.findIndex((day) => day.vcpusCount !== latest?.vcpusCount || day.limitCores !== latest.limitCores);
+  return end < 0 ? days : days.slice(0, end);
+}
+
+function sayFit({ name }: AdvisedGuest, days: readonly UsageDay[]): string {
+  const seen = countQuietMonthEnds(days);
+  const waits =
+    seen === undefined || seen >= 2
+      ? ""
+      : ` Fewer are advised only after two quiet month-ends, and ${seen === 0 ? "none" : "only one"} was seen.`;
+  return `Leave ${name} as it is. ${sayPeak(days)}${waits}`;
+}

@@ -1,0 +1,243 @@
+import { describe, expect, test } from "@jest/globals";
+import { BLINDS } from "../../../../test/monitoring/blindness.ts";
+import { type Alter, type Circumstances, MadeUpGuest } from "../../../../test/monitoring/made-up-guest.ts";
+import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
+
+type Options = ConstructorParameters<typeof MadeUpGuest>[0];
+
+const find = (slow: Circumstances, options?: Options, usual: Circumstances = {}): Slowdown =>
+  new MadeUpGuest(options).live(120, usual).live(30, { ...usual, ...slow }).slowdown;
+
+const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
+const STARVED_QEMU = { latencyMs: 140, vcpuWait: 0.8, mainLoopWait: 0.16, diskMs: 12, stopMs: 9, holdMs: 21 };
+const LATE_WORD = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
+const BUSY = { latencyMs: 200, vcpuRun: 0.9, vcpuWait: 0.04 };
+
+describe("each layer", () => {
+  const causes: readonly (readonly [Layer, Circumstances, string])[] = [
+    [
+      "ClientLink",
+      { latencyMs: 140, pathMs: 101 },
+      "100 of the extra 100 ms are lost in the network between the clients and node-a",
+    ],
+    ["Disk", SLOW_DISK, "240 of the extra 240 ms are disk requests of volume orders-data on node-a"],
+    ["NodeProcessor", STARVED_QEMU, "waits for the processors of node-a"],
+    ["ProcessorLimit", { ...STARVED_QEMU, throttled: 0.78 }, "the processor limit of orders is used up"],
+    [
+      "Engine",
+      { latencyMs: 120, engineWait: 0.5, holdMs: 64, acknowledgeMs: 50, diskMs: 8 },
+      "the engine on node-a waits",
+    ],
+    ["Engine", { latencyMs: 100, standbyEngineWait: 0.6, holdMs: 74, acknowledgeMs: 68 }, "the engine on node-b waits"],
+    ["ReplicationLink", LATE_WORD, "200 of the extra 200 ms are waits for the replication link from node-a to node-b"],
+    ["Resync", { ...LATE_WORD, resyncsCount: 1, rttMs: 150 }, "waits behind a resync"],
+    ["StandbyDisk", { ...LATE_WORD, standbyDiskMs: 32 }, "waits for the standby's volume orders-data on node-b"],
+    ["GuestLoad", BUSY, "waits behind the own work of orders"],
+    [
+      "GuestMemory",
+      { ...BUSY, pagesCount: 4_000, copyMs: 20, acknowledgeMs: 60, holdMs: 120 },
+      "the memory that orders changes",
+    ],
+  ];
+
+  test.each(causes)("%s is named, and the shares add up (%#)", (layer, slow, words) => {
+    const { causes, says, shares, unexplainedMs, latencyMs, unmeasured, remedy } = find(slow);
+    expect({ causes, unmeasured }).toEqual({ causes: [layer], unmeasured: undefined });
+    expect(says).toContain(words);
+    expect(remedy).toBeDefined();
+    expect(shares.reduce((sum, { ms }) => sum + ms, unexplainedMs)).toBeCloseTo(latencyMs - 40, 0);
+  });
+
+  test.each(causes)("%s without its figures is said to be missing, and nobody is blamed (%#)", (layer, slow) => {
+    const { causes, says, unmeasured } = find(slow, { alter: BLINDS[layer] });
+    expect(causes).toEqual([]);
+    expect(unmeasured).toContain(layer);
+    expect(says).toMatch(new RegExp(`Cause unknown.* Not measured: .*${layer}`));
+  });
+});
+
+describe("the verdict", () => {
+  test("is unknown if the application sleeps", () => {
+    expect(find({ latencyMs: 120 }).says).toBe(
+      "orders is slow since 10:42 UTC: 120 ms instead of 40. Cause unknown: 80 of the extra 80 ms are not explained by anything outside the guest; look at the application.",
+    );
+  });
+
+  test.each([
+    [40.24, "101 of the extra 101 ms"],
+    [40.26, "100 of the extra 100 ms"],
+  ])("never has a share that rounding has made larger than the whole (usually %d ms)", (usualMs, words) => {
+    expect(find({ latencyMs: 140.74, pathMs: 200 }, {}, { latencyMs: usualMs }).says).toContain(words);
+  });
+
+  test("names two layers that have 70 percent together, and none that have less", () => {
+    const both = { pathMs: 49, diskMs: 11 };
+    const { causes, says } = find({ ...both, latencyMs: 140 });
+    expect(causes).toEqual(["ClientLink", "Disk"]);
+    expect(says).toContain(
+      "48 of the extra 100 ms are lost in the network between the clients and node-a, and 24 ms are disk",
+    );
+    expect(find({ ...both, latencyMs: 160 }).causes).toEqual([]);
+  });
+
+  test("takes 70 percent for one layer while another is not measured", () => {
+    const findBlind = (latencyMs: number): Slowdown => find({ latencyMs, diskMs: 23 }, { alter: BLINDS.ClientLink });
+    expect(
+      [find({ latencyMs: 240, pathMs: 121 }), find({ latencyMs: 240, pathMs: 121 }, { alter: BLINDS.Disk })].map(
+        ({ causes }) => causes,
+      ),
+    ).toEqual([["ClientLink"], []]);
+    expect(findBlind(110).causes).toEqual(["Disk"]);
+  });
+
+  test("is unknown if a crowded node's waits have grown by no more than they vary", () => {
+    const crowded = { latencyMs: 200, vcpuWait: 0.4, mainLoopWait: 0.2 };
+    const guest = new MadeUpGuest().live(120, crowded).live(60, { latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 });
+    const { causes, says } = guest.slowdown;
+    expect(causes).toEqual([]);
+    expect(says).toMatch(/the figures prove none[.] At most \d+ of the extra 100 ms are waits for the processors/);
+    const starved = new MadeUpGuest().live(120, crowded).live(60, { ...crowded, latencyMs: 340, vcpuRun: 0.08 });
+    expect(starved.slowdown.causes).toEqual(["NodeProcessor"]);
+  });
+
+  test("takes 70 percent for the node if the guest was never idle, because more work of its own would not show", () => {
+    const saturated = { latencyMs: 200, vcpuRun: 0.4, vcpuWait: 0.55, mainLoopWait: 0.1 };
+    const crowdedOut = { vcpuRun: 0.2, vcpuWait: 0.78, mainLoopWait: 0.6 };
+    const findCauses = (latencyMs: number): readonly Layer[] =>
+      find({ ...crowdedOut, latencyMs }, {}, saturated).causes;
+    expect([findCauses(400), findCauses(520)]).toEqual([["NodeProcessor"], []]);
+  });
+
+  test("is not a burst of the neighbours that the slowness has outlasted", () => {
+    const guest = new MadeUpGuest().live(120).live(20, { ...STARVED_QEMU, latencyMs: 240 });
+    expect(guest.live(5, LATE_WORD).slowdown.causes).toEqual(["NodeProcessor"]);
+    expect(guest.live(5, LATE_WORD).slowdown).toMatchObject({ shares: [{ layer: "ReplicationLink", ms: 200 }] });
+  });
+
+  test("stays the node if only the requests of its burst end after the burst", () => {
+    const guest = new MadeUpGuest().live(120).live(20, STARVED_QEMU);
+    expect(guest.live(10, { latencyMs: [600, 40, 40, 40, 40] }).slowdown.shares[0]?.layer).toBe("NodeProcessor");
+  });
+
+  test("is unknown if no agent answers", () => {
+    const alter: Alter = (round) => ({ ...round, primary: undefined, standby: undefined });
+    expect(find(SLOW_DISK, { alter })).toMatchObject({ causes: [], unexplainedMs: 240 });
+  });
+
+  test("names what changed within a minute of the onset, as facts", () => {
+    const edited: Alter = (round) => ({ ...round, changes: ["the spec was edited"] });
+    const guest = new MadeUpGuest().live(60).live(5, {}, edited).live(120).live(20, { resyncsCount: 1 });
+    const { causes, changes, says } = guest.live(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
+    expect(causes).toEqual(["Disk"]);
+    expect(changes).toEqual(["At 10:43 UTC another guest started on node-a", "At 10:43 UTC a resync began on node-a"]);
+    expect(says).toMatch(/ At 10:43 UTC a resync began on node-a[.]$/);
+  });
+});
+
+describe("a symptom is charged to its cause", () => {
+  test("the disk requests of other clients are not the probe's", () => {
+    const slow = { latencyMs: 240, diskMs: 4 };
+    expect(find(slow, {}, { requestsPerSecond: 200 })).toMatchObject({ causes: [] });
+    expect(find(slow, {}, { requestsPerSecond: 200 }).unexplainedMs).toBeGreaterThan(190);
+  });
+
+  test("a slow disk does not take the time that the line is seen to take", () => {
+    expect(find({ latencyMs: 140, pathMs: 101, diskMs: 300 }).causes).toEqual(["ClientLink"]);
+  });
+
+  test("a checkpoint that waits for disk requests is the disk's", () => {
+    expect(find({ latencyMs: 340, diskMs: 83, stopMs: 52, holdMs: 64 }).shares).toMatchObject([
+      { layer: "Disk", ms: 300 },
+    ]);
+  });
+
+  test("an engine that waits as the guest does is the node's", () => {
+    const { shares } = find({ ...STARVED_QEMU, latencyMs: 170, engineWait: 0.16, acknowledgeMs: 23, holdMs: 37 });
+    expect(shares.map(({ layer }) => layer)).toEqual(["NodeProcessor"]);
+  });
+
+  test.each<[Layer, Circumstances]>([
+    ["GuestLoad", {}],
+    ["GuestMemory", { pagesCount: 900, engineWait: 0.2, standbyEngineWait: 0.2, acknowledgeMs: 38, holdMs: 44 }],
+  ])(
+    "a guest that gets more processor time and waits more for it has lost none to the node, but to %s",
+    (layer, slow) => {
+      const { shares } = find({ latencyMs: 100, vcpuRun: 0.45, vcpuWait: 0.5, mainLoopWait: 0.3, ...slow });
+      expect(shares).toMatchObject([{ layer, ms: 60 }]);
+    },
+  );
+
+  test("a request has not waited for processors longer than they did", () => {
+    const { shares, causes } = find({ latencyMs: 900, vcpuRun: 0.002, vcpuWait: 0.1 });
+    expect([causes, shares[0]?.layer]).toEqual([[], "NodeProcessor"]);
+    expect(shares[0]?.ms).toBeCloseTo(100, 0);
+  });
+
+  test("the waits of QEMU's main thread are the node's", () => {
+    expect(find({ latencyMs: 100, mainLoopWait: 0.5 }).causes).toEqual(["NodeProcessor"]);
+  });
+
+  test("an answer may feel a hold that is clearly longer twice, and no more", () => {
+    expect(find({ ...LATE_WORD, latencyMs: 540 })).toMatchObject({ causes: ["ReplicationLink"], unexplainedMs: 100 });
+  });
+
+  test("checkpoints that have more pages only because they are rarer are the link's", () => {
+    expect(find({ ...LATE_WORD, requestsPerSecond: 2, pagesCount: 900 }).causes).toEqual(["ReplicationLink"]);
+  });
+
+  test("a standby's disk that is slower but keeps up costs nothing in FaultTolerant", () => {
+    expect(find({ ...LATE_WORD, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
+  });
+
+  test("each round trip pays for the line", () => {
+    const { shares } = find({ latencyMs: 220, pathMs: 51 }, {}, { latencyMs: 70, roundTripsCount: 3 });
+    expect(shares).toMatchObject([{ layer: "ClientLink", ms: 150 }]);
+  });
+
+  test.each<[Layer, Circumstances]>([
+    ["Disk", {}],
+    ["ReplicationLink", { rttMs: 75 }],
+    ["StandbyDisk", { standbyDiskMs: 80 }],
+  ])("in HighAvailability slow disk requests can be %s", (layer, slow) => {
+    const options = { mode: "HighAvailability" } as const;
+    expect(find({ ...SLOW_DISK, ...slow }, options).causes).toEqual([layer]);
+    expect(find({ ...SLOW_DISK, ...slow }, { ...options, alter: BLINDS[layer] }).causes).toEqual([]);
+  });
+});
+
+describe("the remedy", () => {
+  const command = "kubectl twinrun switchover orders --to node-b -n shop";
+
+  test("for a slow disk is a switchover, which says what the disk may still cost", () => {
+    expect(find(SLOW_DISK).remedy).toEqual({
+      says: expect.stringMatching(
+        /^A switchover moves orders to node-b, whose disk answers in 2 ms[.] The slow disk then is the standby's/,
+      ),
+      command,
+    });
+    expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toContain("writes are mirrored");
+  });
+
+  test("for a crowded node is a switchover to one that is not", () => {
+    expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy?.command).toBe(command);
+  });
+
+  test.each<[string, Circumstances, Options]>([
+    ["Moving does not help: the disk of node-b takes 60 ms", { ...SLOW_DISK, standbyDiskMs: 60 }, {}],
+    ["has to wait until the standby is in sync", { ...SLOW_DISK, isInSync: false }, {}],
+    ["the disk of node-b is not measured", SLOW_DISK, { alter: BLINDS.StandbyDisk }],
+    ["Moving does not help: on node-b tasks wait", { ...STARVED_QEMU, pressure: 0.9, standbyPressure: 0.8 }, {}],
+    ["the limit moves along", { ...STARVED_QEMU, throttled: 0.78, pressure: 0.9 }, {}],
+  ])("is no switchover, and says: %s", (words, slow, options) => {
+    expect(find(slow, options).remedy).toEqual({ says: expect.stringContaining(words) });
+  });
+
+  test("for several round trips in FaultTolerant is to keep connections", () => {
+    const usual = { latencyMs: 70, roundTripsCount: 3 };
+    const slow = { latencyMs: 220, holdMs: 64, acknowledgeMs: 58 };
+    expect(find(slow, {}, usual).remedy?.says).toContain(
+      "3 round trips waits for a checkpoint: clients that keep their connections save 128 ms",
+    );
+    expect(find({ latencyMs: 220 }, { mode: "HighAvailability" }, usual).remedy).toBeUndefined();
+  });
+});

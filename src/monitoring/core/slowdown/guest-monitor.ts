@@ -1,0 +1,167 @@
+/** What is remembered of one monitored guest from round to round, and what each round changes. Its size is bounded. */
+import { type ProbeSpec } from "../../../api/monitoring.ts";
+import { type DependencyStatus, type MonitoringStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+import { type MonitoringRound } from "./monitoring-round.ts";
+import { isTrackSlow, type ProbeTrack, USUAL_AFTER_MS } from "./probe-track.ts";
+import { watchProbe } from "./probe-watch.ts";
+import { gradeSlowness } from "./request-window.ts";
+import { readRound, type RoundReading } from "./round-reading.ts";
+import { describeDependency, describeProtectedVm, entryOf } from "./slow-dependency.ts";
+import { findSlowdown, type SlowdownContext } from "./slowdown-finding.ts";
+import { resumeTrack } from "./track-status.ts";
+
+type KnownProbe = {
+  /** What the probe asks, as text; undefined after a change of the leader. */
+  readonly request: string | undefined;
+  readonly track: ProbeTrack;
+};
+
+export type GuestMonitor = {
+  readonly reading: RoundReading | undefined;
+  readonly probes: ReadonlyMap<string, KnownProbe>;
+  readonly services: ReadonlyMap<string, ProbeTrack>;
+  /** The slowdown that lasts, or else the last one. */
+  readonly slowdown: Slowdown | undefined;
+};
+
+export type MonitorEffect =
+  | { readonly tag: "slowdownBegan" | "slowdownEnded"; readonly slowdown: Slowdown }
+  | { readonly tag: "probeFailed" | "probeRecovered"; readonly probe: string; readonly says: string };
+
+const lastingOf = (slowdown: Slowdown | undefined): Slowdown | undefined =>
+  slowdown?.until === undefined ? slowdown : undefined;
+
+/** A monitor that goes on from the status that was written last. What the status already tells is no effect a second time. */
+export function resumeMonitor(status: MonitoringStatus | undefined): GuestMonitor {
+  const probes = (status?.probes ?? []).map((probe): [string, KnownProbe] => [
+    probe.name,
+    { request: undefined, track: resumeTrack(probe, lastingOf(status?.slowdown), Date.parse(status?.at ?? "")) },
+  ]);
+  return { reading: undefined, probes: new Map(probes), services: new Map(), slowdown: status?.slowdown };
+}
+
+type Watched = ReturnType<typeof watchProbe> & KnownProbe & { readonly probe: ProbeSpec };
+
+function watchProbes(
+  monitor: GuestMonitor,
+  round: MonitoringRound,
+  reading: RoundReading,
+  lacksOtherCause: boolean,
+): readonly Watched[] {
+  const probed = "trouble" in round.probed ? undefined : round.probed;
+  return (round.spec.probes ?? []).map((probe) => {
+    // Another request takes another time, so an edited probe begins anew. Another objective leaves the request as it is.
+    const request = JSON.stringify({ ...probe, objective: undefined });
+    const known = monitor.probes.get(probe.name);
+    const track = (known?.request ?? request) === request ? known?.track : undefined;
+    return {
+      probe,
+      request,
+      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), lacksOtherCause }),
+    };
+  });
+}
+
+type Examined = { readonly watched: readonly Watched[]; readonly finding: Slowdown | undefined };
+
+/** What only the neighbours explain, or nothing, may have to last longer before it is told, so the probes are then judged again. */
+function examineProbes(monitor: GuestMonitor, reading: RoundReading, context: SlowdownContext): Examined {
+  const examine = (lacksOtherCause: boolean): Examined => {
+    const watched = watchProbes(monitor, context.round, reading, lacksOtherCause);
+    const slow = watched.filter(({ track, status }) => isTrackSlow(track) && status.state !== "Unknown");
+    return { watched, finding: findSlowdown(slow, context) };
+  };
+  const examined = examine(false);
+  const isDoubted = examined.finding?.causes.every((cause) => cause === "NodeProcessor") === true;
+  return context.lasting === undefined && isDoubted ? examine(true) : examined;
+}
+
+function watchDependencies(
+  monitor: GuestMonitor,
+  round: MonitoringRound,
+  reading: RoundReading,
+): { readonly services: GuestMonitor["services"]; readonly dependencies: DependencyStatus[] } {
+  const probed = "trouble" in round.probed ? undefined : round.probed;
+  const services = new Map<string, ProbeTrack>();
+  const dependencies = (round.spec.dependsOn ?? []).map(({ protectedVm, service: name = "" }) => {
+    if (protectedVm !== undefined) {
+      return describeProtectedVm(round, protectedVm);
+    }
+    const seen = { samples: entryOf(probed?.services, name), trouble: entryOf(round.serviceTroubles, name) };
+    // A Service is asked by the prober, so the guest's layers and protection have no part in its time.
+    const alone = { ...reading, rates: new Map(), round: { ...reading.round, isInSync: true } };
+    const { track, status } = watchProbe({ name }, monitor.services.get(name), alone, seen);
+    services.set(name, track);
+    return describeDependency("Service", name, status);
+  });
+  return { services, dependencies };
+}
+
+function listFailureEffects(monitor: GuestMonitor, watched: readonly Watched[]): readonly MonitorEffect[] {
+  return watched.flatMap(({ probe: { name }, track }): MonitorEffect[] => {
+    const wasFailing = monitor.probes.get(name)?.track.failed.isBroken ?? false;
+    if (wasFailing === track.failed.isBroken) {
+      return [];
+    }
+    if (wasFailing) {
+      const says = `probe ${name} ${track.recent.length === 0 ? "was edited, and begins anew" : "is answered again"}`;
+      return [{ tag: "probeRecovered", probe: name, says }];
+    }
+    return [{ tag: "probeFailed", probe: name, says: `probe ${name} fails: ${track.lastFailure ?? "no answer"}` }];
+  });
+}
+
+/** A slowdown that ends without the service having become faster says so. */
+function endSlowdown(lasting: Slowdown, watched: readonly Watched[], atMs: number): Slowdown {
+  const { healthy, recent = [] } = watched.find(({ probe }) => probe.name === lasting.probe)?.track ?? {};
+  const isUsualNow =
+    atMs - Date.parse(lasting.since) >= USUAL_AFTER_MS &&
+    gradeSlowness(healthy?.latencyMs ?? 0, lasting.healthyMs ?? Infinity) >= 0.5;
+  const unseen = recent.length <= 1 ? " Its end was not seen: the probe was changed, fails or is not measured." : "";
+  const why = isUsualNow ? " It has lasted for a day, and counts as usual from now on." : unseen;
+  return { ...lasting, until: encodeTime(atMs), says: lasting.says.slice(0, 1_024 - why.length) + why };
+}
+
+/** What would have helped on the node or in the mode that the guest has left says nothing of now. */
+function carrySlowdown(slowdown: Slowdown | undefined, { broken }: RoundReading): Slowdown | undefined {
+  if (broken !== "moved" || slowdown === undefined) {
+    return slowdown;
+  }
+  const { remedy, ...finding } = slowdown;
+  return remedy === undefined ? slowdown : finding;
+}
+
+/** Takes in one round. `status.usage` is left out. A slowdown has one `slowdownBegan`, however many probes it touches. */
+export function stepMonitor(
+  monitor: GuestMonitor,
+  round: MonitoringRound,
+): { readonly monitor: GuestMonitor; readonly status: MonitoringStatus; readonly effects: readonly MonitorEffect[] } {
+  const reading = readRound(monitor.reading, round);
+  const { services, dependencies } = watchDependencies(monitor, round, reading);
+  const before = carrySlowdown(monitor.slowdown, reading);
+  const lasting = lastingOf(before);
+  const { watched, finding } = examineProbes(monitor, reading, {
+    round,
+    services,
+    dependencies,
+    changes: reading.changes,
+    lasting,
+  });
+  const effects = [...listFailureEffects(monitor, watched)];
+  let slowdown = finding ?? before;
+  if (lasting !== undefined && !watched.some(({ track }) => isTrackSlow(track))) {
+    slowdown = endSlowdown(lasting, watched, round.atMs);
+    effects.push({ tag: "slowdownEnded", slowdown });
+  } else if (lasting === undefined && slowdown !== undefined && slowdown !== before) {
+    effects.push({ tag: "slowdownBegan", slowdown });
+  }
+  const probes = new Map(watched.map(({ probe, request, track }) => [probe.name, { request, track }]));
+  const status = {
+    at: encodeTime(round.atMs),
+    probes: watched.map((one) => one.status),
+    ...(slowdown === undefined ? {} : { slowdown }),
+    ...(dependencies.length === 0 ? {} : { dependencies }),
+  };
+  return { monitor: { reading, probes, services, slowdown }, status, effects };
+}

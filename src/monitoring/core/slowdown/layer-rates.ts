@@ -1,0 +1,128 @@
+/** The agents' totals as rates, so that rounds of any length can be averaged. A figure that is not known has no entry. */
+import { type SideStats } from "../../api/node-stats.ts";
+import { type MeasuredSide, ROUND_MS } from "./monitoring-round.ts";
+
+/** Growth for each millisecond, by names such as `primary/engine/wait`; or a momentary value, such as `primary/rtt`. */
+export type LayerRates = ReadonlyMap<string, number>;
+export type SideRole = "primary" | "standby";
+
+/** What was read of one side in one round. */
+export type SideReading = {
+  readonly node: string;
+  readonly instance: string;
+  readonly atMs: number;
+  readonly totals: LayerRates;
+};
+
+/** Totals that lie further apart describe another time than the requests of a round do. */
+const SPAN_MS_MAX = 6 * ROUND_MS;
+const PHASES = ["hold", "pause", "stop", "scan", "copy", "deviceState", "acknowledge"];
+
+type Note = (name: string, value: number | undefined) => void;
+
+function collect(role: SideRole, fill: (note: Note) => void): Map<string, number> {
+  const values = new Map<string, number>();
+  fill((name, value) => {
+    if (value !== undefined) {
+      values.set(`${role}/${name}`, value);
+    }
+  });
+  return values;
+}
+
+function noteThreads({ vcpus, mainLoop, engine, limit }: SideStats, note: Note): void {
+  for (const [name, thread] of Object.entries({ vcpus, mainLoop, engine })) {
+    note(`${name}/run`, thread?.runMs);
+    note(`${name}/wait`, thread?.waitMs);
+  }
+  note("throttled", limit?.throttledMs);
+}
+
+function noteOutput({ hold, packetsCount, checkpoints }: SideStats, note: Note): void {
+  note("hold/count", hold?.count);
+  note("hold/ms", hold?.ms);
+  note("packets", packetsCount);
+  if (checkpoints !== undefined) {
+    note("checkpoints", checkpoints.count);
+    note("pages", checkpoints.dirtyPagesCount);
+    for (const phase of PHASES) {
+      note(`phase/${phase}/count`, checkpoints.phases[phase]?.count);
+      note(`phase/${phase}/ms`, checkpoints.phases[phase]?.ms);
+    }
+  }
+}
+
+export function readSide(role: SideRole, { node, side }: MeasuredSide): SideReading {
+  const totals = collect(role, (note) => {
+    note("pressure", node.pressure?.cpuMs);
+    noteThreads(side, note);
+    if (role === "primary") {
+      noteOutput(side, note);
+    }
+    for (const { id, count, ms } of side.disks ?? []) {
+      note(`disk/count/${id}`, count);
+      note(`disk/ms/${id}`, ms);
+    }
+  });
+  return { node: node.node, instance: side.instance, atMs: node.atMs, totals };
+}
+
+function noteMomentary({ node, side }: MeasuredSide, note: Note): void {
+  note("vcpus", side.vcpus?.count);
+  note("disks", side.disks?.length);
+  note("resyncs", node.resyncs?.count);
+  note("rtt", side.links?.find(({ carriesData }) => carriesData)?.rttMs);
+}
+
+/** The rates between two readings. There are none if the totals began anew, and none of a single total that has fallen. */
+export function measureRates(
+  role: SideRole,
+  measured: MeasuredSide,
+  { before, now }: { readonly before: SideReading | undefined; readonly now: SideReading },
+): LayerRates {
+  if (before?.instance !== now.instance || before.node !== now.node) {
+    return new Map();
+  }
+  const spanMs = now.atMs - before.atMs;
+  if (spanMs <= 0 || spanMs > SPAN_MS_MAX) {
+    return new Map();
+  }
+  const rates = collect(role, (note) => {
+    noteMomentary(measured, note);
+  });
+  for (const [name, total] of now.totals) {
+    const growth = total - (before.totals.get(name) ?? Infinity);
+    if (growth >= 0) {
+      rates.set(name, growth / spanMs);
+    }
+  }
+  return rates;
+}
+
+/** Each figure's mean over the rounds that have the figure. */
+export function averageRates(rounds: readonly LayerRates[]): LayerRates {
+  const means = new Map<string, number>();
+  const counts = new Map<string, number>();
+  for (const rates of rounds) {
+    for (const [name, rate] of rates) {
+      const count = (counts.get(name) ?? 0) + 1;
+      const mean = means.get(name) ?? 0;
+      counts.set(name, count);
+      means.set(name, mean + (rate - mean) / count);
+    }
+  }
+  return means;
+}
+
+/** More figures than a guest with all its disks has: those of disks that were removed are then forgotten. */
+const FIGURES_MAX = 400;
+
+/** Moves each figure towards its new value by `weight`, which is between 0 and 1. */
+export function blendRates(old: LayerRates, fresh: LayerRates, weight: number): LayerRates {
+  const blended = new Map(old.size > FIGURES_MAX ? [] : old);
+  for (const [name, rate] of fresh) {
+    const known = old.get(name) ?? rate;
+    blended.set(name, known + weight * (rate - known));
+  }
+  return blended;
+}

@@ -1,0 +1,48 @@
+/** What is learnt of one monitored guest in one round. The operator collects a round every few seconds, and so do recordings. */
+import { type MonitoringSpec } from "../../../api/monitoring.ts";
+import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
+import { type NodeStats, type SideStats } from "../../api/node-stats.ts";
+import { type ProbeResults, type ProbeSample } from "../../api/prober-protocol.ts";
+
+export const ROUND_MS = 5_000;
+
+/** One side of the guest with the node below it. */
+export type MeasuredSide = {
+  readonly node: Omit<NodeStats, "guests">;
+  readonly side: SideStats;
+  /** The names of the side's claims by the ids of its disks, for sentences. */
+  readonly volumes?: Readonly<Record<string, string>> | undefined;
+};
+
+/** What the prober has seen since the round before. */
+export type Probed = {
+  /** By the name of the probe. */
+  readonly probes: Readonly<Record<string, readonly ProbeSample[]>>;
+  /** Connections to the Services of `dependsOn`, by their names. */
+  readonly services: Readonly<Record<string, readonly ProbeSample[]>>;
+  /** Round trips to the node that runs the guest; empty where they cannot be measured. */
+  readonly pathMs: readonly number[];
+  readonly own?: ProbeResults["own"];
+};
+
+export type MonitoringRound = {
+  /** The wall clock of the collector. Ages of samples count back from this time. */
+  readonly atMs: number;
+  readonly namespace: string;
+  readonly name: string;
+  readonly mode: "FaultTolerant" | "HighAvailability";
+  readonly spec: MonitoringSpec;
+  /** `trouble` says why there are no samples, with the remedy: the prober is gone, or the guest has no known address. */
+  readonly probed: Probed | { readonly trouble: string };
+  /** Absent while its agent does not answer. */
+  readonly primary?: MeasuredSide | undefined;
+  readonly standby?: MeasuredSide | undefined;
+  /** Whether a switchover could be made now. */
+  readonly isInSync: boolean;
+  /** The newest findings for the ProtectedVMs of `dependsOn`, by their names; absent for one that is missing or has no probes. */
+  readonly dependencies: Readonly<Record<string, MonitoringStatus | undefined>>;
+  /** Why a Service of `dependsOn` is not probed, by its name. */
+  readonly serviceTroubles?: Readonly<Record<string, string>> | undefined;
+  /** What has changed since the round before and cannot be seen in the figures, such as "the spec was edited". */
+  readonly changes: readonly string[];
+};

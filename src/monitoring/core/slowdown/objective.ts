@@ -1,0 +1,31 @@
+/** The condition ObjectiveMet of a ProtectedVM, from what its probes found. */
+import { type MonitoringStatus, type ProbeStatus } from "../../../api/monitoring-status.ts";
+
+type ObjectiveVerdict = {
+  readonly status: "True" | "False" | "Unknown";
+  readonly reason: "Met" | "Slow" | "Failing" | "NotMeasured";
+  readonly message: string;
+};
+
+const explain = ({ name, trouble }: ProbeStatus, verb: string): string =>
+  `probe ${name} ${verb}${trouble === undefined ? "" : `: ${trouble}`}`;
+
+/** The worst probe decides. A slowdown during which every probe still meets its objective leaves the condition True. */
+export function judgeObjective(status: MonitoringStatus | undefined): ObjectiveVerdict {
+  if (status === undefined || status.probes.length === 0) {
+    return { status: "Unknown", reason: "NotMeasured", message: "no probe has been answered yet" };
+  }
+  const find = (state: ProbeStatus["state"]): ProbeStatus | undefined =>
+    status.probes.find((probe) => probe.state === state);
+  const [failing, slow, unknown] = [find("Failing"), find("Slow"), find("Unknown")];
+  if (failing !== undefined) {
+    return { status: "False", reason: "Failing", message: explain(failing, "fails") };
+  }
+  if (slow !== undefined) {
+    const lasting = status.slowdown?.until === undefined ? status.slowdown : undefined;
+    return { status: "False", reason: "Slow", message: lasting?.says ?? explain(slow, "is answered too late") };
+  }
+  return unknown === undefined
+    ? { status: "True", reason: "Met", message: "every probe is answered in time" }
+    : { status: "Unknown", reason: "NotMeasured", message: explain(unknown, "is not measured") };
+}

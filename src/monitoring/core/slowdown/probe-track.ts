@@ -1,0 +1,213 @@
+/** What is remembered of one probe: its last rounds, its healthy window, and whether it is slow, late or failing. */
+import { type ProbeSpec } from "../../../api/monitoring.ts";
+import { type ProbeSample } from "../../api/prober-protocol.ts";
+import { HEALTHY_ROUNDS_MIN, type HealthyWindow, learnRound, startHealthy } from "./healthy-window.ts";
+import { type LayerRates } from "./layer-rates.ts";
+import { ROUND_MS } from "./monitoring-round.ts";
+import { emptyTally, type RequestTally, tallyRound } from "./request-tally.ts";
+import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
+import { findOnset, hasSpedUp, isRaised, listSuspects } from "./slowness.ts";
+
+export type ProbeTrack = {
+  /** The rounds of the last minute in which a request was answered or waited for, oldest first. */
+  readonly recent: readonly ProbeRound[];
+  readonly healthy: HealthyWindow | undefined;
+  /** Rounds that began until then are in the healthy window, or are never to be. */
+  readonly learntUntilMs: number;
+  /** Since when the probe is slower than in its healthy window; undefined while it is not. */
+  readonly slowSinceMs: number | undefined;
+  readonly late: RequestTally;
+  readonly failed: RequestTally;
+  readonly failedInARowCount: number;
+  /** Since when every request has failed; undefined if one was answered in the last round. */
+  readonly unansweredSinceMs: number | undefined;
+  readonly lastFailure: string | undefined;
+  readonly measuredAtMs: number | undefined;
+};
+
+/** One round of one probe. */
+export type TrackInput = {
+  readonly atMs: number;
+  readonly spanMs: number;
+  readonly samples: readonly ProbeSample[];
+  readonly rates: LayerRates;
+  readonly isProtected: boolean;
+  readonly objective: ProbeSpec["objective"];
+  /** Whether a slowdown that began with this round would have no cause other than the node's processors. */
+  readonly lacksOtherCause: boolean;
+};
+
+export const freshTrack: ProbeTrack = {
+  recent: [],
+  healthy: undefined,
+  learntUntilMs: -Infinity,
+  slowSinceMs: undefined,
+  late: emptyTally,
+  failed: emptyTally,
+  failedInARowCount: 0,
+  unansweredSinceMs: undefined,
+  lastFailure: undefined,
+  measuredAtMs: undefined,
+};
+
+const RECENT_ROUNDS = 60_000 / ROUND_MS;
+const FAILED_IN_A_ROW_MAX = 3;
+/** How many of a hundred requests have to be answered where no objective says so. */
+const ANSWERED_PERCENT = 90;
+/** What has lasted through every hour of a day is how the service is now, unless its objective says otherwise. */
+export const USUAL_AFTER_MS = 86_400_000;
+
+/** A slowdown of which nothing was answered for so long is not known to last. */
+export const FORGOTTEN_MS = 600_000;
+
+export const isUnansweredForLong = (track: ProbeTrack, atMs: number): boolean =>
+  atMs - (track.unansweredSinceMs ?? atMs) > FORGOTTEN_MS;
+
+export const isTrackSlow = (track: ProbeTrack): boolean => track.slowSinceMs !== undefined || track.late.isBroken;
+
+/** Forgets the requests, and keeps the verdicts until new requests have overturned them. */
+export function restartTrack(track: ProbeTrack): ProbeTrack {
+  return {
+    ...track,
+    recent: [],
+    learntUntilMs: -Infinity,
+    late: { rounds: [], isBroken: track.late.isBroken },
+    failed: { rounds: [], isBroken: track.failed.isBroken },
+    failedInARowCount: 0,
+  };
+}
+
+function noteFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInput): ProbeTrack {
+  const failures = samples.filter(({ failure }) => failure !== undefined);
+  const answeredAt = samples.findLastIndex(({ failure }) => failure === undefined);
+  const failedInARowCount = samples.length - 1 - answeredAt + (answeredAt < 0 ? track.failedInARowCount : 0);
+  const counted = { atMs, count: samples.length, badCount: failures.length };
+  const failed = tallyRound(track.failed, counted, objective?.percent ?? ANSWERED_PERCENT);
+  return {
+    ...track,
+    failed: failedInARowCount >= FAILED_IN_A_ROW_MAX ? { ...failed, isBroken: true } : failed,
+    failedInARowCount,
+    unansweredSinceMs: answeredAt < 0 ? (track.unansweredSinceMs ?? atMs) : undefined,
+    lastFailure: failures.at(-1)?.failure?.message ?? track.lastFailure,
+    measuredAtMs: atMs,
+  };
+}
+
+const isAnswered = ({ failure, isPending }: ProbeSample): boolean => failure === undefined && isPending !== true;
+
+/** `waited` are oldest first, and at least one. */
+function makeRound({ recent }: ProbeTrack, waited: readonly ProbeSample[], input: TrackInput): ProbeRound {
+  const answered = waited.filter(isAnswered);
+  const ended = waited.filter(({ isPending }) => isPending !== true);
+  const hanging = waited.findLast(({ isPending }) => isPending === true);
+  const all = hanging === undefined ? ended : [...ended, hanging];
+  const startsMs = all.map(({ ageMs, ms }) => input.atMs - ageMs - ms);
+  return {
+    fromMs: Math.min(...startsMs),
+    requestsMs: ended.map(({ ms }) => ms),
+    hangingMs: hanging?.ms,
+    startsMs,
+    latencyMs: trimmedMeanOf(all.map(({ ms }) => ms)),
+    roundTripsCount:
+      medianOf(answered.map(({ roundTripsCount }) => roundTripsCount)) ?? recent.at(-1)?.roundTripsCount ?? 1,
+    probesPerMs: answered.length / input.spanMs,
+    rates: input.rates,
+    isProtected: input.isProtected,
+  };
+}
+
+/** A request that hangs or timed out took at least that long. That says something only of a service that is known to answer. */
+function listWaited(track: ProbeTrack, samples: readonly ProbeSample[], atMs: number): readonly ProbeSample[] {
+  const isKnown = (track.healthy?.roundsCount ?? 0) >= HEALTHY_ROUNDS_MIN && !isUnansweredForLong(track, atMs);
+  // A hanging request may yet turn out to be a usual one of a service that always takes seconds.
+  const isOverdue = ({ failure, isPending, ms }: ProbeSample): boolean =>
+    (failure === undefined ? isPending === true : failure.code === "TimedOut") &&
+    gradeSlowness(ms, track.healthy?.latencyMs ?? 0) >= 1;
+  return samples.filter((sample) => isAnswered(sample) || (isKnown && isOverdue(sample)));
+}
+
+/** A request that still hangs is counted when it ends. Only a round in which nothing else ended counts its overdue one as failed. */
+function listCounted(samples: readonly ProbeSample[]): readonly ProbeSample[] {
+  const ended = samples.filter(({ isPending }) => isPending !== true);
+  return ended.length > 0 ? ended : samples.filter(({ failure }) => failure !== undefined);
+}
+
+/** Takes the rounds that began before `beforeMs` into the healthy window, but none that missed the objective on average. */
+function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackInput): ProbeTrack {
+  const due = track.recent.filter(({ fromMs }) => fromMs > track.learntUntilMs && fromMs < beforeMs);
+  const good = due.filter(
+    ({ latencyMs, probesPerMs }) => probesPerMs > 0 && latencyMs <= (objective?.latencyMs ?? Infinity),
+  );
+  return {
+    ...track,
+    healthy: good.reduce(learnRound, track.healthy),
+    learntUntilMs: due.at(-1)?.fromMs ?? track.learntUntilMs,
+  };
+}
+
+/** From when on rounds may hold the beginning of a slowdown, and so are not learnt until the next rounds have told. */
+function findDoubtfulMs(recent: readonly ProbeRound[], newest: ProbeRound, healthy: HealthyWindow): number {
+  if (isRaised(newest.latencyMs, healthy)) {
+    return (recent.length === RECENT_ROUNDS ? recent[1]?.fromMs : undefined) ?? -Infinity;
+  }
+  // A slowdown that began within a usual round has reached its last request.
+  return isRaised(newest.requestsMs.at(-1) ?? 0, healthy) ? newest.fromMs : Infinity;
+}
+
+function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
+  const { healthy, recent } = track;
+  if (healthy === undefined || healthy.roundsCount < HEALTHY_ROUNDS_MIN) {
+    return learnBefore(track, Infinity, input);
+  }
+  const suspects = listSuspects(recent, healthy).filter(({ fromMs }) => fromMs > track.learntUntilMs);
+  const slowSinceMs = suspects.length === 0 ? undefined : findOnset(suspects, healthy, input);
+  if (slowSinceMs !== undefined) {
+    // The usual rounds from before the onset must not count towards its end.
+    return { ...track, slowSinceMs, recent: suspects };
+  }
+  return learnBefore(track, findDoubtfulMs(recent, newest, healthy), input);
+}
+
+function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
+  const { healthy, recent, slowSinceMs = input.atMs } = track;
+  const ended = { ...track, slowSinceMs: undefined, learntUntilMs: newest.fromMs };
+  if (healthy === undefined) {
+    return ended;
+  }
+  if (hasSpedUp(recent, healthy)) {
+    // What is mild and passes belongs to the service's ups and downs. If it were never learnt, it would be told every time.
+    const mildMs = Math.min(2 * healthy.latencyMs, input.objective?.latencyMs ?? Infinity);
+    return { ...ended, healthy: recent.filter(({ latencyMs }) => latencyMs <= mildMs).reduce(learnRound, healthy) };
+  }
+  return input.atMs - slowSinceMs >= USUAL_AFTER_MS && !track.late.isBroken
+    ? { ...ended, healthy: startHealthy(joinRounds(recent), input.isProtected, recent.length) }
+    : track;
+}
+
+/** Takes in the requests of a round, of which there is at least one. */
+export function stepTrack(before: ProbeTrack, input: TrackInput): ProbeTrack {
+  const samples = input.samples.toSorted((one, other) => other.ageMs - one.ageMs);
+  const ended = listCounted(samples);
+  const counted = ended.length === 0 ? before : noteFailures(before, { ...input, samples: ended });
+  const waited = listWaited(counted, samples, input.atMs);
+  if (waited.length === 0) {
+    return counted;
+  }
+  const { objective } = input;
+  const round = makeRound(counted, waited, input);
+  const answered = waited.filter(isAnswered);
+  const lateCount = answered.filter(({ ms }) => ms > (objective?.latencyMs ?? Infinity)).length;
+  const lateness = { atMs: round.fromMs, count: answered.length, badCount: lateCount };
+  const track = {
+    ...counted,
+    recent: [...counted.recent.slice(1 - RECENT_ROUNDS), round],
+    late: objective === undefined ? emptyTally : tallyRound(counted.late, lateness, objective.percent),
+  };
+  if (track.slowSinceMs !== undefined) {
+    return watchForEnd(track, round, input);
+  }
+  // Protection costs time. A guest that was known only without a standby has not slowed down by getting one.
+  return input.isProtected && track.healthy?.isProtected === false
+    ? watchForSlowdown({ ...track, healthy: undefined, recent: [round] }, round, input)
+    : watchForSlowdown(track, round, input);
+}

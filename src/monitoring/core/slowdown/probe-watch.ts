@@ -1,0 +1,75 @@
+/** One round of one probe or Service: whether its samples count, and what its status is afterwards. */
+import { type ProbeSpec } from "../../../api/monitoring.ts";
+import { type ProbeStatus } from "../../../api/monitoring-status.ts";
+import { type ProbeSample } from "../../api/prober-protocol.ts";
+import {
+  FORGOTTEN_MS,
+  freshTrack,
+  isTrackSlow,
+  isUnansweredForLong,
+  type ProbeTrack,
+  restartTrack,
+  stepTrack,
+} from "./probe-track.ts";
+import { emptyTally } from "./request-tally.ts";
+import { type RoundReading } from "./round-reading.ts";
+import { listSuspects } from "./slowness.ts";
+import { describeTrack } from "./track-status.ts";
+
+/** A request is given up after ten seconds, so a probe that runs has a sample in this time. */
+const SILENT_MS = 20_000;
+
+function forgetUnanswered(track: ProbeTrack, atMs: number): ProbeTrack {
+  return isUnansweredForLong(track, atMs) ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally } : track;
+}
+
+/** A move begins the healthy window anew, unless the probe was slow: a remedy that did not help is not the new normal. */
+function prepare(track: ProbeTrack, { broken, round }: RoundReading): ProbeTrack {
+  if (round.atMs - (track.measuredAtMs ?? round.atMs) > FORGOTTEN_MS) {
+    return { ...restartTrack(track), slowSinceMs: undefined, late: emptyTally, measuredAtMs: undefined };
+  }
+  if (broken === undefined) {
+    return track;
+  }
+  const { healthy, recent } = track;
+  const wasSlow = isTrackSlow(track) || (healthy !== undefined && listSuspects(recent, healthy).length > 1);
+  return { ...restartTrack(track), healthy: broken === "moved" && !wasSlow ? undefined : healthy };
+}
+
+function findSilence({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): string | undefined {
+  return atMs - measuredAtMs > SILENT_MS
+    ? "the prober has no answer yet; if this lasts, read the log of its pod"
+    : undefined;
+}
+
+type Seen = {
+  readonly samples: readonly ProbeSample[] | undefined;
+  /** Why this one is not probed. */
+  readonly trouble?: string | undefined;
+  /** Whether a slowdown that began with this round would have no cause other than the node's processors. */
+  readonly lacksOtherCause?: boolean;
+};
+
+export function watchProbe(
+  probe: Pick<ProbeSpec, "name" | "objective">,
+  before: ProbeTrack | undefined,
+  reading: RoundReading,
+  { samples = [], trouble, lacksOtherCause }: Seen,
+): { readonly track: ProbeTrack; readonly status: ProbeStatus } {
+  const { round, spanMs, rates } = reading;
+  const prepared = prepare(forgetUnanswered(before ?? freshTrack, round.atMs), reading);
+  // A probe that lacks its password has asked the guest nothing.
+  const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
+  const hindrance = trouble ?? reading.trouble ?? unasked;
+  const input = {
+    atMs: round.atMs,
+    spanMs,
+    samples,
+    rates,
+    isProtected: round.isInSync,
+    objective: probe.objective,
+    lacksOtherCause: lacksOtherCause === true,
+  };
+  const track = hindrance === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
+  return { track, status: describeTrack(probe, track, hindrance ?? findSilence(track, round.atMs)) };
+}

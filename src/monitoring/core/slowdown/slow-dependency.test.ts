@@ -1,0 +1,159 @@
+import { expect, test } from "@jest/globals";
+import { BLINDS } from "../../../../test/monitoring/blindness.ts";
+import { type Circumstances, MadeUpGuest } from "../../../../test/monitoring/made-up-guest.ts";
+import { present } from "../../../lib/assert.ts";
+
+const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
+const WAITING = { latencyMs: 280 };
+
+/** Guests that each depend on one other, and know its findings of the round before. */
+function connect(needs: Readonly<Record<string, string | undefined>>): {
+  guest: (name: string) => MadeUpGuest;
+  live: (seconds: number, circumstances: Readonly<Record<string, Circumstances>>) => void;
+} {
+  const guests = Object.entries(needs).map(([name, protectedVm]) => {
+    const dependsOn = protectedVm === undefined ? [] : [{ protectedVm }];
+    return [name, new MadeUpGuest({ name, dependsOn }).live(120)] as const;
+  });
+  return {
+    guest: (name) => present(new Map(guests).get(name), name),
+    live: (seconds, circumstances) => {
+      for (let passed = 0; passed < seconds; passed += 5) {
+        const dependencies = Object.fromEntries(guests.map(([name, { status }]) => [name, status]));
+        guests.forEach(([name, guest]) => guest.live(5, circumstances[name], (round) => ({ ...round, dependencies })));
+      }
+    },
+  };
+}
+
+test("a guest that waits for a slow dependency names that one's cause and remedy, through a chain", () => {
+  const { guest, live } = connect({ web: "orders", orders: "ledger", ledger: undefined });
+  live(10, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
+  expect(guest("orders").effects).toMatchObject([{ tag: "slowdownBegan", slowdown: { causes: ["Dependency"] } }]);
+  live(20, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
+  expect(guest("web").slowdown).toMatchObject({
+    says: "web is slow since 10:42 UTC: 280 ms instead of 40. 240 of the extra 240 ms are waits for orders, which waits for ledger, which is slowed by volume ledger-data on node-a.",
+    remedy: { command: "kubectl twinrun switchover ledger --to node-b -n shop" },
+  });
+  expect(guest("web").status.dependencies).toEqual([
+    { kind: "ProtectedVM", name: "orders", state: "Slow", latencyMs: 280 },
+  ]);
+});
+
+test("a new leader still follows the dependency when the slowdown changes its size", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: WAITING, ledger: SLOW_DISK });
+  ["orders", "ledger"].forEach((name) => guest(name).changeLeader());
+  live(60, { orders: { latencyMs: 880 }, ledger: { latencyMs: 880, diskMs: 283 } });
+  expect(guest("orders").slowdown).toMatchObject({
+    latencyMs: 880,
+    says: expect.stringContaining("waits for ledger, which is slowed by volume ledger-data on node-a"),
+    remedy: { command: expect.stringContaining("switchover ledger") },
+  });
+});
+
+test("a dependency that slowed later, or much less, is not the cause", () => {
+  const later = connect({ orders: "ledger", ledger: undefined });
+  later.live(60, { orders: WAITING });
+  later.live(60, { orders: WAITING, ledger: SLOW_DISK });
+  const less = connect({ orders: "ledger", ledger: undefined });
+  less.live(60, { orders: WAITING, ledger: { latencyMs: 85, diskMs: 18 } });
+  expect([later, less].map(({ guest }) => guest("orders").slowdown.causes)).toEqual([[], []]);
+});
+
+test("a dependency is not blamed for more than it slowed", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: { latencyMs: 640 }, ledger: SLOW_DISK });
+  expect(guest("orders").slowdown).toMatchObject({ causes: [], unexplainedMs: 360 });
+});
+
+test("a dependency that is fast again is not blamed, though its slowdown has not ended yet", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(30, { ledger: SLOW_DISK });
+  live(20, { orders: WAITING });
+  expect([guest("ledger").slowdown.until, guest("orders").slowdown.shares]).toEqual([undefined, []]);
+});
+
+test("a dependency's hiccup is not blamed for a guest that has slowed by a larger factor", () => {
+  const ledger = new MadeUpGuest({ name: "ledger" }).live(120, { latencyMs: 200 }).live(5, { latencyMs: 500 });
+  const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }] }).live(120);
+  orders.live(10, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
+  expect(orders.slowdown.causes).toEqual([]);
+});
+
+test.each<[string, Circumstances, Circumstances, string]>([
+  ["is busy by itself", { latencyMs: 200, vcpuRun: 0.9 }, WAITING, "GuestLoad"],
+  ["has lost far less, and much of that on its line", { latencyMs: 140, pathMs: 61 }, SLOW_DISK, "ClientLink"],
+])("a slow dependency has no share of a guest that %s", (_, orders, ledger, layer) => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders, ledger });
+  expect(guest("orders").slowdown.shares).toMatchObject([{ layer }]);
+});
+
+test("what a dependency loses to the same node is not charged to a guest that does not wait for processors", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: { latencyMs: 120 }, ledger: { latencyMs: 100, vcpuWait: 0.8, mainLoopWait: 0.16 } });
+  expect([guest("ledger").slowdown.causes, guest("orders").slowdown.shares]).toEqual([["NodeProcessor"], []]);
+});
+
+test("a dependency that has always missed its objective has not slowed", () => {
+  const ledger = new MadeUpGuest({ name: "ledger", objective: { latencyMs: 100 } }).live(150, SLOW_DISK);
+  const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }] }).live(120);
+  orders.live(30, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
+  expect(orders.slowdown.causes).toEqual([]);
+});
+
+test("a guest's own layers come before a dependency that suffers from the same", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  live(60, { orders: SLOW_DISK, ledger: SLOW_DISK });
+  expect(guest("orders").slowdown.causes).toEqual(["Disk"]);
+});
+
+test("a dependency behind the same narrow link adds to the link's share", () => {
+  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  const narrow = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
+  live(60, { orders: { ...narrow, latencyMs: 440 }, ledger: narrow });
+  expect(guest("orders").slowdown.shares).toMatchObject([{ layer: "ReplicationLink", ms: 400 }]);
+});
+
+test("a dependency is not blamed for what may lie below both, unless its cause is its own", () => {
+  const findCauses = (slow: Circumstances): readonly string[] => {
+    const ledger = new MadeUpGuest({ name: "ledger", alter: BLINDS.ClientLink }).live(120).live(30, slow);
+    const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }], alter: BLINDS.ClientLink }).live(120);
+    return orders.live(30, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } })).slowdown.causes;
+  };
+  expect([findCauses({ ...WAITING, pathMs: 241 }), findCauses(SLOW_DISK)]).toEqual([[], ["Dependency"]]);
+});
+
+test.each([{ a: "b", b: "a" }, { a: "b", b: "c", c: "a" }, { a: "a" }])("the cycle %j ends, and stays so", (needs) => {
+  const { guest, live } = connect(needs);
+  const all = { a: WAITING, b: WAITING, c: WAITING };
+  const listSentences = (): readonly string[] => Object.keys(needs).map((name) => guest(name).slowdown.says);
+  live(60, all);
+  const sentences = listSentences();
+  expect(guest("a").slowdown.causes).toEqual([]);
+  for (let round = 0; round < 5; round += 1) {
+    live(5, all);
+    expect(listSentences()).toEqual(sentences);
+  }
+});
+
+test("a Service that answers later is the cause", () => {
+  const guest = new MadeUpGuest({ dependsOn: [{ service: "payments" }] })
+    .live(120)
+    .live(30, { ...WAITING, serviceMs: 230 });
+  expect(guest.slowdown.says).toContain("228 of the extra 240 ms are waits for Service payments");
+  expect(guest.status.dependencies).toEqual([{ kind: "Service", name: "payments", state: "Slow", latencyMs: 230 }]);
+});
+
+test("dependencies that are not measured say why, and a slowdown says that they are not", () => {
+  const guest = new MadeUpGuest({
+    dependsOn: [{ protectedVm: "constructor" }, { service: "payments" }],
+    alter: (round) => ({ ...round, serviceTroubles: { payments: "there is no such Service" } }),
+  });
+  expect(guest.live(120).status.dependencies).toMatchObject([
+    { state: "Unknown", trouble: expect.stringContaining("give it spec.monitoring.probes") },
+    { state: "Unknown", trouble: "there is no such Service" },
+  ]);
+  expect(guest.live(30, WAITING).slowdown.unmeasured).toEqual(["Dependency"]);
+});

@@ -1,0 +1,216 @@
+/** What is found of a slowdown in one round: the probe that suffers most, its shares, the sentence and the remedy. */
+import { type ProbeSpec } from "../../../api/monitoring.ts";
+import { type DependencyStatus, type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+import { type Attribution, attributeSlowdown, listUnmeasured } from "./attribution.ts";
+import { type HealthyWindow } from "./healthy-window.ts";
+import { idealCostsOf, measureCosts } from "./layer-costs.ts";
+import { type MonitoringRound } from "./monitoring-round.ts";
+import { dropPastBurst } from "./node-bursts.ts";
+import { type ProbeTrack } from "./probe-track.ts";
+import { nameChanges, type NotedChange } from "./recent-changes.ts";
+import {
+  gradeSlowness,
+  joinRounds,
+  poolRequests,
+  type ProbeRound,
+  type RequestWindow,
+  trimmedMeanOf,
+} from "./request-window.ts";
+import { findSlowDependency, type SlowDependency, writeChain } from "./slow-dependency.ts";
+import { chooseRemedy } from "./slowdown-remedy.ts";
+import { nameSubject, writeSlowdown } from "./slowdown-messages.ts";
+import { isRaised, isSlowRound } from "./slowness.ts";
+import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
+import { sharedMsOf, toTenths } from "./track-status.ts";
+
+export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
+
+export type SlowdownContext = {
+  readonly round: MonitoringRound;
+  readonly services: ReadonlyMap<string, ProbeTrack>;
+  readonly dependencies: readonly DependencyStatus[];
+  readonly changes: readonly NotedChange[];
+  /** The finding of the round before, while the same slowdown lasts. */
+  readonly lasting: Slowdown | undefined;
+};
+
+type Evidence = SlowProbe & {
+  readonly window: RequestWindow;
+  /** Undefined if the probe is not slower than usual, but misses its objective. */
+  readonly healthy: HealthyWindow | undefined;
+  /** The mean meets the objective, but too many requests do not. */
+  readonly isOccasional: boolean;
+  readonly sinceMs: number;
+};
+
+/** The figures of the first round are partly those of the time before, so it is left out as soon as two others are there. */
+function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): RequestWindow {
+  return joinRounds(rounds.length > 2 && (rounds[0]?.fromMs ?? 0) <= sinceMs ? rounds.slice(1) : rounds);
+}
+
+/** Rounds that are picked for being slow have the probe's bad luck in them, which no layer explains. So milder ones count too. */
+function widen(slow: readonly ProbeRound[], all: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
+  const raised = all.filter(({ latencyMs }) => isRaised(latencyMs, healthy));
+  const isSlow = (rounds: readonly ProbeRound[]): boolean =>
+    gradeSlowness(trimmedMeanOf(poolRequests(rounds)), healthy.latencyMs) >= 1;
+  return raised.length > slow.length && isSlow(raised) && isSlow(raised.slice(1)) ? raised : slow;
+}
+
+/** A missed objective began with the first late request that still counts. */
+const onsetOf = ({ slowSinceMs, late }: ProbeTrack): number =>
+  slowSinceMs ?? late.rounds.find(({ badCount }) => badCount > 0)?.atMs ?? Infinity;
+
+/** Undefined while the newest round is not slow: a slowdown that fades keeps the finding that it had. */
+function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
+  const { recent, healthy, slowSinceMs } = slow.track;
+  const usual = slowSinceMs === undefined ? undefined : healthy;
+  const sinceMs = onsetOf(slow.track);
+  const limitMs = slow.probe.objective?.latencyMs ?? Infinity;
+  const isSlow = (round: ProbeRound): boolean =>
+    usual === undefined ? round.requestsMs.some((ms) => ms > limitMs) : isSlowRound(round, usual);
+  const all = recent.filter((round) => round.fromMs >= sinceMs);
+  const since = usual === undefined ? all : dropPastBurst(all, usual);
+  const rounds = since.filter(isSlow);
+  // One round after a gap or a move is too little to replace a finding.
+  if (rounds.length === 0 || (!isNew && (rounds.length < 2 || rounds.at(-1) !== recent.at(-1)))) {
+    return undefined;
+  }
+  const window = joinSlowRounds(usual === undefined ? rounds : widen(rounds, since, usual), sinceMs);
+  return { ...slow, window, ...chooseMeasure(window, healthy, limitMs), sinceMs };
+}
+
+/** The objective may be missed before the slowdown stands out from the usual scatter: the healthy window is its measure even so. */
+function chooseMeasure(
+  { latencyMs }: RequestWindow,
+  usual: HealthyWindow | undefined,
+  limitMs: number,
+): Pick<Evidence, "healthy" | "isOccasional"> {
+  const isSlower = usual !== undefined && gradeSlowness(latencyMs, usual.latencyMs) >= 0.75;
+  return {
+    healthy: isSlower ? usual : undefined,
+    isOccasional: !isSlower && latencyMs <= limitMs && limitMs < Infinity,
+  };
+}
+
+const extraMsOf = ({ window, healthy }: Evidence): number => window.latencyMs - (healthy?.latencyMs ?? 0);
+
+function compare({ window, healthy }: Evidence, round: MonitoringRound): Comparison {
+  const now = measureCosts(window);
+  const usual = healthy === undefined ? now : measureCosts(healthy);
+  return {
+    now,
+    usual,
+    before: healthy === undefined ? idealCostsOf(now) : usual,
+    isHeld: round.mode === "FaultTolerant",
+    hasStandby: round.isInSync || round.standby !== undefined,
+  };
+}
+
+function listShares(
+  { shares }: Attribution,
+  round: MonitoringRound,
+  dependency: SlowDependency | undefined,
+): Slowdown["shares"] {
+  return shares.map((share) => {
+    const isDependency = share.layer === "Dependency" && dependency !== undefined;
+    const subject = isDependency ? writeChain(dependency) : nameSubject(share, round);
+    return { layer: share.layer, ms: share.ms, subject: subject.slice(0, 512) };
+  });
+}
+
+const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
+
+/**
+ * What a dependency loses to the guest's own node or link is not the dependency's: there is one thing to mend. The link's part adds
+ * to the link's share. The node's part is in that share already, which stretches all the time that a request spends in the guest.
+ */
+function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
+  const { extraMs = 0, shares = [] } = dependency ?? {};
+  const shared = shares.filter(
+    (share) => SHARED_LAYERS.includes(share.layer) && nameSubject(share, round) === share.subject,
+  );
+  const links = fitParts(shared, extraMs).filter(({ layer }) => layer !== "NodeProcessor");
+  return [...links, { layer: "Dependency", ms: growthOf(extraMs, totalMsOf(shared)) }];
+}
+
+function explain(
+  evidence: Evidence,
+  { round, services, dependencies, changes: noted, lasting }: SlowdownContext,
+): Slowdown {
+  const { probe, isOccasional } = evidence;
+  const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
+  const comparison = compare(evidence, round);
+  const unmeasured = listUnmeasured(comparison);
+  const factor = comparison.now.latencyMs / comparison.before.latencyMs;
+  const dependency = findSlowDependency(round, services, { sinceMs, factor }, unmeasured);
+  const missing = dependencies.some(({ state }) => state === "Unknown")
+    ? ["Dependency" as const, ...unmeasured]
+    : [...unmeasured];
+  const attribution = attributeSlowdown(comparison, chargeDependency(dependency, round), missing);
+  const causes = isOccasional ? [] : [...attribution.causes];
+  const cause = attribution.shares.find(({ layer }) => layer === causes[0]);
+  const remedy = chooseRemedy(cause, { round, now: comparison.now, dependency });
+  const finding = {
+    probe: probe.name,
+    since: encodeTime(sinceMs),
+    ...roundTimes(evidence, listShares(attribution, round, dependency), attribution.unexplainedMs),
+    causes,
+    ...listFacts(missing, nameChanges(lasting?.changes ?? [], noted, sinceMs)),
+    ...(remedy === undefined ? {} : { remedy }),
+  };
+  const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
+  return { ...finding, says: writeSlowdown(round.name, finding, objective) };
+}
+
+/** Figures that are rounded one by one could make a part larger than the whole, as in "978 of the extra 977 ms". */
+function roundTimes(
+  { window, healthy }: Evidence,
+  shares: Slowdown["shares"],
+  unexplainedMs: number,
+): Pick<Slowdown, "latencyMs" | "healthyMs" | "shares" | "unexplainedMs"> {
+  const times = {
+    latencyMs: toTenths(window.latencyMs),
+    ...(healthy === undefined ? {} : { healthyMs: toTenths(healthy.latencyMs) }),
+  };
+  const fit = (ms: number): number => Math.min(toTenths(ms), sharedMsOf(times));
+  return {
+    ...times,
+    shares: shares.map((share) => ({ ...share, ms: fit(share.ms) })).filter(({ ms }) => ms > 0),
+    unexplainedMs: fit(unexplainedMs),
+  };
+}
+
+function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unmeasured" | "changes"> {
+  return {
+    ...(unmeasured.length === 0 ? {} : { unmeasured }),
+    ...(changes.length === 0 ? {} : { changes }),
+  };
+}
+
+/**
+ * A new leader knows the healthy latency but not the healthy figures. What its predecessor found with them holds while the latency
+ * stays. A finding that was made without them is made anew in each round, because that of a dependency may have changed since.
+ */
+function stillHolds(lasting: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
+  const [low = 0, high = 0] = [latencyMs, lasting?.latencyMs ?? 0].toSorted((one, other) => one - other);
+  return lasting?.healthyMs !== undefined && gradeSlowness(high, low) < 1;
+}
+
+/** The finding for the probes that are slow; the lasting one if this round adds nothing to it. */
+export function findSlowdown(slow: readonly SlowProbe[], context: SlowdownContext): Slowdown | undefined {
+  const { lasting } = context;
+  const [worst] = slow
+    .map((one) => gatherEvidence(one, lasting === undefined))
+    .filter((evidence) => evidence !== undefined)
+    .toSorted(
+      (one, other) => Number(one.isOccasional) - Number(other.isOccasional) || extraMsOf(other) - extraMsOf(one),
+    );
+  if (worst === undefined) {
+    return lasting;
+  }
+  if (worst.healthy?.probesPerMs !== 0) {
+    return explain(worst, context);
+  }
+  return stillHolds(lasting, worst.window) ? lasting : explain({ ...worst, healthy: undefined }, context);
+}

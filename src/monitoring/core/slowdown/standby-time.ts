@@ -1,0 +1,42 @@
+/** Why the standby's word comes later: its engine, its disk, or the link. */
+import { type Layer } from "../../../api/monitoring-status.ts";
+import { type LayerCosts } from "./layer-costs.ts";
+import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
+
+function countResyncs({ primary, standby }: LayerCosts): number | undefined {
+  const counts = [primary.resyncsCount, standby.resyncsCount].filter((count) => count !== undefined);
+  return counts.length === 0 ? undefined : Math.max(...counts);
+}
+
+/** Whether a whole copy that did not run before ran for at least half of the window. */
+const isResyncing = ({ now, before }: Comparison): boolean => growthOf(countResyncs(now), countResyncs(before)) >= 0.5;
+
+/** A whole copy takes what the link gives, so a link that is full during one is full of it. */
+function layerOfLink(comparison: Comparison): Layer | undefined {
+  if (countResyncs(comparison.now) === undefined) {
+    return undefined;
+  }
+  return isResyncing(comparison) ? "Resync" : "ReplicationLink";
+}
+
+export const chargeLink = (comparison: Comparison, ms: number): TimePart => ({ layer: layerOfLink(comparison), ms });
+
+/** Whether everything but the link that can delay the standby's word is measured, so that the rest is the link's. */
+export const isRestTheLinks = ({ now, before }: Comparison): boolean =>
+  [now, before].every(
+    ({ primary, standby }) =>
+      primary.engine !== undefined && standby.engine !== undefined && standby.disks !== undefined,
+  );
+
+/** A disk that works for so much of the time has a backlog. */
+const BACKLOGGED = 0.5;
+
+/**
+ * In FaultTolerant the standby acknowledges before it writes. Its disk delays nothing until it has a backlog, and then the standby
+ * stops reading from the link for as long as it takes.
+ */
+export function claimBacklog({ now, before }: Comparison): readonly TimePart[] {
+  return [...(now.standby.disks ?? [])]
+    .filter(([id, { ms, perMs }]) => ms * perMs >= BACKLOGGED && ms > 2 * (before.standby.disks?.get(id)?.ms ?? ms))
+    .map(([disk]) => ({ layer: "StandbyDisk", disk, ms: Infinity }));
+}

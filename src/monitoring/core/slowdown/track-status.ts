@@ -1,0 +1,88 @@
+/** What the status says of a probe, and what a new leader of the operator can take from there. */
+import { type ProbeSpec } from "../../../api/monitoring.ts";
+import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import { HEALTHY_ROUNDS_MIN, startHealthy } from "./healthy-window.ts";
+import { freshTrack, type ProbeTrack } from "./probe-track.ts";
+import { countBad, countRequests } from "./request-tally.ts";
+import { gradeSlowness, poolRequests, trimmedMeanOf } from "./request-window.ts";
+
+/** Tenths are all that a measured millisecond or percent is worth. */
+export const toTenths = (value: number): number => Math.round(10 * value) / 10;
+
+/** The time that a slowdown's shares add up to: its extra time, or all of it without a healthy window. */
+export const sharedMsOf = ({ latencyMs, healthyMs = 0 }: Pick<Slowdown, "latencyMs" | "healthyMs">): number =>
+  toTenths(Math.max(0, latencyMs - healthyMs));
+
+/** The mean of the last ten seconds; undefined if nothing was answered. */
+export const latestMsOf = ({ recent }: ProbeTrack): number | undefined =>
+  recent.length === 0 ? undefined : trimmedMeanOf(poolRequests(recent.slice(-2)));
+
+/** How many of the recent requests were answered in time, in percent. */
+export function withinPercentOf({ late, failed }: ProbeTrack): number | undefined {
+  const share = ({ rounds }: ProbeTrack["late"]): number => 1 - countBad(rounds) / Math.max(1, countRequests(rounds));
+  return failed.rounds.length === 0 ? undefined : toTenths(100 * share(late) * share(failed));
+}
+
+function describeFigures(track: ProbeTrack, objective: ProbeSpec["objective"]): Partial<ProbeStatus> {
+  const latencyMs = track.failedInARowCount > 0 && track.failed.isBroken ? undefined : latestMsOf(track);
+  const withinPercent = objective === undefined ? undefined : withinPercentOf(track);
+  const roundTripsCount = track.recent.at(-1)?.roundTripsCount;
+  return {
+    ...(latencyMs === undefined ? {} : { latencyMs: toTenths(latencyMs) }),
+    ...(withinPercent === undefined ? {} : { withinPercent }),
+    ...(roundTripsCount === undefined ? {} : { roundTripsCount }),
+  };
+}
+
+/** `trouble` says why the probe is not measured now. Where there is an objective, only the objective makes a probe Slow. */
+export function describeTrack(
+  { name, objective }: Pick<ProbeSpec, "name" | "objective">,
+  track: ProbeTrack,
+  trouble: string | undefined,
+): ProbeStatus {
+  const known = { name, ...(track.healthy === undefined ? {} : { healthyMs: toTenths(track.healthy.latencyMs) }) };
+  if (trouble !== undefined) {
+    return { ...known, state: "Unknown", trouble: trouble.slice(0, 512) };
+  }
+  const measured = { ...describeFigures(track, objective), ...known };
+  if (track.failed.isBroken) {
+    return { ...measured, state: "Failing", trouble: track.lastFailure ?? "too many requests fail" };
+  }
+  return { ...measured, ...judgeAnswers(track, objective) };
+}
+
+function judgeAnswers(track: ProbeTrack, objective: ProbeSpec["objective"]): Pick<ProbeStatus, "state" | "trouble"> {
+  // One or two failures are too few to call a probe failing, but without any answer it is not in time either.
+  if (track.recent.length === 0 && track.failedInARowCount > 0) {
+    return { state: "Unknown", trouble: `its first requests have failed: ${track.lastFailure ?? "no answer"}` };
+  }
+  const isSlow = objective === undefined ? track.slowSinceMs !== undefined : track.late.isBroken;
+  return { state: isSlow ? "Slow" : "Met" };
+}
+
+function resumeSlowness(probe: ProbeStatus, lasting: Slowdown | undefined): Pick<ProbeTrack, "slowSinceMs" | "late"> {
+  const own = lasting?.probe === probe.name ? lasting : undefined;
+  const wasSlower = own?.healthyMs !== undefined || isSlower(probe);
+  return {
+    slowSinceMs: lasting !== undefined && wasSlower ? Date.parse(lasting.since) : undefined,
+    late: { rounds: [], isBroken: probe.state === "Slow" || (own !== undefined && !wasSlower) },
+  };
+}
+
+/** The status has the healthy latency, but not the figures of the layers that went with it. */
+export function resumeTrack(probe: ProbeStatus, lasting: Slowdown | undefined, atMs: number): ProbeTrack {
+  const { healthyMs, roundTripsCount = 1, state } = probe;
+  const usual = { latencyMs: healthyMs ?? 0, roundTripsCount, probesPerMs: 0, rates: new Map<string, number>() };
+  return {
+    ...freshTrack,
+    ...resumeSlowness(probe, lasting),
+    healthy: healthyMs === undefined ? undefined : startHealthy(usual, true, HEALTHY_ROUNDS_MIN),
+    failed: { rounds: [], isBroken: state === "Failing" },
+    lastFailure: state === "Failing" ? probe.trouble : undefined,
+    measuredAtMs: state === "Unknown" && lasting?.probe !== probe.name ? undefined : atMs,
+  };
+}
+
+/** Whether the last requests of a probe took 15 ms and 40 % longer than usual. */
+export const isSlower = ({ latencyMs, healthyMs }: Pick<ProbeStatus, "latencyMs" | "healthyMs">): boolean =>
+  latencyMs !== undefined && healthyMs !== undefined && gradeSlowness(latencyMs, healthyMs) >= 1;

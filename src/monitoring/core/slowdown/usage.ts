@@ -1,0 +1,154 @@
+/**
+ * What a guest has used, day by day in UTC, added up from the rounds. advice.ts reads the days.
+ *
+ * The figures of a round are totals, so two rounds make a window. Where the totals have begun anew, after a change of sides or with
+ * another QEMU, and where rounds are missing, the time counts as not measured. A new leader goes on from the days in the status.
+ */
+import { type Layer, type MonitoringStatus, USAGE_DAYS_MAX, type UsageDay } from "../../../api/monitoring-status.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
+import { isHeldOverObjective, measureUsage, type UsageWindow, WINDOW_MS_MIN } from "./usage-window.ts";
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+/** The 99th percentile of an hour is what the guest wanted for at least this long. */
+const PEAK_MS = HOUR_MS / 100;
+/** Each new list is a write of the status, and a new leader loses what came after the last list. */
+const LIST_EVERY_MS = 10 * 60_000;
+
+type Peak = Pick<UsageWindow, "ms" | "wantedVcpus">;
+type LastingSlowdown = { readonly since: string; readonly causes: readonly Layer[] };
+
+export type UsageRecord = {
+  /** The latest first, and not rounded. */
+  readonly days: readonly UsageDay[];
+  readonly listed: readonly UsageDay[];
+  readonly listedAtMs?: number | undefined;
+  /** When the round before was taken. */
+  readonly atMs?: number | undefined;
+  /** The totals with which the next window begins. */
+  readonly before?: MeasuredSide | undefined;
+  /** The busiest windows of this hour, the busiest first; no more of them than fill PEAK_MS. */
+  readonly peaks: readonly Peak[];
+  readonly lasting?: LastingSlowdown | undefined;
+};
+
+/** The record that goes on from `status.monitoring.usage`. */
+export const resumeUsage = (days: readonly UsageDay[] = []): UsageRecord => ({ days, listed: days, peaks: [] });
+
+/** The days for the status, the latest first. They change every ten minutes at most. */
+export const listUsageDays = ({ listed }: UsageRecord): UsageDay[] => [...listed];
+
+/** `status` is what was found of the same round. */
+export function recordUsage(record: UsageRecord, round: MonitoringRound, status: MonitoringStatus): UsageRecord {
+  const counted = countSlowdown(addWindow(passTime(record, round.atMs), round, status), round.atMs, status);
+  const { listedAtMs = round.atMs } = counted;
+  return Math.abs(round.atMs - listedAtMs) < LIST_EVERY_MS
+    ? { ...counted, listedAtMs }
+    : { ...counted, listedAtMs: round.atMs, listed: counted.days.map(roundDay) };
+}
+
+/** The day in UTC, such as 2026-01-31. */
+export const usageDayOf = (atMs: number): string => encodeTime(atMs).slice(0, 10);
+
+function passTime(record: UsageRecord, atMs: number): UsageRecord {
+  const { atMs: beforeMs = atMs, lasting } = record;
+  const hasPassed = (unitMs: number): boolean => Math.floor(beforeMs / unitMs) !== Math.floor(atMs / unitMs);
+  // A slowdown is counted when it ends, so one that never ends is counted for each day that it fills.
+  const fillsDay =
+    hasPassed(DAY_MS) && lasting !== undefined && Date.parse(lasting.since) <= beforeMs - (beforeMs % DAY_MS);
+  const days = fillsDay ? addCauses(record.days, beforeMs, lasting.causes) : record.days;
+  return { ...record, atMs, days, peaks: hasPassed(HOUR_MS) ? [] : record.peaks };
+}
+
+function addWindow(record: UsageRecord, round: MonitoringRound, status: MonitoringStatus): UsageRecord {
+  const { primary } = round;
+  if (primary === undefined) {
+    return record;
+  }
+  const window = record.before && measureUsage(record.before, primary);
+  if (window === undefined) {
+    return { ...record, before: primary };
+  }
+  if (window.ms < WINDOW_MS_MIN) {
+    return record;
+  }
+  const day = usageDayOf(round.atMs);
+  const known = record.days.find((each) => each.day === day);
+  // What a guest of another size has used says nothing about this one, so the day begins anew.
+  const isSameSize = known?.vcpusCount === window.vcpusCount && known.limitCores === window.limitCores;
+  const peaks = addPeak(isSameSize ? record.peaks : [], window);
+  const heldMs = isHeldOverObjective(round, status, window) ? window.ms : 0;
+  const today = addToDay(isSameSize ? known : beginDay(day, window), window, { peaks, heldMs });
+  const days = [today, ...record.days.filter((each) => each !== known)]
+    .sort((one, other) => (one.day < other.day ? 1 : -1))
+    .slice(0, USAGE_DAYS_MAX);
+  return { ...record, before: primary, peaks, days };
+}
+
+const beginDay = (day: string, { vcpusCount, limitCores }: UsageWindow): UsageDay => ({
+  day,
+  minutesCount: 0,
+  vcpusCount,
+  ...(limitCores === undefined ? {} : { limitCores }),
+  busiestHourVcpus: 0,
+  busySeconds: 0,
+  throttledSeconds: 0,
+});
+
+function addToDay(
+  day: UsageDay,
+  window: UsageWindow,
+  { peaks, heldMs }: { readonly peaks: readonly Peak[]; readonly heldMs: number },
+): UsageDay {
+  const hourVcpus = sumMs(peaks) < PEAK_MS ? 0 : (peaks.at(-1)?.wantedVcpus ?? 0);
+  return {
+    ...day,
+    minutesCount: day.minutesCount + window.ms / 60_000,
+    busiestHourVcpus: Math.max(day.busiestHourVcpus, hourVcpus),
+    busySeconds: day.busySeconds + window.runMs / 1_000,
+    throttledSeconds: day.throttledSeconds + window.throttledMs / 1_000,
+    heldOverObjectiveMinutes: (day.heldOverObjectiveMinutes ?? 0) + heldMs / 60_000,
+  };
+}
+
+const sumMs = (peaks: readonly Peak[]): number => peaks.reduce((sum, { ms }) => sum + ms, 0);
+
+function addPeak(peaks: readonly Peak[], { ms, wantedVcpus }: Peak): readonly Peak[] {
+  const sorted = [...peaks, { ms, wantedVcpus }].sort((one, other) => other.wantedVcpus - one.wantedVcpus);
+  return sorted.filter((_peak, index) => sumMs(sorted.slice(0, index)) < PEAK_MS);
+}
+
+/** Only a slowdown that this record has seen end is counted, so that two leaders never count the same one. */
+function countSlowdown(record: UsageRecord, atMs: number, { slowdown }: MonitoringStatus): UsageRecord {
+  const { lasting: before } = record;
+  const isLasting = slowdown !== undefined && slowdown.until === undefined;
+  const lasting = isLasting ? { since: slowdown.since, causes: slowdown.causes } : undefined;
+  if (before === undefined || before.since === lasting?.since) {
+    return { ...record, lasting };
+  }
+  const { causes } = slowdown?.since === before.since ? slowdown : before;
+  return { ...record, lasting, days: addCauses(record.days, atMs, causes) };
+}
+
+/** A day on which the guest was not measured has no entry, and gets none for a slowdown. */
+function addCauses(days: readonly UsageDay[], atMs: number, causes: readonly Layer[]): readonly UsageDay[] {
+  const add = ({ slowdowns = [], ...day }: UsageDay): UsageDay => {
+    const countOf = (cause: Layer): number => slowdowns.find(({ layer }) => layer === cause)?.count ?? 0;
+    const others = slowdowns.filter(({ layer }) => !causes.includes(layer));
+    return { ...day, slowdowns: [...others, ...causes.map((layer) => ({ layer, count: countOf(layer) + 1 }))] };
+  };
+  return days.map((day) => (day.day === usageDayOf(atMs) && causes.length > 0 ? add(day) : day));
+}
+
+function roundDay({ heldOverObjectiveMinutes = 0, ...day }: UsageDay): UsageDay {
+  const heldMinutes = Math.round(heldOverObjectiveMinutes);
+  return {
+    ...day,
+    minutesCount: Math.round(day.minutesCount),
+    busiestHourVcpus: Math.round(day.busiestHourVcpus * 100) / 100,
+    busySeconds: Math.round(day.busySeconds),
+    throttledSeconds: Math.round(day.throttledSeconds),
+    ...(heldMinutes === 0 ? {} : { heldOverObjectiveMinutes: heldMinutes }),
+  };
+}

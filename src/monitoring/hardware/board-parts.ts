@@ -1,0 +1,155 @@
+/** Memory modules, network ports, sensors and power supplies, as /sys shows them (the kernel's Documentation/ABI and hwmon). */
+import { basename, join } from "node:path";
+import { namePart, type PartReading } from "./core/part-readings.ts";
+import { findSlot, isSuspended, listSys, readEach, readSysNumber, readSysText, resolveSys } from "./sys-files.ts";
+
+type Readings = Promise<readonly PartReading[]>;
+
+/** The controller itself stands for errors whose module is not known, and for all where the driver names no modules. */
+export async function readMemoryModules(root: string): Readings {
+  const edac = join(root, "devices/system/edac/mc");
+  return readEach(await listSys(edac, /^mc\d+$/), async (controller) => {
+    const directory = join(edac, controller);
+    const modules = await readEach(await listSys(directory, /^(dimm|rank)\d+$/), async (name) => {
+      const label = (await readSysText(directory, name, "dimm_label")) ?? "";
+      const slot = label === "" ? await readSysText(directory, name, "dimm_location") : label;
+      return readErrors(`${controller}/${name}`, slot, (kind) => join(directory, name, `dimm_${kind}_count`));
+    });
+    const file = modules.length === 0 ? "count" : "noinfo_count";
+    return [...modules, ...(await readErrors(controller, undefined, (kind) => join(directory, `${kind}_${file}`)))];
+  });
+}
+
+async function readErrors(id: string, slot: string | undefined, pathOf: (kind: string) => string): Readings {
+  const corrected = await readSysNumber(pathOf("ce"));
+  const uncorrected = await readSysNumber(pathOf("ue"));
+  const part = namePart("memory", id, slot);
+  return corrected === undefined || uncorrected === undefined
+    ? [{ kind: "unread", id, part }]
+    : [{ kind: "memory", id, part, counts: { corrected, uncorrected } }];
+}
+
+/** Bridges, bonds and the interfaces of pods have no cable, and a node may have hundreds of them. */
+export async function readPorts(root: string): Readings {
+  const net = join(root, "class/net");
+  const virtual = new Set(await listSys(join(root, "devices/virtual/net")));
+  const names = (await listSys(net)).filter((name) => !virtual.has(name));
+  return readEach(names, async (name): Readings => {
+    const directory = join(net, name);
+    const damaged = await readSysNumber(directory, "statistics/rx_crc_errors");
+    const carrierChanges = await readSysNumber(directory, "carrier_changes");
+    if (damaged === undefined || carrierChanges === undefined) {
+      return [];
+    }
+    const carrier = await readSysNumber(directory, "carrier");
+    const isBonded = (await resolveSys(directory, "bonding_slave")) !== undefined;
+    return [
+      {
+        kind: "port",
+        id: name,
+        part: namePart("port", name, await findSlot(root, join(directory, "device"), true)),
+        counts: { damaged, carrierChanges },
+        hasCarrier: carrier === undefined ? undefined : carrier === 1,
+        isInWorkingBond: isBonded && (await readSysNumber(directory, "master/carrier")) === 1,
+      },
+    ];
+  });
+}
+
+type Channel = {
+  readonly directory: string;
+  /** Such as `temp1`. */
+  readonly name: string;
+  readonly id: string;
+  readonly label: string | undefined;
+  /** A device that is suspended is not asked. */
+  readonly isAsleep: boolean;
+};
+
+export async function readSensors(root: string): Readings {
+  const hwmon = join(root, "class/hwmon");
+  return readEach(await listSys(hwmon), async (entry) => {
+    const directory = join(hwmon, entry);
+    const driver = (await readSysText(directory, "name")) ?? entry;
+    if (driver === "drivetemp") {
+      return []; // To ask a disk for its temperature may keep it from going to sleep.
+    }
+    // The number of hwmonN changes from boot to boot; the name of the device does not.
+    const device = basename((await resolveSys(directory, "device")) ?? driver);
+    const chip = device.startsWith(driver) ? device : `${driver}-${device}`;
+    const isAsleep = await isSuspended(join(directory, "device"));
+    return readEach(await listSys(directory, /^(temp|fan|in)\d+_input$/), async (file) => {
+      const name = file.slice(0, -"_input".length);
+      const label = await readSysText(directory, `${name}_label`);
+      return readChannel({ directory, name, id: `${chip}/${name}`, label, isAsleep });
+    });
+  });
+}
+
+async function readChannel(channel: Channel): Readings {
+  const { name, label = "" } = channel;
+  if (name.startsWith("temp")) {
+    // The package of a processor has the temperature of its hottest core.
+    return /^Core \d+$/.test(label) ? [] : readTemperature(channel);
+  }
+  if (name.startsWith("fan")) {
+    return readFan(channel);
+  }
+  // PMBus calls the input of a power supply so.
+  return label === "vin" ? readSupplyInput(channel) : [];
+}
+
+const readValue = async ({ directory, name, isAsleep }: Channel, item: string): Promise<number | undefined> =>
+  isAsleep ? undefined : readSysNumber(directory, `${name}_${item}`);
+
+/** Chips give 0, 127, 255 and more for a limit that was never set, and for an input that is open. */
+const isPlausible = (celsius: number): boolean => celsius > 0 && celsius < 127;
+
+async function readTemperature(channel: Channel): Readings {
+  const { id, label } = channel;
+  const criticalCelsius = ((await readValue(channel, "crit")) ?? 0) / 1_000;
+  const part = namePart("temperature", id, label);
+  if (!isPlausible(criticalCelsius)) {
+    return [{ kind: "unread", id, part }];
+  }
+  const input = ((await readValue(channel, "input")) ?? 0) / 1_000;
+  const celsius = isPlausible(input) && (await readValue(channel, "fault")) !== 1 ? input : undefined;
+  return [{ kind: "temperature", id, part, celsius, criticalCelsius }];
+}
+
+async function readFan(channel: Channel): Readings {
+  const { directory, name, id, label, isAsleep } = channel;
+  const rpm = await readValue(channel, "input");
+  const alarms = await readEach(["fault", "alarm", "min_alarm"], async (item) => [await readValue(channel, item)]);
+  const isOff = !isAsleep && (await readSysNumber(directory, name.replace("fan", "pwm"))) === 0;
+  return [{ kind: "fan", id, part: namePart("fan", id, label), rpm, hasAlarm: alarms.includes(1), isOff }];
+}
+
+/** A supply that does not answer may have been pulled, but its bus may as well be busy with the BMC. */
+async function readSupplyInput(channel: Channel): Readings {
+  const { id } = channel;
+  const part = namePart("power", id);
+  const input = (await readValue(channel, "lcrit_alarm")) === 1 ? 0 : await readValue(channel, "input");
+  return [input === undefined ? { kind: "unread", id, part } : { kind: "power", id, part, hasInput: input > 0 }];
+}
+
+export async function readPowerSupplies(root: string): Readings {
+  const supplies = join(root, "class/power_supply");
+  return readEach(await listSys(supplies), async (id): Readings => {
+    const part = namePart("power", id);
+    const type = await readSysText(supplies, id, "type");
+    if (type === "UPS") {
+      const status = await readSysText(supplies, id, "status");
+      return [
+        status === undefined
+          ? { kind: "unread", id, part }
+          : { kind: "ups", id, part, isDischarging: status === "Discharging" },
+      ];
+    }
+    if (type !== "Mains") {
+      return [];
+    }
+    const online = await readSysNumber(supplies, id, "online");
+    return online === undefined ? [{ kind: "unread", id, part }] : [{ kind: "power", id, part, hasInput: online > 0 }];
+  });
+}

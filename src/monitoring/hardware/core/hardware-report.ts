@@ -1,0 +1,44 @@
+/** What people are told about the hardware of a guest's nodes: a condition and events. */
+import { type ComponentsReason } from "../../../api/conditions.ts";
+import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import { sayHardwareFault, sayPart } from "../../../cluster/core/faults/hardware-faults.ts";
+import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+
+const SAID_MAX = 3;
+
+/** What has failed counts more than what may. */
+export function addHardwareVerdict(
+  components: Verdict<ComponentsReason>,
+  faults: readonly HardwareFault[],
+): Verdict<ComponentsReason> {
+  if (components.status !== "True" || faults.length === 0) {
+    return components;
+  }
+  const failing = faults.filter(({ predictsLoss }) => predictsLoss);
+  const said = (failing.length > 0 ? failing : faults).slice(0, SAID_MAX);
+  const message = said.map((fault) => `${sayHardwareFault(fault)}; ${fault.remedy}`).join("; ");
+  return { status: "False", reason: failing.length > 0 ? "HardwareFailing" : "HardwareDegraded", message };
+}
+
+const isSamePart = (one: HardwareFault, other: HardwareFault): boolean =>
+  one.node === other.node && one.part === other.part;
+
+export function listHardwareEvents(
+  before: readonly HardwareFault[] = [],
+  now: readonly HardwareFault[] = [],
+): readonly PlannedEvent[] {
+  const begun = now.filter((fault) => !before.some((known) => isSamePart(known, fault) && known.code === fault.code));
+  const ended = before.filter((known) => !now.some((fault) => isSamePart(known, fault)));
+  return [
+    ...begun.map((fault): PlannedEvent => ({
+      type: "Warning",
+      reason: "FaultDetected",
+      message: sayHardwareFault(fault),
+    })),
+    ...ended.map(({ part, node }): PlannedEvent => {
+      const message = `${sayPart(part)} of ${node} is no concern of the guest any more`;
+      return { type: "Normal", reason: "FaultRepaired", message };
+    }),
+  ];
+}

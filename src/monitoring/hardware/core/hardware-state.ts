@@ -1,0 +1,148 @@
+/**
+ * What is known of the parts of a server, from one reading to the next.
+ *
+ *   sound --a sign--> suspected --the same sign in the next reading--> faulty --five minutes without it--> sound
+ *
+ * A part that could not be read stays as it was: no news is not good news. A part that is gone was taken out, and its fault ends;
+ * but a failing disk may have dropped off the bus, so its fault stays until another disk has its name or slot.
+ */
+import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+import {
+  HARDWARE_CODES,
+  type HardwareCode,
+  isIgnoredPart,
+  rankHardwareFaults,
+} from "../../../cluster/core/faults/hardware-faults.ts";
+import { stepTally, sumTally, type Tally } from "./error-tally.ts";
+import { HARDWARE_SOURCES, type HardwareReadings, type HardwareSource, type PartReading } from "./part-readings.ts";
+import { isSoundPart, judgePart, type PartSign, TALLY_WINDOWS_MS } from "./part-rules.ts";
+
+type KnownPart = {
+  readonly id: string;
+  readonly part: string;
+  readonly source: HardwareSource;
+  readonly bootId: string;
+  readonly tallies: Readonly<Record<string, Tally>>;
+  readonly wasSound: boolean;
+  readonly suspected?: HardwareCode | undefined;
+  readonly fault?: (PartSign & { readonly since: string; readonly calmSinceMs?: number | undefined }) | undefined;
+};
+export type HardwareState = readonly KnownPart[];
+
+type Moment = { readonly bootId: string; readonly nowMs: number };
+
+const CALM_MS = 5 * 60_000;
+
+export function stepHardware(state: HardwareState, readings: HardwareReadings, moment: Moment): HardwareState {
+  return HARDWARE_SOURCES.flatMap((source) => {
+    const before = state.filter((known) => known.source === source);
+    const read = readings[source];
+    return read === undefined ? before : stepSource(before, read, { ...moment, source });
+  });
+}
+
+type SourceMoment = Moment & { readonly source: HardwareSource };
+
+function stepSource(before: HardwareState, read: readonly PartReading[], moment: SourceMoment): HardwareState {
+  const byId = new Map(before.map((known) => [known.id, known]));
+  // A disk with two paths to it is there twice.
+  const present = new Map(read.map((reading) => [reading.id, reading]));
+  const gone = before
+    .filter(({ id }) => !present.has(id))
+    .map((known) => (hasDroppedOff(known, read) ? known : settlePart(known, undefined, moment.nowMs)));
+  return [
+    ...[...present.values()].flatMap((reading) => stepPart(byId.get(reading.id), reading, moment) ?? []),
+    ...gone.filter(({ fault }) => fault !== undefined),
+  ];
+}
+
+function hasDroppedOff({ part, fault }: KnownPart, read: readonly PartReading[]): boolean {
+  const [name, slot] = part.split("@");
+  const isInItsPlace = (other: PartReading): boolean => {
+    const [otherName, otherSlot] = other.part.split("@");
+    return otherName === name || (slot !== undefined && otherSlot === slot);
+  };
+  return fault?.code === "DiskFailing" && !read.some(isInItsPlace);
+}
+
+/** Whether the disk fails, whatever its arrays make of that. */
+export const isFailingDisk = (state: HardwareState, id: string): boolean =>
+  state.some((known) => known.id === id && ["DiskFailing", "RaidMemberFailing"].includes(known.suspected ?? ""));
+
+export const isUnreadPart = (reading: PartReading): boolean =>
+  reading.kind === "unread" ||
+  (reading.kind === "disk" && reading.health === undefined) ||
+  (reading.kind === "temperature" && reading.celsius === undefined) ||
+  (reading.kind === "fan" && reading.rpm === undefined && !reading.hasAlarm);
+
+function stepPart(known: KnownPart | undefined, reading: PartReading, moment: SourceMoment): KnownPart | undefined {
+  const { id, part } = reading;
+  if (reading.kind === "unread" || isUnreadPart(reading)) {
+    return known && { ...known, part };
+  }
+  const { source, bootId, nowMs } = moment;
+  const tallies = stepTallies(known, reading, moment);
+  const wasSound = known?.wasSound === true || isSoundPart(reading);
+  const recent = (counter: string): number => sumTally(tallies[counter]);
+  const sign = judgePart(reading, { recent, wasSound, code: known?.fault?.code });
+  return settlePart({ ...known, id, part, source, bootId, tallies, wasSound }, sign, nowMs);
+}
+
+function stepTallies(known: KnownPart | undefined, reading: PartReading, moment: Moment): Record<string, Tally> {
+  if (reading.kind !== "memory" && reading.kind !== "disk" && reading.kind !== "port") {
+    return {};
+  }
+  const counts: Readonly<Record<string, number | undefined>> =
+    reading.kind === "disk" ? (reading.health?.counts ?? {}) : reading.counts;
+  const shared = {
+    windowMs: TALLY_WINDOWS_MS[reading.kind],
+    isVolatile: reading.kind !== "disk",
+    hasBooted: known?.bootId !== moment.bootId,
+    nowMs: moment.nowMs,
+  };
+  return Object.fromEntries(
+    Object.entries(counts).flatMap(([name, count]) => {
+      const before = known?.tallies[name];
+      const value = count ?? before?.last;
+      return value === undefined ? [] : [[name, stepTally(before, { ...shared, value })] as const];
+    }),
+  );
+}
+
+function settlePart(known: KnownPart, sign: PartSign | undefined, nowMs: number): KnownPart {
+  const { fault } = known;
+  const suspected = sign?.code;
+  if (fault !== undefined && fault.code === suspected) {
+    return { ...known, suspected, fault: { ...fault, calmSinceMs: undefined } };
+  }
+  const confirmed =
+    sign !== undefined && known.suspected === suspected ? { ...sign, since: encodeTime(nowMs) } : undefined;
+  return { ...known, suspected, fault: replaceFault(fault, confirmed, nowMs) };
+}
+
+type PartFault = KnownPart["fault"];
+
+/** A fault whose sign is gone gives way at once to a prediction, and otherwise after a calm. */
+function replaceFault(fault: PartFault, confirmed: PartFault, nowMs: number): PartFault {
+  if (fault === undefined || (confirmed !== undefined && HARDWARE_CODES[confirmed.code].predictsLoss)) {
+    return confirmed;
+  }
+  const { calmSinceMs = nowMs } = fault;
+  return Math.abs(nowMs - calmSinceMs) >= CALM_MS ? confirmed : { ...fault, calmSinceMs };
+}
+
+export function listPartFaults(
+  state: HardwareState,
+  node: string,
+  ignored: readonly string[],
+): readonly HardwareFault[] {
+  const faults = state.flatMap(({ part, fault }) => {
+    if (fault === undefined || isIgnoredPart(part, ignored)) {
+      return [];
+    }
+    const { code, message, since } = fault;
+    return [{ node, part, code, message: message.slice(0, 1_024), since, ...HARDWARE_CODES[code] }];
+  });
+  return rankHardwareFaults(faults);
+}

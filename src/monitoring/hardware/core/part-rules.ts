@@ -1,0 +1,165 @@
+/** What one reading of a part means. Each threshold has its reason beside it; docs/hardware.md has them for users. */
+import { type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
+import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
+
+export type PartSign = { readonly code: HardwareCode; readonly message: string };
+
+export type PartPast = {
+  /** By how much a counter of the part has grown within its window. */
+  readonly recent: (counter: string) => number;
+  /** The part was seen working. One that never was is an empty header, an open input or a port without a cable. */
+  readonly wasSound: boolean;
+  /** The fault that the part has now. It ends at a lower value than it began, so that a value on the threshold does not flap. */
+  readonly code: string | undefined;
+};
+
+type Of<Kind extends MeasuredPart["kind"]> = Extract<MeasuredPart, { readonly kind: Kind }>;
+
+const HOUR_MS = 3_600_000;
+/** Memory: the window of mcelog. Disks: field studies give the risk for the 60 days after a first error. */
+export const TALLY_WINDOWS_MS = { memory: 24 * HOUR_MS, disk: 60 * 24 * HOUR_MS, port: HOUR_MS } as const;
+
+/** Radiation flips a bit of a module far less than once a day, so ten are a weak cell. It is mcelog's threshold for a module. */
+const CORRECTED_TO_TELL = 10;
+/** A row or a chip is going, and one more wrong bit in the same word cannot be corrected. mcelog allows a whole socket as many. */
+const CORRECTED_TO_PREDICT = 100;
+/** Ethernet is made for one wrong bit in 10^12, which at 100 Gbit/s without a pause damages 360 frames an hour. */
+const DAMAGED_FRAMES = 1_000;
+/** Ten losses. A peer that boots at the other end of a direct cable takes the carrier away a few times. */
+const CARRIER_CHANGES = 20;
+/** Sensors of chips are exact to a few degrees, and a change of load moves them by as much. */
+const MARGIN_CELSIUS = 5;
+
+export function judgePart(reading: MeasuredPart, past: PartPast): PartSign | undefined {
+  switch (reading.kind) {
+    case "memory":
+      return judgeMemory(past);
+    case "disk":
+      return judgeDisk(reading, past);
+    case "raid":
+      return judgeRaid(reading, past);
+    case "port":
+      return judgePort(reading, past);
+    case "temperature":
+      return judgeTemperature(reading, past);
+    case "fan":
+      return judgeFan(reading, past);
+    case "power":
+      return past.wasSound && !reading.hasInput ? { code: "PowerSupplyLost", message: "it has no input" } : undefined;
+    case "ups":
+      return reading.isDischarging ? { code: "OnBattery", message: "the server runs on its battery" } : undefined;
+  }
+}
+
+/** Whether this reading proves that the part is there and works. */
+export function isSoundPart(reading: MeasuredPart): boolean {
+  switch (reading.kind) {
+    case "raid":
+      return reading.missingCount === 0;
+    case "port":
+      return reading.hasCarrier === true;
+    case "temperature":
+      return (reading.celsius ?? Infinity) < reading.criticalCelsius - MARGIN_CELSIUS;
+    case "fan":
+      return (reading.rpm ?? 0) > 0 && !reading.hasAlarm;
+    case "power":
+      return reading.hasInput;
+    case "memory":
+    case "disk":
+    case "ups":
+      return true;
+  }
+}
+
+const reaches = (count: number, threshold: number, isRaised: boolean): boolean =>
+  count >= (isRaised ? threshold / 2 : threshold);
+
+function judgeMemory({ recent, code }: PartPast): PartSign | undefined {
+  const [corrected, uncorrected] = [recent("corrected"), recent("uncorrected")];
+  if (uncorrected > 0) {
+    return { code: "MemoryFailing", message: `errors that could not be corrected within a day: ${uncorrected}` };
+  }
+  const message = `${corrected} errors were corrected within a day`;
+  if (reaches(corrected, CORRECTED_TO_PREDICT, code === "MemoryFailing")) {
+    return { code: "MemoryFailing", message };
+  }
+  const isMany = reaches(corrected, CORRECTED_TO_TELL, code !== undefined);
+  return isMany ? { code: "MemoryErrorsCorrected", message } : undefined;
+}
+
+/** A sector that was remapped cost no data, and many disks live on for years with some. One that could not be read did. */
+function judgeDisk({ health, isCovered }: Of<"disk">, { recent }: PartPast): PartSign | undefined {
+  if (health === undefined) {
+    return undefined;
+  }
+  const { label, verdict, usedPercent = 0 } = health;
+  const [uncorrected, remapped] = [recent("uncorrected"), recent("remapped")];
+  const failing = verdict ?? (uncorrected > 0 ? `new errors that it could not correct: ${uncorrected}` : undefined);
+  if (failing !== undefined) {
+    return { code: isCovered ? "RaidMemberFailing" : "DiskFailing", message: `${failing} (${label})` };
+  }
+  if (remapped > 0) {
+    return { code: "DiskWearing", message: `new sectors that are remapped or doubtful: ${remapped} (${label})` };
+  }
+  const message = `it has had ${usedPercent} % of the writes that it is made for (${label})`;
+  return usedPercent >= 100 ? { code: "DiskWearing", message } : undefined;
+}
+
+/** An array that was never seen whole, and has no faulty member, may have been made so. Nobody is moved for it. */
+function judgeRaid(reading: Of<"raid">, { wasSound }: PartPast): PartSign | undefined {
+  const { level, state, disksCount, missingCount, isRebuilding, members } = reading;
+  if (state === "broken") {
+    return { code: "RaidExhausted", message: `the ${level} is broken` };
+  }
+  if (missingCount === 0) {
+    return undefined;
+  }
+  const faulty = members.filter(({ isFaulty }) => isFaulty).map(({ name, disk }) => `${name} on ${disk}`);
+  const lacks = `the ${level} lacks ${missingCount} of ${disksCount} members`;
+  const message = faulty.length === 0 ? lacks : `${lacks} (faulty: ${faulty.join(", ")})`;
+  if (isRebuilding) {
+    return { code: "RaidDegraded", message: `${message}, and is being rebuilt` };
+  }
+  return countSpareMembers(reading) <= 0 && (wasSound || faulty.length > 0)
+    ? { code: "RaidExhausted", message: `${message}, and may not survive the next error` }
+    : { code: "RaidDegraded", message };
+}
+
+/** A link or an uplink that is down is a fault of its own. Only a bond hides the loss of a port from those who watch them. */
+function judgePort({ hasCarrier, isInWorkingBond }: Of<"port">, past: PartPast): PartSign | undefined {
+  const [damaged, changes] = [past.recent("damaged"), past.recent("carrierChanges")];
+  const isRaised = past.code === "PortErrors";
+  if (reaches(damaged, DAMAGED_FRAMES, isRaised)) {
+    return { code: "PortErrors", message: `${damaged} damaged frames arrived within an hour` };
+  }
+  if (reaches(changes, CARRIER_CHANGES, isRaised)) {
+    return { code: "PortErrors", message: `its carrier came or went ${changes} times within an hour` };
+  }
+  const isLost = past.wasSound && hasCarrier === false && isInWorkingBond;
+  return isLost ? { code: "PortDown", message: "it has no carrier; its bond goes on without it" } : undefined;
+}
+
+/** The limit is the chip's own: there it throttles or switches off. Its alarm is not used, for some chips never take it back. */
+function judgeTemperature(reading: Of<"temperature">, { wasSound, code }: PartPast): PartSign | undefined {
+  const { celsius, criticalCelsius } = reading;
+  if (celsius === undefined || !wasSound) {
+    return undefined;
+  }
+  const message = `it has ${Math.round(celsius)} °C, and its limit is ${Math.round(criticalCelsius)} °C`;
+  if (celsius >= criticalCelsius - (code === "Overheating" ? MARGIN_CELSIUS : 0)) {
+    return { code: "Overheating", message };
+  }
+  const isHigh = celsius >= criticalCelsius - (code === undefined ? 1 : 2) * MARGIN_CELSIUS;
+  return isHigh ? { code: "TemperatureHigh", message } : undefined;
+}
+
+/** Servers have more fans than they need. Whether the rest is enough, the temperatures say. */
+function judgeFan({ rpm, hasAlarm, isOff }: Of<"fan">, { wasSound }: PartPast): PartSign | undefined {
+  if (!wasSound || isOff) {
+    return undefined;
+  }
+  if (rpm === 0) {
+    return { code: "FanFailed", message: "it has stopped" };
+  }
+  return hasAlarm ? { code: "FanFailed", message: "its controller raises an alarm" } : undefined;
+}

@@ -1,0 +1,27 @@
+/** The file in which an agent leaves what it knows of the hardware to the next one. */
+import { z } from "zod";
+import { HARDWARE_CODES, type HardwareCode } from "../../cluster/core/faults/hardware-faults.ts";
+import { type HardwareState } from "./core/hardware-state.ts";
+import { HARDWARE_SOURCES } from "./core/part-readings.ts";
+
+const anyCode = z.enum(Object.keys(HARDWARE_CODES) as HardwareCode[]);
+const tally = z.object({
+  last: z.number(),
+  recent: z.array(z.object({ atMs: z.number(), count: z.number() })).readonly(),
+});
+const knownPart = z.object({
+  id: z.string(),
+  part: z.string(),
+  source: z.enum(HARDWARE_SOURCES),
+  bootId: z.string(),
+  tallies: z.record(z.string(), tally),
+  wasSound: z.boolean(),
+  suspected: anyCode.optional(),
+  fault: z
+    .object({ code: anyCode, message: z.string(), since: z.string(), calmSinceMs: z.number().optional() })
+    .optional(),
+});
+
+/** What an earlier agent has kept. A part that cannot be understood is seen for the first time again. */
+export const parseHardwareState = (kept: unknown): HardwareState =>
+  Array.isArray(kept) ? kept.flatMap((each) => knownPart.safeParse(each).data ?? []) : [];

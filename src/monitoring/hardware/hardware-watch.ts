@@ -1,0 +1,211 @@
+/**
+ * Reads the hardware of the node again and again, and keeps what follows from it (decide/hardware).
+ *
+ * A read of /sys may never return, and cannot be cancelled: it keeps one of the four threads that Node has for files and names. So a
+ * source that hangs is not asked again until it has answered, and while two hang, nothing is asked.
+ */
+import { mkdir, rename, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { type HardwareFault } from "../../api/hardware-fault.ts";
+import { sayHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
+import {
+  type HardwareState,
+  isFailingDisk,
+  isUnreadPart,
+  listPartFaults,
+  stepHardware,
+} from "./core/hardware-state.ts";
+import { HARDWARE_SOURCES, type HardwareSource, type PartReading } from "./core/part-readings.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { firstWithin } from "../../platform/telemetry/sleep.ts";
+import { readStateFile } from "../../platform/linux/state-file.ts";
+import { readMemoryModules, readPorts, readPowerSupplies, readSensors } from "./board-parts.ts";
+import { DiskExaminer } from "./disk-examiner.ts";
+import { type HardwareFigures, writeHardwareMetrics } from "./hardware-metrics.ts";
+import { parseHardwareState } from "./hardware-state-file.ts";
+import { runSmartctl, type RunSmartctl } from "./smartctl.ts";
+import { isCoveredByRaid, listLocalDisks, readArrays } from "./storage-parts.ts";
+import { readSysText } from "./sys-files.ts";
+
+export type HardwareWatchOptions = {
+  readonly node: string;
+  /** Where counts and faults are kept for the next agent. */
+  readonly statePath: string;
+  readonly ignored: readonly string[];
+  /** The faults read differently. */
+  readonly onChanged: () => void;
+  readonly log: Log;
+  readonly sysRoot?: string;
+  readonly smartctl?: RunSmartctl;
+  /** How long a source may take to answer. */
+  readonly limitMs?: number;
+};
+
+const READ_EVERY_MS = 30_000;
+const LIMIT_MS = 10_000;
+const HANGING_MAX = 2;
+
+export class HardwareWatch {
+  readonly #options: HardwareWatchOptions;
+  readonly #examiner: DiskExaminer;
+  readonly #underWay = new Set<string>();
+  #state: HardwareState;
+  #keptText: string;
+  #faults: readonly HardwareFault[];
+  #readings: Partial<Record<HardwareSource, readonly PartReading[]>> = {};
+  /** The arrays as they were read last: while md does not answer, a disk has not left its array. */
+  #arrays: readonly PartReading[] = [];
+  #bootId: string | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  constructor(options: HardwareWatchOptions) {
+    this.#options = options;
+    this.#examiner = new DiskExaminer(options.smartctl ?? runSmartctl);
+    this.#state = parseHardwareState(readStateFile(options.statePath));
+    this.#keptText = JSON.stringify(this.#state);
+    this.#faults = listPartFaults(this.#state, options.node, options.ignored);
+  }
+
+  /** The gravest first. */
+  get faults(): readonly HardwareFault[] {
+    return this.#faults;
+  }
+
+  start(): void {
+    void this.look(Date.now())
+      .catch((error: unknown) => {
+        this.#options.log.error({ error }, "cannot judge the hardware");
+      })
+      .then(() => {
+        if (!this.#isClosed) {
+          this.#timer = setTimeout(this.start.bind(this), READ_EVERY_MS);
+        }
+      });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+  }
+
+  /** Reads every source once. `nowMs` is the time of day, because what is counted outlives the boot. */
+  async look(nowMs: number): Promise<void> {
+    const bootId = (this.#bootId ??= (await readSysText("/proc/sys/kernel/random/boot_id")) ?? "");
+    const readings: Partial<Record<HardwareSource, readonly PartReading[]>> = {};
+    for (const source of HARDWARE_SOURCES) {
+      const read = await this.#attempt(source, () => this.#read(source, nowMs));
+      if (read !== undefined) {
+        readings[source] = read;
+      }
+    }
+    this.#readings = readings;
+    this.#state = stepHardware(this.#state, readings, { bootId, nowMs });
+    this.#tell();
+    await this.#attempt("state", () => this.#keep());
+  }
+
+  readStatus(): Pick<HardwareFigures, "sources" | "faults"> {
+    const sources = HARDWARE_SOURCES.map((source) => {
+      const read = this.#readings[source];
+      const known = read?.length ?? this.#state.filter((part) => part.source === source).length;
+      const measured = read?.filter((reading) => !isUnreadPart(reading)).length ?? 0;
+      return [source, { measured, notMeasured: known - measured }] as const;
+    });
+    return { sources: Object.fromEntries(sources), faults: this.#faults };
+  }
+
+  writeMetrics(): string {
+    const readings = Object.values(this.#readings).flat();
+    return writeHardwareMetrics({ ...this.readStatus(), state: this.#state, readings });
+  }
+
+  async #attempt<Result>(name: string, work: () => Promise<Result>): Promise<Result | undefined> {
+    if (this.#isClosed || this.#underWay.has(name) || this.#underWay.size >= HANGING_MAX) {
+      return undefined;
+    }
+    const { limitMs = LIMIT_MS, log } = this.#options;
+    this.#underWay.add(name);
+    const result = await firstWithin(limitMs, [work().finally(() => this.#underWay.delete(name))]);
+    if (this.#underWay.has(name)) {
+      log.warn({ source: name }, "a driver does not answer; its hardware is not measured until it does");
+    }
+    return result;
+  }
+
+  async #read(source: HardwareSource, nowMs: number): Promise<readonly PartReading[]> {
+    const { sysRoot = "/sys" } = this.#options;
+    switch (source) {
+      case "memory":
+        return readMemoryModules(sysRoot);
+      case "raid":
+        return this.#readArrays(sysRoot);
+      case "disks":
+        return this.#readDisks(sysRoot, nowMs);
+      case "ports":
+        return readPorts(sysRoot);
+      case "sensors":
+        return readSensors(sysRoot);
+      case "power":
+        return readPowerSupplies(sysRoot);
+    }
+  }
+
+  async #readArrays(sysRoot: string): Promise<readonly PartReading[]> {
+    const read = await readArrays(sysRoot);
+    this.#arrays = read.map((array) =>
+      array.kind === "unread" ? (this.#arrays.find(({ id }) => id === array.id) ?? array) : array,
+    );
+    return read;
+  }
+
+  /** What the disks answer now is judged with the next reading. */
+  async #readDisks(sysRoot: string, nowMs: number): Promise<readonly PartReading[]> {
+    const disks = await listLocalDisks(sysRoot);
+    void this.#examiner.examine(disks, nowMs);
+    const failing = disks.filter(({ id }) => isFailingDisk(this.#state, id)).map(({ name }) => name);
+    return disks.map((disk) => ({
+      kind: "disk",
+      id: disk.id,
+      part: disk.part,
+      health: this.#examiner.read(disk),
+      isCovered: isCoveredByRaid(disk.name, this.#arrays, failing),
+    }));
+  }
+
+  #tell(): void {
+    const { node, ignored, onChanged, log } = this.#options;
+    const before = this.#faults;
+    this.#faults = listPartFaults(this.#state, node, ignored);
+    const begun = this.#faults.filter(
+      ({ part, code }) => !before.some((old) => old.part === part && old.code === code),
+    );
+    const ended = before.filter(({ part }) => !this.#faults.some((fault) => fault.part === part));
+    for (const fault of begun) {
+      log.warn({ part: fault.part, code: fault.code }, sayHardwareFault(fault));
+    }
+    for (const { part } of ended) {
+      log.info({ part }, "the part is well again, or gone");
+    }
+    if (begun.length + ended.length > 0) {
+      onChanged();
+    }
+  }
+
+  /** Not in the event loop, unlike other state: this file changes just when the disk below it may be failing. */
+  async #keep(): Promise<void> {
+    const { statePath, log } = this.#options;
+    const text = JSON.stringify(this.#state);
+    if (text === this.#keptText) {
+      return;
+    }
+    this.#keptText = text;
+    try {
+      await mkdir(dirname(statePath), { recursive: true, mode: 0o700 });
+      await writeFile(`${statePath}.new`, text, { mode: 0o600 });
+      await rename(`${statePath}.new`, statePath);
+    } catch (error) {
+      log.warn({ error, path: statePath }, "what is known of the hardware cannot be kept for the next agent");
+    }
+  }
+}

@@ -1,0 +1,100 @@
+/** The disks of a server and its arrays of md, as /sys shows them (the kernel's Documentation/admin-guide/md.rst). */
+import { join } from "node:path";
+import { countSpareMembers, namePart, type PartReading } from "./core/part-readings.ts";
+import { findSlot, isSuspended, listSys, readEach, readSysNumber, readSysText, resolveSys } from "./sys-files.ts";
+
+export type LocalDisk = {
+  /** Its name in /dev. */
+  readonly name: string;
+  readonly id: string;
+  readonly part: string;
+  /** For smartctl, whose own search for the type may wake the disk. */
+  readonly type: "sat" | "scsi" | "nvme";
+  readonly isAsleep: boolean;
+};
+
+/** Disks that a hypervisor or a cloud makes up have no health of their own. */
+const MADE_UP = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
+/** Nor is it for this node to ask those behind iSCSI, Fibre Channel, USB or virtio. */
+const ELSEWHERE = /\/(session\d+|rport-[^/]+|usb\d+|virtio\d+)\//;
+
+export async function listLocalDisks(root: string): Promise<readonly LocalDisk[]> {
+  const scsi = await readEach(await listSys(join(root, "block"), /^sd[a-z]+$/), (name) => readScsiDisk(root, name));
+  const nvme = await readEach(await listSys(join(root, "class/nvme")), (name) => readNvmeDisk(root, name));
+  return [...scsi, ...nvme];
+}
+
+async function readScsiDisk(root: string, name: string): Promise<readonly LocalDisk[]> {
+  const device = join(root, "block", name, "device");
+  const vendor = (await readSysText(device, "vendor")) ?? "";
+  const model = (await readSysText(device, "model")) ?? "";
+  if (MADE_UP.test(`${vendor} ${model}`) || ELSEWHERE.test((await resolveSys(device)) ?? "")) {
+    return [];
+  }
+  const id = (await readSysText(device, "wwid")) ?? `${name} ${model}`;
+  const part = namePart("disk", name, await findSlot(root, device, false));
+  return [{ name, id, part, type: vendor === "ATA" ? "sat" : "scsi", isAsleep: await isSuspended(device) }];
+}
+
+async function readNvmeDisk(root: string, name: string): Promise<readonly LocalDisk[]> {
+  const directory = join(root, "class/nvme", name);
+  const model = (await readSysText(directory, "model")) ?? "";
+  if (MADE_UP.test(model) || (await readSysText(directory, "transport")) !== "pcie") {
+    return [];
+  }
+  const device = join(directory, "device");
+  const id = `${model} ${(await readSysText(directory, "serial")) ?? name}`;
+  const part = namePart("disk", name, await findSlot(root, device, true));
+  return [{ name, id, part, type: "nvme", isAsleep: await isSuspended(device) }];
+}
+
+/** `sda` of `sda2`, `nvme0` of `nvme0n1p2`. */
+const diskOf = (member: string): string => /^(sd[a-z]+|nvme\d+)/.exec(member)?.[0] ?? member;
+
+export async function readArrays(root: string): Promise<readonly PartReading[]> {
+  return readEach(await listSys(join(root, "block"), /^md/), async (id): Promise<readonly PartReading[]> => {
+    const md = join(root, "block", id, "md");
+    const state = await readSysText(md, "array_state");
+    if (state === undefined) {
+      return [{ kind: "unread", id, part: namePart("raid", id) }];
+    }
+    if (state === "clear" || state === "inactive") {
+      return [];
+    }
+    const members = await readEach(await listSys(md, /^dev-/), async (entry) => {
+      const name = entry.slice("dev-".length);
+      const isFaulty = (await readSysText(md, entry, "state"))?.split(",").includes("faulty") === true;
+      const slot = isFaulty ? await findSlot(root, join(root, "block", diskOf(name), "device"), false) : undefined;
+      return [{ name, isFaulty, disk: namePart("disk", diskOf(name), slot) }];
+    });
+    return [
+      {
+        kind: "raid",
+        id,
+        part: namePart("raid", id),
+        level: (await readSysText(md, "level")) ?? "array",
+        state,
+        // During a reshape the file reads "4 (3)".
+        disksCount: Number(/^\d+/.exec((await readSysText(md, "raid_disks")) ?? "")?.[0] ?? members.length),
+        missingCount: (await readSysNumber(md, "degraded")) ?? 0,
+        isRebuilding: (await readSysText(md, "sync_action")) === "recover",
+        members,
+      },
+    ];
+  });
+}
+
+/** Whether every array that has the disk can do without it and without the other `failing` disks, or does without it already. */
+export function isCoveredByRaid(disk: string, readings: readonly PartReading[], failing: readonly string[]): boolean {
+  const others = failing.filter((name) => name !== disk);
+  const verdicts = readings.flatMap((array) => {
+    if (array.kind !== "raid") {
+      return [];
+    }
+    const doomed = array.members.filter(({ name, isFaulty }) => !isFaulty && others.includes(diskOf(name)));
+    return array.members
+      .filter(({ name }) => diskOf(name) === disk)
+      .map(({ isFaulty }) => isFaulty || countSpareMembers(array) > doomed.length);
+  });
+  return verdicts.length > 0 && verdicts.every(Boolean);
+}

@@ -1,0 +1,89 @@
+/** What the leader has found out about each guest with probes, and what of it the status is to say. */
+import { parseInput } from "../../api/checked-input.ts";
+import { monitoringStatus, type MonitoringStatus } from "../../api/monitoring-status.ts";
+import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import { type GuestMonitor, resumeMonitor, stepMonitor } from "../core/slowdown/guest-monitor.ts";
+import { listUsageDays, recordUsage, resumeUsage, type UsageRecord } from "../core/slowdown/usage.ts";
+import {
+  encodeGuestRound,
+  type GuestAnswers,
+  listRoundChanges,
+  type RoundSetting,
+} from "../core/probing/guest-round.ts";
+import { encodeMonitorEvent, isWorthTelling } from "../core/probing/status-changes.ts";
+import { type ProbedVm } from "../core/probing/probed-guest.ts";
+import { keyOf } from "../../platform/kube/kube-object.ts";
+import { type ProbeMetrics } from "./probe-metrics.ts";
+
+type Finding = {
+  readonly metadata: ProbedVm["metadata"];
+  readonly monitor: GuestMonitor;
+  readonly usage: UsageRecord;
+  readonly setting: RoundSetting | undefined;
+  readonly newest: MonitoringStatus | undefined;
+  readonly told: MonitoringStatus | undefined;
+};
+
+export type RoundOutcome = { readonly isNews: boolean; readonly events: readonly PlannedEvent[] };
+
+export class GuestFindings {
+  readonly #metrics: Pick<ProbeMetrics, "note" | "forget">;
+  /** By NAMESPACE/NAME. */
+  readonly #findings = new Map<string, Finding>();
+
+  constructor(metrics: Pick<ProbeMetrics, "note" | "forget">) {
+    this.#metrics = metrics;
+  }
+
+  /** What the status is to say; undefined for a guest that this leader has not seen with probes. */
+  readTold({ metadata }: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
+    const finding = this.#findings.get(keyOf(metadata));
+    return finding?.metadata.uid === metadata.uid ? finding?.told : undefined;
+  }
+
+  readNewest(namespace: string, name: string): MonitoringStatus | undefined {
+    return this.#findings.get(keyOf({ namespace, name }))?.newest;
+  }
+
+  /** Forgets all guests but these. One that is new goes on from its status, which an earlier leader may have written. */
+  follow(protectedVms: readonly ProbedVm[]): void {
+    const uids = new Set(protectedVms.map(({ metadata }) => metadata.uid));
+    for (const [key, { metadata }] of this.#findings) {
+      if (!uids.has(metadata.uid)) {
+        this.#findings.delete(key);
+        this.#metrics.forget(metadata.namespace ?? "", metadata.name);
+      }
+    }
+    for (const { metadata, status } of protectedVms.filter((each) => !this.#findings.has(keyOf(each.metadata)))) {
+      const told = status?.monitoring;
+      const [monitor, usage] = [resumeMonitor(told), resumeUsage(told?.usage)];
+      this.#findings.set(keyOf(metadata), { metadata, monitor, usage, setting: undefined, newest: told, told });
+    }
+  }
+
+  /** Judges the round of a guest that is followed. `spec` is the whole spec of its ProtectedVM. */
+  step(answers: Omit<GuestAnswers, "changes">, spec: unknown): RoundOutcome {
+    const { guest, vantage } = answers;
+    const before = this.#findings.get(keyOf(guest));
+    if (before === undefined) {
+      return { isNews: false, events: [] };
+    }
+    const setting = { spec, primary: guest.primary?.node, from: "prober" in vantage ? vantage.prober.node : undefined };
+    const round = encodeGuestRound({ ...answers, changes: listRoundChanges(before.setting, setting) });
+    const { monitor, status, effects } = stepMonitor(before.monitor, round);
+    const usage = recordUsage(before.usage, round, status);
+    const days = listUsageDays(usage);
+    const { target } = guest;
+    const newest = {
+      ...status,
+      ...(target === undefined ? {} : { target }),
+      ...(days.length === 0 ? {} : { usage: days }),
+    };
+    const isNews = isWorthTelling(before.told, newest);
+    // A status that the API server refuses would keep the operator from protecting the guest.
+    const told = isNews ? parseInput(monitoringStatus, newest, "the findings") : before.told;
+    this.#findings.set(keyOf(guest), { ...before, monitor, usage, setting, newest, told });
+    this.#metrics.note(round, newest);
+    return { isNews, events: effects.map(encodeMonitorEvent) };
+  }
+}

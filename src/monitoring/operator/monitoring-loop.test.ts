@@ -1,0 +1,149 @@
+/** The leader's rounds with played probers and agents; prober-controller.test.ts has their pods. */
+import { afterEach, expect, test } from "@jest/globals";
+import { setImmediate as settle } from "node:timers/promises";
+import { PlayedMonitoring } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
+import { type ShopWish } from "../../../test/fixtures/monitoring/probed-shop.ts";
+import { Random } from "../../lib/random.ts";
+
+let world: PlayedMonitoring;
+
+async function begin(...wishes: readonly ShopWish[]): Promise<void> {
+  world = new PlayedMonitoring(...wishes);
+  await world.pass(120);
+}
+
+afterEach(() => world.loop.stop());
+
+const listAddresses = (place: string): unknown => {
+  const { targets = [], paths } = world.orders.get(place) ?? {};
+  return { targets: targets.map(({ address, probe }) => `${address}:${probe.port}`), paths };
+};
+const listReasons = (): string[] => world.events.map(({ type, reason }) => `${type} ${reason}`);
+const idle = { targets: [], paths: [] };
+
+test("nobody is asked anything while no guest has probes", async () => {
+  await begin({ spec: { monitoring: undefined } }, { name: "mail", monitoring: { probes: [] } });
+  expect(world.calls).toEqual([]);
+});
+
+test("a guest is probed from its standby's node, with one question a round for each prober and each node", async () => {
+  await begin({}, { name: "mail" });
+  world.calls.length = 0;
+  await world.pass(5);
+  expect(world.calls.filter((call) => call.startsWith("ask")).sort()).toEqual([
+    ...["ask agent node-a", "ask agent node-b"],
+    ...["ask prober shop/node-a", "ask prober shop/node-b"],
+  ]);
+  expect(listAddresses("shop/node-a")).toEqual(idle);
+  expect(listAddresses("shop/node-b")).toEqual({ targets: ["192.0.2.10:80", "192.0.2.10:80"], paths: ["192.0.2.201"] });
+  expect(world.rounds.get("shop/web")).toMatchObject({
+    probed: { pathMs: [0.3] },
+    primary: { node: { node: "node-a" }, volumes: { "ua-data": "data-on-node-a" } },
+    standby: { node: { node: "node-b" }, volumes: { "ua-data": "data-on-node-b" } },
+  });
+  expect(world.read()).toMatchObject({ probes: [{ name: "shop", state: "Met", latencyMs: 20 }] });
+});
+
+test("a paused guest costs nothing", async () => {
+  await begin({});
+  world.put({ status: { guestState: "Paused" } });
+  world.calls.length = 0;
+  await world.pass(30);
+  expect([listAddresses("shop/node-b"), world.calls.filter((call) => call.includes("agent"))]).toEqual([idle, []]);
+  expect(world.read()?.probes).toMatchObject([{ state: "Unknown", trouble: "the guest is paused" }]);
+});
+
+test("the address outlasts a takeover together with a change of leader", async () => {
+  await begin({});
+  world.put({ primary: "node-b", interfaces: {} });
+  await world.changeLeader();
+  await world.pass(10);
+  expect(listAddresses("shop/node-a")).toEqual({ targets: ["192.0.2.10:80"], paths: ["192.0.2.202"] });
+});
+
+test("the prober on the guest's own node stands in, without a path, until the other one answers again", async () => {
+  await begin({});
+  const { meddle } = world;
+  world.meddle = (prober, answer) =>
+    prober.node === "node-b" ? Promise.reject(new Error("timed out")) : meddle(prober, answer);
+  await world.pass(10);
+  expect(listAddresses("shop/node-a")).toEqual({ targets: ["192.0.2.10:80"], paths: [] });
+  expect(world.rounds.get("shop/web")?.changes).toEqual(["the probes began to come from node-a"]);
+  world.meddle = meddle;
+  await world.pass(10);
+  expect([listAddresses("shop/node-a"), world.events]).toEqual([idle, []]);
+});
+
+test("a prober that hangs or talks nonsense holds up no guest of another namespace", async () => {
+  await begin({}, { namespace: "bank" });
+  const late = Promise.withResolvers<unknown>();
+  world.meddle = ({ namespace }, answer) => (namespace === "shop" ? late.promise : Promise.resolve(answer));
+  world.rounds.clear();
+  const collecting = world.loop.collect();
+  await settle();
+  expect([...world.rounds.keys()]).toEqual(["bank/web"]);
+  late.resolve("marked-nonsense");
+  await collecting;
+  await world.pass(30);
+  expect(world.read()?.probes).toMatchObject([
+    { state: "Unknown", trouble: expect.stringContaining("not that of a prober") },
+  ]);
+  expect(world.read("bank/web")?.probes).toMatchObject([{ state: "Met" }]);
+});
+
+test("a slowdown has one Warning and one Normal event, also when the leader changes meanwhile", async () => {
+  await begin({});
+  world.latencyMs = () => 300;
+  await world.pass(60);
+  const { since, says } = world.read()?.slowdown ?? {};
+  expect(says).toContain("instead of 20");
+  await world.changeLeader();
+  await world.pass(60);
+  world.latencyMs = () => 20;
+  await world.pass(120);
+  expect(listReasons()).toEqual(["Warning ServiceSlow", "Normal SlowdownEnded"]);
+  expect(world.events[0]?.message).toContain("instead of 20");
+  expect(world.read()?.slowdown).toMatchObject({ since, until: expect.any(String) });
+  const times = world.writes.map(({ at }) => Date.parse(at));
+  expect(Math.min(...times.slice(1).map((ms, index) => ms - (times[index] ?? 0)))).toBeGreaterThanOrEqual(10_000);
+});
+
+test("a probe that fails has an event, and so has its recovery", async () => {
+  await begin({});
+  world.latencyMs = () => Infinity;
+  await world.pass(30);
+  expect(world.read()?.probes).toMatchObject([
+    { state: "Failing", trouble: expect.stringContaining("port 80 is closed") },
+  ]);
+  world.latencyMs = () => 20;
+  await world.pass(400);
+  expect(listReasons()).toEqual(["Warning ProbeFailed", "Normal ProbeRecovered"]);
+});
+
+test("the status of a quiet guest is written every ten minutes", async () => {
+  await begin({});
+  const random = new Random(1);
+  world.latencyMs = () => 17 + 6 * random.fraction();
+  world.writes.length = 0;
+  await world.pass(1_200);
+  expect(world.writes).toHaveLength(2);
+});
+
+test("a round has the findings of the same round for dependencies, the Services' samples, and edits", async () => {
+  const dependsOn = [{ protectedVm: "zebra" }, { protectedVm: "gone" }, { service: "payments" }, { service: "none" }];
+  await begin({ monitoring: { dependsOn } }, { name: "zebra" }, { namespace: "bank", name: "gone" });
+  world.services.set("shop/payments", { clusterIP: "10.96.0.9", ports: [{ port: 443 }] });
+  await world.pass(35);
+  world.put({ monitoring: { dependsOn }, spec: { checkpoint: { minIntervalMs: 10 } } });
+  await world.pass(5);
+  const round = world.rounds.get("shop/web");
+  expect(Date.parse(round?.dependencies["zebra"]?.at ?? "")).toBe(round?.atMs);
+  expect(round?.changes).toEqual(["the spec was edited"]);
+  expect(listAddresses("shop/node-b")).toMatchObject({ targets: expect.arrayContaining(["10.96.0.9:443"]) });
+  expect(world.read()?.dependencies).toMatchObject([
+    { name: "zebra", state: "Met" },
+    { name: "gone", state: "Unknown" },
+    { name: "payments", state: "Met" },
+    { name: "none", state: "Unknown", trouble: expect.stringContaining("there is no Service none") },
+  ]);
+});

@@ -1,0 +1,181 @@
+/**
+ * The leader's rounds of monitoring: it asks probers and agents, has each guest judged, and says when a status is to be written.
+ *
+ * A guest waits only for its own prober, its own nodes and what it depends on. Pods, certificates and Services are looked after
+ * beside the rounds, so a slow API server delays no round. Nobody is asked anything while no guest has probes.
+ */
+import { type MonitoringStatus } from "../../api/monitoring-status.ts";
+import { type NodeStats } from "../api/node-stats.ts";
+import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import { guestNameOf } from "../../api/guest-names.ts";
+import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import { ROUND_MS } from "../core/slowdown/monitoring-round.ts";
+import { listDependencies, type ProberAnswer, sortDependenciesFirst } from "../core/probing/guest-round.ts";
+import { type ProbedGuest, type ProbedVm, viewProbedGuest } from "../core/probing/probed-guest.ts";
+import { planProbing, type Vantage } from "../core/probing/round-plan.ts";
+import { type ServiceAddress } from "../core/probing/service-address.ts";
+import { keyOf } from "../../platform/kube/kube-object.ts";
+import { present } from "../../lib/assert.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { sleep } from "../../platform/telemetry/sleep.ts";
+import { type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
+import { GuestFindings } from "./guest-findings.ts";
+import { type ProbeMetrics } from "./probe-metrics.ts";
+import { type GuestsByNamespace, ProberController, type ProberControllerOptions } from "./prober-controller.ts";
+import { type MonitoringPeers, RoundCollector } from "./round-collector.ts";
+import { ServiceAddresses, type ServiceAddressesOptions } from "./service-addresses.ts";
+
+export type MonitoringOptions = Omit<ProberControllerOptions, "findNode"> &
+  ServiceAddressesOptions & {
+    readonly caches: {
+      readonly protectedVms: Pick<ObjectCaches["protectedVms"], "get" | "list" | "listBy">;
+      readonly pairs: Pick<ObjectCaches["pairs"], "get">;
+      readonly vmis: Pick<ObjectCaches["vmis"], "get">;
+      readonly nodes: Pick<ObjectCaches["nodes"], "get">;
+    };
+    /** The namespace of the GuestPairs. */
+    readonly namespace: string;
+    readonly peers: MonitoringPeers;
+    readonly metrics: Pick<ProbeMetrics, "note" | "forget">;
+    readonly record: (protectedVm: StoredVm, event: PlannedEvent) => void;
+    /** The status of this ProtectedVM, by its key, is to be written. */
+    readonly onNews: (key: string) => void;
+  };
+
+type Asked = {
+  readonly vantage: Vantage;
+  readonly answer: Promise<ProberAnswer> | undefined;
+  readonly figures: ReadonlyMap<string, Promise<NodeStats | undefined>>;
+  /** The judging of the guests that it depends on. */
+  readonly after: readonly Promise<void>[];
+};
+
+export class MonitoringLoop {
+  readonly #options: MonitoringOptions;
+  readonly #findings: GuestFindings;
+  readonly #probers: ProberController;
+  readonly #services: ServiceAddresses;
+  readonly #questions: RoundCollector;
+
+  constructor(options: MonitoringOptions) {
+    const { caches, metrics } = options;
+    const findNode = (name: string): ClusterNode | undefined => caches.nodes.get(name);
+    this.#options = options;
+    this.#findings = new GuestFindings(metrics);
+    const probed = caches.protectedVms.list().filter(({ status }) => status?.monitoring !== undefined);
+    const former = probed.map(({ metadata }) => metadata.namespace ?? "");
+    this.#probers = new ProberController({ ...options, findNode }, former);
+    this.#services = new ServiceAddresses(options);
+    this.#questions = new RoundCollector({ ...options, findNode });
+  }
+
+  /** What status.monitoring is to say; undefined while this leader knows nothing of the guest. */
+  readStatus(protectedVm: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
+    return this.#findings.readTold(protectedVm);
+  }
+
+  /** Runs until the signal is aborted; never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#repeat(() => this.keep(signal), signal), this.#repeat(() => this.collect(), signal)]);
+    await this.stop();
+  }
+
+  /** Ends the watch of pods and the connections, and takes the guests out of the metrics. */
+  async stop(): Promise<void> {
+    this.#findings.follow([]);
+    this.#options.peers.close();
+    await this.#probers.stop();
+  }
+
+  /** Looks after pods, certificates and Services once. */
+  async keep(signal: AbortSignal): Promise<void> {
+    const guests = this.#viewGuests();
+    await Promise.all([this.#probers.keep(guests), this.#services.keep([...guests.values()].flat(), signal)]);
+  }
+
+  /** One round. A new leader begins when it knows the pods, or it would report them all as missing. */
+  async collect(): Promise<void> {
+    const { caches } = this.#options;
+    this.#findings.follow(caches.protectedVms.listBy("probed", ""));
+    this.#questions.beginRound();
+    if (!this.#probers.isSynced) {
+      return;
+    }
+    const guests = this.#viewGuests();
+    const figures = this.#questions.askAgents([...guests.values()].flat());
+    await Promise.all([...guests].map(([namespace, own]) => this.#collectNamespace(namespace, own, figures)));
+  }
+
+  async #repeat(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const beganAtMs = monotonicMs();
+      await work().catch((error: unknown) => {
+        this.#options.log.error({ error }, "a round of monitoring has failed");
+      });
+      // Even if rounds take too long, the protection of guests gets its share of the operator.
+      await sleep(Math.max(ROUND_MS / 5, beganAtMs + ROUND_MS - monotonicMs()), signal);
+    }
+  }
+
+  #viewGuests(): GuestsByNamespace {
+    const { caches, namespace } = this.#options;
+    const guests = caches.protectedVms.listBy("probed", "").map((protectedVm) => {
+      const { metadata, status } = protectedVm;
+      return viewProbedGuest({
+        protectedVm,
+        pair: caches.pairs.get(keyOf({ namespace, name: guestNameOf(metadata.name, metadata.uid ?? "") })),
+        findVmi: (name) => caches.vmis.get(keyOf(name)),
+        known: (this.#findings.readNewest(metadata.namespace ?? "", metadata.name) ?? status?.monitoring)?.target,
+      });
+    });
+    // The order of a cache changes with every write, and with it would the prober of a guest that has to go to another one.
+    guests.sort((one, other) => (one.name < other.name ? -1 : 1));
+    return Map.groupBy(guests, (guest) => guest.namespace);
+  }
+
+  async #collectNamespace(namespace: string, guests: readonly ProbedGuest[], figures: Asked["figures"]): Promise<void> {
+    const { caches, log } = this.#options;
+    const { orders, vantages } = planProbing({
+      guests,
+      probers: this.#probers.listStates(namespace, guests),
+      isSilent: this.#questions.isSilent,
+      findService: (name) => this.#services.find(namespace, name),
+      findNode: (name) => caches.nodes.get(name),
+    });
+    const answers = new Map([...orders].map(([prober, order]) => [prober, this.#questions.askProber(prober, order)]));
+    const judged = new Map<string, Promise<void>>();
+    for (const guest of sortDependenciesFirst(guests)) {
+      const vantage = present(vantages.get(guest), "every guest is planned for");
+      const answer = "prober" in vantage ? answers.get(vantage.prober) : undefined;
+      const after = listDependencies(guest).flatMap((name) => judged.get(name) ?? []);
+      const judging = this.#judge(guest, { vantage, answer, figures, after }).catch((error: unknown) => {
+        log.error({ protectedVm: keyOf(guest), error }, "the round of a guest cannot be judged");
+      });
+      judged.set(guest.name, judging);
+    }
+    await Promise.all([...judged.values(), ...answers.values()]);
+  }
+
+  async #judge(guest: ProbedGuest, { vantage, figures, after, ...asked }: Asked): Promise<void> {
+    const { caches, nowMs, record, onNews } = this.#options;
+    const { namespace } = guest;
+    const answer = (await asked.answer) ?? { atMs: nowMs(), error: "it was not asked" };
+    const primary = await figures.get(guest.primary?.node ?? "");
+    const standby = await figures.get(guest.standby?.node ?? "");
+    await Promise.all(after);
+    const protectedVm = caches.protectedVms.get(keyOf(guest));
+    if (protectedVm?.metadata.uid !== guest.uid) {
+      return;
+    }
+    const newest = listDependencies(guest).map((name) => [name, this.#findings.readNewest(namespace, name)] as const);
+    const findService = (name: string): ServiceAddress => this.#services.find(namespace, name);
+    const answers = { guest, vantage, answer, primary, standby, dependencies: Object.fromEntries(newest), findService };
+    const { isNews, events } = this.#findings.step(answers, protectedVm.spec);
+    for (const event of events) {
+      record(protectedVm, event);
+    }
+    if (isNews) {
+      onNews(keyOf(guest));
+    }
+  }
+}

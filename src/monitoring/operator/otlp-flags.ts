@@ -1,0 +1,38 @@
+/** The operator's flags about a receiver of OpenTelemetry's protocol. */
+import { FlagFailure } from "../../lib/flag-failure.ts";
+import { type WebTarget } from "../../platform/net/web-request.ts";
+
+const TEXT = { type: "string" } as const;
+export const OTLP_OPTIONS = { otlp: TEXT, "otlp-headers": TEXT, "otlp-ca": TEXT };
+export const OTLP_FLAGS_USAGE = "[--otlp URL [--otlp-headers DIR] [--otlp-ca FILE]]";
+
+type OtlpValues = Readonly<Partial<Record<keyof typeof OTLP_OPTIONS, string>>>;
+
+/** The receiver's base URL, without `/v1/metrics`; undefined where nothing is exported. Throws a {@link FlagFailure}. */
+export function parseOtlpFlags(values: OtlpValues): WebTarget | undefined {
+  const { otlp, "otlp-headers": headersPath, "otlp-ca": caPath } = values;
+  if (otlp === undefined) {
+    if ((headersPath ?? caPath) !== undefined) {
+      throw new FlagFailure("--otlp is missing: the URL of the receiver that --otlp-headers and --otlp-ca are for");
+    }
+    return undefined;
+  }
+  const url = parseReceiver(otlp);
+  if (caPath !== undefined && url.protocol !== "https:") {
+    throw new FlagFailure("--otlp-ca needs an --otlp that begins with https://");
+  }
+  return { url: url.href, headersPath, caPath };
+}
+
+/** The messages do not repeat the URL, because it may hold a password. */
+function parseReceiver(text: string): URL {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url === undefined || !/^https?:$/.test(url.protocol)) {
+    throw new FlagFailure("--otlp is no URL of an OTLP/HTTP receiver, such as http://collector.monitoring:4318");
+  }
+  if (url.username !== "" || url.password !== "") {
+    throw new FlagFailure("--otlp must not hold a user or password: give the header Authorization in --otlp-headers");
+  }
+  url.pathname = url.pathname.replace(/\/v1\/metrics\/?$/, "");
+  return url;
+}

@@ -1,0 +1,79 @@
+/** The operator's kept connections to probers and agents, with its own certificate. */
+import { PROBER_PORT, type ProbeOrder } from "../api/prober-protocol.ts";
+import { type ReadyProber } from "../core/probing/round-plan.ts";
+import { Failure } from "../../lib/failure.ts";
+import { KeptClient, type KeptClientOptions } from "./prober-client.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { firstWithin } from "../../platform/telemetry/sleep.ts";
+import { type MonitoringPeers } from "./round-collector.ts";
+
+export type PeerClientsOptions = {
+  /** Resolves when the operator has its certificate. */
+  readonly openCredentials: () => Promise<TlsCredentials>;
+  readonly agentPort: number;
+  /** Only tests have probers on another port than PROBER_PORT. */
+  readonly proberPort?: number | undefined;
+  /** Only tests wait longer for an answer than TIMEOUT_MS. */
+  readonly timeoutMs?: number | undefined;
+};
+
+/** Less than a round, so that a dead node delays no next round. */
+const TIMEOUT_MS = 3_000;
+/** A full list of samples with the longest messages fits into this. */
+const TARGET_BYTES_MAX = 32 * 1024;
+const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+
+export class PeerClients implements MonitoringPeers {
+  readonly #options: PeerClientsOptions;
+  readonly #clients = new Map<string, KeptClient>();
+  readonly #used = new Set<string>();
+
+  constructor(options: PeerClientsOptions) {
+    this.#options = options;
+  }
+
+  /** A tenant can run anything in a prober's place, so it may send only as much as its order can need. */
+  async askProber({ namespace, host }: ReadyProber, order: ProbeOrder): Promise<unknown> {
+    const count = 1 + order.targets.length + order.paths.length;
+    const client = await this.#open({
+      endpoint: { host, port: this.#options.proberPort ?? PROBER_PORT },
+      expected: { service: "prober", name: namespace },
+      answerBytesMax: Math.min(ANSWER_BYTES_MAX, TARGET_BYTES_MAX * 2 ** Math.ceil(Math.log2(count))),
+    });
+    return client.post("/round", order);
+  }
+
+  async askAgent({ node, host }: { node: string; host: string }, guests: readonly string[]): Promise<unknown> {
+    const endpoint = { host, port: this.#options.agentPort };
+    const client = await this.#open({ endpoint, expected: { service: "node", name: node } });
+    return client.get(`/figures?guests=${guests.join(",")}`);
+  }
+
+  closeUnused(): void {
+    for (const [key, client] of this.#clients) {
+      if (!this.#used.has(key)) {
+        client.close();
+        this.#clients.delete(key);
+      }
+    }
+    this.#used.clear();
+  }
+
+  close(): void {
+    this.#used.clear();
+    this.closeUnused();
+  }
+
+  async #open(peer: Omit<KeptClientOptions, "credentials">): Promise<KeptClient> {
+    const key = JSON.stringify(peer);
+    const { timeoutMs = TIMEOUT_MS } = this.#options;
+    const credentials = await firstWithin(timeoutMs, [this.#options.openCredentials()]);
+    if (credentials === undefined) {
+      throw new Failure({ code: "CertificateMissing" }, "the operator has no certificate yet");
+    }
+    const client = this.#clients.get(key) ?? new KeptClient({ ...peer, credentials, timeoutMs });
+    this.#clients.set(key, client);
+    this.#used.add(key);
+    return client;
+  }
+}

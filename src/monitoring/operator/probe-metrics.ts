@@ -1,0 +1,206 @@
+/** What the probes found, for Prometheus. Only the leader collects rounds, so only the leader has these series. */
+import { type ProbeSpec } from "../../api/monitoring.ts";
+import { type MonitoringStatus, type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import { PROBE_PHASES, type ProbeSample } from "../api/prober-protocol.ts";
+import { type MonitoringRound } from "../core/slowdown/monitoring-round.ts";
+import { type Gauge, type MetricLabels, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
+import { type OtlpExporter } from "./otlp-exporter.ts";
+
+/** The newest findings of a guest. */
+type NotedGuest = {
+  readonly labels: { readonly namespace: string; readonly name: string };
+  readonly probes: readonly ProbeSpec[];
+  readonly status: MonitoringStatus;
+  /** Whether the last request of each probe was answered rightly; a probe that is not measured is absent. */
+  readonly successes: ReadonlyMap<string, boolean>;
+};
+
+const BOUNDS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10];
+const STATES: readonly ProbeStatus["state"][] = ["Met", "Slow", "Failing", "Unknown"];
+const OF_PROBE = ["namespace", "name", "probe"];
+
+export class ProbeMetrics {
+  readonly #registry = new MetricsRegistry();
+  readonly #duration = this.#registry.histogram({
+    name: "twinrun_probe_duration_seconds",
+    help: "How long the requests took that were answered rightly: as a whole (phase total), and in the phases that add up to it.",
+    labelNames: [...OF_PROBE, "phase"],
+    bounds: BOUNDS,
+  });
+  readonly #failures = this.#registry.counter({
+    name: "twinrun_probe_failures_total",
+    help: "Requests that were answered wrongly or not at all.",
+    labelNames: [...OF_PROBE, "code"],
+  });
+  readonly #guests = new Map<string, NotedGuest>();
+  readonly #otlp: OtlpExporter | undefined;
+
+  /** With an exporter, the samples also go out under OpenTelemetry's names. */
+  constructor(otlp?: OtlpExporter) {
+    this.#otlp = otlp;
+  }
+
+  /** Counts the round's samples, and takes `status` for the guest's findings. A probe that has left the spec loses its series. */
+  note(round: MonitoringRound, status: MonitoringStatus): void {
+    this.#otlp?.histograms.note(round);
+    const {
+      namespace,
+      name,
+      spec: { probes = [] },
+    } = round;
+    const labels = { namespace, name };
+    const before = this.#guests.get(`${namespace}/${name}`);
+    for (const gone of before?.probes.filter((old) => !probes.some((probe) => probe.name === old.name)) ?? []) {
+      this.#registry.remove({ ...labels, probe: gone.name });
+    }
+    const successes = this.#countRound(round, before?.successes);
+    this.#guests.set(`${namespace}/${name}`, { labels, probes, status, successes });
+  }
+
+  /** Ends every series of the guest. */
+  forget(namespace: string, name: string): void {
+    this.#otlp?.histograms.forget(namespace, name);
+    if (this.#guests.delete(`${namespace}/${name}`)) {
+      this.#registry.remove({ namespace, name });
+    }
+  }
+
+  /** Returns Prometheus text. */
+  write(): string {
+    const findings = new FindingGauges();
+    this.#guests.forEach((guest) => {
+      findings.set(guest);
+    });
+    return this.#registry.write() + findings.registry.write() + (this.#otlp?.writeMetrics() ?? "");
+  }
+
+  /** A probe without a sample in this round keeps what was known `before`. */
+  #countRound(
+    { namespace, name, spec, probed }: MonitoringRound,
+    before: NotedGuest["successes"] | undefined,
+  ): NotedGuest["successes"] {
+    if ("trouble" in probed) {
+      return new Map();
+    }
+    const samples = new Map(Object.entries(probed.probes));
+    return new Map(
+      (spec.probes ?? []).flatMap(({ name: probe }) => {
+        const isRight = this.#count(samples.get(probe) ?? [], { namespace, name, probe }) ?? before?.get(probe);
+        return isRight === undefined ? [] : [[probe, isRight] as const];
+      }),
+    );
+  }
+
+  /** Returns whether the newest sample was right; undefined without samples. */
+  #count(samples: readonly ProbeSample[], labels: MetricLabels): boolean | undefined {
+    for (const { ms, phases, failure } of samples) {
+      if (failure !== undefined) {
+        this.#failures.add(1, { ...labels, code: failure.code });
+        continue;
+      }
+      this.#duration.observe(ms / 1_000, { ...labels, phase: "total" });
+      for (const phase of PROBE_PHASES) {
+        if (phases[phase] !== undefined) {
+          this.#duration.observe(phases[phase] / 1_000, { ...labels, phase });
+        }
+      }
+    }
+    const [newest] = samples.toSorted((one, other) => one.ageMs - other.ageMs);
+    return newest && newest.failure === undefined;
+  }
+}
+
+/** The gauges of one scrape. They are made anew each time, so that no series outlives its finding. */
+class FindingGauges {
+  readonly registry = new MetricsRegistry();
+  readonly #success = this.registry.gauge({
+    name: "twinrun_probe_success",
+    help: "1 if the probe's last request was answered rightly, else 0; absent while the probe is not measured.",
+    labelNames: OF_PROBE,
+  });
+  readonly #state = this.registry.gauge({
+    name: "twinrun_probe_state",
+    help: "1 for the state that the probe is in, 0 for the other states. Met means that it meets its objective.",
+    labelNames: [...OF_PROBE, "state"],
+  });
+  readonly #latency = this.registry.gauge({
+    name: "twinrun_probe_latency_seconds",
+    help: "The mean time of the probe's last requests.",
+    labelNames: OF_PROBE,
+  });
+  readonly #healthy = this.registry.gauge({
+    name: "twinrun_probe_healthy_latency_seconds",
+    help: "The mean time of the probe's requests in the last healthy window; absent if there was none.",
+    labelNames: OF_PROBE,
+  });
+  readonly #objective = this.registry.gauge({
+    name: "twinrun_probe_objective_seconds",
+    help: "How soon the probe's requests have to be answered; absent without an objective.",
+    labelNames: OF_PROBE,
+  });
+  readonly #shares = this.registry.gauge({
+    name: "twinrun_slowdown_seconds",
+    help: "While a slowdown lasts: the extra time of a request that each layer explains, and as layer Unexplained the rest.",
+    labelNames: [...OF_PROBE, "layer"],
+  });
+  readonly #causes = this.registry.gauge({
+    name: "twinrun_slowdown_cause",
+    help: "While a slowdown lasts: 1 for each layer that is its cause; absent if the cause is unknown. The subject says which one it is.",
+    labelNames: [...OF_PROBE, "layer", "subject"],
+  });
+  readonly #dependencies = this.registry.gauge({
+    name: "twinrun_dependency_state",
+    help: "1 for the state that a dependency of the guest is in, 0 for the other states.",
+    labelNames: ["namespace", "name", "kind", "dependency", "state"],
+  });
+
+  set(guest: NotedGuest): void {
+    const { labels, probes, status } = guest;
+    for (const probe of probes) {
+      this.#setProbe(probe, guest);
+    }
+    for (const { kind, name: dependency, state } of status.dependencies ?? []) {
+      setState(this.#dependencies, state, { ...labels, kind, dependency });
+    }
+    const { slowdown } = status;
+    if (slowdown !== undefined && slowdown.until === undefined && probes.some(({ name }) => name === slowdown.probe)) {
+      this.#setSlowdown(slowdown, { ...labels, probe: slowdown.probe });
+    }
+  }
+
+  #setProbe({ name: probe, objective }: ProbeSpec, guest: NotedGuest): void {
+    const labels = { ...guest.labels, probe };
+    const { state = "Unknown", latencyMs, healthyMs } = guest.status.probes.find(({ name }) => name === probe) ?? {};
+    const isRight = guest.successes.get(probe);
+    if (isRight !== undefined) {
+      this.#success.set(Number(isRight), labels);
+    }
+    setState(this.#state, state, labels);
+    setSeconds(this.#latency, latencyMs, labels);
+    setSeconds(this.#healthy, healthyMs, labels);
+    setSeconds(this.#objective, objective?.latencyMs, labels);
+  }
+
+  #setSlowdown({ shares, causes, unexplainedMs }: Slowdown, labels: MetricLabels): void {
+    for (const { layer, ms } of shares) {
+      setSeconds(this.#shares, ms, { ...labels, layer });
+    }
+    setSeconds(this.#shares, unexplainedMs, { ...labels, layer: "Unexplained" });
+    for (const layer of causes) {
+      const subject = shares.find((share) => share.layer === layer)?.subject ?? "";
+      this.#causes.set(1, { ...labels, layer, subject });
+    }
+  }
+}
+
+function setState(gauge: Gauge, now: ProbeStatus["state"], labels: MetricLabels): void {
+  for (const state of STATES) {
+    gauge.set(Number(state === now), { ...labels, state });
+  }
+}
+
+function setSeconds(gauge: Gauge, ms: number | undefined, labels: MetricLabels): void {
+  if (ms !== undefined) {
+    gauge.set(ms / 1_000, labels);
+  }
+}

@@ -1,0 +1,128 @@
+/** How the operator asks probers and agents every few seconds: JSON over one kept mutual-TLS connection to each. */
+import { Agent, type ClientRequest, type IncomingMessage, request } from "node:http";
+import { type Duplex } from "node:stream";
+import { Failure, hasErrorCode } from "../../lib/failure.ts";
+import { type Endpoint } from "../../lib/endpoint.ts";
+import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
+import { readBoundedBody } from "../../platform/net/bounded-body.ts";
+import { parseNetFailure } from "../../platform/net/net-failure.ts";
+import { connectSecurely, type ExpectedPeer } from "../../platform/net/secure-connect.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+
+export type KeptClientOptions = {
+  readonly endpoint: Endpoint;
+  readonly credentials: TlsCredentials;
+  /** `{ service: "prober", name: NAMESPACE }` or `{ service: "node", name: NODE }`. Nothing is sent to anybody else. */
+  readonly expected: ExpectedPeer;
+  /** For a whole question, with the connection if one has to be opened. Default: 4 s. */
+  readonly timeoutMs?: number | undefined;
+  /** Default: 4 MiB. */
+  readonly answerBytesMax?: number | undefined;
+};
+
+type AnswerProblem =
+  | { readonly code: "AnswerLate" | "AnswerTooLong" | "AnswerNotJson" }
+  | { readonly code: "AnswerRefused"; readonly status: number };
+
+/** The message quotes nothing of the answer, because a tenant can run anything with a prober's certificate. */
+export class AnswerFailure extends Failure<AnswerProblem> {}
+
+const TIMEOUT_MS = 4_000;
+const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+
+/** Questions reject with an {@link AnswerFailure}, or with a NetFailure if the connection fails. They are sent one at a time. */
+export class KeptClient {
+  readonly #options: KeptClientOptions;
+  readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  readonly #closing = new AbortController();
+
+  constructor(options: KeptClientOptions) {
+    this.#options = options;
+    const { endpoint: target, credentials, expected, timeoutMs = TIMEOUT_MS } = options;
+    this.#agent.createConnection = (_request, done?: (error: Error | null, socket: Duplex) => void) => {
+      const fail = done as (error: unknown) => void;
+      const { signal } = this.#closing;
+      connectSecurely({ target, credentials, expected, timeoutMs, signal }).then(
+        ({ socket }) => done?.(null, socket),
+        fail,
+      );
+      return undefined;
+    };
+  }
+
+  /** Sends `body` as JSON, and resolves with the parsed answer. */
+  post(path: string, body: unknown): Promise<unknown> {
+    return this.#ask(path, JSON.stringify(body));
+  }
+
+  /** Resolves with the parsed answer. */
+  get(path: string): Promise<unknown> {
+    return this.#ask(path, undefined);
+  }
+
+  /** Ends the connection; questions that are open, and later ones, are rejected. */
+  close(): void {
+    this.#closing.abort();
+    this.#agent.destroy();
+  }
+
+  async #ask(path: string, body: string | undefined): Promise<unknown> {
+    const { endpoint, timeoutMs = TIMEOUT_MS } = this.#options;
+    let sending = this.#send(path, body);
+    const late = Promise.withResolvers<never>();
+    const stopTimer = startLateTimer(timeoutMs, () => {
+      late.reject(this.#failure({ code: "AnswerLate" }, `has not answered within ${timeoutMs} ms`));
+    });
+    try {
+      const response = await Promise.race([awaitResponse(sending), late.promise]).catch((error: unknown) => {
+        // The peer may have closed the kept connection just as the question left.
+        if (!sending.reusedSocket || !hasErrorCode(error, "ECONNRESET")) {
+          throw error;
+        }
+        sending = this.#send(path, body);
+        return Promise.race([awaitResponse(sending), late.promise]);
+      });
+      return await Promise.race([this.#read(response), late.promise]);
+    } catch (error) {
+      sending.destroy();
+      throw error instanceof AnswerFailure ? error : parseNetFailure(error, endpoint);
+    } finally {
+      stopTimer();
+    }
+  }
+
+  #send(path: string, body: string | undefined): ClientRequest {
+    const { host, port } = this.#options.endpoint;
+    const [method, headers] = body === undefined ? ["GET", {}] : ["POST", { "content-type": "application/json" }];
+    return request({ host, port, path, method, headers, agent: this.#agent }).end(body);
+  }
+
+  async #read(response: IncomingMessage): Promise<unknown> {
+    const { answerBytesMax = ANSWER_BYTES_MAX } = this.#options;
+    const { statusCode: status = 0 } = response;
+    if (status !== 200) {
+      throw this.#failure({ code: "AnswerRefused", status }, `answers with status ${status}`);
+    }
+    const body = await readBoundedBody(response, answerBytesMax);
+    if (body === undefined) {
+      throw this.#failure({ code: "AnswerTooLong" }, `answers with more than ${answerBytesMax} bytes`);
+    }
+    try {
+      return JSON.parse(body);
+    } catch {
+      throw this.#failure({ code: "AnswerNotJson" }, "answers with something else than JSON");
+    }
+  }
+
+  #failure(problem: AnswerProblem, says: string): AnswerFailure {
+    const { endpoint, expected } = this.#options;
+    const who = `the ${expected.service === "node" ? "agent" : expected.service} at ${endpoint.host} port ${endpoint.port}`;
+    return new AnswerFailure(problem, `${who} ${says}: see its log`);
+  }
+}
+
+function awaitResponse(sending: ClientRequest): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    sending.once("response", resolve).on("error", reject);
+  });
+}

@@ -1,0 +1,150 @@
+/** The probers' pods on a played cluster, and what the status says when they do not run. */
+import { afterEach, expect, test } from "@jest/globals";
+import { nodeOfPod, PlayedMonitoring, startPod } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
+import { buildShopNode } from "../../../test/fixtures/monitoring/probed-shop.ts";
+import { type Json } from "../../lib/json-merge.ts";
+
+let world: PlayedMonitoring;
+
+afterEach(() => world.loop.stop());
+
+const countCalls = (wanted: string): number => world.calls.filter((call) => call === wanted).length;
+const listPlaces = (): string[] =>
+  [...world.pods.values()].map((pod) => `${pod.metadata.namespace ?? ""}/${nodeOfPod(pod)}`).sort();
+const readTrouble = (): string | undefined => world.read()?.probes[0]?.trouble;
+const without = { spec: { monitoring: undefined } };
+
+test("the guests of a namespace share one prober on each node, which a new leader keeps", async () => {
+  world = new PlayedMonitoring({}, { name: "mail" }, { namespace: "bank" });
+  await world.pass(15);
+  await world.changeLeader();
+  await world.pass(15);
+  expect([listPlaces(), countCalls("create Pod")]).toEqual([
+    ["bank/node-a", "bank/node-b", "shop/node-a", "shop/node-b"],
+    4,
+  ]);
+  expect([...world.pods.values()].find(({ metadata }) => metadata.namespace === "shop")).toMatchObject({
+    metadata: {
+      annotations: { "k8s.v1.cni.cncf.io/networks": '[{"name":"lan","namespace":"shop"}]' },
+      ownerReferences: [{ kind: "Secret", uid: "uid-of-secret", controller: true }],
+    },
+    spec: { tolerations: [{ key: "guests", operator: "Exists" }] },
+  });
+  expect(world.secrets.get("shop")).toMatchObject({
+    identity: { service: "prober", name: "shop" },
+    owners: [{ name: "mail" }, { name: "web" }],
+  });
+});
+
+test("pods, certificate and metrics go with the last probe, also if the leader changes just then", async () => {
+  world = new PlayedMonitoring({}, { name: "mail" });
+  await world.pass(15);
+  world.put(without);
+  await world.pass(5);
+  expect([listPlaces().length, [...world.rounds.keys()]]).toEqual([2, ["shop/mail"]]);
+  expect(world.secrets.get("shop")?.owners).toMatchObject([{ name: "mail" }]);
+  world.put({ name: "mail", ...without });
+  await world.changeLeader();
+  await world.pass(15);
+  world.calls.length = 0;
+  await world.pass(120);
+  expect([world.pods.size, world.secrets.size, world.rounds.size, world.calls]).toEqual([0, 0, 0, []]);
+});
+
+test("pods are replaced once for other credentials, and once for another image", async () => {
+  world = new PlayedMonitoring({});
+  await world.pass(15);
+  world.put({
+    monitoring: { probes: [{ name: "db", port: 5_432, postgres: { credentialsSecretRef: { name: "login" } } }] },
+  });
+  await world.pass(60);
+  world.settings = { ...world.settings, image: "registry.example/twinrun:2" };
+  await world.changeLeader();
+  await world.pass(60);
+  expect([countCalls("create Pod"), countCalls("remove Pod")]).toEqual([6, 4]);
+  const sources = [{ secret: { name: "login", optional: true } }];
+  const pod = {
+    spec: { containers: [{ image: "registry.example/twinrun:2" }], volumes: [{}, { projected: { sources } }] },
+  };
+  expect([...world.pods.values()]).toMatchObject([pod, pod]);
+});
+
+test("a refusal is told with the server's words, tried less and less often, and overcome", async () => {
+  world = new PlayedMonitoring({});
+  world.refusal = "exceeded quota: small, requested: pods=1";
+  await world.pass(900);
+  expect(readTrouble()).toMatch(/prober on node-b cannot be made; let the quota .*: exceeded quota: small/);
+  expect(countCalls("create Pod")).toBeLessThanOrEqual(2 * 8);
+  world.refusal = undefined;
+  await world.pass(330);
+  expect(world.read()?.probes).toMatchObject([{ state: "Met" }]);
+});
+
+test("a pod that the kubelet turns away is told, and is made anew less and less often", async () => {
+  world = new PlayedMonitoring({});
+  world.kubelet = () => ({
+    status: { phase: "Failed", reason: "OutOfmemory", message: "Node didn't have enough resource" },
+  });
+  await world.pass(900);
+  expect(readTrouble()).toMatch(
+    /does not run; see kubectl describe pod twinrun-prober-\w+ -n shop: OutOfmemory: Node didn't/,
+  );
+  expect(countCalls("create Pod")).toBeGreaterThan(2);
+  expect(countCalls("create Pod")).toBeLessThanOrEqual(2 * 8);
+});
+
+const withContainer = (container: Json) => (): Json => ({ status: { containerStatuses: [container] } });
+
+test.each<[string, PlayedMonitoring["kubelet"], RegExp]>([
+  [
+    "its image cannot be had",
+    withContainer({ state: { waiting: { reason: "ImagePullBackOff", message: "no such image" } } }),
+    /ImagePullBackOff: no such image$/,
+  ],
+  [
+    "it ends again and again",
+    withContainer({
+      state: { waiting: { reason: "CrashLoopBackOff" } },
+      lastState: { terminated: { reason: "OOMKilled" } },
+    }),
+    /OOMKilled$/,
+  ],
+  [
+    "its network is not set up",
+    withContainer({ state: { waiting: { reason: "ContainerCreating" } } }),
+    /not ready yet; .* attachment shop\/lan exists .* see kubectl/,
+  ],
+  [
+    "the network gives it no address",
+    (pod) => startPod(pod, []),
+    /no address in network shop\/lan: .*network.attachment$/,
+  ],
+])("a prober stays, and the status says why nothing is measured, when %s", async (_when, kubelet, says) => {
+  world = new PlayedMonitoring({});
+  world.kubelet = kubelet;
+  await world.pass(120);
+  expect([readTrouble(), countCalls("create Pod"), world.orders.size]).toEqual([expect.stringMatching(says), 2, 0]);
+});
+
+test("a drained node gets its prober back when it is uncordoned, and the guest is probed meanwhile", async () => {
+  world = new PlayedMonitoring({});
+  world.nodes.set("node-b", buildShopNode("node-b", { unschedulable: true }));
+  await world.pass(60);
+  expect([listPlaces(), world.read()?.probes[0]?.state]).toEqual([["shop/node-a"], "Met"]);
+  world.nodes.set("node-b", buildShopNode("node-b"));
+  await world.pass(5);
+  expect(listPlaces()).toEqual(["shop/node-a", "shop/node-b"]);
+});
+
+test("copies of a prober that a tenant has made get no order, and one of another name is left alone", async () => {
+  world = new PlayedMonitoring({});
+  await world.pass(15);
+  for (const pod of [...world.pods.values()]) {
+    world.putPod({ ...pod, metadata: { ...pod.metadata, namespace: "stranger" } });
+    world.putPod({ ...pod, metadata: { ...pod.metadata, namespace: "stranger", name: "own" } });
+  }
+  await world.pass(15);
+  expect([...world.orders.keys()].sort()).toEqual(["shop/node-a", "shop/node-b"]);
+  expect([...world.pods.keys()].filter((key) => key.startsWith("stranger"))).toEqual(["stranger/own"]);
+  expect([...world.secrets.keys()]).toEqual(["shop"]);
+});

@@ -1,0 +1,60 @@
+/** What the operator's copy keeps of a pod with the labels of a prober. Nothing in it is trusted: a tenant may have made the pod. */
+import { isTrue } from "../../api/conditions.ts";
+import { type ProberPod, RECIPE_ANNOTATION } from "../core/probing/prober-pod.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
+import { findGuestAddress } from "../../cluster/informers/cache-transforms.ts";
+
+export type GivenProber = KubeObject & {
+  readonly status?: Json & { readonly conditions?: readonly { readonly type: string; readonly status: string }[] };
+};
+
+const NETWORK_STATUS = "k8s.v1.cni.cncf.io/network-status";
+const ERROR_LENGTH_MAX = 300;
+
+export function keepProber({ metadata, status = {} }: GivenProber): ProberPod {
+  const { namespace, name, uid, deletionTimestamp, annotations = {} } = metadata;
+  const hasEnded = status["phase"] === "Failed" || status["phase"] === "Succeeded";
+  return {
+    metadata: { namespace, name, uid, deletionTimestamp },
+    recipe: annotations[RECIPE_ANNOTATION]?.slice(0, 64),
+    hasEnded,
+    host: !hasEnded && isTrue(status.conditions, "Ready") ? readText(status, "podIP") : undefined,
+    addresses: parseNetworkStatus(annotations[NETWORK_STATUS], namespace ?? ""),
+    error: findError(status)?.slice(0, ERROR_LENGTH_MAX),
+  };
+}
+
+/** Multus before version 3.7 names an attachment without its namespace. */
+function parseNetworkStatus(text: string | undefined, namespace: string): ProberPod["addresses"] {
+  if (text === undefined) {
+    return undefined;
+  }
+  let networks: unknown;
+  try {
+    networks = JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  const entries = readObjects({ networks }, "networks").flatMap((network) => {
+    const name = readText(network, "name") ?? "";
+    const address = findGuestAddress(Array.isArray(network["ips"]) ? network["ips"] : []);
+    return address === undefined ? [] : [[name.includes("/") ? name : `${namespace}/${name}`, address] as const];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** A container that ends again and again has its own last words, which say more than the kubelet's CrashLoopBackOff. */
+function findError(status: Json): string | undefined {
+  const [container] = readObjects(status, "containerStatuses");
+  const places = [
+    [status],
+    [container, "state", "terminated"],
+    [container, "lastState", "terminated"],
+    [container, "state", "waiting"],
+  ] as const;
+  return places
+    .map(([value, ...path]) => ["reason", "message"].flatMap((field) => readText(value, ...path, field)?.trim() ?? []))
+    .find(([reason]) => reason !== undefined && reason !== "ContainerCreating")
+    ?.join(": ");
+}

@@ -1,0 +1,52 @@
+/** The addresses of the Services that guests depend on. They are read by name now and then, so the operator lists no Services. */
+import { findServiceAddress, listServices, type ServiceAddress } from "../core/probing/service-address.ts";
+import { type ProbedGuest } from "../core/probing/probed-guest.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { keyOf, kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+
+export type ServiceAddressesOptions = {
+  readonly cluster: Pick<Cluster, "read">;
+  readonly nowMs: () => number;
+  readonly log: Log;
+};
+
+const READ_EVERY_MS = 30_000;
+const serviceKind = kindOf("v1", "Service");
+
+export class ServiceAddresses {
+  readonly #options: ServiceAddressesOptions;
+  readonly #known = new Map<string, { readonly atMs: number; readonly found: ServiceAddress }>();
+
+  constructor(options: ServiceAddressesOptions) {
+    this.#options = options;
+  }
+
+  find(namespace: string, name: string): ServiceAddress {
+    return this.#known.get(keyOf({ namespace, name }))?.found ?? { trouble: `Service ${name} has not been read yet` };
+  }
+
+  /** Reads those that are due. Never rejects: while the API server is away, what was read last stays. */
+  async keep(guests: readonly ProbedGuest[], signal: AbortSignal): Promise<void> {
+    const { cluster, nowMs, log } = this.#options;
+    const names = guests.flatMap((guest) => listServices(guest).map((name) => ({ namespace: guest.namespace, name })));
+    const wanted = new Map(names.map((each) => [keyOf(each), each]));
+    [...this.#known.keys()].filter((key) => !wanted.has(key)).forEach((key) => this.#known.delete(key));
+    for (const [key, { namespace, name }] of wanted) {
+      if (signal.aborted || nowMs() - (this.#known.get(key)?.atMs ?? -Infinity) < READ_EVERY_MS) {
+        continue;
+      }
+      const found = await cluster
+        .read<KubeObject & { readonly spec: Json }>({ kind: serviceKind, namespace, name }, { signal })
+        .then(
+          (service) => findServiceAddress(name, service?.spec),
+          (error: unknown) => {
+            log.warn({ namespace, name, error }, "a Service that a guest depends on cannot be read now");
+            return this.find(namespace, name);
+          },
+        );
+      this.#known.set(key, { atMs: nowMs(), found });
+    }
+  }
+}

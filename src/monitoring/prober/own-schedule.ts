@@ -1,0 +1,31 @@
+/** How long the prober itself was kept from running, so that a starved prober is not taken for a slow guest. */
+import { readFileSync } from "node:fs";
+import { type ProbeResults } from "../api/prober-protocol.ts";
+import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
+import { toMicroseconds } from "./stopwatch.ts";
+
+type Totals = ThreadSchedule & { readonly atMs: number };
+
+export class OwnSchedule {
+  #last = readTotals();
+
+  /** What has been added since the last call; undefined where the kernel does not tell. */
+  take(): ProbeResults["own"] {
+    const [last, now] = [this.#last, readTotals()];
+    this.#last = now;
+    if (last === undefined || now === undefined) {
+      return undefined;
+    }
+    const since = (figure: keyof Totals): number => toMicroseconds(now[figure] - last[figure]);
+    return { waitMs: since("waitMs"), runMs: since("runMs"), sinceMs: since("atMs") };
+  }
+}
+
+function readTotals(): Totals | undefined {
+  try {
+    const schedule = parseSchedstat(readFileSync("/proc/thread-self/schedstat", "utf8"));
+    return schedule && { ...schedule, atMs: performance.now() };
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,53 @@
+/** The round trip to an address below guests: its kernel answers a connection to a closed port at once, whatever else runs there. */
+import { connect, type Socket } from "node:net";
+import { SAMPLES_MAX } from "../api/prober-protocol.ts";
+import { hasErrorCode } from "../../lib/failure.ts";
+import { type HostPort } from "../../lib/host-port.ts";
+import { toMicroseconds } from "./stopwatch.ts";
+import { WORK } from "./timetable.ts";
+
+export class PathTarget {
+  readonly work = WORK.newConnection;
+  readonly #endpoint: HostPort;
+  readonly #timeoutMs: number;
+  #roundTripsMs: number[] = [];
+  #socket: Socket | undefined;
+  #startedAtMs = 0;
+
+  constructor(endpoint: HostPort, timeoutMs: number) {
+    this.#endpoint = endpoint;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Begins a round trip unless one is open. */
+  fire(): void {
+    if (this.#socket?.destroyed === false && performance.now() - this.#startedAtMs < this.#timeoutMs) {
+      return;
+    }
+    this.close();
+    const socket = connect(this.#endpoint);
+    this.#socket = socket;
+    this.#startedAtMs = performance.now();
+    const note = (): void => {
+      this.#roundTripsMs.push(toMicroseconds(performance.now() - this.#startedAtMs));
+      this.#roundTripsMs = this.#roundTripsMs.slice(-SAMPLES_MAX);
+      socket.destroy();
+    };
+    // A refusal is timed by "connectionAttemptFailed", because "error" comes only after the socket has been closed.
+    socket.once("connect", note).on("error", () => undefined);
+    socket.once("connectionAttemptFailed", (_address, _port, _family, error) => {
+      if (hasErrorCode(error, "ECONNREFUSED")) {
+        note();
+      }
+    });
+  }
+
+  /** The round trips that were answered since the last call, in milliseconds. */
+  takeRoundTrips(): number[] {
+    return this.#roundTripsMs.splice(0);
+  }
+
+  close(): void {
+    this.#socket?.destroy();
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * `POST /round` over mutual TLS, for the operator alone; the connection of any other certificate is closed.
+ *
+ * 200: the results; 400: the order is not understood; 404: anything else was asked; 413: the order is too long.
+ */
+import { type IncomingMessage } from "node:http";
+import { createServer } from "node:https";
+import { InputFailure } from "../../api/checked-input.ts";
+import { parseProbeOrder, type ProbeOrder } from "../api/prober-protocol.ts";
+import { type HostPort } from "../../lib/host-port.ts";
+import { readBoundedBody } from "../../platform/net/bounded-body.ts";
+import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
+import { parsePeerIdentity } from "../../platform/net/peer-identity.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { type Prober } from "./prober.ts";
+
+type ServerOptions = {
+  readonly listen: HostPort;
+  readonly credentials: TlsCredentials;
+  readonly prober: Prober;
+  readonly log: Log;
+};
+type Answer = { readonly status: number; readonly body: unknown };
+
+const ORDER_BYTES_MAX = 4 * 1024 * 1024;
+const TIMEOUT_MS = 10_000;
+const IDLE_MS = 60_000;
+const CONNECTIONS_MAX = 64;
+
+export function openProberServer({ listen, credentials, prober, log }: ServerOptions): Promise<HttpsListener> {
+  // Orders rarely change, and checking one costs more than answering it.
+  let last: { readonly text: string; readonly order: ProbeOrder } | undefined;
+  const answer = (text: string): Answer => {
+    try {
+      last = last?.text === text ? last : { text, order: parseProbeOrder(JSON.parse(text)) };
+    } catch (error) {
+      const says = error instanceof InputFailure ? error.message.slice(0, 2_048) : "the operator's order is not JSON";
+      log.warn({}, says);
+      return { status: 400, body: says };
+    }
+    return { status: 200, body: prober.round(last.order) };
+  };
+  const settings = { requestCert: true, rejectUnauthorized: true, handshakeTimeout: TIMEOUT_MS };
+  const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
+    // An order may come in one packet with the handshake of a connection that has been closed for its certificate.
+    if (request.socket.destroyed) {
+      return;
+    }
+    const reply = (text: string | Answer): void => {
+      const { status, body } = typeof text === "string" ? answer(text) : text;
+      response.statusCode = status;
+      response.shouldKeepAlive &&= status === 200;
+      response.setHeader("content-type", "application/json").end(JSON.stringify(body));
+    };
+    readOrder(request).then(reply, () => response.destroy());
+  });
+  server.requestTimeout = TIMEOUT_MS;
+  server.headersTimeout = TIMEOUT_MS;
+  server.keepAliveTimeout = IDLE_MS;
+  server.maxConnections = CONNECTIONS_MAX;
+  server.prependListener("secureConnection", (socket) => {
+    if (parsePeerIdentity(socket.getPeerCertificate().subjectaltname)?.service !== "operator") {
+      socket.destroy();
+    }
+  });
+  return listenHttps(server, listen, credentials);
+}
+
+/** The text of the order, or the answer that refuses the request. */
+async function readOrder(request: IncomingMessage): Promise<string | Answer> {
+  if (request.method !== "POST" || request.url !== "/round") {
+    return { status: 404, body: "there is POST /round" };
+  }
+  const text = await readBoundedBody(request, ORDER_BYTES_MAX);
+  return text ?? { status: 413, body: `an order has at most ${ORDER_BYTES_MAX} bytes` };
+}

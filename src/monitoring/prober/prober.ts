@@ -1,0 +1,130 @@
+/** Probes what the last order names, and keeps the samples until the next order fetches them (monitoring/api/prober-protocol.ts). */
+import { type ProbeSpec } from "../../api/monitoring.ts";
+import { PATH_PORT, type ProbeOrder, type ProbeResults } from "../api/prober-protocol.ts";
+import { type Log, silentLog } from "../../platform/telemetry/log.ts";
+import { decideAddressRefusal } from "./address-guard.ts";
+import { OwnSchedule } from "./own-schedule.ts";
+import { PathTarget } from "./path-target.ts";
+import { RunningProbe, type ProbeTiming } from "./running-probe.ts";
+import { SecretFiles } from "./secret-files.ts";
+import { Timetable } from "./timetable.ts";
+
+type ProberTiming = ProbeTiming & {
+  /** Probing stops when no order has come for so long. */
+  readonly orderLastsMs: number;
+};
+
+export type ProberOptions = {
+  /** Holds SECRET/username and SECRET/password. */
+  readonly credentialsDirectory?: string | undefined;
+  readonly log?: Log;
+  /** For tests, whose servers are on this machine. The program never sets this option or the following ones. */
+  readonly allowsLoopback?: boolean;
+  readonly timing?: Partial<ProberTiming>;
+  readonly pathPort?: number;
+};
+
+const TIMING: ProberTiming = {
+  everyMs: 1_000,
+  timeoutMs: 10_000,
+  hangingMs: 3_000,
+  loginPauseMs: 60_000,
+  orderLastsMs: 30_000,
+};
+const REQUESTS_PER_SECRET_READ = 10;
+
+/** `key` has all fields of the order's entry. */
+type Running<Target> = { readonly key: string; readonly target: Target; readonly leave: () => void };
+
+export class Prober {
+  readonly #options: ProberOptions;
+  readonly #timing: ProberTiming;
+  readonly #timetable: Timetable;
+  readonly #secrets: SecretFiles;
+  readonly #own = new OwnSchedule();
+  readonly #targets = new Map<string, Running<RunningProbe>>();
+  readonly #paths = new Map<string, Running<PathTarget>>();
+  #order: ProbeOrder | undefined;
+  #expiry: NodeJS.Timeout | undefined;
+
+  constructor(options: ProberOptions = {}) {
+    this.#options = options;
+    this.#timing = { ...TIMING, ...options.timing };
+    this.#timetable = new Timetable(this.#timing.everyMs);
+    this.#secrets = new SecretFiles(options.credentialsDirectory, REQUESTS_PER_SECRET_READ * this.#timing.everyMs);
+  }
+
+  /**
+   * Replaces the order, and returns the samples since the last call for all that it names; a new target has none yet.
+   * An order must not be changed afterwards: the same object is taken for the same order.
+   */
+  round(order: ProbeOrder): ProbeResults {
+    if (order !== this.#order) {
+      this.#follow(order);
+    }
+    clearTimeout(this.#expiry);
+    this.#expiry = setTimeout(() => {
+      (this.#options.log ?? silentLog).warn(
+        {},
+        "no order has come from the operator: probing stops until the next one",
+      );
+      this.close();
+    }, this.#timing.orderLastsMs);
+    const nowMs = performance.now();
+    return {
+      targets: [...this.#targets].map(([id, { target }]) => ({ id, samples: target.takeSamples(nowMs) })),
+      paths: [...this.#paths].map(([address, { target }]) => ({ address, roundTripsMs: target.takeRoundTrips() })),
+      own: this.#own.take(),
+    };
+  }
+
+  /** Stops probing and closes all connections. A later order begins anew. */
+  close(): void {
+    clearTimeout(this.#expiry);
+    this.#follow({ targets: [], paths: [] });
+  }
+
+  #follow(order: ProbeOrder): void {
+    this.#order = order;
+    const targets = new Map(order.targets.map((target) => [target.id, target]));
+    replaceChanged(this.#targets, targets, ({ address, probe }) => this.#startTarget(address, probe));
+    const paths = order.paths.filter((address) => this.#decideRefusal(address) === undefined);
+    replaceChanged(this.#paths, new Map(paths.map((address) => [address, address])), (address) => {
+      const target = new PathTarget(
+        { host: address, port: this.#options.pathPort ?? PATH_PORT },
+        this.#timing.timeoutMs,
+      );
+      return { target, leave: this.#timetable.add(target, address) };
+    });
+    this.#secrets.keepOnly(new Set([...this.#targets.values()].map(({ target }) => target.secretName)));
+  }
+
+  #startTarget(address: string, probe: ProbeSpec): Omit<Running<RunningProbe>, "key"> {
+    const refusal = this.#decideRefusal(address);
+    const target = new RunningProbe({ address, probe, refusal, secrets: this.#secrets, timing: this.#timing });
+    return { target, leave: this.#timetable.add(target, address) };
+  }
+
+  #decideRefusal(address: string): string | undefined {
+    return decideAddressRefusal(address, this.#options.allowsLoopback ?? false);
+  }
+}
+
+function replaceChanged<Entry, Target extends { close(): void }>(
+  running: Map<string, Running<Target>>,
+  wanted: ReadonlyMap<string, Entry>,
+  start: (entry: Entry) => Omit<Running<Target>, "key">,
+): void {
+  for (const [name, { key, target, leave }] of running) {
+    if (key !== JSON.stringify(wanted.get(name))) {
+      leave();
+      target.close();
+      running.delete(name);
+    }
+  }
+  for (const [name, entry] of wanted) {
+    if (!running.has(name)) {
+      running.set(name, { ...start(entry), key: JSON.stringify(entry) });
+    }
+  }
+}

@@ -1,0 +1,61 @@
+/** Probe `redis`: AUTH once for a connection if there is a Secret, then PING. */
+import { type Dialogue } from "./probe-protocol.ts";
+import { type GuestConnection } from "./guest-connection.ts";
+import { notSpoken, ProbeFailure } from "./probe-failure.ts";
+
+const LINE_BYTES_MAX = 4_096;
+/** The first word of an error is the guest's free choice, so only these words are passed on. */
+const ERROR_CODES = [
+  "BUSY",
+  "CLUSTERDOWN",
+  "DENIED",
+  "LOADING",
+  "MASTERDOWN",
+  "MISCONF",
+  "NOAUTH",
+  "NOPERM",
+  "WRONGPASS",
+];
+
+const encodeCommand = (words: readonly string[]): Buffer =>
+  Buffer.from(`*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join("")}`);
+const PING = encodeCommand(["PING"]);
+
+export function createRedisProbe(secretName: string | undefined): Dialogue {
+  return {
+    secretName,
+    async begin(connection, login) {
+      if (login === undefined) {
+        return;
+      }
+      const { username, password } = login;
+      connection.ask("login", encodeCommand(["AUTH", ...(username === undefined ? [] : [username]), password]));
+      const code = await readErrorCode(connection, "+OK");
+      if (code !== undefined) {
+        throw new ProbeFailure("LoginFailed", `Redis refuses the login (${code}): correct the probe's Secret`);
+      }
+    },
+    async ask(connection) {
+      connection.ask("processing", PING);
+      const code = await readErrorCode(connection, "+PONG");
+      if (code === "NOAUTH") {
+        throw new ProbeFailure("NoCredentials", "Redis wants a login (NOAUTH): name a Secret in credentialsSecretRef");
+      }
+      const failure =
+        code === undefined ? undefined : new ProbeFailure("WrongAnswer", `PING fails (${code}): see the log of Redis`);
+      return { isReusable: true, failure };
+    },
+  };
+}
+
+/** Undefined if the answer is `right`. */
+async function readErrorCode(connection: GuestConnection, right: string): Promise<string | undefined> {
+  const line = await connection.readUntil("\r\n", LINE_BYTES_MAX);
+  if (line === right) {
+    return undefined;
+  }
+  if (line?.startsWith("-") !== true) {
+    throw notSpoken("that of Redis");
+  }
+  return ERROR_CODES.find((code) => line.startsWith(`-${code} `)) ?? "ERR";
+}

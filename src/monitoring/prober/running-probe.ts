@@ -1,0 +1,237 @@
+/** One probe of one guest: its kept connection, the one request that may be open, and the samples since the last answer. */
+import { connect } from "node:net";
+import { type ProbeSpec } from "../../api/monitoring.ts";
+import { type ProbeSample, SAMPLES_MAX } from "../api/prober-protocol.ts";
+import { type Dialogue, type ProbeLogin, type Reply } from "./probe-protocol.ts";
+import { GuestConnection } from "./guest-connection.ts";
+import { createHttpProbe } from "./http-probe.ts";
+import { createLineProbe } from "./line-probe.ts";
+import { createPostgresProbe } from "./postgres-probe.ts";
+import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
+import { createRedisProbe } from "./redis-probe.ts";
+import { type SecretFiles } from "./secret-files.ts";
+import { type Measured, Stopwatch, toMicroseconds } from "./stopwatch.ts";
+import { WORK } from "./timetable.ts";
+
+export type ProbeTiming = {
+  /** From one request of a target to its next. */
+  readonly everyMs: number;
+  /** After so long a request is given up. */
+  readonly timeoutMs: number;
+  /** A request that has been open for so long is shown in an answer before it ends. */
+  readonly hangingMs: number;
+  /** The pause after a refused login. It doubles with each further refusal, four times. */
+  readonly loginPauseMs: number;
+};
+
+type TargetOptions = {
+  readonly address: string;
+  readonly probe: ProbeSpec;
+  /** Why the address must not be connected to. */
+  readonly refusal: string | undefined;
+  readonly secrets: SecretFiles;
+  readonly timing: ProbeTiming;
+};
+
+type RefusedLogin = {
+  readonly login: ProbeLogin | undefined;
+  readonly failure: ProbeFailure;
+  readonly count: number;
+  readonly untilMs: number;
+};
+
+export class RunningProbe {
+  readonly #options: TargetOptions;
+  readonly #dialogue: Dialogue;
+  #samples: Measured[] = [];
+  #connection: GuestConnection | undefined;
+  #login: ProbeLogin | undefined;
+  #refused: RefusedLogin | undefined;
+  /** The watch of the open request. */
+  #watch: Stopwatch | undefined;
+  #deadline: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  constructor(options: TargetOptions) {
+    this.#options = options;
+    this.#dialogue = createDialogue(options.address, options.probe);
+  }
+
+  get secretName(): string | undefined {
+    return this.#dialogue.secretName;
+  }
+
+  get work(): number {
+    if (this.#watch !== undefined) {
+      return WORK.nothing;
+    }
+    if (this.#connection?.isOpen === true) {
+      return WORK.keptConnection;
+    }
+    const { tls, https, postgres } = this.#options.probe;
+    return (tls ?? https ?? postgres) === undefined ? WORK.newConnection : WORK.handshake;
+  }
+
+  /** Sends a request unless one is open. */
+  fire(): void {
+    if (this.#watch === undefined) {
+      void this.#measure();
+      return;
+    }
+    // Most requests end before their next turn, and so never need a timer.
+    const { startedAtMs } = this.#watch;
+    const { timeoutMs } = this.#options.timing;
+    this.#deadline ??= setTimeout(
+      () => {
+        this.#giveUp(timedOut(this.#watch, timeoutMs));
+      },
+      Math.max(0, startedAtMs + timeoutMs - performance.now()),
+    );
+  }
+
+  /** The samples since the last call, the oldest first, and one more for a request that hangs. */
+  takeSamples(nowMs: number): ProbeSample[] {
+    const measured = [...this.#samples, ...this.#readHanging(nowMs)].slice(-SAMPLES_MAX);
+    this.#samples = [];
+    return measured.map(({ endedAtMs, ...sample }) =>
+      Object.assign(sample, { ageMs: toMicroseconds(Math.max(0, nowMs - endedAtMs)) }),
+    );
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#giveUp(undefined);
+  }
+
+  #readHanging(nowMs: number): Measured[] {
+    const { probe, timing } = this.#options;
+    const watch = this.#watch;
+    const waitedMs = nowMs - (watch?.startedAtMs ?? nowMs);
+    if (watch === undefined || waitedMs < timing.hangingMs) {
+      return [];
+    }
+    const isLate = waitedMs > (probe.objective?.latencyMs ?? 0);
+    return [{ ...watch.read(isLate ? summarize(timedOut(watch, waitedMs)) : undefined), isPending: true }];
+  }
+
+  async #measure(): Promise<void> {
+    const watch = new Stopwatch();
+    this.#watch = watch;
+    let reply: Reply;
+    try {
+      reply = await this.#request(watch);
+    } catch (error) {
+      if (!(error instanceof ProbeFailure)) {
+        throw error;
+      }
+      reply = { isReusable: false, failure: error };
+    }
+    if (this.#samples.push(watch.read(reply.failure && summarize(reply.failure))) > SAMPLES_MAX) {
+      this.#samples.shift();
+    }
+    clearTimeout(this.#deadline);
+    this.#deadline = undefined;
+    this.#watch = undefined;
+    this.#connection?.rest();
+    if (!reply.isReusable || this.#options.probe.reconnect) {
+      this.#connection?.close();
+    }
+  }
+
+  async #request(watch: Stopwatch): Promise<Reply> {
+    const login = this.#admit(watch.startedAtMs);
+    const kept = this.#findKept(login);
+    if (kept !== undefined) {
+      kept.reuse(watch);
+      try {
+        return await this.#dialogue.ask(kept);
+      } catch (error) {
+        // A server may close an idle connection just as a request leaves. Clients then ask again on a new one.
+        const isUnanswered = error instanceof ProbeFailure && error.detail.code === "Closed" && kept.isOwedAnswer;
+        const isStale = isUnanswered || error instanceof IdleFailure;
+        if (!isStale || this.#isClosed) {
+          throw error;
+        }
+      }
+    }
+    return await this.#dialogue.ask(await this.#connect(watch, login));
+  }
+
+  /** The login for a request. Throws a ProbeFailure if no request may be sent now. */
+  #admit(nowMs: number): ProbeLogin | undefined {
+    const { refusal, secrets } = this.#options;
+    if (refusal !== undefined) {
+      throw new ProbeFailure("Unreachable", refusal);
+    }
+    const login = this.secretName === undefined ? undefined : secrets.read(this.secretName, nowMs);
+    if (this.#refused?.login !== login) {
+      this.#refused = undefined;
+    }
+    if (this.#refused !== undefined && nowMs < this.#refused.untilMs) {
+      throw this.#refused.failure;
+    }
+    return login;
+  }
+
+  #findKept(login: ProbeLogin | undefined): GuestConnection | undefined {
+    const kept = this.#connection;
+    const isInStep = kept?.hasUnread === false || this.#dialogue.ignoresUnasked === true;
+    return kept?.isOpen === true && isInStep && login === this.#login ? kept : undefined;
+  }
+
+  async #connect(watch: Stopwatch, login: ProbeLogin | undefined): Promise<GuestConnection> {
+    const { address, probe, timing } = this.#options;
+    this.#connection?.close();
+    const connection = new GuestConnection(address, probe.port, watch);
+    this.#connection = connection;
+    this.#login = login;
+    await connection.awaitConnected();
+    try {
+      await this.#dialogue.begin(connection, login);
+    } catch (failure) {
+      // Servers lock an account after some wrong passwords.
+      if (failure instanceof ProbeFailure && failure.detail.code === "LoginFailed") {
+        const count = this.#refused?.count ?? 0;
+        const untilMs = performance.now() + timing.loginPauseMs * 2 ** Math.min(count, 4);
+        this.#refused = { login, failure, count: count + 1, untilMs };
+      }
+      throw failure;
+    }
+    this.#refused = undefined;
+    return connection;
+  }
+
+  #giveUp(failure: ProbeFailure | undefined): void {
+    const phase = this.#watch?.phase;
+    const cancel = phase === "processing" || phase === "transfer" ? this.#dialogue.encodeCancel?.() : undefined;
+    this.#connection?.close(failure);
+    if (cancel !== undefined) {
+      const { address, probe, timing } = this.#options;
+      const socket = connect({ host: address, port: probe.port, signal: AbortSignal.timeout(timing.timeoutMs) });
+      socket.on("error", () => undefined).end(cancel, () => socket.destroy());
+    }
+  }
+}
+
+function createDialogue(address: string, probe: ProbeSpec): Dialogue {
+  const page = probe.http ?? probe.https;
+  if (page !== undefined) {
+    return createHttpProbe(address, probe, page);
+  }
+  if (probe.postgres !== undefined) {
+    return createPostgresProbe(probe.postgres);
+  }
+  return probe.redis === undefined ? createLineProbe(probe) : createRedisProbe(probe.redis.credentialsSecretRef?.name);
+}
+
+const summarize = ({ detail, message }: ProbeFailure): ProbeSample["failure"] => ({ code: detail.code, message });
+
+function timedOut(watch: Stopwatch | undefined, afterMs: number): ProbeFailure {
+  const seconds = Math.round(afterMs / 100) / 10;
+  return new ProbeFailure(
+    "TimedOut",
+    watch?.phase === "connect"
+      ? `no connection within ${seconds} s: see whether the guest runs, and whether firewalls and NetworkPolicies let the prober in`
+      : `no complete answer within ${seconds} s: see whether the service hangs, and whether it speaks the probe's protocol`,
+  );
+}

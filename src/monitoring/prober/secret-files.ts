@@ -1,0 +1,79 @@
+/** The logins of probes: DIRECTORY/SECRET/username and DIRECTORY/SECRET/password, as Kubernetes mounts Secrets. */
+import { closeSync, constants, openSync, readSync } from "node:fs";
+import { join } from "node:path";
+import { type ProbeLogin } from "./probe-protocol.ts";
+import { ProbeFailure } from "./probe-failure.ts";
+
+const ENTRY_BYTES_MAX = 1_024;
+/** A name of this form cannot lead out of the directory. */
+const SECRET_NAME = /^[a-z0-9][-a-z0-9.]{0,252}$/;
+
+type Known = { readonly login: ProbeLogin | ProbeFailure; readonly readAtMs: number };
+
+export class SecretFiles {
+  readonly #directory: string | undefined;
+  readonly #freshMs: number;
+  readonly #known = new Map<string, Known>();
+
+  /** The files of a Secret are read again when they were last read `freshMs` ago. */
+  constructor(directory: string | undefined, freshMs: number) {
+    this.#directory = directory;
+    this.#freshMs = freshMs;
+  }
+
+  /** Returns the same object for as long as the entries stay the same. Throws a ProbeFailure if there is no password. */
+  read(name: string, nowMs: number): ProbeLogin {
+    let known = this.#known.get(name);
+    if (known === undefined || nowMs - known.readAtMs >= this.#freshMs) {
+      const login = this.#load(name);
+      known = { login: known !== undefined && isSame(known.login, login) ? known.login : login, readAtMs: nowMs };
+      this.#known.set(name, known);
+    }
+    if (known.login instanceof ProbeFailure) {
+      throw known.login;
+    }
+    return known.login;
+  }
+
+  /** Forgets all other Secrets. */
+  keepOnly(names: ReadonlySet<string | undefined>): void {
+    for (const name of this.#known.keys()) {
+      if (!names.has(name)) {
+        this.#known.delete(name);
+      }
+    }
+  }
+
+  #load(name: string): Known["login"] {
+    const directory = SECRET_NAME.test(name) ? this.#directory : undefined;
+    const [username, password] = ["username", "password"].map((entry) =>
+      directory === undefined ? undefined : readEntry(join(directory, name, entry)),
+    );
+    if (password === undefined) {
+      const says = `the prober finds no password of at most ${ENTRY_BYTES_MAX} bytes in Secret ${name.slice(0, 63)}`;
+      return new ProbeFailure("NoCredentials", `${says}: create it with the entries username and password`);
+    }
+    return { username: username === "" ? undefined : username, password };
+  }
+}
+
+const isSame = (one: Known["login"], other: Known["login"]): boolean =>
+  "password" in one && "password" in other && one.password === other.password && one.username === other.username;
+
+/** Undefined if the file is missing, too long, or has a zero byte, which would end a field of PostgreSQL's protocol. */
+function readEntry(path: string): string | undefined {
+  const bytes = Buffer.alloc(ENTRY_BYTES_MAX + 1);
+  let file: number | undefined;
+  try {
+    file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+    const length = readSync(file, bytes);
+    const text = bytes.toString("utf8", 0, length);
+    return length > ENTRY_BYTES_MAX || text.includes("\0") ? undefined : text.replace(/\r?\n$/, "");
+  } catch {
+    return undefined;
+  } finally {
+    if (file !== undefined) {
+      closeSync(file);
+    }
+  }
+}

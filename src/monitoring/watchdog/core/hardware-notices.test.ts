@@ -1,0 +1,75 @@
+import { expect, test } from "@jest/globals";
+import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import { IGNORE_HARDWARE_ANNOTATION } from "../../../api/requests.ts";
+import { parseWatchdogNews } from "../../api/watchdog-report.ts";
+import { HARDWARE_CODES, type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
+import { encodeAlert } from "./alerts.ts";
+import { encodeNodeNews } from "./node-report.ts";
+import { encodeOperatorNews } from "./operator-report.ts";
+import { judge } from "./problem-rules.ts";
+
+const since = "2026-01-31T08:00:00Z";
+const nowMs = Date.parse(since);
+
+const faultOf = (part: string, code: HardwareCode): HardwareFault => ({
+  node: "node-a",
+  part,
+  code,
+  message: "serial number Z1",
+  since,
+  ...HARDWARE_CODES[code],
+});
+
+/** The alerts for a node without guests. */
+function listAlerts(hardwareFaults: readonly HardwareFault[], conditions: readonly string[] = [], ignored = "") {
+  const metadata = { name: "node-a", annotations: { [IGNORE_HARDWARE_ANNOTATION]: ignored } };
+  const status = { conditions: conditions.map((type) => ({ type, status: "True" })) };
+  const texts = {
+    "node/node-a": encodeNodeNews({ guests: [], peers: [], isLeaving: false, hardwareFaults }),
+    operator: encodeOperatorNews({
+      nodes: [{ apiVersion: "v1", kind: "Node", metadata, status }],
+      agents: [{ apiVersion: "v1", kind: "Pod", metadata: { name: "agent" }, spec: { nodeName: "node-a" } }],
+      pairs: [],
+      sitePairs: [],
+    }),
+  };
+  const sources = Object.entries(texts).map(([name, text]) => ({
+    name,
+    news: parseWatchdogNews(text),
+    heardAtMs: nowMs,
+  }));
+  const watched = { sources, sites: undefined, expects: [], everRan: new Set<string>(), nowMs };
+  const { troubles } = judge({ ...watched, outsideAnsweredAtMs: undefined });
+  return troubles.map((trouble) => encodeAlert({ ...trouble, startedAtMs: nowMs }, { details: false }, nowMs));
+}
+
+test("a notice names part and slot, and keeps the serial number at home", () => {
+  const alerts = listAlerts([faultOf("disk/sda@Slot_04", "DiskFailing")]);
+  expect(alerts).toMatchObject([
+    {
+      labels: { alertname: "TwinrunHardwareFailing", severity: "critical", node: "node-a", part: "disk/sda@Slot_04" },
+      annotations: {
+        summary: `No guest is down on account of it. disk sda in slot Slot_04 of node-a predicts a failure (DiskFailing) since ${since}.`,
+      },
+    },
+  ]);
+  expect(JSON.stringify(alerts)).not.toContain("Z1");
+});
+
+test("conditions of a node are told, and what a person has it ignore is not", () => {
+  const faults = [faultOf("fan/nct/fan2", "FanFailed"), faultOf("power/AC0", "PowerSupplyLost")];
+  const alerts = listAlerts(faults, ["Ready", "KernelDeadlock", "XfsShutdown"], "fan, condition/XfsShutdown");
+  expect(alerts.map(({ labels }) => `${labels["alertname"] ?? ""} ${labels["part"] ?? ""}`).sort()).toEqual([
+    "TwinrunHardwareDegraded power/AC0",
+    "TwinrunHardwareFailing condition/KernelDeadlock",
+  ]);
+});
+
+test("a row of ignored fans hides no other part, and a mount that was given up predicts nothing", () => {
+  const fans = Array.from({ length: 20 }, (_, index) => faultOf(`fan/nct/fan${index}`, "FanFailed"));
+  const alerts = listAlerts([...fans, faultOf("raid/md0", "RaidDegraded")], ["ReadonlyFilesystem"], "fan");
+  expect(alerts.map(({ labels }) => `${labels["alertname"] ?? ""} ${labels["part"] ?? ""}`).sort()).toEqual([
+    "TwinrunHardwareDegraded condition/ReadonlyFilesystem",
+    "TwinrunHardwareDegraded raid/md0",
+  ]);
+});

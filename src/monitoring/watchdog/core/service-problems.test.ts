@@ -1,0 +1,277 @@
+/** From the statuses of ProtectedVMs, by the operator's news, to the alerts that leave the watchdog. */
+import { describe, expect, test } from "@jest/globals";
+import { buildPairOn } from "../../../../test/fixtures/cluster/pairs-on.ts";
+import { monitoring } from "../../../api/monitoring.ts";
+import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import { NEWS_BYTES_MAX, parseWatchdogNews } from "../../api/watchdog-report.ts";
+import { present } from "../../../lib/assert.ts";
+import { type Alert, encodeAlert, parseAlert } from "./alerts.ts";
+import { encodeOperatorNews } from "./operator-report.ts";
+import { type MonitoredVm } from "./service-report.ts";
+import { startWatch, stepWatch } from "./watch-state.ts";
+
+const at = "2026-01-31T10:42:00Z";
+const SAYS =
+  "db is slow since 10:42: 354 ms instead of 94. 218 of the extra 260 ms are disk requests of volume data on node-a.";
+const TROUBLE = "nothing listens on port 80: start the service, or correct the port";
+const slowDisk: Slowdown = {
+  probe: "web",
+  since: at,
+  latencyMs: 354,
+  causes: ["Disk"],
+  shares: [{ layer: "Disk", ms: 218, subject: "volume data on node-a" }],
+  unexplainedMs: 42,
+  says: SAYS,
+  remedy: { says: "A switchover moves db to node-b.", command: "kubectl twinrun switchover db -n shop" },
+};
+const waitsFor = (subject: string): Slowdown => ({
+  ...slowDisk,
+  causes: ["Dependency"],
+  shares: [{ layer: "Dependency", ms: 250, subject }],
+});
+
+type Given = {
+  readonly namespace?: string;
+  readonly slowdown?: Slowdown;
+  readonly dependsOn?: readonly string[];
+  readonly notify?: Record<string, string>;
+  readonly isDown?: boolean;
+};
+
+function buildVm(name: string, state: ProbeStatus["state"], given: Given = {}): MonitoredVm {
+  const { namespace = "shop", dependsOn = [], notify, slowdown = state === "Slow" ? slowDisk : undefined } = given;
+  const spec = monitoring.parse({
+    probes: [{ name: "web", port: 80, http: { path: "/health?token=SECRET" } }],
+    dependsOn: dependsOn.map((protectedVm) => ({ protectedVm })),
+  });
+  const primary = given.isDown === true ? undefined : { node: "node-a", vmi: { namespace, name } };
+  const probes = [{ name: "web", state, trouble: { Failing: TROUBLE, Unknown: "SECRET" }[state as string] }];
+  return {
+    metadata: { namespace, name },
+    spec: { monitoring: { ...spec, notify } },
+    status: { guest: `${name}-0a1b2c3d`, term: 1, primary, monitoring: { at, probes, slowdown } },
+  };
+}
+
+const encode = (protectedVms: readonly MonitoredVm[], pairs: readonly ReturnType<typeof buildPairOn>[] = []): string =>
+  encodeOperatorNews({ nodes: [], agents: [], pairs, sitePairs: [], protectedVms });
+
+/** A stretch of time. Without `vms` the operator is silent, and so is a node that is null. */
+type Stretch = {
+  readonly seconds?: number;
+  readonly vms?: readonly MonitoredVm[];
+  readonly operator?: object;
+  readonly a?: object | null;
+  readonly b?: object | null;
+};
+
+const db = ["db-0a1b2c3d"];
+
+/** The alerts that people are told of. Everybody tells every five seconds. */
+function play(...stretches: readonly Stretch[]): readonly Alert[] {
+  const settings = { sites: { "": ["node-a", "node-b"] }, expects: [], hasOutside: false };
+  const alerts: Alert[] = [];
+  let state = startWatch(0);
+  let nowMs = 0;
+  for (const { seconds = 120, vms, operator, a = { runs: db }, b = { standsBy: db } } of stretches) {
+    const told = {
+      "node/node-a": a,
+      "node/node-b": b,
+      operator: vms === undefined ? null : { ...(JSON.parse(encode(vms)) as object), ...operator },
+    };
+    const events = Object.entries(told)
+      .filter(([, said]) => said !== null)
+      .map(([source, said]) => ({ source, news: present(parseWatchdogNews(JSON.stringify(said)), "valid news") }));
+    for (const endMs = nowMs + seconds * 1_000; nowMs < endMs; nowMs += 5_000) {
+      for (const event of events) {
+        const step = stepWatch(state, { tag: "heard", ...event }, settings, nowMs);
+        state = step.state;
+        alerts.push(...step.effects.map(({ incident }) => encodeAlert(incident, { details: false }, nowMs)));
+      }
+    }
+  }
+  return alerts;
+}
+
+const list = (alerts: readonly Alert[]): readonly string[] =>
+  alerts.map(({ labels, annotations }) => {
+    const what = annotations["summary"]?.startsWith("Over since") === true ? "over" : labels["alertname"];
+    return `${labels["incident"] ?? ""} ${what ?? ""}`;
+  });
+
+const [well, slow, failing] = [[buildVm("db", "Met")], [buildVm("db", "Slow")], [buildVm("db", "Failing")]];
+const [SLOW, FAILING, OVER] = ["TwinrunServiceSlow", "TwinrunServiceFailing", "over"].map(
+  (what) => `service/shop/db ${what}`,
+);
+const takenOver = { a: null, b: { runsAlone: db, peersSilent: ["node-a"] } };
+
+test("a slow service is one notice with the sentence and the remedy, however its figures change, and one more at its end", () => {
+  const slower = [buildVm("db", "Slow", { slowdown: { ...waitsFor("Service pay"), says: "Other figures." } })];
+  const alerts = play({ vms: slow }, { vms: slower }, { vms: well });
+  expect(list(alerts)).toEqual([SLOW, OVER]);
+  expect(alerts[0]?.annotations).toMatchObject({
+    summary: `${SAYS} Probe web of shop/db is slow since 1970-01-01T00:00:00Z.`,
+    remedy: "A switchover moves db to node-b. kubectl twinrun switchover db -n shop",
+  });
+  expect(alerts[0]?.labels).toMatchObject({ severity: "warning", namespace: "shop", name: "db" });
+});
+
+test("a failing service is critical, and its notice has the prober's remedy but nothing of the request", () => {
+  const vms = [...failing, buildVm("other", "Unknown")];
+  expect(play({ vms })).toMatchObject([{ labels: { severity: "critical" }, annotations: { remedy: TROUBLE } }]);
+  expect(encode(vms)).not.toContain("SECRET");
+});
+
+test.each<[string, readonly Stretch[], readonly (string | undefined)[]]>([
+  ["a probe fails for half a minute", [{ vms: failing, seconds: 30 }, { vms: well }], []],
+  ["a slowdown meets the objective", [{ vms: [buildVm("db", "Met", { slowdown: slowDisk })] }], []],
+  ["a slow service begins to fail", [{ vms: slow }, { vms: failing }], [SLOW, OVER, FAILING]],
+  ["the operator falls silent", [{ vms: slow }, { seconds: 900 }, { vms: slow }], [SLOW]],
+  ["the prober is gone", [{ vms: slow }, { vms: [buildVm("db", "Unknown")] }, { vms: slow }], [SLOW]],
+  ["the guest is deleted", [{ vms: slow }, { vms: [] }], [SLOW, OVER]],
+  ["the guest's node is lost", [{ vms: well }, { vms: failing, ...takenOver }], ["node/node-a TwinrunNodeLost"]],
+  [
+    "the node of a slow guest is lost",
+    [{ vms: slow }, { vms: slow, ...takenOver }],
+    [SLOW, "node/node-a TwinrunNodeLost"],
+  ],
+  [
+    "a guest fails that has a new standby since its node was lost",
+    [{ vms: well }, { vms: failing, a: null, b: { runs: db, peersSilent: ["node-a"] } }],
+    ["node/node-a TwinrunNodeLost", FAILING],
+  ],
+  [
+    "nobody runs the guest",
+    [{ vms: well }, { vms: failing, a: { standsBy: db } }],
+    ["guest/db-0a1b2c3d TwinrunGuestDown"],
+  ],
+  ["its node is in maintenance", [{ vms: slow, operator: { nodes: [{ name: "node-b", isPlanned: true }] } }], []],
+  ["its agent is being replaced", [{ vms: slow, a: { runs: db, isLeaving: true } }], []],
+])("%s", (_when, stretches, expected) => {
+  expect(list(play(...stretches))).toEqual(expected);
+});
+
+test("the notice of a lost node names its guests whose services suffer", () => {
+  const [lost] = play({ vms: well }, { vms: failing, ...takenOver });
+  expect(lost?.annotations["done"]).toMatch(/; slow or failing: shop\/db$/);
+});
+
+test("a guest that has shut itself down is not told of", () => {
+  const news = encode([buildVm("db", "Failing", { isDown: true })], [buildPairOn("db", { rests: true })]);
+  expect(parseWatchdogNews(news)?.services).toEqual({ troubled: [], unclear: [], leftOutCount: 0 });
+});
+
+describe("dependencies", () => {
+  const ledger = buildVm("ledger", "Slow", { dependsOn: ["db"], slowdown: waitsFor("db: volume data on node-a") });
+  const web = buildVm("web", "Slow", { dependsOn: ["ledger"], slowdown: waitsFor("ledger -> db: volume data") });
+
+  test.each(["Slow", "Met"] as const)(
+    "one that slows others down is the only incident, if it is %s itself",
+    (state) => {
+      const alerts = play({ vms: [web, ledger, buildVm("db", state, { slowdown: slowDisk })] }, { vms: well });
+      expect(list(alerts)).toEqual([SLOW, OVER]);
+      expect(alerts[0]?.annotations["summary"]).toContain(`${SAYS} It also affects ledger, web.`);
+    },
+  );
+
+  const failsWith = (name: string, other: string, namespace = "shop"): MonitoredVm =>
+    buildVm(name, "Failing", { dependsOn: [other], namespace });
+
+  test.each<[string, readonly MonitoredVm[], readonly (string | undefined)[]]>([
+    ["one that fails", [failsWith("web", "db"), ...failing], [FAILING]],
+    ["two that fail in a circle", [failsWith("web", "db"), failsWith("db", "web")], [FAILING]],
+    [
+      "a circle that others lead into",
+      [failsWith("app", "web"), failsWith("web", "db"), failsWith("db", "web"), failsWith("wiki", "app")],
+      [FAILING],
+    ],
+    ["one that is down", [failsWith("web", "db"), buildVm("db", "Unknown", { isDown: true })], []],
+    [
+      "a namesake in another namespace",
+      [failsWith("web", "db", "blog"), ...failing],
+      ["service/blog/web TwinrunServiceFailing", FAILING],
+    ],
+    [
+      "a slow one that is not to blame",
+      [buildVm("web", "Slow", { dependsOn: ["db"] }), ...slow],
+      [SLOW, "service/shop/web TwinrunServiceSlow"],
+    ],
+  ])("%s", (_what, vms, expected) => {
+    expect(list(play({ vms }))).toEqual(expected);
+  });
+});
+
+describe("a tenant's labels", () => {
+  const notify = {
+    team: "payments",
+    severity: "none",
+    node: "node-b",
+    name: "other",
+    "a-b": "c",
+    __name__: "x",
+    empty: "",
+  };
+  const labelled = (state: ProbeStatus["state"]): readonly MonitoredVm[] => [buildVm("db", state, { notify })];
+  const own = { source: "watchdog", team: "payments", guest: "db-0a1b2c3d" };
+
+  test("are on the notices of its service, unless they are Twinrun's own or Alertmanager would refuse them", () => {
+    const ofService = { alertname: "TwinrunServiceSlow", incident: "service/shop/db", namespace: "shop", name: "db" };
+    const expected = { ...own, ...ofService, severity: "warning" };
+    expect(play({ vms: labelled("Slow") })[0]?.labels).toEqual(expected);
+    const unfiltered = { namespace: "shop", name: "db", guest: own.guest, probe: "web", labels: notify };
+    expect(play({ vms: [], operator: { services: { troubled: [unfiltered], unclear: [] } } })[0]?.labels).toEqual(
+      expected,
+    );
+  });
+
+  test("are on the notice that its guest is down, also while the operator is silent", () => {
+    const [down] = play({ vms: labelled("Met") }, {}, { a: { standsBy: db } });
+    const ofGuest = { alertname: "TwinrunGuestDown", incident: "guest/db-0a1b2c3d", severity: "critical" };
+    expect(down?.labels).toEqual({ ...own, ...ofGuest });
+  });
+
+  test("do not take the notice of a node away from its administrators", () => {
+    const [lost] = play({ vms: labelled("Met") }, { vms: labelled("Met"), ...takenOver });
+    expect(Object.keys(lost?.labels ?? {}).sort()).toEqual(["alertname", "incident", "node", "severity", "source"]);
+  });
+
+  test("stay as they were until the incident ends, also for a watchdog that adopts it", () => {
+    const changed = [buildVm("db", "Slow", { notify: { team: "other" } })];
+    const [opened, ended] = play({ vms: labelled("Slow") }, { vms: changed }, { vms: well });
+    expect(ended?.labels).toEqual(opened?.labels);
+    const adopted = present(parseAlert(present(opened, "a notice")), "it is an incident");
+    expect(encodeAlert(adopted, { details: false }, 0).labels).toEqual(opened?.labels);
+  });
+});
+
+describe("the size of the message", () => {
+  const many = (count: number, state: ProbeStatus["state"], given: Given = {}): readonly MonitoredVm[] =>
+    Array.from({ length: count }, (_, index) =>
+      buildVm(`a-${index}`, state, { notify: { team: "ü".repeat(9) }, ...given }),
+    );
+
+  test.each([20, 100, 1_000])(
+    "is kept with %i guests of one tenant in trouble, and another tenant is still told",
+    (count) => {
+      const text = encode([...many(count, "Slow", { namespace: "blog" }), ...slow]);
+      expect(new TextEncoder().encode(text).length).toBeLessThanOrEqual(NEWS_BYTES_MAX);
+      const { troubled = [], leftOutCount = 0 } = parseWatchdogNews(text)?.services ?? {};
+      expect(troubled.map(({ name }) => name)).toContain("db");
+      expect(troubled.length + leftOutCount).toBe(count + 1);
+    },
+  );
+
+  test("has room for the labels of 500 guests", () => {
+    expect(parseWatchdogNews(encode(many(500, "Met")))?.audiences?.[0]?.guests).toHaveLength(500);
+  });
+
+  test("ends no incident of a guest that there is no room for", () => {
+    const crowded = [...many(200, "Failing"), ...slow];
+    expect(list(play({ vms: slow }, { vms: crowded, seconds: 40 }))).toEqual([SLOW]);
+  });
+});
+
+test("a watchdog passes over what a newer operator adds to its news", () => {
+  const news = { nodes: [{ name: "node-a" }], services: { troubled: [], unclear: [], more: 1 }, ofTomorrow: [{}] };
+  expect(parseWatchdogNews(JSON.stringify(news))?.nodes).toHaveLength(1);
+});

@@ -1,0 +1,190 @@
+/** What the operator tells the watchdog of the guests' services: which are slow or fail, and who is to be notified of a guest. */
+import { type MonitoringSpec } from "../../../api/monitoring.ts";
+import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import { keepNoticeLabels } from "../../../api/notice-labels.ts";
+import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import { type ToldAudience, type ToldService, type ToldServices } from "../../api/watchdog-report.ts";
+import { listLatest, type PairLike } from "../../../cluster/core/objects/pair-brief.ts";
+import { writeNames } from "./guest-lines.ts";
+
+export type MonitoredVm = {
+  readonly metadata: { readonly namespace?: string | undefined; readonly name: string };
+  readonly spec: { readonly monitoring?: MonitoringSpec | undefined };
+  readonly status?: ProtectedVmStatus | undefined;
+};
+
+/** A guest that is meant to run. `Slowed`: it has a slowdown, and still meets its objectives. */
+type ServingGuest = {
+  readonly namespace: string;
+  readonly name: string;
+  readonly guest: string;
+  readonly state: ProbeStatus["state"] | "Slowed" | "Down";
+  readonly probe: ProbeStatus | undefined;
+  /** The slowdown that lasts. */
+  readonly slowdown: Slowdown | undefined;
+  readonly spec: MonitoringSpec;
+};
+
+type Guests = ReadonlyMap<string, ServingGuest>;
+
+const keyOf = ({ namespace, name }: Pick<ServingGuest, "namespace" | "name">): string => `${namespace}/${name}`;
+const isTroubled = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
+
+/** The whole news, the most urgent first. */
+export function buildServiceNews(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ToldServices {
+  const ended = new Set(
+    pairs.filter((pair) => listLatest(pair).some(({ role }) => role === "ended")).map(({ metadata }) => metadata.name),
+  );
+  const all = protectedVms.flatMap((protectedVm) => readServing(protectedVm, ended) ?? []);
+  const guests = new Map(
+    all.sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1)).map((each) => [keyOf(each), each]),
+  );
+  const roots = new Map<ServingGuest, ServingGuest>();
+  const byRoot = Map.groupBy(all.filter(isTroubled), (guest) => findRoot(guest, guests, roots));
+  const troubled = [...byRoot].flatMap(([root, own]) => (root.state === "Down" ? [] : [tellService(root, own)]));
+  const told = new Set(troubled.map(keyOf));
+  const isOpen = (guest: ServingGuest): boolean => isTroubled(guest) || ["Unknown", "Down"].includes(guest.state);
+  const unclear = all.filter((guest) => hasProbes(guest) && isOpen(guest) && !told.has(keyOf(guest))).map(keyOf);
+  return { troubled: takeTurns(troubled), unclear, leftOutCount: 0 };
+}
+
+/** Guests with the same labels share an entry, so that hundreds of guests fit into one message. */
+export function listAudiences(protectedVms: readonly MonitoredVm[]): ToldAudience[] {
+  const labelled = protectedVms.flatMap(({ spec, status }) => {
+    const labels = keepNoticeLabels(spec.monitoring?.notify);
+    return status?.guest === undefined || Object.keys(labels).length === 0 ? [] : [{ labels, guest: status.guest }];
+  });
+  return [...Map.groupBy(labelled, ({ labels }) => JSON.stringify(labels)).values()]
+    .map((same) => ({ labels: same[0]?.labels ?? {}, guests: same.map(({ guest }) => guest).sort() }))
+    .sort((one, other) => JSON.stringify(one.labels).length - JSON.stringify(other.labels).length);
+}
+
+const hasProbes = ({ spec }: ServingGuest): boolean => (spec.probes ?? []).length > 0;
+
+function readServing(
+  { metadata, spec, status = {} }: MonitoredVm,
+  ended: ReadonlySet<string>,
+): ServingGuest | undefined {
+  const { guest } = status;
+  if (guest === undefined || !isMeantToRun(status, ended.has(guest))) {
+    return undefined;
+  }
+  const { monitoring = {} } = spec;
+  const { namespace = "", name } = metadata;
+  const probe = findWorstProbe(monitoring, status);
+  const slowdown = findLasting(status);
+  return { namespace, name, guest, spec: monitoring, probe, slowdown, state: judgeServing(status, probe, slowdown) };
+}
+
+/** False for a guest that was never started, has shut itself down, or is being deleted. */
+const isMeantToRun = (status: ProtectedVmStatus, hasEnded: boolean): boolean =>
+  status.term !== undefined && findReadyReason(status) !== "Deleting" && !(status.primary === undefined && hasEnded);
+
+const findReadyReason = ({ conditions }: ProtectedVmStatus): string | undefined =>
+  conditions?.find(({ type }) => type === "Ready")?.reason;
+
+const findLasting = ({ monitoring }: ProtectedVmStatus): Slowdown | undefined =>
+  monitoring?.slowdown?.until === undefined ? monitoring?.slowdown : undefined;
+
+/** The worst probe decides, as for the condition ObjectiveMet. */
+function findWorstProbe(
+  { probes: wanted = [] }: MonitoringSpec,
+  { monitoring }: ProtectedVmStatus,
+): ProbeStatus | undefined {
+  const probes = monitoring?.probes.filter(({ name }) => wanted.some((each) => each.name === name)) ?? [];
+  return ["Failing", "Slow", "Unknown", "Met"].flatMap((state) => probes.filter((each) => each.state === state))[0];
+}
+
+function judgeServing(
+  status: ProtectedVmStatus,
+  probe: ProbeStatus | undefined,
+  slowdown: Slowdown | undefined,
+): ServingGuest["state"] {
+  if (status.primary === undefined || findReadyReason(status) === "NotRunning") {
+    return "Down";
+  }
+  const state = probe?.state ?? "Unknown";
+  return state === "Met" && slowdown !== undefined ? "Slowed" : state;
+}
+
+/**
+ * Follows the blame along `dependsOn`. Guests that blame one another in a circle all come to the first of them by name. `roots` has
+ * the root of every guest that was passed before, and gains those on this way, so that each guest is passed once.
+ */
+function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, ServingGuest>): ServingGuest {
+  const passed = new Set<ServingGuest>();
+  let next: ServingGuest | undefined = guest;
+  while (next !== undefined && !roots.has(next) && !passed.has(next)) {
+    passed.add(next);
+    next = findBlamed(next, guests);
+  }
+  const path = [...passed];
+  const root =
+    next === undefined
+      ? (path.at(-1) ?? guest)
+      : (roots.get(next) ??
+        path.slice(path.indexOf(next)).reduce((first, each) => (each.name < first.name ? each : first)));
+  path.forEach((each) => roots.set(each, root));
+  return root;
+}
+
+/** A failure is put down to a dependency that fails or is down, and a slowdown to one only if the diagnosis says so. */
+function findBlamed({ namespace, spec, state, slowdown }: ServingGuest, guests: Guests): ServingGuest | undefined {
+  const dependencies = (spec.dependsOn ?? []).flatMap(
+    ({ protectedVm: name = "" }) => guests.get(keyOf({ namespace, name })) ?? [],
+  );
+  if (state === "Failing") {
+    return dependencies.find((each) => each.state === "Failing" || each.state === "Down");
+  }
+  const name = state === "Down" ? undefined : nameSlowDependency(slowdown);
+  return dependencies.find((each) => each.name === name && !["Met", "Unknown"].includes(each.state));
+}
+
+/** The subject of the share begins with the dependency, as in `ledger -> db: volume db-data on node-a`. */
+function nameSlowDependency(slowdown: Slowdown | undefined): string | undefined {
+  const share = slowdown?.shares.find(({ layer }) => layer === "Dependency");
+  return slowdown?.causes[0] === "Dependency" ? share?.subject?.split(/ -> |: /)[0] : undefined;
+}
+
+function tellService(root: ServingGuest, own: readonly ServingGuest[]): ToldService {
+  const { namespace, name, guest, state, spec } = root;
+  const dependents = own.filter((each) => each !== root).map((each) => each.name);
+  const { probe, says, remedy } = state === "Failing" ? tellFailure(root.probe) : tellSlowdown(root);
+  return {
+    namespace,
+    name,
+    guest,
+    isFailing: state === "Failing",
+    probe,
+    dependents: writeNames(dependents).slice(0, 512),
+    labels: keepNoticeLabels(spec.notify),
+    says: says.slice(0, 1_024),
+    remedy: remedy.slice(0, 1_024),
+  };
+}
+
+type Sentences = Pick<ToldService, "probe" | "says" | "remedy">;
+
+/** The trouble of a probe that fails is a sentence of the prober, which repeats nothing of the guest's answer but its code. */
+const tellFailure = (probe: ProbeStatus | undefined): Sentences => ({
+  probe: probe?.name ?? "",
+  says: "",
+  remedy: probe?.trouble ?? "",
+});
+
+function tellSlowdown({ slowdown, probe }: ServingGuest): Sentences {
+  if (slowdown === undefined) {
+    return { probe: probe?.name ?? "", says: "", remedy: "" };
+  }
+  const remedy = [slowdown.remedy?.says, slowdown.remedy?.command].filter((part) => part !== undefined).join(" ");
+  return { probe: slowdown.probe, says: slowdown.says, remedy };
+}
+
+/** Namespaces take turns, so that the many troubles of one tenant do not push those of another out of the message. */
+function takeTurns(services: readonly ToldService[]): ToldService[] {
+  const urgent = services.toSorted((one, other) => Number(other.isFailing) - Number(one.isFailing));
+  return [...Map.groupBy(urgent, ({ namespace }) => namespace).values()]
+    .flatMap((own) => own.map((service, turn) => ({ service, turn })))
+    .sort((one, other) => one.turn - other.turn)
+    .map(({ service }) => service);
+}

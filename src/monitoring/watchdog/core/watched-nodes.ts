@@ -1,0 +1,139 @@
+/**
+ * The nodes as the watchdog knows them: which are silent, and what others say of them. Silence is measured by the watchdog's own
+ * clock alone, from the moment at which it last heard of somebody.
+ */
+import { TELL_EVERY_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
+
+/** A sender of reports: `node/NAME`, `operator`, or `monitoring`, which only says that it is there. */
+export type WatchSource = {
+  readonly name: string;
+  /** The latest report; undefined for a source that is expected and was never heard. */
+  readonly news: WatchdogReport | undefined;
+  readonly heardAtMs: number;
+  /** When the node was last both silent and in maintenance; undefined if it has reported since. */
+  readonly switchedOffAtMs?: number | undefined;
+};
+
+/** The nodes of each site, by its name; "" for those that belong to none. */
+export type WatchedSites = Readonly<Record<string, readonly string[]>>;
+
+export type WatchedNode = {
+  readonly name: string;
+  readonly site: string;
+  readonly news: WatchdogReport | undefined;
+  readonly heardAtMs: number;
+  readonly isSilent: boolean;
+  /** Somebody works on it, it still boots after such work, or its agent was asked to end a moment ago. */
+  readonly isPlanned: boolean;
+  /** Another node, which the watchdog hears, still hears this node. */
+  readonly isHeardByPeers: boolean;
+  /** The time from which the node counts as silent. */
+  readonly silentFromMs: number;
+};
+
+/** The silence of a host or an agent is judged here, by who hears it and who does not. */
+export const JUDGED_BY_SILENCE = ["HostSilent", "NodeAway", "AgentSilent"];
+
+/** A node counts as silent after two missed messages. */
+const SILENT_MS = 2.5 * TELL_EVERY_MS;
+/** One missed message is enough if a peer has lost the node too. */
+const SILENT_WITH_PEERS_MS = 1.5 * TELL_EVERY_MS;
+/** A node that was never heard may be on its way into the cluster, unless a peer has lost it. */
+const NEVER_HEARD_MS = 5 * 60_000;
+/** An agent that is replaced, or a host that boots, is back by then. */
+const LEAVING_MS = 10 * 60_000;
+/** A node that was switched on after a maintenance, or with its site, has booted within this time, and its guests too. */
+export const BOOTING_MS = 5 * 60_000;
+
+export const isHeard = ({ news, heardAtMs }: WatchSource, nowMs: number): boolean =>
+  news !== undefined && nowMs - heardAtMs < SILENT_MS;
+
+function listInMaintenance(sources: readonly WatchSource[]): readonly string[] {
+  const told = sources.find(({ name }) => name === "operator")?.news?.nodes ?? [];
+  return told.flatMap(({ name, isPlanned }) => (isPlanned ? [name] : []));
+}
+
+/** Remembers which nodes are silent in their maintenance, because their silence may outlast it. */
+export function noteSwitchedOff(sources: readonly WatchSource[], nowMs: number): readonly WatchSource[] {
+  const planned = new Set(listInMaintenance(sources).map((name) => `node/${name}`));
+  return sources.map((source) =>
+    planned.has(source.name) && !isHeard(source, nowMs) ? { ...source, switchedOffAtMs: nowMs } : source,
+  );
+}
+
+export function listWatchedNodes(
+  sources: readonly WatchSource[],
+  sites: WatchedSites | undefined,
+  nowMs: number,
+): readonly WatchedNode[] {
+  const planned = new Set(listInMaintenance(sources));
+  const words = collectPeers(sources.flatMap((source) => (isHeard(source, nowMs) ? (source.news ?? []) : [])));
+  return listExpected(sources, sites).map(({ name, site }) => {
+    const expected: WatchSource = { name: `node/${name}`, news: undefined, heardAtMs: nowMs };
+    const {
+      news,
+      heardAtMs,
+      switchedOffAtMs = -Infinity,
+    } = sources.find((each) => each.name === expected.name) ?? expected;
+    const silentFromMs = heardAtMs + findPatience(name, news !== undefined, words);
+    const isLeaving = news?.isLeaving === true && nowMs - heardAtMs < LEAVING_MS;
+    return {
+      name,
+      site,
+      news,
+      heardAtMs,
+      isSilent: nowMs >= silentFromMs,
+      isPlanned: isLeaving || planned.has(name) || nowMs - switchedOffAtMs < BOOTING_MS,
+      isHeardByPeers: words.heard.has(name),
+      silentFromMs,
+    };
+  });
+}
+
+/** What nodes that are heard say of others. */
+type PeerWords = {
+  readonly heard: ReadonlySet<string>;
+  readonly silent: ReadonlySet<string>;
+  /** Nodes that were heard before and fell silent. */
+  readonly lost: ReadonlySet<string>;
+};
+
+function collectPeers(news: readonly WatchdogReport[]): PeerWords {
+  const faults = news.flatMap((each) => each.faults).filter(({ code }) => JUDGED_BY_SILENCE.includes(code));
+  return {
+    heard: new Set(news.flatMap(({ peersHeard }) => peersHeard)),
+    silent: new Set(news.flatMap(({ peersSilent }) => peersSilent)),
+    lost: new Set(faults.map(({ node }) => node)),
+  };
+}
+
+/** How long a node may say nothing before it is silent, in milliseconds. */
+function findPatience(node: string, wasHeard: boolean, { heard, silent, lost }: PeerWords): number {
+  if (!wasHeard && !lost.has(node)) {
+    return NEVER_HEARD_MS;
+  }
+  return silent.has(node) && !heard.has(node) ? SILENT_WITH_PEERS_MS : SILENT_MS;
+}
+
+/** The nodes to watch: those of the configuration, else those that the operator names, else all that ever reported. */
+export function listExpected(
+  sources: readonly WatchSource[],
+  sites: WatchedSites | undefined,
+): readonly { readonly name: string; readonly site: string }[] {
+  if (sites !== undefined) {
+    return Object.entries(sites).flatMap(([site, nodes]) => nodes.map((name) => ({ name, site })));
+  }
+  const told = sources.find(({ name }) => name === "operator")?.news?.nodes;
+  return (
+    told ??
+    sources.flatMap(({ name }) => (name.startsWith("node/") ? [{ name: name.slice("node/".length), site: "" }] : []))
+  );
+}
+
+/**
+ * Whether it is known by now who else is silent. Nodes tell at different moments: of a site that is lost, one is missed up to
+ * {@link TELL_EVERY_MS} before the next, and must not be taken for the only one.
+ */
+export function isAloneSilent(node: WatchedNode, others: readonly WatchedNode[]): boolean {
+  return others.every((other) => other === node || other.isSilent || other.heardAtMs >= node.heardAtMs + TELL_EVERY_MS);
+}

@@ -1,0 +1,89 @@
+/**
+ * Says what is open, and what was over a while ago, to every Alertmanager: at once, and again every 30 s, because an Alertmanager
+ * forgets its alerts when it is restarted. A webhook gets each change once. What is not taken is said again until it is.
+ */
+import { type WatchdogConfig } from "../api/watchdog-config.ts";
+import { type Alert, encodeAlert, encodeSilence, encodeTest, parseAlert } from "./core/alerts.ts";
+import { type Notified } from "./core/notices.ts";
+import { type Incident } from "./core/watch-state.ts";
+import { messageOf } from "../../lib/failure.ts";
+import { askWeb, readTargetUrl, WebFailure } from "../../platform/net/web-request.ts";
+
+type DeliveryConfig = Pick<WatchdogConfig, "alertmanagers" | "webhook" | "details" | "runbookUrl">;
+/** `problems` has a sentence for each target that did not take it. */
+export type DeliveryOutcome = { readonly takenBy: readonly string[]; readonly problems: readonly string[] };
+
+const ALERTS_PATH = "/api/v2/alerts";
+
+export function deliverNotices(
+  config: DeliveryConfig,
+  notices: readonly Notified[],
+  nowMs: number,
+): Promise<DeliveryOutcome> {
+  const isToSay = ({ isTaken }: Notified): boolean => config.webhook === undefined || !isTaken;
+  return deliver(
+    config,
+    notices.filter(isToSay).map(({ incident }) => encodeAlert(incident, config, nowMs)),
+  );
+}
+
+export const deliverTest = (config: DeliveryConfig, nowMs: number): Promise<DeliveryOutcome> =>
+  deliver(config, [encodeTest(nowMs)]);
+
+/** An Alertmanager is asked even if there is nothing to say: whether it would take something has to be known before. */
+async function deliver({ alertmanagers, webhook }: DeliveryConfig, alerts: readonly Alert[]): Promise<DeliveryOutcome> {
+  if (webhook !== undefined) {
+    return alerts.length === 0 ? { takenBy: [], problems: [] } : sendAll([webhook], "", alerts);
+  }
+  return sendAll(alertmanagers, ALERTS_PATH, alerts);
+}
+
+/** What an earlier watchdog has told the Alertmanagers and has not ended; those that do not answer are passed over. */
+export async function findOpenIncidents({ alertmanagers }: DeliveryConfig): Promise<readonly Incident[]> {
+  const path = `${ALERTS_PATH}?active=true&silenced=true&inhibited=true&filter=${encodeURIComponent('source="watchdog"')}`;
+  const found = await Promise.all(
+    alertmanagers.map(async (target) => {
+      try {
+        return (JSON.parse(await askWeb(target, path)) as readonly Alert[]).map(parseAlert);
+      } catch {
+        return [];
+      }
+    }),
+  );
+  return found.flat().filter((incident) => incident !== undefined);
+}
+
+/** Throws a {@link WebFailure} where there is only a webhook. */
+export async function silence(
+  config: DeliveryConfig,
+  subject: string,
+  wish: { readonly by: string; readonly forMs: number },
+): Promise<DeliveryOutcome> {
+  if (config.webhook !== undefined) {
+    const says =
+      "a webhook is told of each change once, and there is nothing to silence: only an Alertmanager can be asked to";
+    throw new WebFailure({ code: "NotTaken" }, says);
+  }
+  return sendAll(config.alertmanagers, "/api/v2/silences", encodeSilence(subject, wish, Date.now()));
+}
+
+async function sendAll(
+  targets: DeliveryConfig["alertmanagers"],
+  path: string,
+  body: unknown,
+): Promise<DeliveryOutcome> {
+  const outcomes = await Promise.all(
+    targets.map(async (target) => {
+      try {
+        await askWeb(target, path, body);
+        return { name: readTargetUrl(target).origin };
+      } catch (error) {
+        return { problem: messageOf(error) };
+      }
+    }),
+  );
+  return {
+    takenBy: outcomes.flatMap(({ name }) => name ?? []),
+    problems: outcomes.flatMap(({ problem }) => problem ?? []),
+  };
+}

@@ -1,0 +1,63 @@
+/** The watchdog's own figures for Prometheus. */
+import { type WatchState } from "./core/watch-state.ts";
+import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
+
+export class WatchdogMetrics {
+  readonly #registry = new MetricsRegistry();
+  readonly #lastHeard = this.#registry.gauge({
+    name: "twinrun_watchdog_last_heard_timestamp_seconds",
+    help: "When the watchdog last heard of an agent (node/NAME), the operator or the monitoring, in Unix time; absent before.",
+    labelNames: ["source"],
+  });
+  readonly #incidents = this.#registry.gauge({
+    name: "twinrun_watchdog_incidents",
+    help: "Incidents that are open.",
+    labelNames: ["severity"],
+  });
+  readonly #notifications = this.#registry.counter({
+    name: "twinrun_watchdog_notifications_total",
+    help: "Messages to Alertmanagers or the webhook, by whether they were taken.",
+    labelNames: ["result"],
+  });
+  readonly #outside = this.#registry.counter({
+    name: "twinrun_watchdog_outside_heartbeats_total",
+    help: "Heartbeats to the service outside, by whether it answered.",
+    labelNames: ["result"],
+  });
+
+  constructor() {
+    for (const result of ["taken", "failed"]) {
+      this.#notifications.add(0, { result });
+      this.#outside.add(0, { result });
+    }
+  }
+
+  delivered({
+    takenBy,
+    problems,
+  }: {
+    readonly takenBy: readonly string[];
+    readonly problems: readonly string[];
+  }): void {
+    this.#notifications.add(takenBy.length, { result: "taken" });
+    this.#notifications.add(problems.length, { result: "failed" });
+  }
+
+  beat(isAnswered: boolean): void {
+    this.#outside.add(1, { result: isAnswered ? "taken" : "failed" });
+  }
+
+  write({ sources, incidents }: WatchState): string {
+    this.#lastHeard.remove({});
+    for (const { name, news, heardAtMs } of sources) {
+      if (news !== undefined) {
+        this.#lastHeard.set(Math.round(heardAtMs / 1_000), { source: name });
+      }
+    }
+    const open = incidents.filter(({ openedAtMs }) => openedAtMs !== undefined);
+    for (const severity of ["warning", "critical"]) {
+      this.#incidents.set(open.filter((incident) => incident.severity === severity).length, { severity });
+    }
+    return this.#registry.write();
+  }
+}

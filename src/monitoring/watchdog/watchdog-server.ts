@@ -1,0 +1,117 @@
+/**
+ * What the watchdog listens for, over mutual TLS:
+ *
+ *   POST /news         an agent or the operator tells how it is (monitoring/api/watchdog-report.ts); who tells is in its certificate
+ *   POST /monitoring   a monitor, as the webhook of an Alertmanager: the alert that always fires is there
+ *
+ * 204: taken; 400: not understood; 403: not for this certificate; 413: too long.
+ */
+import { type IncomingMessage } from "node:http";
+import { createServer } from "node:https";
+import { TLSSocket } from "node:tls";
+import { NEWS_BYTES_MAX, parseWatchdogNews, type WatchdogReport } from "../api/watchdog-report.ts";
+import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
+import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
+import { readPeerIdentity, type TlsCredentials } from "../../platform/net/tls.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+
+export type NewsTaker = {
+  heard(source: string, news: WatchdogReport): void;
+  heardMonitoring(): void;
+};
+
+type ServerOptions = {
+  readonly listen: { readonly host: string; readonly port: number };
+  readonly credentials: TlsCredentials;
+  readonly watchdog: NewsTaker;
+  readonly log: Log;
+};
+
+const TIMEOUT_MS = 10_000;
+const CONNECTIONS_MAX = 512;
+
+export async function openWatchdogServer({
+  listen,
+  credentials,
+  watchdog,
+  log,
+}: ServerOptions): Promise<HttpsListener> {
+  const settings = { requestCert: true, rejectUnauthorized: true };
+  const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
+    answer(request, watchdog).then(
+      ({ code, says }) => {
+        response.writeHead(code, { "content-type": "text/plain", connection: "close" }).end(says);
+      },
+      (error: unknown) => {
+        log.debug({ error }, "a message was not read to its end");
+        response.destroy();
+      },
+    );
+  });
+  server.requestTimeout = TIMEOUT_MS;
+  server.headersTimeout = TIMEOUT_MS;
+  server.maxConnections = CONNECTIONS_MAX;
+  return listenHttps(server, listen, credentials);
+}
+
+type Answer = { readonly code: number; readonly says: string };
+
+async function answer(request: IncomingMessage, watchdog: NewsTaker): Promise<Answer> {
+  const { method, url = "" } = request;
+  if (method !== "POST" || !["/news", "/monitoring"].includes(url)) {
+    return { code: 404, says: "there are POST /news and POST /monitoring\n" };
+  }
+  const source = findSource(request);
+  if (source === undefined || (source === "monitoring") !== (url === "/monitoring")) {
+    return { code: 403, says: "this certificate may not tell that\n" };
+  }
+  const body = await readBody(request);
+  if (body === undefined) {
+    return { code: 413, says: `at most ${NEWS_BYTES_MAX} bytes\n` };
+  }
+  if (source === "monitoring") {
+    watchdog.heardMonitoring();
+    return { code: 204, says: "" };
+  }
+  return takeNews(source, parseWatchdogNews(body), watchdog);
+}
+
+function takeNews(source: string, news: WatchdogReport | undefined, watchdog: NewsTaker): Answer {
+  if (news === undefined) {
+    return { code: 400, says: "these are no news as src/monitoring/api/watchdog-report.ts has them\n" };
+  }
+  // Which nodes there are only the operator knows.
+  watchdog.heard(source, source === "operator" ? news : { ...news, nodes: undefined });
+  return { code: 204, says: "" };
+}
+
+/** Names the sender by its certificate; undefined if that certificate may not report here. */
+function findSource({ socket }: IncomingMessage): string | undefined {
+  try {
+    return socket instanceof TLSSocket ? nameSource(readPeerIdentity(socket)) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function nameSource({ service, name }: PeerIdentity): string | undefined {
+  const sources: { readonly [Service in PeerIdentity["service"]]?: string } = {
+    node: `node/${name}`,
+    operator: "operator",
+    monitor: "monitoring",
+  };
+  return sources[service];
+}
+
+async function readBody(request: IncomingMessage): Promise<string | undefined> {
+  const parts: Buffer[] = [];
+  let length = 0;
+  for await (const part of request as AsyncIterable<Buffer>) {
+    length += part.length;
+    if (length > NEWS_BYTES_MAX) {
+      return undefined;
+    }
+    parts.push(part);
+  }
+  return Buffer.concat(parts).toString("utf8");
+}

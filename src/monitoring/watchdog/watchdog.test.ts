@@ -1,0 +1,211 @@
+import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import {
+  hasAlertmanager,
+  planAlertmanager,
+  STRICT_ROUTE,
+} from "../../../test/fixtures/monitoring/real-alertmanager.ts";
+import { type ServerProcess } from "../../../test/fixtures/server-process.ts";
+import { waitToSee, WebReceiver } from "../../../test/fixtures/monitoring/web-receiver.ts";
+import { parseWatchdogConfig, type WatchdogConfig } from "../api/watchdog-config.ts";
+import { NEWS_BYTES_MAX, parseWatchdogNews } from "../api/watchdog-report.ts";
+import { type Alert } from "./core/alerts.ts";
+import { present } from "../../lib/assert.ts";
+import { createAuthority, issueCertificate } from "../../platform/net/pki.ts";
+import { TlsCredentials } from "../../platform/net/tls.ts";
+import { WatchdogClient } from "./watchdog-client.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { openWatchdogServer } from "./watchdog-server.ts";
+import { Watchdog } from "./watchdog.ts";
+
+const WAIT_MS = 180_000;
+const directory = mkdtempSync(join(tmpdir(), "twinrun-watchdog-"));
+afterAll(() => {
+  rmSync(directory, { recursive: true });
+});
+
+const paths = { certPath: "/none", keyPath: "/none", caPath: "/none" };
+let count = 0;
+const configure = (more: object): WatchdogConfig =>
+  parseWatchdogConfig(
+    { listen: { host: "127.0.0.1" }, tls: paths, stateDirectory: join(directory, `state-${(count += 1)}`), ...more },
+    "the test",
+  );
+
+/** Ten times as fast as ours, and behind it, so that what is over is over for an Alertmanager, too. */
+const SPEED = 10;
+function startFastClock(): () => number {
+  const [startMs, zeroMs] = [Date.now() - 3_600_000, performance.now()];
+  return () => Math.round(startMs + SPEED * (performance.now() - zeroMs));
+}
+const fast = () => ({
+  stepMs: 1_000 / SPEED,
+  sayMs: 30_000 / SPEED,
+  failedMs: 120_000 / SPEED,
+  nowMs: startFastClock(),
+});
+
+/** Tells for nodes as agents do, as long as they are there. */
+class PlayedNodes {
+  readonly #watchdog: Watchdog;
+  readonly #timer: NodeJS.Timeout;
+  readonly lost = new Set<string>();
+
+  constructor(watchdog: Watchdog, pairs: Readonly<Record<string, number>>) {
+    this.#watchdog = watchdog;
+    const tellAll = (): void => {
+      for (const [node, guestsCount] of Object.entries(pairs)) {
+        const guests = Array.from({ length: guestsCount }, (_, index) => `${node}-${index}`);
+        const isLost = this.lost.has(node);
+        const standby = isLost ? { runsAlone: guests, peersSilent: [node] } : { standsBy: guests, peersHeard: [node] };
+        this.#tell(`${node}-peer`, standby);
+        if (!isLost) {
+          this.#tell(node, { runs: guests, peersHeard: [`${node}-peer`] });
+        }
+      }
+    };
+    tellAll();
+    this.#timer = setInterval(tellAll, 5_000 / SPEED);
+  }
+
+  #tell(node: string, news: object): void {
+    this.#watchdog.heard(`node/${node}`, present(parseWatchdogNews(JSON.stringify(news)), "the news are valid"));
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+}
+
+if (!hasAlertmanager()) {
+  process.stderr.write("SKIPPED in watchdog.test.ts: there is no prometheus-alertmanager (make for-unit)\n");
+}
+
+(hasAlertmanager() ? describe : describe.skip)("with a real Alertmanager", () => {
+  let person: WebReceiver;
+  let alertmanager: ServerProcess;
+
+  beforeAll(async () => {
+    person = await WebReceiver.open();
+    const receivers = [{ name: "person", webhook_configs: [{ url: person.url }] }];
+    alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers });
+    await alertmanager.start();
+  }, WAIT_MS);
+  afterAll(async () => {
+    await alertmanager.kill();
+    person.close();
+  });
+
+  test(
+    "a lost node is one notice with 10 and with 100 guests, and one more when it is back",
+    async () => {
+      const config = configure({ alertmanagers: [{ url: `http://127.0.0.1:${alertmanager.port}` }] });
+      const watchdog = new Watchdog(config, silentLog, fast());
+      await watchdog.start();
+      const nodes = new PlayedNodes(watchdog, { small: 10, large: 100 });
+      type Notice = { readonly status: string; readonly alerts: readonly Alert[] };
+      const listNotices = (): readonly string[] =>
+        person.posts.map(({ body }) => {
+          const { status, alerts } = JSON.parse(body) as Notice;
+          return `${status} ${alerts.map(({ labels }) => labels["incident"] ?? "").join()}`;
+        });
+      const expected: string[] = [];
+      for (const node of ["small", "large"]) {
+        nodes.lost.add(node);
+        expected.push(`firing node/${node}`);
+        await waitToSee(`people are told that ${node} is lost`, () => listNotices()[expected.length - 1]);
+        nodes.lost.delete(node);
+        expected.push(`resolved node/${node}`);
+        await waitToSee(`people are told that ${node} is back`, () => listNotices()[expected.length - 1]);
+      }
+      nodes.close();
+      await watchdog.close();
+      expect(listNotices()).toEqual(expected);
+      const [first] = (JSON.parse(person.posts[0]?.body ?? "") as Notice).alerts;
+      expect(first?.annotations["summary"]).toMatch(/^All 10 guests run on, without protection[.] small is lost/);
+    },
+    2 * WAIT_MS,
+  );
+});
+
+test(
+  "a webhook gets each change once, also when it was away, and the outside learns that it is",
+  async () => {
+    const [hook, outside] = await Promise.all([WebReceiver.open(), WebReceiver.open()]);
+    hook.status = 503;
+    const config = configure({
+      webhook: { url: `${hook.url}/hook` },
+      outside: { url: `${outside.url}/beat`, everySeconds: 10 },
+    });
+    const quick = { ...config, outside: { ...present(config.outside, "it is configured"), everySeconds: 0.2 } };
+    const watchdog = new Watchdog(quick, silentLog, fast());
+    await watchdog.start();
+    const nodes = new PlayedNodes(watchdog, { web: 1 });
+    nodes.lost.add("web");
+    await waitToSee("the heartbeat is one", () => outside.posts.find(({ path }) => path === "/beat"));
+    await waitToSee("the heartbeat becomes a failure", () => outside.posts.find(({ path }) => path === "/beat/fail"));
+    hook.status = 200;
+    await waitToSee("the webhook was told", () => hook.posts[0]);
+    nodes.lost.delete("web");
+    await waitToSee("the webhook was told of the end", () => hook.posts[1]);
+    nodes.close();
+    await watchdog.close();
+    [hook, outside].forEach((receiver) => {
+      receiver.close();
+    });
+    const told = hook.posts.flatMap(({ body }) => JSON.parse(body) as readonly Alert[]);
+    expect(told.map(({ labels, annotations }) => [labels["incident"], annotations["summary"]?.split(" ")[0]])).toEqual([
+      ["node/web", "Its"],
+      ["node/web", "Over"],
+    ]);
+  },
+  2 * WAIT_MS,
+);
+
+test(
+  "agents and the operator are heard by their certificates, and nobody else is",
+  async () => {
+    const pki = join(directory, "pki");
+    await createAuthority(pki);
+    const open = async (service: "node" | "watchdog" | "site" | "monitor", name: string): Promise<TlsCredentials> =>
+      TlsCredentials.open(await issueCertificate(pki, { identity: { service, name } }));
+    const [own, agent, site, monitor] = await Promise.all([
+      open("watchdog", "w"),
+      open("node", "node-a"),
+      open("site", "hamburg"),
+      open("monitor", "m"),
+    ]);
+    const heard: string[] = [];
+    const watchdog = {
+      heard: (source: string) => void heard.push(source),
+      heardMonitoring: () => void heard.push("monitoring"),
+    };
+    const listen = { host: "127.0.0.1", port: 0 };
+    const server = await openWatchdogServer({ listen, credentials: own, watchdog, log: silentLog });
+    const endpoints = [{ host: "127.0.0.1", port: server.port }];
+    const isReached = async (credentials: TlsCredentials, news: string): Promise<boolean> => {
+      const teller = new WatchdogClient({ endpoints, credentials, write: () => news, log: silentLog });
+      const [reached] = await waitToSee("it was tried", () =>
+        teller.listReached().length > 0 ? teller.listReached() : undefined,
+      );
+      await teller.close();
+      return reached?.isReached === true;
+    };
+    expect(await isReached(agent, '{"runs":["web"]}')).toBe(true);
+    expect(new Set(heard)).toEqual(new Set(["node/node-a"]));
+    heard.length = 0;
+    expect(await isReached(agent, '{"runs":[7]}')).toBe(false);
+    expect(await isReached(agent, JSON.stringify({ pad: "x".repeat(NEWS_BYTES_MAX) }))).toBe(false);
+    expect(await isReached(site, "{}")).toBe(false);
+    expect(await isReached(monitor, "{}")).toBe(false); // It may tell of the monitoring alone.
+    expect(heard).toEqual([]);
+    await server.close();
+    expect(await isReached(agent, "{}")).toBe(false);
+    [own, agent, site, monitor].forEach((credentials) => {
+      credentials.close();
+    });
+  },
+  WAIT_MS,
+);

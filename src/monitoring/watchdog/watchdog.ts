@@ -1,0 +1,198 @@
+/**
+ * The watchdog: takes news, lets decide/watchdog say what they mean, keeps that, and notifies people.
+ *
+ * Nothing is said that is not in the file already, so that the next process knows what has to be ended. A heartbeat goes to a service
+ * outside, which tells people when the watchdog itself dies, or says that it cannot deliver anything.
+ */
+import { parseWatchdogNews, type WatchdogReport } from "../api/watchdog-report.ts";
+import { type WatchdogConfig } from "../api/watchdog-config.ts";
+import { noteStep, noteTaken, type Notified } from "./core/notices.ts";
+import {
+  adoptIncidents,
+  resumeWatch,
+  startWatch,
+  stepWatch,
+  type WatchdogEvent,
+  type WatchState,
+} from "./core/watch-state.ts";
+import { present } from "../../lib/assert.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { deliverNotices, findOpenIncidents } from "./delivery.ts";
+import { readWatchFile, writeWatchFile } from "./watch-file.ts";
+import { WatchdogMetrics } from "./watchdog-metrics.ts";
+import { askWeb } from "../../platform/net/web-request.ts";
+
+export type WatchdogTiming = {
+  readonly stepMs: number;
+  readonly sayMs: number;
+  readonly failedMs: number;
+  /** A clock that people can read and that nobody can turn back. */
+  readonly nowMs: () => number;
+};
+
+const originMs = Date.now() - performance.now();
+const TIMING: WatchdogTiming = {
+  stepMs: 1_000,
+  sayMs: 30_000,
+  failedMs: 120_000,
+  nowMs: () => Math.round(originMs + performance.now()),
+};
+/** News that change nothing are kept this often. */
+const KEEP_MS = 60_000;
+const ASK_OUTSIDE_MS = 10_000;
+
+export class Watchdog {
+  readonly metrics = new WatchdogMetrics();
+  readonly #config: WatchdogConfig;
+  readonly #log: Log;
+  readonly #timing: WatchdogTiming;
+  readonly #timers: NodeJS.Timeout[] = [];
+  #state: WatchState;
+  #notices: readonly Notified[];
+  /** There was no file of an earlier process, as in a pod on another node. */
+  readonly #isNew: boolean;
+  #keptAtMs = 0;
+  #saying: Promise<void> = Promise.resolve();
+  #failingSinceMs: number | undefined;
+  #outsideAskedAtMs = 0;
+
+  constructor(config: WatchdogConfig, log: Log, timing: Partial<WatchdogTiming> = {}) {
+    this.#config = config;
+    this.#log = log;
+    this.#timing = { ...TIMING, ...timing };
+    const kept = readWatchFile(config.stateDirectory)?.record;
+    this.#state = kept === undefined ? startWatch(this.#nowMs()) : resumeWatch(kept.state, this.#nowMs());
+    this.#notices = kept?.notices ?? [];
+    this.#isNew = kept === undefined;
+  }
+
+  get state(): WatchState {
+    return this.#state;
+  }
+
+  async start(): Promise<void> {
+    const { stepMs, sayMs } = this.#timing;
+    if (this.#isNew) {
+      const found = await findOpenIncidents(this.#config);
+      const known = new Set(this.#state.incidents);
+      this.#state = adoptIncidents(this.#state, found);
+      const adopted = this.#state.incidents.filter((incident) => !known.has(incident));
+      this.#notices = [...this.#notices, ...adopted.map((incident) => ({ incident, isTaken: true }))];
+    }
+    this.#keep();
+    this.#repeat(stepMs, () => {
+      this.#step({ tag: "timePassed" });
+    });
+    this.#repeat(sayMs, () => {
+      this.#say();
+    });
+    this.#say();
+    const { outside } = this.#config;
+    if (outside !== undefined) {
+      this.#repeat(outside.everySeconds * 1_000, () => void this.#askOutside());
+      void this.#askOutside();
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#timers.forEach(clearInterval);
+    this.#keep();
+    await this.#saying;
+  }
+
+  heard(source: string, news: WatchdogReport): void {
+    this.#step({ tag: "heard", source, news });
+  }
+
+  /** The alert of Prometheus that always fires. */
+  heardMonitoring(): void {
+    this.heard("monitoring", present(parseWatchdogNews("{}"), "news may be empty"));
+  }
+
+  #repeat(everyMs: number, act: () => void): void {
+    this.#timers.push(setInterval(act, everyMs));
+  }
+
+  #nowMs(): number {
+    return this.#timing.nowMs();
+  }
+
+  #step(event: WatchdogEvent): void {
+    const { sites, expects, outside } = this.#config;
+    const nowMs = this.#nowMs();
+    const step = stepWatch(this.#state, event, { sites, expects, hasOutside: outside !== undefined }, nowMs);
+    this.#state = step.state;
+    this.#notices = noteStep(this.#notices, step, nowMs);
+    for (const { tag, incident } of step.effects) {
+      const { subject, code, severity, notice } = incident;
+      const says = tag === "opened" ? `${notice.users} ${notice.failed}` : `over: ${notice.failed}`;
+      this.#log[tag === "opened" ? "warn" : "info"]({ incident: subject, code, severity }, says);
+    }
+    if (step.effects.length > 0 || nowMs - this.#keptAtMs >= KEEP_MS) {
+      this.#keep();
+    }
+    if (step.effects.length > 0) {
+      this.#say();
+    }
+    if (step.asksOutside && nowMs - this.#outsideAskedAtMs >= ASK_OUTSIDE_MS) {
+      void this.#askOutside();
+    }
+  }
+
+  /** A disk that is full must not keep people from being told. */
+  #keep(): void {
+    this.#keptAtMs = this.#nowMs();
+    try {
+      writeWatchFile(this.#config.stateDirectory, { version: 1, state: this.#state, notices: this.#notices });
+    } catch (error) {
+      const says =
+        "what is open cannot be kept for the next process: make room in stateDirectory, and let this user write there";
+      this.#log.error({ error, path: this.#config.stateDirectory }, says);
+    }
+  }
+
+  /** One message after the other, so that an older one never overtakes a newer one. */
+  #say(): void {
+    this.#saying = this.#saying.then(async () => {
+      const said = this.#notices;
+      const outcome = await deliverNotices(this.#config, said, this.#nowMs());
+      this.metrics.delivered(outcome);
+      this.#noteOutcome(outcome.problems, outcome.takenBy.length > 0);
+      if (outcome.problems.length === 0) {
+        this.#notices = noteTaken(this.#notices, said);
+      }
+    });
+  }
+
+  #noteOutcome(problems: readonly string[], isTaken: boolean): void {
+    const wasFailing = this.#failingSinceMs !== undefined;
+    const isFailing = problems.length > 0 && !isTaken;
+    if (isFailing && !wasFailing) {
+      this.#log.error({ problems }, "nobody can be told; it is tried again until somebody takes it");
+    } else if (!isFailing && wasFailing) {
+      this.#log.info({}, "notices are taken again");
+    }
+    this.#failingSinceMs = isFailing ? (this.#failingSinceMs ?? this.#nowMs()) : undefined;
+  }
+
+  async #askOutside(): Promise<void> {
+    const { outside } = this.#config;
+    if (outside === undefined) {
+      return;
+    }
+    this.#outsideAskedAtMs = this.#nowMs();
+    const hasFailed =
+      this.#failingSinceMs !== undefined && this.#nowMs() - this.#failingSinceMs >= this.#timing.failedMs;
+    if (hasFailed && outside.failure === "") {
+      return; // The missing heartbeat makes the outside service notify people.
+    }
+    try {
+      await askWeb(outside, hasFailed ? outside.failure : "");
+      this.metrics.beat(true);
+      this.#step({ tag: "outsideAnswered" });
+    } catch (error) {
+      this.metrics.beat(false);
+      this.#log.warn({ error }, "the service outside does not answer");
+    }
+  }
+}

@@ -1,0 +1,245 @@
+import { describe, expect, test } from "@jest/globals";
+import {
+  AGENT_SETTLE_MS,
+  type AgentPod,
+  planAgentRoll,
+  ROLL_PATIENCE_MS,
+  SUCCESSOR_LOAD_MS,
+  SUCCESSOR_PLACING_MS,
+} from "./agent-roll.ts";
+import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
+import { type PairBrief, summarizePair } from "../../cluster/core/objects/pair-brief.ts";
+
+const nowMs = 10_000_000;
+const agent = (letter: string, difference: Partial<AgentPod> = {}): AgentPod => ({
+  name: `agent-${letter}`,
+  node: `node-${letter}`,
+  isOutdated: true,
+  isGoing: false,
+  isReady: true,
+  sinceMs: 0,
+  runsSinceMs: 0,
+  ...difference,
+});
+const whole = {
+  isWhole: true,
+  isDivided: false,
+  syncChangedAt: undefined,
+  turnAt: undefined,
+  lacks: undefined,
+  lacksToMove: undefined,
+};
+const pair = (guest: string, nodes: string, difference: Partial<PairBrief> = {}): PairBrief => {
+  const names = nodes.split(" ").map((letter) => `node-${letter}`);
+  return { guest, nodes: names, primary: names[0], ...whole, ...difference };
+};
+
+type Rest = {
+  readonly resting?: readonly string[];
+  readonly waitedMs?: number;
+  readonly isQuorumChanging?: boolean;
+  readonly isSurging?: boolean;
+};
+const plan = (
+  agents: readonly AgentPod[],
+  pairs: readonly PairBrief[],
+  { resting = [], waitedMs = 0, isQuorumChanging = false, isSurging = false }: Rest = {},
+) => {
+  const lastStepMs = nowMs - waitedMs;
+  return planAgentRoll({
+    agents,
+    pairs,
+    restingNodes: new Set(resting),
+    isQuorumChanging,
+    isSurging,
+    nowMs,
+    beganMs: lastStepMs,
+    lastStepMs,
+  });
+};
+const replaced = (letter: string) => ({ tag: "replace", pod: `agent-${letter}`, node: `node-${letter}` });
+
+describe("agents are replaced", () => {
+  test("not at all while each is as it should be", () => {
+    expect(plan([agent("a", { isOutdated: false })], [pair("web", "a b")])).toEqual({ tag: "done" });
+    expect(plan([agent("a", { isGoing: true })], [])).toEqual({ tag: "done" });
+  });
+
+  test("where fewest guests run first", () => {
+    const agents = [agent("a"), agent("b"), agent("c")];
+    expect(plan(agents, [pair("web", "a b"), pair("db", "a c"), pair("mail", "b c")])).toEqual(replaced("c"));
+    expect(plan(agents, [])).toEqual(replaced("a"));
+  });
+
+  test("only while every guest is whole, for a quarter of an hour at most where it has nothing to do with the node", () => {
+    const agents = [agent("a"), agent("b"), agent("c")];
+    const pairs = [pair("web", "a b", { isWhole: false })];
+    expect(plan(agents, pairs)).toEqual({ tag: "wait", until: "web is whole" });
+    expect(plan(agents, pairs, { waitedMs: ROLL_PATIENCE_MS })).toEqual(replaced("b"));
+  });
+
+  test("never where a guest has its only whole copy, or may have", () => {
+    const alone = [pair("web", "a b", { isWhole: false })];
+    const says = { tag: "wait", until: "web has a second whole copy" };
+    expect(plan([agent("a")], alone, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
+    const unknown = [pair("web", "a b", { isWhole: false, primary: undefined })];
+    expect(plan([agent("b")], unknown, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
+  });
+
+  test("not while a guest lacks what it needs to lose the side there", () => {
+    const [quorum, way] = ["an answer of the quorum", "a way to its clients on node-b"];
+    const unheard = [pair("web", "a b", { lacks: quorum, lacksToMove: quorum })];
+    expect(plan([agent("a"), agent("b")], unheard)).toEqual({ tag: "wait", until: `web has ${quorum}` });
+    expect(plan([agent("a"), agent("c")], unheard)).toEqual(replaced("c"));
+    const unreachable = [pair("web", "a b", { lacksToMove: way })];
+    expect(plan([agent("a")], unreachable)).toEqual({ tag: "wait", until: `web has ${way}` });
+    expect(plan([agent("a"), agent("b")], unreachable)).toEqual(replaced("b"));
+  });
+
+  test("after the quorum, for a quarter of an hour at most: a guest whose agent goes stands still until that answers", () => {
+    const pairs = [pair("web", "a b")];
+    const says = { tag: "wait", until: "the quorum and its etcd are replaced" };
+    expect(plan([agent("a"), agent("b")], pairs, { isQuorumChanging: true })).toEqual(says);
+    const waited = { isQuorumChanging: true, waitedMs: ROLL_PATIENCE_MS };
+    expect(plan([agent("a"), agent("b")], pairs, waited)).toEqual(replaced("b"));
+  });
+
+  test("though a guest's other node is away or in maintenance, but not where it runs", () => {
+    const alone = [pair("web", "a b", { isWhole: false })];
+    expect(plan([agent("a"), agent("c")], alone, { resting: ["node-b"] })).toEqual(replaced("c"));
+    expect(plan([agent("a")], alone, { resting: ["node-b"] })).toMatchObject({ tag: "wait" });
+  });
+
+  test("one after the other: the one before has to be ready, and to have said what it knows", () => {
+    const fresh = agent("a", { isOutdated: false, sinceMs: nowMs - AGENT_SETTLE_MS + 1 });
+    expect(plan([fresh, agent("b")], [])).toEqual({
+      tag: "wait",
+      until: "the agent on node-a has been ready for 10 s",
+    });
+    expect(plan([{ ...fresh, sinceMs: nowMs - AGENT_SETTLE_MS }, agent("b")], [])).toEqual(replaced("b"));
+    expect(plan([agent("a", { isGoing: true }), agent("b")], [])).toMatchObject({ tag: "wait" });
+    expect(plan([agent("a", { isReady: false, sinceMs: nowMs - 5_000 }), agent("b")], [])).toMatchObject({
+      tag: "wait",
+    });
+  });
+
+  test("at once where it does not become ready: the new version may mend that", () => {
+    const broken = agent("b", { isReady: false, sinceMs: nowMs - 60_000 });
+    expect(plan([agent("a"), broken], [pair("web", "a b", { isWhole: false })])).toEqual(replaced("b"));
+  });
+});
+
+describe("an agent with a successor beside it is replaced", () => {
+  const surging = { isSurging: true };
+  const successor = (letter: string, runsForMs: number | "never" = SUCCESSOR_LOAD_MS): AgentPod =>
+    agent(letter, {
+      name: `next-${letter}`,
+      isOutdated: false,
+      isReady: false,
+      runsSinceMs: runsForMs === "never" ? undefined : nowMs - runsForMs,
+    });
+  const awaited = (letter: string) => ({ tag: "wait", until: `the next agent on node-${letter} has run for 20 s` });
+  const old = [agent("a"), agent("b")];
+
+  test("when all successors have loaded, though none of them is ready", () => {
+    expect(plan([...old, successor("a"), successor("b", SUCCESSOR_LOAD_MS - 1)], [], surging)).toEqual(awaited("b"));
+    expect(plan([...old, successor("a"), successor("b")], [], surging)).toEqual(replaced("a"));
+  });
+
+  test("never if its successor does not run, as with an image that is missing; the others after a quarter of an hour", () => {
+    const waited = { ...surging, waitedMs: ROLL_PATIENCE_MS };
+    expect(plan([...old, successor("a", "never"), successor("b")], [], surging)).toEqual(awaited("a"));
+    expect(plan([...old, successor("a", "never"), successor("b")], [], waited)).toEqual(replaced("b"));
+    expect(plan([...old, successor("a", "never"), successor("b", "never")], [], waited)).toEqual(awaited("a"));
+  });
+
+  test("also without one, if that has found no room on the node for a minute", () => {
+    expect(plan([...old, successor("b")], [], surging)).toEqual(awaited("a"));
+    expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_PLACING_MS })).toEqual(replaced("a"));
+  });
+
+  test("not while its successor is being deleted: that one has found room, and so will the next", () => {
+    const deleted = { ...successor("a", "never"), isGoing: true };
+    expect(plan([agent("a"), deleted], [], { ...surging, waitedMs: ROLL_PATIENCE_MS })).toEqual(awaited("a"));
+  });
+
+  test("only when the successor before it has taken its turn and settled", () => {
+    const rest = [agent("b"), successor("b")];
+    const says = { tag: "wait", until: "the agent on node-a has been ready for 10 s" };
+    expect(plan([agent("a", { isGoing: true }), successor("a"), ...rest], [], surging)).toEqual(says);
+    expect(plan([successor("a"), ...rest], [], surging)).toEqual(says);
+    expect(plan([{ ...successor("a"), isReady: true }, ...rest], [], surging)).toEqual(replaced("b"));
+  });
+});
+
+describe("between releases whose engines do not understand each other", () => {
+  const divided = { isWhole: false, isDivided: true };
+
+  test("the outdated agent of a guest is replaced next, also where the guest runs, whatever is copied elsewhere", () => {
+    const agents = [agent("a", { isOutdated: false }), agent("b"), agent("c")];
+    expect(plan(agents, [pair("web", "b a", divided), pair("db", "a d", { isWhole: false })])).toEqual(replaced("b"));
+    expect(plan(agents, [pair("web", "a c", divided)])).toEqual(replaced("c"));
+    expect(plan(agents, [pair("web", "a c", divided)], { isQuorumChanging: true })).toEqual(replaced("c"));
+  });
+
+  test("as soon as the new agent has reported every guest of both, and not before: one may still be on its way over", () => {
+    const agents = [agent("a", { isOutdated: false, isReady: false, sinceMs: nowMs }), agent("b"), agent("c")];
+    const pairs = [pair("web", "b a", divided), pair("db", "b c")];
+    expect(plan(agents, pairs)).toEqual(replaced("b"));
+    expect(plan(agents, [...pairs, pair("mail", "a b")])).toMatchObject({ tag: "wait" });
+  });
+
+  test("but not while that would end another guest's only copy, nor while the guest could not go on alone", () => {
+    const agents = [agent("a", { isOutdated: false }), agent("b")];
+    const alone = pair("db", "b c", { isWhole: false });
+    expect(plan(agents, [pair("web", "b a", divided), alone])).toMatchObject({ tag: "wait" });
+    expect(plan(agents, [pair("web", "b a", { ...divided, lacks: "an answer of the quorum" })]).tag).toBe("wait");
+    expect(plan(agents, [pair("web", "b a", { ...divided, primary: undefined })]).tag).toBe("wait");
+  });
+
+  /** Each node's agent speaks one version. A guest that is whole changes sides when its agent ends; one that is alone stays. */
+  function roll(from: number | undefined, to: number | undefined): readonly string[] {
+    const protocols = new Map(["node-a", "node-b", "node-c"].map((node) => [node, from]));
+    const guests = [
+      { name: "web", nodes: ["node-a", "node-b"], runsOn: "node-a" },
+      { name: "db", nodes: ["node-b", "node-c"], runsOn: "node-b" },
+      { name: "mail", nodes: ["node-c", "node-a"], runsOn: "node-c" },
+    ] as const;
+    const runsOn = new Map<string, string>(guests.map((guest) => [guest.name, guest.runsOn]));
+    const outdated = new Set(protocols.keys());
+    const steps: string[] = [];
+    for (;;) {
+      const pairs = guests.map(({ name, nodes }) => {
+        const [one, other] = nodes.map((node) => protocols.get(node));
+        const isInSync = (one ?? 4) === (other ?? 4);
+        return summarizePair(
+          buildPairOn(name, { nodes, runsOn: runsOn.get(name) ?? "", isInSync, protocols: [one, other] }),
+        );
+      });
+      const agents = [...protocols.keys()].map((node) => agent(node.slice(-1), { isOutdated: outdated.has(node) }));
+      const next = plan(agents, pairs);
+      if (next.tag !== "replace") {
+        return [...steps, next.tag];
+      }
+      for (const { name, nodes } of guests) {
+        const isWhole = (protocols.get(nodes[0]) ?? 4) === (protocols.get(nodes[1]) ?? 4);
+        if (isWhole && runsOn.get(name) === next.node) {
+          runsOn.set(name, nodes.find((node) => node !== next.node) ?? "");
+        }
+      }
+      outdated.delete(next.node);
+      protocols.set(next.node, to);
+      steps.push(next.node);
+    }
+  }
+
+  test.each([
+    ["an upgrade", 4, 5],
+    ["a rollback", 5, 4],
+    ["an upgrade from a release that does not tell its version", undefined, 5],
+    ["a rollback to one", 5, undefined],
+    ["an upgrade that changes nothing between engines", undefined, 4],
+  ])("%s comes to its end without waiting for anything", (_, from, to) => {
+    expect(roll(from, to)).toEqual(["node-a", "node-c", "node-b", "done"]);
+  });
+});

@@ -1,0 +1,177 @@
+/**
+ * Which node's agent is to be replaced by one of the wanted version. A DaemonSet of its own accord looks only at its pods; what
+ * matters are the guests: an agent that ends takes its engines along, so each guest with a side on the node needs a copy, and must be
+ * whole again before the agent of its other node goes.
+ *
+ * Guests are protected for as long as the outdated agent runs. So it is ended only when its successor, the node's next agent, runs
+ * beside it and has had time to load (agent/agent-lock.ts).
+ *
+ * Every guest asks the quorum when an agent goes, and stands still until it answers. So the quorum and its etcd come first.
+ *
+ * Engines whose protocols differ do not connect, so between a new and an outdated agent a guest cannot be whole. Waiting would
+ * leave it unprotected for ever: the outdated agent is replaced next. The guest runs on meanwhile, and the new agent finds it.
+ */
+import { type PairBrief } from "../../cluster/core/objects/pair-brief.ts";
+
+export type AgentPod = {
+  readonly name: string;
+  readonly node: string;
+  readonly isOutdated: boolean;
+  readonly isGoing: boolean;
+  readonly isReady: boolean;
+  /** When the pod's readiness last changed; undefined if the pod does not say. */
+  readonly sinceMs: number | undefined;
+  /** When its container started; undefined while that does not run. */
+  readonly runsSinceMs: number | undefined;
+};
+
+export type AgentRollView = {
+  /** The agents on nodes that are there. */
+  readonly agents: readonly AgentPod[];
+  /** Whether the DaemonSet starts successors beside outdated agents. */
+  readonly isSurging: boolean;
+  readonly pairs: readonly PairBrief[];
+  /** Nodes whose guests cannot be whole now, because the node is away, cordoned or in maintenance. */
+  readonly restingNodes: ReadonlySet<string>;
+  /** Replicas of the quorum or members of its etcd are being replaced. */
+  readonly isQuorumChanging: boolean;
+  readonly nowMs: number;
+  /** When the roll to the version that is wanted now was first seen. */
+  readonly beganMs: number;
+  /** When an agent was replaced last in this roll; `beganMs` before the first. */
+  readonly lastStepMs: number;
+};
+
+export type AgentRoll =
+  | { readonly tag: "done" }
+  | { readonly tag: "replace"; readonly pod: string; readonly node: string }
+  | { readonly tag: "wait"; readonly until: string };
+
+/** After a new agent has been ready for this long, the reports of what its guests lost have arrived. */
+export const AGENT_SETTLE_MS = 10_000;
+/** A successor that has run for this long has loaded its code and started its engines. */
+export const SUCCESSOR_LOAD_MS = 20_000;
+/** A successor that is on no node after this long has found no room beside the outdated agent. */
+export const SUCCESSOR_PLACING_MS = 60_000;
+/** An agent that is not ready for this long does not become ready by itself. */
+const BROKEN_AFTER_MS = 60_000;
+/** How long guests that have no side on a node may delay the replacement of its agent. */
+export const ROLL_PATIENCE_MS = 900_000;
+
+export function planAgentRoll(view: AgentRollView): AgentRoll {
+  const outdated = view.agents.filter(({ isOutdated, isGoing }) => isOutdated && !isGoing);
+  if (outdated.length === 0) {
+    return { tag: "done" };
+  }
+  const broken = outdated.find((agent) => isBroken(agent, view.nowMs));
+  if (broken !== undefined) {
+    return replace(broken);
+  }
+  // A guest between two protocols is unprotected for as long as it waits: for that one the quorum need only answer.
+  const isAnyDivided = view.pairs.some(({ isDivided }) => isDivided);
+  if (view.isQuorumChanging && !isAnyDivided && view.nowMs - view.lastStepMs < ROLL_PATIENCE_MS) {
+    return { tag: "wait", until: "the quorum and its etcd are replaced" };
+  }
+  const isWaiting = ({ node, isOutdated }: AgentPod): boolean =>
+    !isOutdated && outdated.some((old) => old.node === node);
+  const unsettled = view.agents.filter((agent) => !isWaiting(agent) && !isSettled(agent, view.nowMs));
+  const prepared = outdated.filter((agent) => isSuccessorPrepared(agent, view));
+  const dividing = sortByGuests(prepared, view).find(({ node }) => isToEndDivision(node, unsettled, view.pairs));
+  if (dividing !== undefined) {
+    return replace(dividing);
+  }
+  if (unsettled[0] !== undefined) {
+    return { tag: "wait", until: `the agent on ${unsettled[0].node} has been ready for ${AGENT_SETTLE_MS / 1_000} s` };
+  }
+  return awaitSuccessors(outdated, prepared, view) ?? chooseAmong(prepared, view);
+}
+
+function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
+  const { agents, pairs, isSurging, nowMs, lastStepMs } = view;
+  const successors = agents.filter((agent) => agent.node === node && !agent.isOutdated);
+  const successor = successors.find(({ isGoing }) => !isGoing);
+  if (successor === undefined) {
+    // A successor that is being deleted has found room, and the DaemonSet is about to make another.
+    const hasNoRoom = successors.length === 0 && nowMs - lastStepMs >= SUCCESSOR_PLACING_MS;
+    return !isSurging || hasNoRoom || pairs.some(({ isDivided }) => isDivided);
+  }
+  return successor.runsSinceMs !== undefined && nowMs - successor.runsSinceMs >= SUCCESSOR_LOAD_MS;
+}
+
+/** All successors are waited for, because with another protocol the first replacement makes all others urgent. */
+function awaitSuccessors(
+  outdated: readonly AgentPod[],
+  prepared: readonly AgentPod[],
+  { nowMs, beganMs }: AgentRollView,
+): AgentRoll | undefined {
+  const late = outdated.find((agent) => !prepared.includes(agent));
+  const isPassedOver = prepared.length > 0 && nowMs - beganMs >= ROLL_PATIENCE_MS;
+  return late === undefined || isPassedOver
+    ? undefined
+    : { tag: "wait", until: `the next agent on ${late.node} has run for ${SUCCESSOR_LOAD_MS / 1_000} s` };
+}
+
+/**
+ * Whether a guest of this node is between two protocols, and its agent can go now. A new agent on another node need not have settled
+ * if it has reported every guest that the two nodes share: a guest is known to be divided only by its report.
+ */
+function isToEndDivision(node: string, unsettled: readonly AgentPod[], pairs: readonly PairBrief[]): boolean {
+  const own = pairs.filter(({ nodes }) => nodes.includes(node));
+  const isReported = ({ isDivided, nodes }: PairBrief): boolean =>
+    isDivided || !unsettled.some((agent) => nodes.includes(agent.node));
+  return own.some(({ isDivided }) => isDivided) && own.every(isReported) && findNeed(node, pairs) === undefined;
+}
+
+/** Whether a pod is being replaced by another one, or was a moment ago. One that does not get ready for a minute is neither. */
+export const isBeingReplaced = (pod: Pick<AgentPod, "isGoing" | "isReady" | "sinceMs">, nowMs: number): boolean =>
+  !isSettled(pod, nowMs) && !isBroken(pod, nowMs);
+
+const replace = ({ name, node }: AgentPod): AgentRoll => ({ tag: "replace", pod: name, node });
+
+const isBroken = ({ isReady, sinceMs }: Pick<AgentPod, "isReady" | "sinceMs">, nowMs: number): boolean =>
+  !isReady && sinceMs !== undefined && nowMs - sinceMs >= BROKEN_AFTER_MS;
+
+const isSettled = (
+  { isReady, isGoing, sinceMs }: Pick<AgentPod, "isGoing" | "isReady" | "sinceMs">,
+  nowMs: number,
+): boolean => isReady && !isGoing && (sinceMs === undefined || nowMs - sinceMs >= AGENT_SETTLE_MS);
+
+/** The node where the fewest guests run comes first, because these guests need a copy of all their memory. */
+function sortByGuests(agents: readonly AgentPod[], { pairs }: AgentRollView): readonly AgentPod[] {
+  const guestsOn = ({ node }: AgentPod): number => pairs.filter(({ primary }) => primary === node).length;
+  return agents.toSorted((one, other) => guestsOn(one) - guestsOn(other) || one.node.localeCompare(other.node));
+}
+
+function chooseAmong(outdated: readonly AgentPod[], view: AgentRollView): AgentRoll {
+  const { pairs, nowMs, lastStepMs, restingNodes } = view;
+  const ordered = sortByGuests(outdated, view);
+  const coming = pairs.find(({ isWhole, nodes }) => !isWhole && !nodes.some((node) => restingNodes.has(node)));
+  if (coming !== undefined && nowMs - lastStepMs < ROLL_PATIENCE_MS) {
+    return { tag: "wait", until: `${coming.guest} is whole` };
+  }
+  const first = ordered.find(({ node }) => findNeed(node, pairs) === undefined);
+  return first === undefined ? { tag: "wait", until: findNeed(ordered[0]?.node ?? "", pairs) ?? "" } : replace(first);
+}
+
+/** What a guest needs before the agent is replaced; without it the guest would stand still or be out of reach. */
+function findNeed(node: string, pairs: readonly PairBrief[]): string | undefined {
+  const needs = pairs
+    .filter(({ nodes }) => nodes.includes(node))
+    .flatMap((pair) => {
+      const need = findNeedOf(pair, node);
+      return need === undefined ? [] : [`${pair.guest} has ${need}`];
+    });
+  return needs[0];
+}
+
+function findNeedOf(pair: PairBrief, node: string): string | undefined {
+  const { isWhole, isDivided, primary, lacks, lacksToMove } = pair;
+  if (isWhole) {
+    return primary === node ? lacksToMove : lacks;
+  }
+  if (isDivided && primary !== undefined) {
+    return lacks;
+  }
+  // It runs here, or nobody knows where.
+  return primary === undefined || primary === node ? "a second whole copy" : undefined;
+}

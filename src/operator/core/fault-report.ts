@@ -1,0 +1,88 @@
+/** What people are told about the faults of a guest: a condition, events, the remedy for isolation, and the answer to a request. */
+import { type FaultStatus } from "../../api/fault.ts";
+import { type ComponentsReason } from "../../api/conditions.ts";
+import { type ProtectedVm } from "../../api/protected-vm.ts";
+import { requestAnnotations } from "../../api/requests.ts";
+import { isMeantBy, listWeighty } from "../../cluster/core/faults/component-faults.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+
+/** The message of a condition is limited to this length, because it is not the place for every detail. */
+const MESSAGE_MAX = 4_096;
+
+/** An isolated component may work; a person has to say that it can be relied on. */
+const isOut = ({ repairedAt }: FaultStatus): boolean => repairedAt === undefined;
+
+const sayComponent = ({ component, node }: FaultStatus): string => `${component} of ${node}`;
+
+/** Says that a component is isolated, with the remedy. */
+export function sayIsolated(record: FaultStatus, { metadata, spec }: ProtectedVm): string {
+  const { name, namespace = "" } = metadata;
+  const often = `failed at least ${spec.failover.isolateAfterFaults} times within an hour and is isolated`;
+  return `${sayComponent(record)} ${often}: ${record.remedy}; then kubectl twinrun faults clear ${name} -n ${namespace}`;
+}
+
+export function judgeComponents(faults: readonly FaultStatus[], protectedVm: ProtectedVm): Verdict<ComponentsReason> {
+  const isolated = faults.filter(({ state }) => state === "Isolated");
+  if (isolated.length > 0) {
+    const message = isolated.map((record) => sayIsolated(record, protectedVm)).join("; ");
+    return { status: "False", reason: "Isolated", message: message.slice(0, MESSAGE_MAX) };
+  }
+  const out = faults.filter(isOut);
+  const message = out.map((record) => `${sayComponent(record)}: ${record.message}; ${record.remedy}`).join("; ");
+  return out.length > 0
+    ? { status: "False", reason: "OutOfService", message: message.slice(0, MESSAGE_MAX) }
+    : { status: "True", reason: "Healthy", message: "nothing is out of service" };
+}
+
+/** Events for everything that is new since the earlier records. */
+export function listFaultEvents(before: readonly FaultStatus[], now: readonly FaultStatus[]): readonly PlannedEvent[] {
+  return now.flatMap((record) => {
+    const known = before.find(
+      ({ node, component, code }) => node === record.node && component === record.component && code === record.code,
+    );
+    const others = now.filter(({ node, component }) => node === record.node && component === record.component);
+    return [...listChange(known, record, others.some(isOut)), ...listIsolation(known, record)];
+  });
+}
+
+/** `isStillOut` says that this fault, or another fault, still keeps the component out of service. */
+function listChange(known: FaultStatus | undefined, record: FaultStatus, isStillOut: boolean): readonly PlannedEvent[] {
+  const what = sayComponent(record);
+  if (isOut(record)) {
+    const message = `${what}: ${record.message}; ${record.done}`;
+    return known === undefined || !isOut(known) ? [{ type: "Warning", reason: "FaultDetected", message }] : [];
+  }
+  if (known === undefined || !isOut(known)) {
+    // The component failed and was repaired before anybody looked.
+    const isMissed = listWeighty(record).some((at) => known?.incidents.includes(at) !== true);
+    return isMissed
+      ? [{ type: "Warning", reason: "FaultDetected", message: `${what}: ${record.message}; it works again` }]
+      : [];
+  }
+  const message = record.state === "Isolated" ? `${what} works again, and stays isolated` : `${what} works again`;
+  return isStillOut ? [] : [{ type: "Normal", reason: "FaultRepaired", message }];
+}
+
+function listIsolation(known: FaultStatus | undefined, record: FaultStatus): readonly PlannedEvent[] {
+  const isNews = record.state === "Isolated" && known?.state !== "Isolated";
+  const use = record.component.startsWith("link/") ? "while there is another" : "for a new copy of the guest";
+  const message = `${sayComponent(record)} failed too often within an hour: it is not used ${use} until a person clears it`;
+  return isNews ? [{ type: "Warning", reason: "ComponentIsolated", message }] : [];
+}
+
+type ClearPlan = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
+
+/** The records are cleared already when this runs; here the request is removed and answered. */
+export function planClear({ protectedVm }: Observed, faults: readonly FaultStatus[]): ClearPlan {
+  const clear = protectedVm.metadata.annotations?.[requestAnnotations.clearFaults];
+  if (clear === undefined) {
+    return { actions: [], events: [] };
+  }
+  const meant = [...new Set(faults.filter((record) => isMeantBy(clear, record)).map(sayComponent))];
+  const event: PlannedEvent =
+    meant.length === 0
+      ? { type: "Warning", reason: "ClearRefused", message: `nothing called ${clear} has failed; see status.faults` }
+      : { type: "Normal", reason: "FaultsCleared", message: `used again, whatever failed before: ${meant.join(", ")}` };
+  return { actions: [{ tag: "clearRequest", annotation: requestAnnotations.clearFaults }], events: [event] };
+}

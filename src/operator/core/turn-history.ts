@@ -1,0 +1,71 @@
+/**
+ * Who ran a guest when: one line for each time that its primary, its standby or its readiness became another. Events say the same,
+ * but the API server forgets them after an hour.
+ */
+import { isTrue } from "../../api/conditions.ts";
+import { HISTORY_LENGTH_MAX, type ProtectedVmStatus } from "../../api/protected-vm.ts";
+import { isSameJson } from "../../lib/json-merge.ts";
+import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
+import { type PairView } from "../../cluster/core/guest/pair-view.ts";
+import { encodeTime } from "../../lib/encode-time.ts";
+
+type History = NonNullable<ProtectedVmStatus["history"]>;
+type Turn = History[number];
+
+export type TurnContext = {
+  readonly view: PairView | undefined;
+  readonly nodes: readonly ClusterNode[];
+  /** What has just happened, if that is more than the message of Ready. */
+  readonly news: string | undefined;
+  readonly nowMs: number;
+};
+
+const SAYS_LENGTH_MAX = 256;
+
+/** The latest turn first. A guest that has never run has none. */
+export function recordTurn(previous: History = [], status: ProtectedVmStatus, context: TurnContext): History {
+  const [last] = previous;
+  const roles = readRoles(status);
+  const isNew = last === undefined ? roles.primary !== undefined : !isSameJson(readRolesOf(last), roles);
+  if (!isNew) {
+    return previous;
+  }
+  const by = last?.primary === roles.primary ? undefined : findWhoAsked(last?.primary, context);
+  const turn: Turn = {
+    at: encodeTime(context.nowMs),
+    ...roles,
+    says: cut(context.news ?? readReadyMessage(status)),
+    ...(by === undefined ? {} : { by }),
+  };
+  return [turn, ...previous].slice(0, HISTORY_LENGTH_MAX);
+}
+
+type Roles = Pick<Turn, "primary" | "standby" | "ready">;
+
+const readRoles = ({ primary, standby, conditions }: ProtectedVmStatus): Roles => ({
+  ...(primary === undefined ? {} : { primary: primary.node }),
+  ...(standby === undefined ? {} : { standby: standby.node }),
+  ready: isTrue(conditions, "Ready"),
+});
+
+const readRolesOf = ({ primary, standby, ready }: Turn): Roles => ({
+  ...(primary === undefined ? {} : { primary }),
+  ...(standby === undefined ? {} : { standby }),
+  ready,
+});
+
+const readReadyMessage = ({ conditions }: ProtectedVmStatus): string =>
+  conditions?.find(({ type }) => type === "Ready")?.message ?? "";
+
+/** The user of an override that made this term, or of the maintenance for which the guest left its node. */
+function findWhoAsked(left: string | undefined, { view, nodes }: TurnContext): string | undefined {
+  const override = view?.primary?.report?.override;
+  if (override !== undefined && override.term === view?.term) {
+    return override.who;
+  }
+  const maintenance = findMaintenance(nodes.find(({ metadata }) => metadata.name === left));
+  return maintenance === undefined || maintenance.by === "" ? undefined : maintenance.by;
+}
+
+const cut = (text: string): string => (text === "" ? "no word about it" : text.slice(0, SAYS_LENGTH_MAX));

@@ -1,0 +1,115 @@
+/**
+ * Where the API server is and who we are there: a pod's service account, or a kubeconfig.
+ *
+ * Files are read again at least once a minute and after the server refused their content, so that rotated tokens and
+ * certificates are used without a restart.
+ *
+ * Why not the KubeConfig of @kubernetes/client-node for everything: importing any part of it costs a process 85 MiB (the
+ * OpenAPI models come with it), which is more than a node's agent needs for all its work. It is imported only for a kubeconfig
+ * whose user has an auth-provider; a pod never has one.
+ */
+import { existsSync, readFileSync } from "node:fs";
+import { isIPv6 } from "node:net";
+import { homedir } from "node:os";
+import { delimiter, join } from "node:path";
+import type { Access } from "./server-access.ts";
+import { openKubeconfig } from "./kubeconfig.ts";
+import { accessUnusable } from "./kube-failure.ts";
+import { SignIn } from "./exec-credentials.ts";
+
+export type { Access } from "./server-access.ts";
+
+export type AccessSource = {
+  /** Throws {@link KubeFailure} AccessUnusable. */
+  read(): Promise<Access>;
+  /**
+   * Called when the server has refused the access that was read; the next call reads it again. Requests that run side by side are
+   * refused one after the other, so an access that has been replaced meanwhile is passed over.
+   */
+  forget(refused?: Access): void;
+};
+
+const serviceAccount = "/var/run/secrets/kubernetes.io/serviceaccount";
+const readAgainAfterMs = 60_000;
+
+/** Uses KUBECONFIG, else `~/.kube/config`, else the service account of the pod, in the same order as kubectl. */
+export function findAccess(environment: NodeJS.ProcessEnv = process.env): AccessSource {
+  const named = (environment["KUBECONFIG"] ?? "").split(delimiter).filter((path) => path !== "");
+  if (named.length > 0) {
+    return openKubeconfigs(named);
+  }
+  const own = join(homedir(), ".kube", "config");
+  return existsSync(own) ? openKubeconfigs([own]) : openServiceAccount(serviceAccount, environment);
+}
+
+export function openKubeconfigs(paths: readonly string[], context?: string): AccessSource {
+  const signIn = new SignIn();
+  return remember(
+    () => openKubeconfig(paths, context, signIn),
+    () => {
+      signIn.forget();
+    },
+  );
+}
+
+/** Opens the pod's own service account; `directory` holds `token`, `ca.crt` and `namespace`. */
+export function openServiceAccount(directory: string, environment: NodeJS.ProcessEnv = process.env): AccessSource {
+  return remember(() => Promise.resolve().then(() => readServiceAccount(directory, environment)));
+}
+
+function readServiceAccount(directory: string, environment: NodeJS.ProcessEnv): Access {
+  const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = "443" } = environment;
+  if (host === undefined || host === "") {
+    throw accessUnusable(
+      "there is no kubeconfig and this is no pod",
+      "set KUBECONFIG to the file that kubectl uses, or run in a pod that mounts its service account",
+    );
+  }
+  const read = (name: string): string => {
+    try {
+      return readFileSync(join(directory, name), "utf8");
+    } catch (cause) {
+      const remedy = "let the pod mount the token of its service account (automountServiceAccountToken)";
+      throw accessUnusable(`${join(directory, name)} cannot be read`, remedy, cause);
+    }
+  };
+  const namespacePath = join(directory, "namespace");
+  return {
+    server: new URL(`https://${isIPv6(host) ? `[${host}]` : host}:${port}`),
+    tls: { ca: read("ca.crt") },
+    headers: { authorization: `Bearer ${read("token").trim()}` },
+    namespace: existsSync(namespacePath) ? readFileSync(namespacePath, "utf8").trim() : undefined,
+  };
+}
+
+/** Keeps what was read for a minute. The kubelet replaces a token when a fifth of its life is left. */
+function remember(read: () => Promise<Access>, onForget: () => void = () => undefined): AccessSource {
+  let access: Promise<Access> | undefined;
+  let latest: Access | undefined;
+  let readAtMs = 0;
+  return {
+    read: () => {
+      if (access === undefined || performance.now() - readAtMs > readAgainAfterMs) {
+        readAtMs = performance.now();
+        const reading = read();
+        access = reading;
+        latest = undefined;
+        reading.then(
+          (found) => {
+            latest = access === reading ? found : latest;
+          },
+          () => {
+            access = access === reading ? undefined : access;
+          },
+        );
+      }
+      return access;
+    },
+    forget: (refused) => {
+      if (refused === undefined || refused === latest) {
+        access = undefined;
+        onForget();
+      }
+    },
+  };
+}

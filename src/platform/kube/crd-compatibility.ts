@@ -1,0 +1,120 @@
+/**
+ * Applies Twinrun's own objects to a server whose CustomResourceDefinitions are of an earlier release.
+ *
+ * A rollback restores the definitions first and replaces the agents last, and people upgrade images before definitions. Server-side
+ * apply then refuses a whole object for one field that the definition lacks. A status that cannot be written stays as it was, so the
+ * operator would take a guest for protected that is not. What the server names is therefore left out, and the rest is applied.
+ */
+import { isJson, isSameJson, type Json, readText } from "../../lib/json-merge.ts";
+import { monotonicMs } from "../telemetry/clock.ts";
+import { type Log } from "../telemetry/log.ts";
+import { KubeFailure } from "./kube-failure.ts";
+import { type KubeObject } from "./kube-object.ts";
+
+/** `path` has the names of fields and passes through lists. With `item`, only such items of the list there are left out. */
+type Omission = {
+  readonly path: readonly string[];
+  readonly item?: { readonly field: string; readonly value: string };
+};
+
+type Learned = { readonly sinceMs: number; readonly omissions: Map<string, Omission> };
+
+/** After this time the whole object is tried again, because nothing tells of a new definition. */
+const LEAVE_OUT_FOR_MS = 60_000;
+
+export class SchemaFit {
+  readonly #log: Log;
+  readonly #nowMs: () => number;
+  /** By kind. */
+  readonly #learned = new Map<string, Learned>();
+
+  constructor(log: Log, nowMs: () => number = monotonicMs) {
+    this.#log = log;
+    this.#nowMs = nowMs;
+  }
+
+  /** Calls `send` until the server takes what is left of `intent`. Any other failure is thrown as it is. */
+  async apply<T extends KubeObject, Answer>(intent: T, send: (fitted: T) => Promise<Answer>): Promise<Answer> {
+    let fitted = leaveOutAll(intent, [...(this.#recall(intent.kind)?.omissions.values() ?? [])]);
+    for (;;) {
+      try {
+        return await send(fitted);
+      } catch (error) {
+        const omissions = parseOmissions(error);
+        const smaller = leaveOutAll(fitted, omissions);
+        if (isSameJson(smaller, fitted)) {
+          throw error;
+        }
+        this.#learn(intent.kind, omissions);
+        fitted = smaller;
+      }
+    }
+  }
+
+  #recall(kind: string): Learned | undefined {
+    const learned = this.#learned.get(kind);
+    return learned !== undefined && this.#nowMs() - learned.sinceMs < LEAVE_OUT_FOR_MS ? learned : undefined;
+  }
+
+  #learn(kind: string, omissions: readonly Omission[]): void {
+    const learned = this.#recall(kind) ?? { sinceMs: this.#nowMs(), omissions: new Map<string, Omission>() };
+    this.#learned.set(kind, learned);
+    for (const omission of omissions) {
+      const { path, item } = omission;
+      const field = `${path.join(".")}${item === undefined ? "" : `[${item.field}=${item.value}]`}`;
+      if (!learned.omissions.has(field)) {
+        learned.omissions.set(field, omission);
+        this.#log.warn({ kind, field }, "the CustomResourceDefinition is of an earlier release; a field is left out");
+      }
+    }
+  }
+}
+
+/** What selects an item of a list, such as `[node="a.example"]` or `[0]`. */
+const SELECTOR = /\[(?:"(?:[^"\\]|\\.)*"|[^\]"])*\]/g;
+const UNDECLARED = /(?:^|\s)\.([\w.]+): field not declared in schema/g;
+/**
+ * Later releases know more kinds of faults, and a status is still true without one of them. That does not hold for other values
+ * that a definition refuses, such as a role.
+ */
+const OF_FAULT = /^(status\.(?:\w+\.)*faults)\.(\w+)$/;
+const REFUSED_VALUE = /^(?:Invalid|Unsupported) value: "([^"]*)"/;
+
+/** The server names only the first undeclared field of each object, in words, with status 500. */
+function parseOmissions(error: unknown): readonly Omission[] {
+  if (!(error instanceof KubeFailure) || !("says" in error.detail)) {
+    return [];
+  }
+  const { detail } = error;
+  const undeclared = [...detail.says.replaceAll(SELECTOR, "").matchAll(UNDECLARED)];
+  const faults = (detail.code === "Refused" ? detail.fields : []).flatMap(({ field: place, message }) => {
+    const [, list, field = ""] = OF_FAULT.exec(place.replaceAll(SELECTOR, "")) ?? [];
+    const value = REFUSED_VALUE.exec(message)?.[1];
+    return list === undefined || value === undefined ? [] : [{ path: list.split("."), item: { field, value } }];
+  });
+  return [...undeclared.map(([, path = ""]) => ({ path: path.split(".") })), ...faults];
+}
+
+const leaveOutAll = <T>(object: T, omissions: readonly Omission[]): T =>
+  omissions.reduce((left, omission) => leaveOut(left, omission) as T, object);
+
+function leaveOut(value: unknown, omission: Omission): unknown {
+  if (Array.isArray(value)) {
+    return value.map((each) => leaveOut(each, omission));
+  }
+  return isJson(value) ? leaveOutOfObject(value, omission) : value;
+}
+
+function leaveOutOfObject(object: Json, { path: [name = "", ...below], ...rest }: Omission): Json {
+  const { [name]: found, ...others } = object;
+  const { item } = rest;
+  if (found === undefined) {
+    return object;
+  }
+  if (below.length > 0) {
+    return { ...object, [name]: leaveOut(found, { ...rest, path: below }) };
+  }
+  return item === undefined || !Array.isArray(found)
+    ? others
+    : { ...object, [name]: found.filter((each) => readText(each, item.field) !== item.value) };
+}

@@ -1,0 +1,123 @@
+/**
+ * Programs that a kubeconfig names to sign in (`users[].user.exec`), run as kubectl runs them: they are told which cluster it is for,
+ * what they say is shown, and they may ask at the terminal.
+ */
+import { spawn } from "node:child_process";
+import { isJson, type Json, readObjects, readText } from "../../lib/json-merge.ts";
+import { accessUnusable } from "./kube-failure.ts";
+
+export type Credential = {
+  readonly token: string | undefined;
+  readonly certificate: { readonly cert: string; readonly key: string } | undefined;
+};
+
+type Kept = { readonly key: string; readonly credential: Credential; readonly expiresAtMs: number };
+
+const API_GROUP = "client.authentication.k8s.io/";
+
+/** Remembers what the program answered until it expires, or until the server refuses it. */
+export class SignIn {
+  #kept: Kept | undefined;
+
+  forget(): void {
+    this.#kept = undefined;
+  }
+
+  /** `cluster` is what the program may learn about the cluster. Throws AccessUnusable. */
+  async ask(exec: Json, cluster: Json): Promise<Credential> {
+    const key = JSON.stringify([exec, cluster]);
+    if (this.#kept?.key !== key || Date.now() >= this.#kept.expiresAtMs) {
+      this.#kept = { key, ...(await askProgram(exec, cluster)) };
+    }
+    return this.#kept.credential;
+  }
+}
+
+async function askProgram(exec: Json, cluster: Json): Promise<Omit<Kept, "key">> {
+  const command = readText(exec, "command") ?? "";
+  const apiVersion = readText(exec, "apiVersion") ?? "";
+  if (command === "" || !apiVersion.startsWith(API_GROUP)) {
+    throw accessUnusable(
+      `the kubeconfig names a sign-in program without ${command === "" ? "command" : "a known apiVersion"}`,
+      `correct exec in it (${API_GROUP}v1)`,
+    );
+  }
+  const interactive = decideInteractive(command, readText(exec, "interactiveMode"));
+  const spec = { interactive, ...(exec["provideClusterInfo"] === true ? { cluster } : {}) };
+  const own = readObjects(exec, "env").map((each) => [readText(each, "name") ?? "", readText(each, "value") ?? ""]);
+  const answer = await runProgram(exec, command, {
+    interactive,
+    env: {
+      ...process.env,
+      ...(Object.fromEntries(own) as NodeJS.ProcessEnv),
+      KUBERNETES_EXEC_INFO: JSON.stringify({ kind: "ExecCredential", apiVersion, spec }),
+    },
+  });
+  return parseCredential(answer, command, apiVersion);
+}
+
+function decideInteractive(command: string, mode: string | undefined): boolean {
+  const isTerminal = process.stdin.isTTY;
+  if (mode === "Always" && !isTerminal) {
+    throw accessUnusable(
+      `the sign-in program ${command} has to ask you something, and standard input is no terminal`,
+      "run this at a terminal",
+    );
+  }
+  return mode !== "Never" && isTerminal;
+}
+
+type Run = { readonly interactive: boolean; readonly env: NodeJS.ProcessEnv };
+
+function runProgram(exec: Json, command: string, { interactive, env }: Run): Promise<string> {
+  const args = exec["args"];
+  const child = spawn(command, Array.isArray(args) ? args.map(String) : [], {
+    env,
+    stdio: [interactive ? "inherit" : "ignore", "pipe", "inherit"],
+  });
+  let output = "";
+  child.stdout.setEncoding("utf8").on("data", (text: string) => (output += text));
+  return new Promise((resolve, reject) => {
+    child.once("error", (cause) => {
+      const hint = readText(exec, "installHint")?.replaceAll(/[^\P{C}\n]/gu, "");
+      const remedy = hint ?? "install it, or correct exec.command in the kubeconfig";
+      reject(accessUnusable(`the sign-in program ${command} cannot be started`, remedy, cause));
+    });
+    child.once("close", (status, killedBy) => {
+      if (status === 0) {
+        resolve(output);
+      } else {
+        const remedy = "see what it said above; `kubectl get nodes` runs it, too";
+        reject(accessUnusable(`the sign-in program ${command} failed (${killedBy ?? `status ${status}`})`, remedy));
+      }
+    });
+  });
+}
+
+function parseCredential(text: string, command: string, apiVersion: string): Omit<Kept, "key"> {
+  const answer = parseJson(text);
+  const [token, cert, key] = ["token", "clientCertificateData", "clientKeyData"].map((name) =>
+    readText(answer, "status", name),
+  );
+  const isWhole = (cert === undefined) === (key === undefined) && (token ?? cert) !== undefined;
+  if (!isWhole || readText(answer, "apiVersion") !== apiVersion) {
+    throw accessUnusable(
+      `the sign-in program ${command} gives no token and no certificate with its key as ${apiVersion}`,
+      "update it, or correct exec.apiVersion in the kubeconfig",
+    );
+  }
+  const expires = Date.parse(readText(answer, "status", "expirationTimestamp") ?? "");
+  return {
+    credential: { token, certificate: cert === undefined || key === undefined ? undefined : { cert, key } },
+    expiresAtMs: Number.isNaN(expires) ? Infinity : expires,
+  };
+}
+
+function parseJson(text: string): Json {
+  try {
+    const parsed: unknown = JSON.parse(text);
+    return isJson(parsed) ? parsed : {};
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,344 @@
+/**
+ * A kubeconfig as kubectl reads it (client-go, tools/clientcmd): several files count as one, in which the first to name something
+ * wins; files that are not there are passed over; any field may be null or empty, which means that it is not set.
+ */
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+import type { KubeConfig } from "@kubernetes/client-node";
+import { decodeText } from "../../lib/decode-text.ts";
+import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
+import type { Access, ServerTls } from "./server-access.ts";
+import { accessUnusable } from "./kube-failure.ts";
+import { type SignIn } from "./exec-credentials.ts";
+import { parseYamlDocuments } from "./yaml-documents.ts";
+
+type Entry = { readonly name: string; readonly content: Json };
+type Kubeconfig = {
+  readonly currentContext: string | undefined;
+  readonly clusters: readonly Entry[];
+  readonly users: readonly Entry[];
+  readonly contexts: readonly Entry[];
+};
+
+/** Throws AccessUnusable. */
+export async function openKubeconfig(
+  paths: readonly string[],
+  wantedContext: string | undefined,
+  signIn: SignIn,
+): Promise<Access> {
+  const config = merge(await readKubeconfigs(paths));
+  const contextName = wantedContext ?? config.currentContext ?? "";
+  const chosen = choose(config, contextName, paths.join(", "));
+  const access = accessOf(chosen);
+  // Like kubectl, tells an unencrypted server nothing but whom to act for.
+  return access.server.protocol === "https:" ? identify(chosen, access, signIn) : access;
+}
+
+/** Throws AccessUnusable where none of the files is there, or one is wrong. */
+export async function readKubeconfigs(paths: readonly string[]): Promise<readonly Kubeconfig[]> {
+  const found = (await Promise.all(paths.map(readConfig))).filter((config) => config !== undefined);
+  if (found.length === 0) {
+    throw accessUnusable(
+      `${paths.join(", ")} cannot be read: there is no such file`,
+      "correct KUBECONFIG or --kubeconfig",
+    );
+  }
+  return found;
+}
+
+export const listContextNames = (configs: readonly Kubeconfig[]): readonly string[] => [
+  ...new Set(configs.flatMap(({ contexts }) => contexts.map(({ name }) => name))),
+];
+
+type Chosen = {
+  readonly contextName: string;
+  readonly cluster: Json;
+  readonly user: Json;
+  readonly namespace: string | undefined;
+};
+
+function choose(config: Kubeconfig, contextName: string, where: string): Chosen {
+  const context = findEntry(config.contexts, contextName);
+  if (context === undefined) {
+    const names = listContextNames([config]).join(", ");
+    throw accessUnusable(
+      contextName === "" ? `${where} has no current context` : `${where} has no context "${contextName}"`,
+      names === "" ? "name a kubeconfig that has contexts" : `choose one of: ${names}`,
+    );
+  }
+  const cluster = findEntry(config.clusters, readText(context, "cluster") ?? "") ?? {};
+  if (readText(cluster, "server") === undefined) {
+    throw accessUnusable(`${where} has no server for context ${contextName}`, "name the cluster's server in it");
+  }
+  const userName = readText(context, "user");
+  const user = userName === undefined ? {} : findUser(config, userName, cluster);
+  if (user === undefined) {
+    throw accessUnusable(
+      `${where} has no user "${userName}" for context ${contextName}`,
+      "add the user, or correct its name",
+    );
+  }
+  return { contextName, cluster, user, namespace: readText(context, "namespace") };
+}
+
+/** A server without TLS is sent no credentials, so its user need not exist. */
+const findUser = ({ users }: Kubeconfig, name: string, cluster: Json): Json | undefined =>
+  findEntry(users, name) ?? (/^http:/i.test(readText(cluster, "server") ?? "") ? {} : undefined);
+
+function accessOf({ cluster, user, namespace }: Chosen): Access {
+  const tls = readAuthority(cluster);
+  const isSecure = tls.ca !== undefined || tls.rejectUnauthorized === false || hasCertificate(user);
+  return {
+    server: parseServer(readText(cluster, "server") ?? "", isSecure),
+    tls,
+    headers: listImpersonation(user),
+    namespace,
+    proxyUrl: readText(cluster, "proxy-url"),
+  };
+}
+
+/** HOST:PORT alone is taken, too; whether it speaks TLS then follows from what is said about TLS. */
+function parseServer(server: string, isSecure: boolean): URL {
+  const isWhole = /^[a-z][a-z0-9+.-]*:\/\/[^/]/i.test(server);
+  const url = isWhole ? server : `${isSecure ? "https" : "http"}://${server}`;
+  if (!URL.canParse(url) || (!isWhole && new URL(url).pathname !== "/")) {
+    throw accessUnusable(`${server} is no URL`, "write the cluster's server as https://HOST:PORT");
+  }
+  return new URL(url);
+}
+
+async function identify(chosen: Chosen, access: Access, signIn: SignIn): Promise<Access> {
+  const { user, cluster } = chosen;
+  const own: Access = {
+    ...access,
+    tls: { ...access.tls, ...readCertificate(user) },
+    headers: { ...access.headers, ...readAuthorization(user) },
+  };
+  // A user with a token, password or certificate needs no sign-in program.
+  if (own.headers["authorization"] !== undefined || own.tls.cert !== undefined) {
+    return own;
+  }
+  if (isJson(user["exec"])) {
+    const { token, certificate } = await signIn.ask(user["exec"], describeCluster(cluster, own.tls));
+    return {
+      ...own,
+      tls: { ...own.tls, ...certificate },
+      headers: { ...own.headers, ...(token === undefined ? {} : { authorization: `Bearer ${token}` }) },
+    };
+  }
+  return isJson(user["auth-provider"]) ? askLibrary(chosen, own) : own;
+}
+
+const EXEC_EXTENSION = "client.authentication.k8s.io/exec";
+
+/** What a sign-in program learns about the cluster, if it wants to know. */
+function describeCluster(cluster: Json, { ca }: ServerTls): Json {
+  const config = readObjects(cluster, "extensions").find(({ name }) => name === EXEC_EXTENSION)?.["extension"];
+  const fields = ["server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression"];
+  return {
+    ...Object.fromEntries(fields.map((name) => [name, cluster[name] ?? undefined])),
+    ...(ca === undefined ? {} : { "certificate-authority-data": Buffer.from(ca).toString("base64") }),
+    ...(config === undefined ? {} : { config }),
+  };
+}
+
+/** JSON is YAML too, and needs no parser to be loaded. Of several documents only the first counts. */
+async function parseContent(text: string): Promise<unknown> {
+  try {
+    return JSON.parse(text) as unknown;
+  } catch {
+    return (await parseYamlDocuments(text))[0];
+  }
+}
+
+/** Undefined for a file that is not there. */
+async function readConfig(path: string): Promise<Kubeconfig | undefined> {
+  let text: string;
+  try {
+    text = decodeText(readFileSync(path));
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === "ENOENT") {
+      return undefined;
+    }
+    throw accessUnusable(`${path} cannot be read`, "correct KUBECONFIG or make the file readable", cause);
+  }
+  try {
+    return parseConfig((await parseContent(text)) ?? {}, dirname(resolve(path)));
+  } catch (cause) {
+    const [says = ""] = (cause as Error).message.split("\n");
+    throw accessUnusable(
+      `${path} is no kubeconfig (${says})`,
+      "correct it until `kubectl config view` takes it",
+      cause,
+    );
+  }
+}
+
+/** Paths in a file start from its directory; so does a program with a slash in its name. */
+function parseConfig(config: unknown, directory: string): Kubeconfig {
+  if (!isJson(config)) {
+    throw new TypeError("it has no fields");
+  }
+  const list = (plural: string, singular: string): readonly Entry[] => {
+    const entries = config[plural] ?? [];
+    if (!Array.isArray(entries)) {
+      throw new TypeError(`${plural} is no list`);
+    }
+    return entries.filter(isJson).map((entry) => ({
+      name: readText(entry, "name") ?? "",
+      content: readObject(entry, singular),
+    }));
+  };
+  const absolute = (content: Json, fields: readonly string[]): Json => {
+    const paths = fields.flatMap((field) => {
+      const path = readText(content, field);
+      return path === undefined ? [] : [[field, resolve(directory, path)] as const];
+    });
+    return { ...content, ...Object.fromEntries(paths) };
+  };
+  return {
+    currentContext: readText(config, "current-context"),
+    contexts: list("contexts", "context"),
+    clusters: list("clusters", "cluster").map(({ name, content }) => ({
+      name,
+      content: absolute(content, ["certificate-authority"]),
+    })),
+    users: list("users", "user").map(({ name, content }) => {
+      const { exec } = content;
+      const isPath = readText(exec, "command")?.includes("/") === true;
+      return {
+        name,
+        content: {
+          ...absolute(content, ["client-certificate", "client-key", "tokenFile"]),
+          ...(isPath && isJson(exec) ? { exec: absolute(exec, ["command"]) } : {}),
+        },
+      };
+    }),
+  };
+}
+
+const merge = (configs: readonly Kubeconfig[]): Kubeconfig => ({
+  currentContext: configs.map(({ currentContext }) => currentContext).find((name) => name !== undefined),
+  clusters: configs.flatMap(({ clusters }) => clusters),
+  users: configs.flatMap(({ users }) => users),
+  contexts: configs.flatMap(({ contexts }) => contexts),
+});
+
+const findEntry = (entries: readonly Entry[], name: string): Json | undefined =>
+  entries.find((entry) => entry.name === name)?.content;
+
+/** Data wins over a file, as with kubectl. */
+function readPem(content: Json, dataField: string, pathField: string): Buffer | undefined {
+  const data = readText(content, dataField);
+  const path = readText(content, pathField);
+  return data === undefined ? (path === undefined ? undefined : readNamedFile(path)) : Buffer.from(data, "base64");
+}
+
+function readNamedFile(path: string): Buffer {
+  try {
+    return readFileSync(path);
+  } catch (cause) {
+    throw accessUnusable(`${path}, named in the kubeconfig, cannot be read`, "make it readable or correct it", cause);
+  }
+}
+
+function readAuthority(cluster: Json): ServerTls {
+  const ca = readPem(cluster, "certificate-authority-data", "certificate-authority");
+  const servername = readText(cluster, "tls-server-name");
+  return {
+    ...(ca === undefined ? {} : { ca }),
+    ...(servername === undefined ? {} : { servername }),
+    ...(cluster["insecure-skip-tls-verify"] === true ? { rejectUnauthorized: false } : {}),
+  };
+}
+
+const hasCertificate = (user: Json): boolean =>
+  readText(user, "client-certificate-data") !== undefined || readText(user, "client-certificate") !== undefined;
+
+function readCertificate(user: Json): ServerTls {
+  const cert = readPem(user, "client-certificate-data", "client-certificate");
+  const key = readPem(user, "client-key-data", "client-key");
+  return cert === undefined || key === undefined ? {} : { cert, key };
+}
+
+/** The file has the newer token, as long as it is there. */
+function readToken(user: Json): string | undefined {
+  const [token, path] = [readText(user, "token"), readText(user, "tokenFile")];
+  return path === undefined || (token !== undefined && !existsSync(path))
+    ? token
+    : readNamedFile(path).toString("utf8").trim();
+}
+
+function readAuthorization(user: Json): Readonly<Record<string, string>> {
+  const token = readToken(user);
+  if (token !== undefined && token !== "") {
+    return { authorization: `Bearer ${token}` };
+  }
+  const [name, password] = [readText(user, "username"), readText(user, "password")];
+  return name === undefined
+    ? {}
+    : { authorization: `Basic ${Buffer.from(`${name}:${password ?? ""}`).toString("base64")}` };
+}
+
+/** Whom to act for. Without a name nothing of it counts. */
+function listImpersonation(user: Json): Record<string, string | readonly string[]> {
+  const listTexts = (value: unknown): readonly string[] =>
+    Array.isArray(value) ? value.map(String).map(toHeader) : [];
+  const [name, uid, groups] = [readText(user, "as"), readText(user, "as-uid"), listTexts(user["as-groups"])];
+  if (name === undefined) {
+    return {};
+  }
+  const extra = Object.entries(readObject(user, "as-user-extra")).map(([key, values]) => [
+    `impersonate-extra-${escapeHeaderName(key)}`,
+    listTexts(values),
+  ]);
+  return {
+    "impersonate-user": toHeader(name),
+    ...(uid === undefined ? {} : { "impersonate-uid": toHeader(uid) }),
+    ...(groups.length === 0 ? {} : { "impersonate-group": groups }),
+    ...(Object.fromEntries(extra) as Record<string, readonly string[]>),
+  };
+}
+
+/** Node writes a letter as one byte, and the API server reads UTF-8. */
+const toHeader = (value: string): string => Buffer.from(value).toString("latin1");
+
+/** The API server decodes what no header's name may have. */
+const escapeHeaderName = (key: string): string =>
+  [...Buffer.from(key)]
+    .map((byte) => {
+      const letter = String.fromCharCode(byte);
+      return /[!#$&'*+.^_`|~0-9A-Za-z-]/.test(letter) ? letter : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+    })
+    .join("");
+
+/** Asks the user's auth-provider. What the library remembers of it (a token and its expiry) serves the next call too. */
+async function askLibrary({ contextName, cluster, user }: Chosen, access: Access): Promise<Access> {
+  const library = await import("@kubernetes/client-node");
+  const text = JSON.stringify({
+    "current-context": "only",
+    clusters: [{ name: "only", cluster }],
+    users: [{ name: "only", user }],
+    contexts: [{ name: "only", context: { cluster: "only", user: "only" } }],
+  });
+  if (rememberedLibrary?.text !== text) {
+    const opened = new library.KubeConfig();
+    opened.loadFromString(text);
+    rememberedLibrary = { text, opened };
+  }
+  const options: Parameters<KubeConfig["applyToHTTPSOptions"]>[0] = {};
+  try {
+    await rememberedLibrary.opened.applyToHTTPSOptions(options);
+  } catch (cause) {
+    throw accessUnusable(
+      `the auth-provider of context ${contextName} failed (${String(cause)})`,
+      "run `kubectl get nodes` to see what it needs",
+      cause,
+    );
+  }
+  const { headers } = options as { headers?: Record<string, string> };
+  const given = Object.entries(headers ?? {}).map(([name, value]) => [name.toLowerCase(), value] as const);
+  return { ...access, headers: { ...access.headers, ...Object.fromEntries(given) } };
+}
+
+let rememberedLibrary: { readonly text: string; readonly opened: KubeConfig } | undefined;

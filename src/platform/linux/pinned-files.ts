@@ -1,0 +1,114 @@
+/** What root does with files and sockets that may be a pod's, each through a pin (pinned-path.ts). */
+import { errorMonitor, type EventEmitter } from "node:events";
+import {
+  closeSync,
+  constants,
+  fchownSync,
+  mkdirSync,
+  openSync,
+  readlinkSync,
+  readSync,
+  type Stats,
+  statSync,
+  unlinkSync,
+} from "node:fs";
+import { connect, type Server, Socket } from "node:net";
+import { hasErrorCode } from "../../lib/failure.ts";
+import { type Pin, pinDescriptor, pinEntry, pinFile } from "./pinned-path.ts";
+
+/** Connects to a unix socket. Every failure comes as the socket's `error`, as with Node's `connect`. */
+export function connectPinned(name: string): Socket {
+  try {
+    const pin = pinFile(name);
+    // The system call is made before `connect` returns, so the pin need not last longer.
+    const socket = pin.use((path) => connect({ path }));
+    (socket as EventEmitter).on(errorMonitor, (error: unknown) => pin.explain(error));
+    return socket;
+  } catch (error) {
+    return new Socket().destroy(error as Error);
+  }
+}
+
+/**
+ * Makes `server` listen on a unix socket that every user may connect to. Close the pin after the server, which removes
+ * the socket by it.
+ */
+export async function listenPinned(server: Server, name: string): Promise<Pin> {
+  removeEntry(name);
+  const pin = pinEntry(name);
+  await new Promise<void>((resolve, reject) => {
+    server.once("error", reject);
+    // Not chmod afterwards: in a folder that QEMU may write to, the name could lead to another file by then.
+    const umask = process.umask(0o111);
+    server.listen(pin.path, resolve);
+    process.umask(umask);
+  }).catch((error: unknown) => {
+    server.close();
+    pin.close();
+    throw pin.explain(error);
+  });
+  return pin;
+}
+
+/** Undefined if the name leads nowhere. */
+export function statPinned(name: string): Stats | undefined {
+  try {
+    return pinFile(name).use((path) => statSync(path));
+  } catch {
+    return undefined;
+  }
+}
+
+/** Reads a regular file only: a pipe in its place would block this process, and a device might never end. */
+export function readPinned(name: string, bytesMax: number): Buffer {
+  return pinFile(name).use((path) => {
+    const found = statSync(path);
+    if (!found.isFile() || found.size > bytesMax) {
+      throw new Error(`${path} is no regular file of at most ${bytesMax} bytes`);
+    }
+    const content = Buffer.allocUnsafe(found.size);
+    const fd = openSync(path, "r");
+    try {
+      return content.subarray(0, readSync(fd, content));
+    } finally {
+      closeSync(fd);
+    }
+  });
+}
+
+/** Removes a link itself, not what it leads to. Nothing happens where there is nothing. */
+export function removeEntry(name: string): void {
+  try {
+    pinEntry(name).use(unlinkSync);
+  } catch (error) {
+    if (!hasErrorCode(error, "ENOENT")) {
+      throw error;
+    }
+  }
+}
+
+/** Makes a directory that is closed to all but its owner, or gives the owner one that is there. A link in its place is refused. */
+export function makeDirectoryFor(name: string, { uid, gid }: { readonly uid: number; readonly gid: number }): void {
+  pinEntry(name).use((path) => {
+    try {
+      mkdirSync(path, { mode: 0o700 });
+    } catch (error) {
+      if (!hasErrorCode(error, "EEXIST")) {
+        throw error;
+      }
+    }
+    const fd = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
+    try {
+      fchownSync(fd, uid, gid);
+    } finally {
+      closeSync(fd);
+    }
+  });
+}
+
+/** Opens /proc/PID/fd/N for reading and writing; undefined if it is not the file with that link text any more. */
+export function reopenDescriptor(name: string, link: string): number | undefined {
+  return pinDescriptor(name).use((path) =>
+    readlinkSync(path) === link && statSync(path).isFile() ? openSync(path, "r+") : undefined,
+  );
+}

@@ -1,0 +1,76 @@
+/**
+ * The file behind a shared RAM block (memfd, /dev/shm, hugetlbfs): its holes are guest memory nobody has touched yet, and a hole
+ * made in it gives memory back while QEMU runs.
+ *
+ * Reached through QEMU's own descriptor in /proc/PID/fd, since a memfd has no name and another mount namespace hides the others.
+ */
+import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs";
+import { pinDescriptor } from "../linux/pinned-path.ts";
+import { type RamBlock } from "./ram-blocks.ts";
+
+export type BackingFile = { readonly fd: number; readonly offset: number };
+/** `private` blocks without a file are zero where nothing is mapped; private ones with a file are not. */
+export type Backing =
+  { readonly tag: "shared"; readonly file: BackingFile } | { readonly tag: "anonymous" } | { readonly tag: "unknown" };
+
+export function openBacking(pid: number, block: RamBlock): Backing {
+  const area = readArea(pid, block.address);
+  if (area === undefined) {
+    return { tag: "unknown" };
+  }
+  if (!area.shared) {
+    return { tag: area.inode === 0 ? "anonymous" : "unknown" };
+  }
+  const fd = openDescriptorOf(pid, area);
+  return fd === undefined ? { tag: "unknown" } : { tag: "shared", file: { fd, offset: area.offset } };
+}
+
+export function closeBacking(backing: Backing): void {
+  if (backing.tag === "shared") {
+    closeSync(backing.file.fd);
+  }
+}
+
+type Area = { readonly shared: boolean; readonly offset: number; readonly inode: number; readonly path: string };
+
+/** START-END PERMISSIONS OFFSET DEVICE INODE PATH, of /proc/PID/maps. */
+const AREA = /^(?<start>\w+)-(?<end>\w+) (?<permissions>\S+) (?<offset>\w+) \S+ (?<inode>\d+) *(?<path>.*)$/;
+
+type AreaColumn = "start" | "end" | "permissions" | "offset" | "inode" | "path";
+
+/** Returns the mapping that contains `address`, with the file offset of exactly that address. */
+function readArea(pid: number, address: number): Area | undefined {
+  for (const line of readFileSync(`/proc/${pid}/maps`, "latin1").split("\n")) {
+    const found = AREA.exec(line)?.groups;
+    if (found === undefined) {
+      continue;
+    }
+    const { start, end, permissions, offset, inode, path } = found as Record<AreaColumn, string>;
+    const from = Number.parseInt(start, 16);
+    if (from <= address && address < Number.parseInt(end, 16)) {
+      const within = Number.parseInt(offset, 16) + address - from;
+      return { shared: permissions.endsWith("s"), offset: within, inode: Number(inode), path };
+    }
+  }
+  return undefined;
+}
+
+/** Stats only the file whose path matches the mapping's, because a stat of a file on a hanging disk would block. */
+function openDescriptorOf(pid: number, area: Area): number | undefined {
+  const openIfMapped = (pinned: string): number | undefined => {
+    const found = statSync(pinned);
+    return found.isFile() && found.ino === area.inode ? openSync(pinned, "r+") : undefined;
+  };
+  for (const name of readdirSync(`/proc/${pid}/fd`)) {
+    const path = `/proc/${pid}/fd/${name}`;
+    try {
+      const fd = readlinkSync(path) === area.path ? pinDescriptor(path).use(openIfMapped) : undefined;
+      if (fd !== undefined) {
+        return fd;
+      }
+    } catch {
+      // The descriptor was closed meanwhile, or this process may not open its file.
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,84 @@
+/**
+ * Block devices as disks of guests: how large they are, reading past the page cache, and zeros.
+ *
+ * Why past the page cache: QEMU writes a device with O_DIRECT and, with io=native, asynchronously. For files the kernel throws
+ * away what the page cache has of the place once more when such a write is done; for block devices it does not. What somebody
+ * read into the cache while the write was under way would be read from there ever after.
+ */
+import { constants } from "node:fs";
+import { type FileHandle, open } from "node:fs/promises";
+import { pinFile } from "../linux/pinned-path.ts";
+import { check, addressOf, fallocate, ioctl, posixFadvise, readErrno } from "./libc.ts";
+import { constants as system } from "node:os";
+
+/** Every device accepts this alignment of buffer, offset and length, except at its very end. */
+const ALIGNMENT = 4096;
+const BLKGETSIZE64 = 0x80081272;
+const BLKFLSBUF = 0x1261;
+const NO_ARGUMENT = new Uint8Array(8);
+
+export type OpenedDisk = { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean };
+
+/** Opens a disk for reading while a running QEMU writes to it. A block device is read past the page cache. */
+export async function openForReading(name: string): Promise<OpenedDisk> {
+  return pinFile(name).useUntilSettled(openPastCache);
+}
+
+async function openPastCache(path: string): Promise<OpenedDisk> {
+  const file = await open(path, "r");
+  const stat = await file.stat();
+  if (!stat.isBlockDevice()) {
+    return { file, bytes: stat.size, isDevice: false };
+  }
+  await file.close();
+  const direct = await open(path, constants.O_RDONLY | constants.O_DIRECT);
+  return { file: direct, bytes: readDeviceBytes(direct.fd), isDevice: true };
+}
+
+/**
+ * Opens a disk for reading and writing underneath a waiting QEMU, and drops its cached pages. The cached pages of a
+ * device may be older than the device. Those of a file or a device may also be the only copy of a failed write, which
+ * the kernel reports once and then treats as written.
+ */
+export async function openForWriting(name: string): Promise<OpenedDisk> {
+  const file = await pinFile(name).useUntilSettled((path) => open(path, "r+"));
+  const stat = await file.stat();
+  if (!stat.isBlockDevice()) {
+    const DONT_NEED = 4;
+    // SAFETY: integers only. The call is only advice: pages that still have to be written stay in the cache.
+    posixFadvise(file.fd, 0, 0, DONT_NEED);
+    return { file, bytes: stat.size, isDevice: false };
+  }
+  // SAFETY: the argument is not used.
+  check(ioctl(file.fd, BLKFLSBUF, NO_ARGUMENT), "BLKFLSBUF", "run as root");
+  return { file, bytes: readDeviceBytes(file.fd), isDevice: true };
+}
+
+function readDeviceBytes(fd: number): number {
+  const bytes = new BigUint64Array(1);
+  // SAFETY: the kernel writes 8 bytes into the array, which lives until the call returns.
+  check(ioctl(fd, BLKGETSIZE64, bytes), "BLKGETSIZE64", "the path has to be a block device");
+  return Number(bytes[0]);
+}
+
+/** Returns a buffer that is aligned for direct reads from a device. It is not zeroed. */
+export function allocateAligned(bytes: number): Buffer {
+  const room = Buffer.allocUnsafeSlow(bytes + ALIGNMENT);
+  const start = (ALIGNMENT - Number(addressOf(room) % BigInt(ALIGNMENT))) % ALIGNMENT;
+  return room.subarray(start, start + bytes);
+}
+
+/** Has the device zero the range itself, which is fast. Returns false if it cannot; the caller then writes zeros. */
+export function tryZeroRange(fd: number, offset: number, length: number): boolean {
+  const KEEP_SIZE_AND_PUNCH_HOLE = 3;
+  // SAFETY: integers only.
+  if (fallocate(fd, KEEP_SIZE_AND_PUNCH_HOLE, offset, length) === 0) {
+    return true;
+  }
+  const { EOPNOTSUPP, EINVAL } = system.errno;
+  if (readErrno() === EOPNOTSUPP || readErrno() === EINVAL) {
+    return false;
+  }
+  check(-1, "fallocate", "look at the kernel's log for errors of the device");
+  return false;
+}

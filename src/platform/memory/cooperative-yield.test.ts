@@ -1,0 +1,73 @@
+import { expect, test } from "@jest/globals";
+import { StepQueue, type Steps, takeAtOnce, takeTurns } from "./cooperative-yield.ts";
+
+const said: string[] = [];
+
+function* count(name: string, steps: number): Steps {
+  try {
+    for (let step = 1; step <= steps; step += 1) {
+      said.push(`${name}${step}`);
+      if (step < steps) {
+        yield;
+      }
+    }
+  } finally {
+    said.push(`${name} closed`);
+  }
+}
+
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const take = (): string => said.splice(0).join(" ");
+
+test("others get a turn after each step, and work that nobody needs any more is closed", async () => {
+  const done = takeTurns(count("a", 3));
+  expect(take()).toBe("a1");
+  await turn();
+  expect(take()).toBe("a2");
+  await done;
+  expect(take()).toBe("a3 a closed");
+  await takeTurns(count("b", 3), () => true);
+  expect(take()).toBe("b1 b closed");
+  takeAtOnce(count("c", 3));
+  expect(take()).toBe("c1 c2 c3 c closed");
+});
+
+test("a queue keeps the order, does at once what it can, and can be hurried", async () => {
+  const queue = new StepQueue((error) => {
+    throw error;
+  });
+  queue.add(count("a", 1));
+  expect(queue.idle).toBeUndefined();
+  queue.add(count("b", 3));
+  queue.add(count("c", 1));
+  expect(take()).toBe("a1 a closed b1");
+  const idle = queue.idle;
+  await turn();
+  expect(take()).toBe("b2");
+  queue.finish();
+  expect(take()).toBe("b3 b closed c1 c closed");
+  await idle;
+  await turn();
+  expect(take()).toBe("");
+});
+
+test("after a failure, and when it is cleared, a queue does nothing more and whoever waits goes on", async () => {
+  const failures: unknown[] = [];
+  const queue = new StepQueue((error) => failures.push(error));
+  function* fail(): Steps {
+    yield;
+    throw new Error("no");
+  }
+  queue.add(fail());
+  queue.add(count("a", 1));
+  await queue.idle;
+  expect(failures).toEqual([new Error("no")]);
+  expect(take()).toBe("");
+  queue.add(count("b", 3));
+  queue.add(count("c", 1));
+  const idle = queue.idle;
+  queue.clear();
+  await idle;
+  await turn();
+  expect(take()).toBe("b1 b closed");
+});

@@ -1,0 +1,50 @@
+/*
+ * What the shim in QEMU and the engine share: the memfd "twinrun-shim", whose first bytes are a `struct shared`. The other side
+ * is shim-layout.ts. Change VERSION with any change of the layout but a word that was free and that an older shim or
+ * engine may ignore.
+ */
+#ifndef TWINRUN_SHIM_H
+#define TWINRUN_SHIM_H
+#include <stddef.h>
+#include <stdint.h>
+
+enum { MAGIC = 0x4e525754 /* "TWRN" */, VERSION = 2, MAPPINGS = 256, RING_OFFSET = 8192, RING_BYTES_DEFAULT = 32 << 20 };
+enum { MODE_OPEN, MODE_HELD, MODE_CLOSED, MODE_LEASED };
+enum { LOCK_FREE, LOCK_QEMU, LOCK_ENGINE };
+enum { MAPPING_SHARED = 1, MAPPING_NEVER_HUGE = 2 };
+enum { MAY_RUN_UNKNOWN, MAY_RUN_NO, MAY_RUN_YES };
+enum { CLOCK_UNKNOWN, CLOCK_KEPT, CLOCK_LOSES };
+
+struct mapping { uint64_t address, bytes; uint32_t flags, order; };
+
+struct shared {
+  uint32_t magic, version, ring_bytes, ring_offset;
+  uint32_t mode, quiet, armed, lock;             /* 16 */
+  int32_t userfaultfd, userfault_error, wake_fd; /* 32 */
+  uint32_t mapping_count;                        /* 44: slots used so far, bytes = 0 marks a free one */
+  uint32_t mappings_lost, button_only, own_stop; /* 48 */
+  uint32_t may_run;                              /* 60 */
+  uint32_t head, packets_in, dropped, full;      /* 64: written by QEMU */
+  uint32_t quieted, clock;                       /* 80 */
+  uint64_t output_since;                         /* 88: nanoseconds of CLOCK_MONOTONIC; 0: no time, or a shim of before */
+  uint64_t packets_sent;                         /* 96: passed or held; an older shim leaves 0 */
+  uint32_t pad2[6];                              /* 104 */
+  uint32_t released, tail, packets_out;          /* 128: written by the engine */
+  uint32_t leased_until;                         /* 140: milliseconds of CLOCK_MONOTONIC, modulo 2^32 */
+  uint64_t state_taken_at;                       /* 144: nanoseconds of CLOCK_MONOTONIC; see guest-clock.c */
+  uint32_t pad3[10];
+  uint32_t pad4[208];                            /* 192 */
+  struct mapping mappings[MAPPINGS];             /* 1024 */
+};
+_Static_assert(offsetof(struct shared, mappings) == 1024, "layout is shared with shim.ts");
+_Static_assert(sizeof(struct shared) <= RING_OFFSET, "layout is shared with shim.ts");
+
+/* Not for QEMU, which looks for its own names in here first. */
+#pragma GCC visibility push(hidden)
+extern struct shared *shared; /* NULL: this process is none of our business */
+
+/* Once, by the thread that starts QEMU, before the guest runs. */
+void keep_guest_clock(void);
+#pragma GCC visibility pop
+
+#endif

@@ -1,0 +1,30 @@
+/**
+ * Finds the pages a guest has written since it was last asked. Three ways, best first; which one is used is reported.
+ *
+ * Contract of a scan: it adds every page written since the last scan (it may add more) and starts watching those again. While
+ * the guest runs, a page written during the scan is in this scan or in the next one, never in none.
+ */
+import { type PageRuns } from "./page-runs.ts";
+import { type Steps } from "./cooperative-yield.ts";
+
+export type TrackingMethod = "userfaultfd" | "softDirty" | "comparison";
+export type GuestActivity = "stopped" | "running";
+
+export interface Tracker {
+  readonly method: TrackingMethod;
+  /**
+   * Starts tracking: writes are seen once the last step has ended. A step takes about 20 ms at most, so that other work
+   * gets a turn in between.
+   */
+  start(): Generator<undefined, void>;
+  /** `guest` says whether it may write meanwhile: the slower methods need to know. */
+  scan(runs: PageRuns, guest: GuestActivity): void;
+  /** Scans a running guest in steps. Only methods that can scan bit by bit have it. */
+  scanInSteps?(runs: PageRuns): Steps;
+  /**
+   * Reads pages as they were at their last scan, if the method keeps them. The comparison method has to: if it sent
+   * other content than it compares with later, a page that changed back in between would never be sent again.
+   */
+  readonly read?: (runs: PageRuns, target: Uint8Array, offset: number) => number;
+  close(): void;
+}

@@ -1,0 +1,37 @@
+/** Lets an HTTPS server listen, with certificates that are renewed while it runs. */
+import { type Server } from "node:https";
+import { type AddressInfo } from "node:net";
+import { type Endpoint } from "../../lib/endpoint.ts";
+import { type TlsCredentials } from "./tls.ts";
+
+/** `close` also ends the connections that are open. */
+export type HttpsListener = { readonly port: number; readonly close: () => Promise<void> };
+
+export async function listenHttps(
+  server: Server,
+  { host, port }: Endpoint,
+  credentials: TlsCredentials,
+): Promise<HttpsListener> {
+  const forget = credentials.onReloaded((failure) => {
+    if (failure === undefined) {
+      server.setSecureContext(credentials.material());
+    }
+  });
+  await new Promise<void>((resolve, reject) => {
+    server.once("error", reject);
+    server.listen({ host, port }, resolve);
+  });
+  return {
+    port: (server.address() as AddressInfo).port,
+    close: () => {
+      forget();
+      const closed = new Promise<void>((resolve) => {
+        server.close(() => {
+          resolve();
+        });
+      });
+      server.closeAllConnections();
+      return closed;
+    },
+  };
+}

@@ -1,0 +1,36 @@
+/**
+ * `GET /metrics` over mutual TLS: Prometheus text for monitors, and for whoever has the certificate of the process that answers.
+ */
+import { createServer } from "node:https";
+import { type Endpoint } from "../../lib/endpoint.ts";
+import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
+import { type HttpsListener, listenHttps } from "./https-listener.ts";
+import { mayReadFigures, type TlsCredentials } from "./tls.ts";
+
+const TIMEOUT_MS = 15_000;
+const CONNECTIONS_MAX = 64;
+
+export async function openFiguresEndpoint(
+  endpoint: Endpoint,
+  credentials: TlsCredentials,
+  write: () => string,
+): Promise<HttpsListener> {
+  const server = createServer(
+    { ...credentials.material(), requestCert: true, rejectUnauthorized: true },
+    ({ method, url = "" }, response) => {
+      const isKnown = method === "GET" && url.split("?", 1)[0] === "/metrics";
+      response
+        .writeHead(isKnown ? 200 : 404, { "content-type": isKnown ? METRICS_CONTENT_TYPE : "text/plain" })
+        .end(isKnown ? write() : "there is GET /metrics\n");
+    },
+  );
+  server.requestTimeout = TIMEOUT_MS;
+  server.headersTimeout = TIMEOUT_MS;
+  server.maxConnections = CONNECTIONS_MAX;
+  server.on("secureConnection", (socket) => {
+    if (!mayReadFigures(socket, credentials.identity)) {
+      socket.destroy();
+    }
+  });
+  return listenHttps(server, endpoint, credentials);
+}

@@ -1,0 +1,109 @@
+/** Requests to what people have named in a configuration: Alertmanagers, a webhook, a heartbeat service, a receiver of OTLP. */
+import { readdirSync, readFileSync } from "node:fs";
+import { type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders, request } from "node:http";
+import { request as requestSecurely } from "node:https";
+import { join } from "node:path";
+import { Failure, messageOf } from "../../lib/failure.ts";
+
+/** Either `url`, or `urlPath`, a file with the URL. */
+export type WebTarget = {
+  readonly url?: string | undefined;
+  readonly urlPath?: string | undefined;
+  /** A file with a bearer token. */
+  readonly tokenPath?: string | undefined;
+  /** A directory with a file for each header, as a mounted Secret is. */
+  readonly headersPath?: string | undefined;
+  readonly caPath?: string | undefined;
+};
+
+export class WebFailure extends Failure<{ readonly code: "NotTaken" }> {}
+
+const TIMEOUT_MS = 5_000;
+const ANSWER_BYTES_MAX = 1024 * 1024;
+
+/** The URL may be a secret: only its origin may be shown. Throws a {@link WebFailure} if its file cannot be used. */
+export function readTargetUrl({ url, urlPath = "" }: WebTarget): URL {
+  const text = url ?? readSecret(urlPath);
+  const parsed = URL.canParse(text) ? new URL(text) : undefined;
+  if (parsed === undefined || !/^https?:$/.test(parsed.protocol)) {
+    throw new WebFailure({ code: "NotTaken" }, `${urlPath} holds no URL that begins with http:// or https://`);
+  }
+  return parsed;
+}
+
+/** Read anew each time, so that a Secret may be changed. */
+function readSecret(path: string): string {
+  try {
+    return readFileSync(path, "utf8").trim();
+  } catch (cause) {
+    throw new WebFailure({ code: "NotTaken" }, `${path} cannot be read: it must be a file that this process may read`, {
+      cause,
+    });
+  }
+}
+
+/**
+ * Sends `body` as JSON to `path` below the target's URL (GET without a body), and resolves with what comes back. Throws a
+ * {@link WebFailure} unless it is taken. Redirections are not followed.
+ */
+export async function askWeb(target: WebTarget, path: string, body?: unknown): Promise<string> {
+  const url = extendUrl(readTargetUrl(target), path);
+  const sending = openRequest(url, target, body === undefined ? undefined : JSON.stringify(body));
+  try {
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      sending.once("response", resolve).on("error", reject);
+    });
+    const answer = await readAll(response);
+    const { statusCode = 0 } = response;
+    if (statusCode < 200 || statusCode > 299) {
+      throw new Error(`it answers ${statusCode}`);
+    }
+    return answer;
+  } catch (cause) {
+    const reason = messageOf(cause);
+    const says = `${url.origin} does not take it (${reason}): see whether it runs, and whether its address is right`;
+    throw new WebFailure({ code: "NotTaken" }, says, { cause });
+  }
+}
+
+/** A query of the path takes the place of the URL's own. */
+function extendUrl(url: URL, path: string): URL {
+  const [pathname = "", query] = path.split("?");
+  const extended = new URL(url);
+  if (pathname !== "") {
+    extended.pathname = url.pathname.replace(/\/$/, "") + pathname;
+  }
+  extended.search = query ?? url.search;
+  return extended;
+}
+
+function openRequest(url: URL, { tokenPath, headersPath, caPath }: WebTarget, text: string | undefined): ClientRequest {
+  const headers: OutgoingHttpHeaders = headersPath === undefined ? {} : readHeaders(headersPath);
+  if (text !== undefined) {
+    headers["content-type"] = "application/json";
+    headers["content-length"] = Buffer.byteLength(text);
+  }
+  if (tokenPath !== undefined) {
+    headers["authorization"] = `Bearer ${readSecret(tokenPath)}`;
+  }
+  const options = { method: text === undefined ? "GET" : "POST", headers, signal: AbortSignal.timeout(TIMEOUT_MS) };
+  const ca = caPath === undefined ? {} : { ca: readSecret(caPath) };
+  return (url.protocol === "https:" ? requestSecurely(url, { ...options, ...ca }) : request(url, options)).end(text);
+}
+
+/** The kubelet keeps entries of its own in a mounted Secret, whose names begin with a dot. */
+function readHeaders(directory: string): OutgoingHttpHeaders {
+  const names = readdirSync(directory).filter((name) => !name.startsWith("."));
+  return Object.fromEntries(names.map((name) => [name.toLowerCase(), readSecret(join(directory, name))]));
+}
+
+async function readAll(response: IncomingMessage): Promise<string> {
+  let text = "";
+  for await (const part of response.setEncoding("utf8") as AsyncIterable<string>) {
+    text += part;
+    if (text.length > ANSWER_BYTES_MAX) {
+      throw new Error("its answer does not end");
+    }
+  }
+  return text;
+}

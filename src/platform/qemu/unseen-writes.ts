@@ -1,0 +1,154 @@
+/**
+ * What the guest writes to its disks while no mirror tells an engine: between its start at a takeover and its first mirror, and from
+ * the death of an engine until the next one has its mirrors. QEMU notes it in dirty bitmaps, one a disk.
+ *
+ * QEMU side: bitmaps `twinrun-unseen-N` on the disks' nodes; to read them an NBD server of QEMU's for some milliseconds, with a
+ * read-only export a disk that shows the bitmap (a backup job, the other way to read one, is refused beside a mirror).
+ *
+ * Contract:
+ * - `note` has everything noted from then on. It may be called while QEMU waits for a state: a bitmap lives through the load. What is
+ *   noted already goes on.
+ * - `take`, called when the mirrors run, tells what was written since the first `note` of the previous engine, and
+ *   begins anew. It returns false when that is not known.
+ * - `renew`, called now and then while the mirrors run, keeps the noted writes from piling up: what was written before
+ *   the last call but one is dropped.
+ *
+ * A disk that has another size than QEMU took it for has no bitmap: QEMU would end itself at the first write behind the end.
+ * Tried with QEMU 7.2 and 10.0.
+ */
+import { removeEntry } from "../linux/pinned-files.ts";
+import { readBitmap } from "./nbd-bitmap.ts";
+import { type QmpClient } from "./qmp-client.ts";
+import { ignoreRejection } from "./qmp-failure.ts";
+
+export type NotedDisk = {
+  /** Its node in QEMU. */
+  readonly node: string;
+  readonly bytes: number;
+};
+export type UnseenWrite = { readonly disk: number; readonly offset: number; readonly bytes: number };
+
+const PREFIX = "twinrun-unseen-";
+const GRANULARITY_BYTES = 64 * 1024;
+
+export class UnseenWrites {
+  readonly #qmp: QmpClient;
+  /** The path of the socket of QEMU's NBD server, as this process sees it and as QEMU sees it. */
+  readonly #socket: { readonly own: string; readonly inQemu: string };
+  readonly #disks: readonly NotedDisk[];
+
+  constructor(qmp: QmpClient, socket: { readonly own: string; readonly inQemu: string }, disks: readonly NotedDisk[]) {
+    this.#qmp = qmp;
+    this.#socket = socket;
+    this.#disks = disks;
+  }
+
+  async note(): Promise<void> {
+    const found = await this.#list();
+    if (found.some(({ names, fits }) => !fits || names.length === 0)) {
+      await this.#add(found);
+    }
+  }
+
+  async take(onFound: (write: UnseenWrite) => void): Promise<boolean> {
+    await this.#stopLeftServer();
+    const found = await this.#list();
+    const left = await this.#add(found);
+    const isKnown = found.every(({ names, fits, isWhole }) => fits && names.length > 0 && isWhole);
+    if (isKnown) {
+      (await this.#read(found.map(({ names }) => names[0] ?? ""))).forEach(onFound);
+    }
+    // The old bitmaps go only after the caller knows their writes, because this process may end at any moment.
+    await this.#remove(left, 0);
+    return isKnown;
+  }
+
+  async renew(): Promise<void> {
+    await this.#remove(await this.#add(await this.#list()), 1);
+  }
+
+  /** Removes all bitmaps, which leaves QEMU as it was. */
+  async end(): Promise<void> {
+    await this.#stopLeftServer();
+    await this.#remove(await this.#list(), 0);
+  }
+
+  /** An engine that died while reading has left the server running, and QEMU refuses to remove a bitmap that is exported. */
+  async #stopLeftServer(): Promise<void> {
+    const exports = await this.#qmp.execute("query-block-exports", {});
+    if (exports.every(({ id }) => id.startsWith(PREFIX))) {
+      // QEMU cannot be asked whether a server without exports runs; it refuses to stop one that does not.
+      await this.#qmp.execute("nbd-server-stop", {}).catch(ignoreRejection);
+    }
+  }
+
+  /** Lists the bitmaps of each disk, the oldest first, and whether the disk may have one. */
+  async #list(): Promise<readonly Found[]> {
+    const nodes = await this.#qmp.execute("query-named-block-nodes", { flat: true });
+    return this.#disks.map(({ node, bytes }) => {
+      const own = nodes.find((each) => each["node-name"] === node);
+      const bitmaps = (own?.["dirty-bitmaps"] ?? []).filter(({ name = "" }) => name.startsWith(PREFIX));
+      const names = bitmaps.map(({ name = "" }) => name).sort((one, other) => numberOf(one) - numberOf(other));
+      // A bitmap that does not record was left by an engine that died while reading it.
+      const isWhole = bitmaps.every(({ recording }) => recording);
+      return { node, names, fits: own?.image["virtual-size"] === bytes, isWhole };
+    });
+  }
+
+  /**
+   * Adds a bitmap to each disk, all with the same number. A disk that changed its size loses its bitmaps instead.
+   * Returns the other disks of `found`.
+   */
+  async #add(found: readonly Found[]): Promise<readonly Found[]> {
+    const number = Math.max(0, ...found.flatMap(({ names }) => names.map(numberOf))) + 1;
+    for (const { node, names, fits, isWhole } of found) {
+      if (fits) {
+        const name = `${PREFIX}${number}`;
+        await this.#qmp.execute("block-dirty-bitmap-add", { node, name, granularity: GRANULARITY_BYTES });
+      } else {
+        await this.#remove([{ node, names, fits, isWhole }], 0);
+      }
+    }
+    return found.filter(({ fits }) => fits);
+  }
+
+  /** Removes the bitmaps in `found`, except for the newest `left` of each disk. */
+  async #remove(found: readonly Found[], left: number): Promise<void> {
+    for (const { node, names } of found) {
+      for (const name of names.slice(0, names.length - left)) {
+        await this.#qmp.execute("block-dirty-bitmap-remove", { node, name });
+      }
+    }
+  }
+
+  async #read(names: readonly string[]): Promise<readonly UnseenWrite[]> {
+    removeEntry(this.#socket.own);
+    const address = { type: "unix", data: { path: this.#socket.inQemu } } as const;
+    await this.#qmp.execute("nbd-server-start", { addr: address, "max-connections": 1 });
+    try {
+      const runs: UnseenWrite[] = [];
+      for (const [disk, { node, bytes }] of this.#disks.entries()) {
+        const name = names[disk] ?? "";
+        const id = `${PREFIX}${disk}`;
+        await this.#qmp.execute("block-dirty-bitmap-disable", { node, name });
+        const exported = { type: "nbd", id, "node-name": node, name: id, writable: false, bitmaps: [name] } as const;
+        await this.#qmp.execute("block-export-add", exported);
+        const written = await readBitmap(this.#socket.own, { name: id, context: `qemu:dirty-bitmap:${name}`, bytes });
+        runs.push(...written.map(({ offset, bytes: length }) => ({ disk, offset, bytes: length })));
+      }
+      return runs;
+    } finally {
+      await this.#qmp.execute("nbd-server-stop", {});
+      removeEntry(this.#socket.own);
+    }
+  }
+}
+
+type Found = {
+  readonly node: string;
+  readonly names: readonly string[];
+  readonly fits: boolean;
+  readonly isWhole: boolean;
+};
+
+const numberOf = (name: string): number => Number(name.slice(PREFIX.length));

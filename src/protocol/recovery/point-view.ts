@@ -1,8 +1,0 @@
-/** A vault describes a guest as it is in its newest point, and says what was different in earlier ones. */
-import { type KeptGuest } from "./vault-wire.ts";
-
-/** The guest with the disks and the machine that it had at that point. */
-export function viewAtPoint(kept: KeptGuest, point: number): KeptGuest {
-  const then = kept.earlier?.findLast(({ untilPoint }) => untilPoint >= point);
-  return then === undefined ? kept : { ...kept, guest: { ...kept.guest, machine: then.machine }, disks: then.disks };
-}

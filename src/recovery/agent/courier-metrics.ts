@@ -1,0 +1,86 @@
+/** The figures of the recovery points that are sent from this node; those of a guest go away with the duty to send them. */
+import { type RecoveryTroubleReason } from "../../replication/core/journal/recovery-order.ts";
+import { type MetricsRegistry } from "../../platform/telemetry/metrics.ts";
+import { type GuestRecovery } from "./courier-supervisor.ts";
+
+/** Every reason has its series from the start, so that an alert sees it go from 0 to 1. */
+const REASONS: Readonly<Record<RecoveryTroubleReason, true>> = {
+  VaultUnreachable: true,
+  LinkTooSlow: true,
+  VaultFull: true,
+  Superseded: true,
+  Refused: true,
+  DiskReadFailed: true,
+};
+
+export class CourierMetrics {
+  readonly #age;
+  readonly #objective;
+  readonly #backlog;
+  readonly #trouble;
+  readonly #needed;
+  readonly #skew;
+  readonly #sentBytes;
+  /** The count of bytes that each guest's present courier reported last. */
+  readonly #lastSentBytes = new Map<string, number>();
+
+  constructor(registry: MetricsRegistry) {
+    const gauge = (name: string, help: string, ...labelNames: string[]) =>
+      registry.gauge({ name, help, labelNames: ["guest", ...labelNames] });
+    this.#age = gauge(
+      "twinrun_recovery_point_age_seconds",
+      "Time since the instant that the newest recovery point at the vault shows; absent while there is none.",
+    );
+    this.#objective = gauge("twinrun_recovery_objective_seconds", "The greatest age that the newest point is to have.");
+    this.#backlog = gauge("twinrun_recovery_backlog_bytes", "What the vault lacks of the guest's disks.");
+    this.#trouble = gauge(
+      "twinrun_recovery_trouble",
+      "1 for the reason why there is no newer point, 0 for the others.",
+      "reason",
+    );
+    this.#needed = gauge(
+      "twinrun_recovery_needed_bytes_per_second",
+      "What the line would have to carry for the objective to be met; absent while it is met.",
+    );
+    this.#skew = gauge("twinrun_recovery_clock_skew_seconds", "How far the vault's clock is ahead of this node's.");
+    this.#sentBytes = registry.counter({
+      name: "twinrun_recovery_sent_bytes_total",
+      help: "Bytes sent to the vault.",
+      labelNames: ["guest"],
+    });
+  }
+
+  set(recoveries: readonly GuestRecovery[]): void {
+    for (const gauge of [this.#age, this.#objective, this.#backlog, this.#trouble, this.#needed, this.#skew]) {
+      gauge.remove({});
+    }
+    for (const recovery of recoveries) {
+      this.#setOne(recovery);
+    }
+  }
+
+  forget(guest: string): void {
+    this.#lastSentBytes.delete(guest);
+  }
+
+  #setOne({ guest, order, report }: GuestRecovery): void {
+    const { ageSeconds, backlogBytes, sentBytes, neededMiBPerSecond, clockSkewMs, trouble } = report;
+    if (ageSeconds !== null) {
+      this.#age.set(ageSeconds, { guest });
+    }
+    if (clockSkewMs !== null) {
+      this.#skew.set(clockSkewMs / 1000, { guest });
+    }
+    if (neededMiBPerSecond !== undefined) {
+      this.#needed.set(neededMiBPerSecond * 1024 * 1024, { guest });
+    }
+    this.#objective.set(order.objectiveSeconds, { guest });
+    this.#backlog.set(backlogBytes, { guest });
+    for (const reason of Object.keys(REASONS)) {
+      this.#trouble.set(trouble?.reason === reason ? 1 : 0, { guest, reason });
+    }
+    const last = this.#lastSentBytes.get(guest) ?? 0;
+    this.#sentBytes.add(sentBytes >= last ? sentBytes - last : sentBytes, { guest });
+    this.#lastSentBytes.set(guest, sentBytes);
+  }
+}

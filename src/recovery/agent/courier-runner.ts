@@ -1,0 +1,162 @@
+/** Keeps the courier of one guest running, for as long as its recovery points are sent from this node. */
+import { decideRestart, freshHistory } from "../../replication/core/engine-restart.ts";
+import {
+  type CourierConfig,
+  type CourierReport,
+  type FromCourier,
+  type Supersession,
+  type ToCourier,
+} from "../../replication/core/journal/recovery-order.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { HelperProcess, type EngineProgram } from "../../platform/linux/helper-process.ts";
+
+type CourierProcess = HelperProcess<ToCourier, FromCourier>;
+
+export const COURIER_MARKER = "TWINRUN_COURIER";
+
+export type CourierRunnerOptions = {
+  readonly config: CourierConfig;
+  /** A courier is started like an engine, with main/courier.ts as its module. */
+  readonly program: EngineProgram;
+  readonly runDirectory: string;
+  readonly onReport: () => void;
+  readonly onSuperseded: (supersession: Supersession) => void;
+  /** Called when the disks hold the point of a return and the vault knows it, so that the guest may run here. */
+  readonly onReturned?: (() => void) | undefined;
+  readonly log: Log;
+};
+
+const FORK_RETRY_MS = 5_000;
+/** A courier reports at least every 5 s. One that is silent for this long hangs. */
+const SILENCE_MS_MAX = 30_000;
+
+export class CourierRunner {
+  readonly #options: CourierRunnerOptions;
+  #config: CourierConfig;
+  #courier: CourierProcess | undefined;
+  #report: CourierReport | undefined;
+  #reportedAtMs = 0;
+  #isSending = false;
+  #bytesPerSecond: number | undefined;
+  #history = freshHistory;
+  #restart: NodeJS.Timeout | undefined;
+
+  constructor(options: CourierRunnerOptions) {
+    this.#options = options;
+    this.#config = options.config;
+    this.#start();
+  }
+
+  get pid(): number | null {
+    return this.#courier?.pid ?? null;
+  }
+
+  /** Whether the courier has something to send now. */
+  get isSending(): boolean {
+    return this.#isSending;
+  }
+
+  /** The report is made anew at each reading, because the newest point ages even while no courier runs. */
+  get report(): CourierReport | undefined {
+    const sinceMs = monotonicMs() - this.#reportedAtMs;
+    const { ageSeconds = null } = this.#report ?? {};
+    return this.#report === undefined
+      ? undefined
+      : { ...this.#report, ageSeconds: ageSeconds === null ? null : ageSeconds + Math.round(sinceMs / 100) / 10 };
+  }
+
+  configure(config: CourierConfig): void {
+    if (JSON.stringify(config) !== JSON.stringify(this.#config)) {
+      this.#config = config;
+      this.#courier?.send({ tag: "configure", config });
+    }
+  }
+
+  /** Sets what the courier may send, in bytes a second; undefined means no limit. */
+  setShare(bytesPerSecond: number | undefined): void {
+    if (bytesPerSecond !== this.#bytesPerSecond) {
+      this.#bytesPerSecond = bytesPerSecond;
+      this.#courier?.send({ tag: "share", bytesPerSecond: bytesPerSecond ?? null });
+    }
+  }
+
+  /** Another guest of its group gets a recovery point now. */
+  cutWithGroup(): void {
+    this.#courier?.send({ tag: "cutWithGroup" });
+  }
+
+  /** To be called every few seconds: a courier that hangs neither ends nor speaks. */
+  check(): void {
+    if (this.#courier !== undefined && this.#courier.silentMs > SILENCE_MS_MAX) {
+      this.#options.log.error({ pid: this.#courier.pid }, "the courier hangs; killing it");
+      this.#courier.kill();
+    }
+  }
+
+  stop(): void {
+    clearTimeout(this.#restart);
+    const courier = this.#courier;
+    this.#courier = undefined;
+    courier?.kill();
+  }
+
+  #start(): void {
+    const { program, runDirectory, log } = this.#options;
+    let courier: CourierProcess;
+    try {
+      courier = new HelperProcess(program, COURIER_MARKER, runDirectory);
+    } catch (error) {
+      log.error({ error }, "cannot start a courier"); // The host has no memory for another process.
+      this.#startLater(FORK_RETRY_MS);
+      return;
+    }
+    this.#courier = courier;
+    courier.onMessage = (message) => {
+      if (courier !== this.#courier) {
+        return;
+      }
+      if (message.tag === "superseded") {
+        const { generation, by, reason, at, isPlanned } = message;
+        this.#options.onSuperseded({ generation, by, reason, at, isPlanned });
+        return;
+      }
+      if (message.tag === "returned") {
+        this.#options.onReturned?.();
+        return;
+      }
+      this.#report = message.report;
+      this.#reportedAtMs = monotonicMs();
+      this.#isSending = message.isSending;
+      this.#options.onReport();
+    };
+    courier.onEnded = (livedMs, says) => {
+      if (courier === this.#courier) {
+        this.#whenEnded(livedMs, says);
+      }
+    };
+    courier.send({ tag: "configure", config: this.#config });
+    courier.send({ tag: "share", bytesPerSecond: this.#bytesPerSecond ?? null });
+    log.info({ pid: courier.pid }, "started a courier");
+  }
+
+  #whenEnded(livedMs: number, says: string): void {
+    this.#courier = undefined;
+    this.#isSending = false;
+    this.#options.log.error(
+      { livedMs },
+      `the courier ended with ${says}; the next one goes on with the recovery points`,
+    );
+    const decision = decideRestart({ reason: undefined, livedMs }, this.#history);
+    if (decision.tag === "restart") {
+      this.#history = decision.history;
+      this.#startLater(decision.afterMs);
+    }
+  }
+
+  #startLater(afterMs: number): void {
+    this.#restart = setTimeout(() => {
+      this.#start();
+    }, afterMs);
+  }
+}

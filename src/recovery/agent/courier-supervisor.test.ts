@@ -1,0 +1,192 @@
+/** The real agent and its couriers, with an engine that is played and a vault that keeps plain files. */
+import { mkdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { AgentHost, issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
+import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
+import { findFreePort } from "../../../test/fixtures/free-port.ts";
+import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
+import { PlayedSource } from "../../../test/fixtures/recovery/fake-source.ts";
+import { RETURN_POLICY } from "../../api/recovery-return.ts";
+import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { listEnvironments } from "../../platform/linux/linux-process.ts";
+import { CourierSupervisor } from "./courier-supervisor.ts";
+
+jest.setTimeout(120_000);
+
+let host: AgentHost;
+let vault: PlainVault;
+let source: PlayedSource;
+let web: GuestAssignment;
+
+beforeEach(async () => {
+  host = await AgentHost.open();
+  vault = await PlainVault.open(await issueShared("far", "vault"));
+  mkdirSync(join(host.runDirectory, "web"));
+  source = await PlayedSource.open(join(host.runDirectory, "web"), [2 * 1024 * 1024]);
+  web = buildAssignment({
+    disks: [{ id: "disk0", path: join(host.directory, "disk0") }],
+    qemu: { tag: "local", binary: "qemu-system-x86_64", args: ["-machine", "none", "-display", "none"] },
+    recovery: buildRecoveryOrder({
+      vault: { host: "127.0.0.1", port: vault.port },
+      tls: await issueShared("here", "site"),
+      directory: host.directory,
+      objectiveSeconds: 5,
+    }),
+  });
+});
+
+afterEach(async () => {
+  await host.close();
+  await source.close();
+  await vault.close();
+});
+
+const recovery = { hasDuty: true, backlogBytes: 0, isLogFull: false };
+const hears = (tag: string): Promise<object> =>
+  until(`the engine hears ${tag}`, () => host.heard("web").find(({ message }) => message.tag === tag)?.message);
+
+/** Of the guest web. */
+const findCouriers = (): readonly number[] =>
+  listEnvironments((entries) => entries.includes(`TWINRUN_COURIER=${host.runDirectory}/web`)).map(
+    ({ identity }) => identity.pid,
+  );
+
+test("where the engine has the duty a courier runs, is followed by another one, and takes a changed order over", async () => {
+  host.assign(web);
+  host.script("web", {});
+  source.startWriting();
+  await host.start();
+  await hears("configure");
+  expect(findCouriers()).toEqual([]);
+  await host.say("web", { tag: "report", report: buildReport({ recovery }) });
+  const report = await until("a point is there", async () => {
+    const status = await host.guest("web");
+    return status?.recovery?.points.length === 0 ? undefined : status?.recovery;
+  });
+  expect(report).toMatchObject({ state: "current", ageSeconds: expect.any(Number) });
+  expect((await host.ask("GET", "/metrics"))?.body).toMatch(
+    /^twinrun_recovery_point_age_seconds\{guest="web"\} [0-9.]+$/m,
+  );
+
+  const [first = 0] = findCouriers();
+  process.kill(first, "SIGKILL");
+  const [second] = await until("another courier runs", () => {
+    const found = findCouriers().filter((pid) => pid !== first);
+    return found.length === 1 ? found : undefined;
+  });
+  const { length } = vault.points;
+  await until("it goes on", () => vault.points.length > length || undefined);
+
+  const order = buildRecoveryOrder({ ...web.recovery, objectiveSeconds: 77 });
+  host.assign({ ...web, recovery: order });
+  expect(await hears("retuned")).toMatchObject({ recovery: { objectiveSeconds: 77 } });
+  expect(findCouriers()).toEqual([second]);
+  host.assign({ ...web, recovery: undefined });
+  await until("no courier is left", () => (findCouriers().length === 0 ? true : undefined));
+  expect((await host.guest("web"))?.recovery).toBeUndefined();
+});
+
+test("a guest that runs at another site is not booted, and its engine is told by whom", async () => {
+  vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
+  host.assign(web);
+  host.script("web", { wants: "primary" });
+  await host.start();
+  expect(await hears("guestFailed")).toMatchObject({ message: expect.stringMatching(/ada .* another site \(fire\)/) });
+  expect(await hears("superseded")).toMatchObject({ by: "ada", reason: "fire" });
+  expect(host.listQemus()).toEqual([]);
+  // No courier runs for a guest that does not, and the side says it all the same.
+  expect(findCouriers()).toEqual([]);
+  expect((await host.guest("web"))?.recovery).toMatchObject({
+    state: "standsStill",
+    trouble: { reason: "Superseded", message: expect.stringMatching(/^ada .* \(fire\)$/) },
+  });
+  expect((await host.ask("GET", "/metrics"))?.body).toMatch(/^twinrun_recovery_trouble\{.*"Superseded"\} 1$/m);
+});
+
+test("one that is to run here all the same boots, until that is no longer wanted, or nobody wants points of it", async () => {
+  vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
+  host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, whenSuperseded: "Alert" }) });
+  host.script("web", { wants: "primary" });
+  await host.start();
+  await hears("guestFound");
+  const isToldOf = (by: string | null): Promise<true> =>
+    until(`the engine is told of ${by ?? "nobody"}`, () => {
+      const last = host.heard("web").findLast(({ message }) => message.tag === "superseded")?.message;
+      return last?.tag === "superseded" && last.by === by ? true : undefined;
+    });
+  host.assign(web);
+  await isToldOf("ada");
+  host.assign({ ...web, recovery: undefined });
+  await isToldOf(null);
+});
+
+test("a guest whose return is called off goes on, although the vault of its DRPolicy is away", async () => {
+  vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "return", at: "2026-01-31T08:30:00Z" };
+  const order = buildRecoveryOrder(web.recovery);
+  const told: (string | undefined)[] = [];
+  // Only a cluster gives the order of a return, so no assignment file can.
+  const couriers = new CourierSupervisor({
+    node: "node-a",
+    runDirectory: host.runDirectory,
+    program: () => {
+      throw new Error("no side has the duty");
+    },
+    log: silentLog,
+    onChanged: () => undefined,
+    onGroupCut: () => undefined,
+    onOtherSite: (_, site) => told.push(site?.by),
+  });
+  try {
+    couriers.follow([
+      { ...web, recovery: { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } } },
+    ]);
+    await couriers.findOtherSite("web");
+    couriers.follow([{ ...web, recovery: { ...order, vault: { host: "127.0.0.1", port: await findFreePort() } } }]);
+    expect(told).toEqual(["ada", undefined]);
+    expect(couriers.readReport("web")).toBeUndefined();
+  } finally {
+    couriers.close();
+  }
+});
+
+test("a guest that was given back boots, and its vault is asked as the source that it knows", async () => {
+  host.assign(web);
+  host.script("web", { wants: "primary" });
+  await host.start();
+  await hears("guestFound");
+  expect(vault.asked).toMatchObject({ guest: "web", takesBack: true });
+  expect(vault.hello).toBeUndefined();
+});
+
+test("a guest that ran elsewhere when its vault was heard last is not booted while the vault is away", async () => {
+  vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
+  host.assign(web);
+  host.script("web", { wants: "primary" });
+  await host.start();
+  await hears("guestFailed");
+  await host.end("SIGKILL");
+  const { length } = host.heard("web");
+  vault.refusesAll = true;
+  await host.start();
+  const next = await until("the next engine is answered", () =>
+    host
+      .heard("web")
+      .slice(length)
+      .find(({ message }) => message.tag === "guestFailed" || message.tag === "guestFound"),
+  );
+  expect(next.message).toMatchObject({ tag: "guestFailed", message: expect.stringContaining("ada") });
+  expect((await host.guest("web"))?.recovery).toMatchObject({ state: "connecting", trouble: { reason: "Superseded" } });
+});
+
+test("a guest whose vault is away boots all the same, and the log says so", async () => {
+  const gone = { host: "127.0.0.1", port: await findFreePort() };
+  host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, vault: gone }) });
+  host.script("web", { wants: "primary" });
+  await host.start();
+  await hears("guestFound");
+  expect(host.output).toMatch(/the guest starts although its vault does not say whether another site runs it/);
+  expect(readFileSync(`/proc/${host.listQemus()[0] ?? 0}/cmdline`, "utf8")).toContain("-machine");
+});

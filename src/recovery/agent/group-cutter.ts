@@ -1,0 +1,54 @@
+/** Has the guests of each group on this node cut at one instant for their recovery points; node/group-cut.ts says when. */
+import { followGroupCut, type GroupCut, type GroupCutEffect, NO_GROUP_CUT } from "../core/node/group-cut.ts";
+import { type GroupCutUpdate, type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
+
+export type GroupMember = {
+  readonly guest: string;
+  readonly group: string | undefined;
+  /** Whether the guest gets its regular recovery points from this node. */
+  readonly isHere: boolean;
+};
+
+export type GroupCutterOptions = {
+  readonly listMembers: () => readonly GroupMember[];
+  readonly tellEngine: (guest: string, step: GroupCutStep) => void;
+  /** The guest is to have a recovery point now. */
+  readonly callCourier: (guest: string) => void;
+};
+
+export class GroupCutter {
+  readonly #options: GroupCutterOptions;
+  readonly #groups = new Map<string, GroupCut>();
+
+  constructor(options: GroupCutterOptions) {
+    this.#options = options;
+  }
+
+  /** An engine has said something. */
+  take(guest: string, news: GroupCutUpdate): void {
+    const all = this.#options.listMembers();
+    const group = all.find((each) => each.guest === guest)?.group;
+    const members = all.filter((each) => group !== undefined && each.group === group);
+    const { state, effects } = followGroupCut(
+      this.#groups.get(group ?? "") ?? NO_GROUP_CUT,
+      { guest, news },
+      {
+        members: members.map((member) => member.guest),
+        absent: members.filter(({ isHere }) => !isHere).map((member) => member.guest),
+        nowMs: Date.now(),
+      },
+    );
+    this.#groups.set(group ?? "", state);
+    effects.forEach((effect) => {
+      this.#perform(effect);
+    });
+  }
+
+  #perform(effect: GroupCutEffect): void {
+    if (effect.to === "courier") {
+      this.#options.callCourier(effect.guest);
+    } else {
+      this.#options.tellEngine(effect.guest, effect.step);
+    }
+  }
+}

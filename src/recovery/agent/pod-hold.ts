@@ -1,0 +1,52 @@
+/**
+ * Keeps a pod's QEMU from running while its disks come back. No engine has it yet, and anybody who may un-pause the
+ * VirtualMachineInstance would boot the guest from half of a return.
+ *
+ * The shim refuses libvirt's `cont` while its memory says that the guest may not run. The engine lifts that when it boots the guest.
+ * A `cont` that comes another way shows in the run state.
+ */
+import { closeSync, readSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { MAY_RUN, SHIM_LINK, SHIM_MAGIC, SHIM_VERSION, WORD } from "../../platform/memory/shim-layout.ts";
+import { readRunState } from "../../platform/qemu/qmp-query.ts";
+import { reopenDescriptor } from "../../platform/linux/pinned-files.ts";
+import { type FoundGuest } from "../../replication/core/assignment.ts";
+import { listDescriptors } from "./open-files.ts";
+
+const WORD_BYTES = Uint32Array.BYTES_PER_ELEMENT;
+const LOOK_MS = 1_000;
+const MONITOR_TIMEOUT_MS = 5_000;
+
+/** Without effect on a QEMU that lacks the shim of this release. */
+export function forbidRunning({ pid }: FoundGuest): void {
+  const [path] = listDescriptors(pid, SHIM_LINK);
+  const fd = path === undefined ? undefined : reopenDescriptor(path, SHIM_LINK);
+  if (fd === undefined) {
+    return;
+  }
+  try {
+    const head = new Uint32Array(WORD.version + 1);
+    readSync(fd, head, 0, head.byteLength, 0);
+    if (head[WORD.magic] === SHIM_MAGIC && head[WORD.version] === SHIM_VERSION) {
+      writeSync(fd, Uint32Array.of(MAY_RUN.no), 0, WORD_BYTES, WORD.mayRun * WORD_BYTES);
+    }
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** False also while QEMU does not answer: the courier writes nothing and finishes nothing without an answer of its own. */
+export async function hasLeftPrelaunch({ qmpPath }: FoundGuest): Promise<boolean> {
+  const state = await readRunState(qmpPath, MONITOR_TIMEOUT_MS);
+  return state !== undefined && state !== "prelaunch";
+}
+
+/** Resolves with true when somebody has let the guest run, and with false when `signal` is aborted before. */
+export async function watchForRun(qemu: FoundGuest, signal: AbortSignal): Promise<boolean> {
+  while (await sleep(LOOK_MS, true, { signal }).catch(() => false)) {
+    if (await hasLeftPrelaunch(qemu)) {
+      return !signal.aborted;
+    }
+  }
+  return false;
+}

@@ -1,0 +1,232 @@
+/** A guest returns to volumes that only a pod has: the engine is played, the pod's QEMU, the vault and the couriers are real. */
+import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { AgentHost, until } from "../../../test/fixtures/replication/agent-host.ts";
+import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
+import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { LauncherPod } from "../../../test/fixtures/cluster/launcher-pod.ts";
+import { silentListener } from "../../../test/fixtures/silent-listener.ts";
+import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
+import { helloOf } from "../../../test/fixtures/recovery/vault-peer.ts";
+import { present } from "../../lib/assert.ts";
+import { filesOf } from "../../platform/net/pki.ts";
+import { type AgentMessage } from "../../replication/core/assignment.ts";
+import { encodeBlocks } from "../core/wire/vault-wire.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { type ReturnedGuest } from "../vault/guests/planned-moves.ts";
+import { type Vault } from "../vault/vault.ts";
+import { GuestRunner } from "../../agent/guest-runner.ts";
+import { PodLauncher } from "../../agent/launch/pod-launcher.ts";
+import { CourierSupervisor } from "./courier-supervisor.ts";
+
+jest.setTimeout(300_000);
+
+const bytes = 2 * 1024 * 1024;
+const site = { service: "site", name: "here" } as const;
+/** Of this run alone: other tests look for their QEMUs in the same /proc. */
+const name = `returning-${process.pid}`;
+const asked = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
+const ignore = (): void => undefined;
+
+let host: AgentHost;
+let bench: VaultBench;
+let vault: Vault;
+let launcher: PodLauncher;
+let couriers: CourierSupervisor;
+let runner: GuestRunner;
+let pod: LauncherPod | undefined;
+/** The file of the volume, and what the guest has on it at the vault. */
+let path: string;
+let content: Buffer;
+
+beforeEach(async () => {
+  host = await AgentHost.open();
+  bench = await VaultBench.create([site]);
+  vault = await bench.start({ sites: { here: {} } });
+  mkdirSync(join(host.directory, "volume"));
+  path = join(host.directory, "volume/disk.img");
+  content = randomBytes(bytes);
+  writeFileSync(path, content);
+  execFileSync("chmod", ["-R", "a+rwX", join(host.directory, "volume")]);
+  await runAtVault();
+  await startAgent();
+});
+
+afterEach(async () => {
+  await runner.stop(1_000);
+  couriers.close();
+  launcher.close();
+  await pod?.end();
+  await host.close();
+  await bench.remove();
+});
+
+/** The disk that lives in the pod comes first, so the volume has another number in the points than among the volumes. */
+async function runAtVault(): Promise<void> {
+  const hello = helloOf("web", bytes);
+  const disks = ["scratch", "root"].map((id) => ({ id, bytes }));
+  const machine = { ...hello.guest.machine, disks: disks.map(({ id }) => ({ id, bus: "virtio" }) as const), nics: [] };
+  const courier = await bench.connect("site", site.name);
+  await courier.ask({ ...hello, disks, guest: { uid: "web", name: "web", machine } }, "welcome");
+  await courier.send(encodeBlocks(1, [{ offset: 0, bytes }], content));
+  courier.endPoint("first");
+  await courier.expect("pointKept");
+  const guest = present(vault.guests[0], "a guest");
+  const { directory } = await vault.starts.start(guest, { ...asked, point: undefined });
+  await vault.starts.stop(guest, { ...asked, givesBack: false });
+  execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 1M 64k", join(directory, "disk-1.qcow2")]);
+  content.fill(7, bytes / 2, bytes / 2 + 65_536);
+}
+
+/** The parts of an agent, because only an agent in a cluster is assigned guests in pods. */
+async function startAgent(): Promise<void> {
+  const { node, runDirectory, tls, directory } = host;
+  const programOf = (module: string) =>
+    ({ path: fileURLToPath(new URL(module, import.meta.url)), cacheDirectory: directory, logLevel: "silent" }) as const;
+  const assignment = buildAssignment({
+    guest: name,
+    qemu: { tag: "pod", namespace: "shop" },
+    disks: [
+      { id: "scratch", device: "ua-scratch", isOfPod: true },
+      { id: "root", device: "ua-root" },
+    ],
+    recovery: buildRecoveryOrder({
+      vault: { host: "127.0.0.1", port: bench.port },
+      tls: filesOf(bench.pki, site),
+      directory: join(directory, "recovery"),
+    }),
+  });
+  launcher = new PodLauncher({ node, runDirectory, findPod: () => ({ namespace: "shop", name }), log: silentLog });
+  launcher.onDied = (_guest, pid) => {
+    runner.guestDied(pid);
+  };
+  couriers = new CourierSupervisor({
+    node,
+    runDirectory,
+    markDirectory: join(directory, "recovery"),
+    program: () => programOf("../../main/courier.ts"),
+    log: silentLog,
+    onChanged: ignore,
+    onGroupCut: ignore,
+    onOtherSite: (_guest, other) => {
+      runner.setOtherSite(other);
+    },
+  });
+  runner = new GuestRunner(assignment, {
+    settings: { node, runDirectory, quorum: [], tls },
+    program: programOf("../../../test/fixtures/replication/fake-engine.ts"),
+    launcher,
+    migration: { migratorPath: "", findSource: () => undefined },
+    listener: silentListener,
+    log: silentLog,
+    onChanged: ignore,
+    findOtherSite: () => couriers.findOtherSite(name),
+  });
+  couriers.follow([assignment]);
+  host.script(name, { wants: "primary", fresh: true });
+  await runner.start();
+  await until("the boot is refused", () => listHeard("guestFailed")[0]);
+}
+
+const listHeard = (tag: AgentMessage["tag"]): readonly AgentMessage[] =>
+  host.heard(name).flatMap(({ message }) => (message.tag === tag ? [message] : []));
+
+/** Asks for the return, and makes the pod that the agent then waits for. */
+async function beginReturn(): Promise<{ readonly done: Promise<ReturnedGuest> }> {
+  const guest = present(vault.guests[0], "a guest");
+  const done = vault.moves.bringBack(guest, { ...asked, onProgress: ignore, signal: new AbortController().signal });
+  done.catch(ignore);
+  await host.say(name, { tag: "report", report: buildReport({ role: "primary" }) });
+  await startPod();
+  return { done };
+}
+
+async function startPod(): Promise<void> {
+  await until("a pod is wanted", () => runner.readStatus().wantedShape ?? undefined);
+  pod = new LauncherPod({
+    guest: name,
+    node: host.node,
+    shape: "primary",
+    root: join(host.directory, `pod-${randomBytes(4).toString("hex")}`),
+    mounts: [join(host.directory, "volume")],
+    qemuArgs: [
+      ...["-machine", "q35", "-m", "32", "-nodefaults", "-display", "none"],
+      ...["-drive", `if=none,id=root,format=raw,file=${path}`],
+      ...["-device", "virtio-blk-pci,drive=root,id=ua-root"],
+    ],
+  });
+}
+
+/** The answer of the pod's QEMU to a line. */
+async function askQemu(line: string): Promise<string> {
+  const socket = connect(present(runner.readStatus().qemu ?? undefined, "a QEMU").qmpPath);
+  try {
+    let count = 0;
+    for await (const answer of createInterface({ input: socket })) {
+      if (answer.includes('"asked"')) {
+        return answer;
+      }
+      socket.write(['{"execute":"qmp_capabilities"}\n', `${line}\n`][count++] ?? "");
+    }
+    return "";
+  } finally {
+    socket.destroy();
+  }
+}
+
+const waitForTrouble = (words: string): Promise<boolean> =>
+  until(words, () => (couriers.readReport(name)?.trouble?.message.includes(words) === true ? true : undefined));
+
+test("the engine gets the pod's QEMU when its volume has what the guest wrote, also if the file has become longer", async () => {
+  truncateSync(path, bytes + 1024 * 1024);
+  const { done } = await beginReturn();
+  await until("the engine has a QEMU", () => listHeard("guestFound")[0]);
+  expect(readFileSync(path).subarray(0, bytes).equals(content)).toBe(true);
+  expect((await done).readBytes).toBeLessThan(bytes / 4);
+  expect(couriers.readReport(name)).toBeUndefined();
+  // The vault lacks the end of the file, so the next engine must not believe that it has everything.
+  expect(existsSync(join(host.runDirectory, name, "recovery-lack.json"))).toBe(false);
+});
+
+test("an unpause is refused while the disks come back, and a pod whose guest ran all the same is replaced", async () => {
+  truncateSync(path, bytes / 2);
+  await beginReturn();
+  await waitForTrouble("enlarge it here");
+  expect(existsSync(join(host.directory, "recovery", `${name}.returning.json`))).toBe(true);
+  expect(await askQemu('{"execute":"cont","id":"asked"}')).toContain("has to stand still");
+  await askQemu('{"execute":"cont","arguments":{},"id":"asked"}');
+  await until("the boot fails", () =>
+    listHeard("guestFailed").find((each) => JSON.stringify(each).includes("run before")),
+  );
+  expect(listHeard("guestFound")).toEqual([]);
+  expect(vault.guests[0]?.record.start).not.toBeNull();
+});
+
+test("a return that cannot go on says why, and no engine gets a QEMU with half of the disks", async () => {
+  truncateSync(path, bytes / 2);
+  const { done } = await beginReturn();
+  await waitForTrouble("enlarge it here");
+  const first = present(pod, "a pod");
+  process.kill(present(runner.readStatus().enginePid ?? undefined, "an engine"), "SIGKILL");
+  await until("the pod ends with the engine", () => first.isOver || undefined);
+
+  await startPod();
+  await waitForTrouble("enlarge it here");
+  const failedCount = listHeard("guestFailed").length;
+  await pod?.end();
+  await until("the engine hears of the lost pod", () => listHeard("guestFailed")[failedCount]);
+  expect(listHeard("guestFound")).toEqual([]);
+  expect(listHeard("configure").filter((message) => "found" in message && message.found !== null)).toEqual([]);
+
+  truncateSync(path, bytes);
+  await host.say(name, { tag: "exiting", reason: "failed", message: "the guest could not be started" });
+  await startPod();
+  await done;
+  expect(readFileSync(path).equals(content)).toBe(true);
+});

@@ -1,0 +1,68 @@
+/**
+ * Opens the volumes of a pod whose QEMU has never run, so that a courier can bring them to a recovery point.
+ *
+ * The courier gets each as /proc/AGENT/fd/N. A return may take hours and opens a disk again and again. By then the pod's own path
+ * could lead elsewhere, because the folder belongs to the guest's owner and the pid may be another process's.
+ *
+ * The courier writes as root, and all that the pod says may be a lie. So a volume has to be something that its QEMU has open.
+ */
+import { closeSync, fstatSync, readlinkSync, statSync } from "node:fs";
+import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
+import { askMonitor } from "../../platform/qemu/qmp-query.ts";
+import { walkInRoot } from "../../platform/linux/pinned-path.ts";
+import { type DiskAssignment, type FoundGuest } from "../../replication/core/assignment.ts";
+import { type PodReturnOrder } from "../core/wire/pod-return.ts";
+import { isAlive } from "../../platform/linux/linux-process.ts";
+import { listDescriptors } from "./open-files.ts";
+
+export type PodVolumes = Omit<PodReturnOrder, "point"> & { readonly close: () => void };
+
+/** An entry of QEMU's `query-block`. */
+type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string } };
+
+/** The answer takes a few KiB for each disk. */
+const DISKS_QUESTION = { execute: "query-block", id: "disks", timeoutMs: 30_000, heardMax: 4 * 1024 * 1024 } as const;
+
+/** Rejects with a sentence for people if a volume cannot be opened. */
+export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAssignment[]): Promise<PodVolumes> {
+  const entries = ((await askMonitor(qemu.qmpPath, DISKS_QUESTION)) ?? []) as readonly BlockEntry[];
+  const ofPod = assigned.flatMap((disk) => ("device" in disk ? [disk] : []));
+  const fds: number[] = [];
+  const close = (): void => {
+    for (const fd of fds.splice(0)) {
+      closeSync(fd);
+    }
+  };
+  try {
+    const disks = ofPod
+      .filter(({ isOfPod }) => isOfPod !== true)
+      .map(({ id, device }) => {
+        const { fd } = walkInRoot(qemu.qemuRoot, findFile(entries, id, device));
+        fds.push(fd);
+        if (!isDiskOf(qemu, fd)) {
+          throw new Error(`disk ${id} is no file and no block device that the guest's QEMU has open: delete its pod`);
+        }
+        return { id, path: `/proc/${process.pid}/fd/${fd}` };
+      });
+    return { disks, afresh: ofPod.filter(({ isOfPod }) => isOfPod === true).map(({ id }) => id), close };
+  } catch (error) {
+    close();
+    throw error;
+  }
+}
+
+function isDiskOf(qemu: FoundGuest, fd: number): boolean {
+  const own = fstatSync(fd, { bigint: true });
+  const isOpen = listDescriptors(qemu.pid, readlinkSync(`/proc/self/fd/${fd}`))
+    .map((path) => statSync(path, { bigint: true, throwIfNoEntry: false }))
+    .some((theirs) => theirs?.dev === own.dev && theirs.ino === own.ino);
+  return (own.isFile() || own.isBlockDevice()) && isOpen && isAlive(qemu);
+}
+
+function findFile(entries: readonly BlockEntry[], id: string, device: string): string {
+  const path = parseFilename(findDisk(entries, device)?.inserted?.file ?? "");
+  if (path === undefined) {
+    throw new Error(`disk ${id} is no file and no block device in the guest's pod: give the guest a raw volume for it`);
+  }
+  return path;
+}

@@ -1,0 +1,89 @@
+/**
+ * Remembers that a return has begun to write over a guest's disks here, so that nothing boots from a mixture of two histories.
+ *
+ * The mark outlives the host's power and the guest's recovery order, so the order cannot say where it is. It lies beside a disk that
+ * is a file, and otherwise in a directory of the node. Nothing here is synchronous, because the storage of a disk may hang.
+ */
+import { mkdir, open, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { messageOf } from "../../lib/failure.ts";
+import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import { RETURN_MARK } from "../core/wire/return-mark.ts";
+
+type MarkedGuest = Pick<GuestAssignment, "guest" | "disks">;
+type FoundMark = { readonly path: string; readonly isWhole: boolean };
+
+const SUFFIX = ".returning.json";
+
+export class ReturnMarks {
+  readonly #directory: string;
+
+  /** A plain host has no directory of its own for this, and needs the default only if all disks of a guest are block devices. */
+  constructor(directory = "/var/lib/twinrun/recovery") {
+    this.#directory = directory;
+  }
+
+  /**
+   * Resolves with the mark's path when it is durable. Rejects with a sentence for people. A mark that is there stays as it is, and a
+   * new one says that the disks are whole: the courier changes that before it writes.
+   */
+  async set(marked: MarkedGuest): Promise<string> {
+    const found = await this.find(marked);
+    const path = found?.path ?? (await this.#choosePath(marked));
+    try {
+      if (found === undefined) {
+        await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+        await writeFile(path, RETURN_MARK.whole, { mode: 0o600, flush: true });
+      }
+      await syncDirectoryOf(path);
+      return path;
+    } catch (cause) {
+      const says = `the guest's disks cannot come back, because ${path} cannot be written (${messageOf(cause)})`;
+      throw new Error(`${says}: make its directory writable`, { cause });
+    }
+  }
+
+  /** Rejects if nobody can tell whether there is a mark. */
+  async find({ guest, disks }: MarkedGuest): Promise<FoundMark | undefined> {
+    for (const path of [...listPaths(disks), join(this.#directory, guest)].map((each) => each + SUFFIX)) {
+      // An agent that may not look into a directory has not written into it either.
+      const text = await readFile(path, "utf8").catch((error: unknown) => {
+        if (!["ENOENT", "ENOTDIR", "EACCES", "ENAMETOOLONG"].includes((error as NodeJS.ErrnoException).code ?? "")) {
+          throw error;
+        }
+      });
+      if (typeof text === "string") {
+        return { path, isWhole: text === RETURN_MARK.whole };
+      }
+    }
+    return undefined;
+  }
+
+  async remove(marked: MarkedGuest): Promise<void> {
+    for (let mark = await this.find(marked); mark !== undefined; mark = await this.find(marked)) {
+      await rm(mark.path, { force: true });
+      await syncDirectoryOf(mark.path);
+    }
+  }
+
+  async #choosePath({ guest, disks }: MarkedGuest): Promise<string> {
+    for (const path of listPaths(disks)) {
+      if ((await stat(path).catch(() => undefined))?.isFile() === true) {
+        return path + SUFFIX;
+      }
+    }
+    return join(this.#directory, guest + SUFFIX);
+  }
+}
+
+const listPaths = (disks: MarkedGuest["disks"]): readonly string[] =>
+  disks.flatMap((disk) => ("path" in disk ? [disk.path] : []));
+
+async function syncDirectoryOf(path: string): Promise<void> {
+  const directory = await open(dirname(path), "r");
+  try {
+    await directory.sync();
+  } finally {
+    await directory.close();
+  }
+}

@@ -1,0 +1,23 @@
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
+import { RETURN_POLICY } from "../../api/recovery-return.ts";
+import { filesOf } from "../../platform/net/pki.ts";
+import { askForOtherSite } from "./site-query.ts";
+
+const site = { service: "site", name: "hamburg" } as const;
+let bench: VaultBench;
+
+beforeAll(async () => {
+  bench = await VaultBench.create([site]);
+  await bench.start({ sites: { hamburg: {} } });
+});
+afterAll(() => bench.remove());
+
+test("a guest that the vault has never heard of may run, but not one whose return it has forgotten", async () => {
+  const order = buildRecoveryOrder({ vault: { host: "127.0.0.1", port: bench.port }, tls: filesOf(bench.pki, site) });
+  const question = { order, takesBack: true, timeoutMs: 10_000 };
+  expect(await askForOtherSite(question)).toBeNull();
+  const ofReturn = { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } };
+  await expect(askForOtherSite({ ...question, order: ofReturn })).rejects.toThrow(/there is no guest/);
+});

@@ -1,0 +1,47 @@
+/**
+ * What the vault has said last of where a guest runs, on the disk for its recovery points: a host that comes up without a line to
+ * the vault lets a guest stand still that is known to run elsewhere. Only the vault's own word takes that away again.
+ */
+import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type Whereabouts, type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+
+type Place = { readonly guest: string; readonly order: RecoveryOrder };
+type Kept = { readonly version: 1; readonly uid: string; readonly site: Whereabouts };
+
+const pathOf = ({ guest, order }: Place): string => join(order.directory, `${guest}.elsewhere.json`);
+
+/** The site is durable on the disk when this returns. A failed write is logged. */
+export function keepOtherSite(place: Place, site: Whereabouts | null, log: Log): void {
+  const path = pathOf(place);
+  try {
+    if (site === null) {
+      rmSync(path, { force: true });
+      return;
+    }
+    const kept: Kept = { version: 1, uid: place.order.guest.uid, site };
+    mkdirSync(place.order.directory, { recursive: true, mode: 0o700 });
+    writeFileSync(`${path}.new`, JSON.stringify(kept), { mode: 0o600, flush: true });
+    renameSync(`${path}.new`, path);
+    const directory = openSync(place.order.directory, "r");
+    try {
+      fsyncSync(directory);
+    } finally {
+      closeSync(directory);
+    }
+  } catch (error) {
+    const says = "after a loss of power this host would not know that the guest runs elsewhere: make room there";
+    log.error({ error, path }, says);
+  }
+}
+
+/** Undefined where the vault has said nothing, or that the guest may run here. */
+export function readOtherSite(place: Place): Whereabouts | undefined {
+  try {
+    const { version, uid, site } = JSON.parse(readFileSync(pathOf(place), "utf8")) as Kept;
+    return (version as number) === 1 && uid === place.order.guest.uid ? site : undefined;
+  } catch {
+    return undefined;
+  }
+}

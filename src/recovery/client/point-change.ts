@@ -1,0 +1,107 @@
+/**
+ * Brings a file that holds an earlier recovery point of a disk to a later one, by what has changed. Where the vault has merged the
+ * earlier one meanwhile, both sides' hashes are compared.
+ *
+ * It may be interrupted at any time: what has come is what the later point holds, and the rest comes with the next attempt.
+ */
+import { stat } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type DiskFrame } from "./vault-reader.ts";
+import { type DiskRun, HASH_BYTES } from "../core/wire/vault-wire.ts";
+import {
+  assertTransient,
+  fillFromPoint,
+  PAUSE_MS,
+  PAUSE_MS_MAX,
+  type PointFilling,
+  type PointSource,
+  writeFrame,
+} from "./point-fill.ts";
+import { RawVolume } from "../../platform/linux/raw-volume.ts";
+
+const GRANULE_BYTES = 64 * 1024;
+/** A window covers 256 MiB of the disk, which takes 64 KiB of hashes. */
+const WINDOW_GRANULES = 4096;
+const ZEROS = Buffer.alloc(1024 * 1024);
+
+/** `since`: the number of the earlier point. Without the file all of it is read. */
+export async function bringToPoint(filling: PointFilling, since: number): Promise<void> {
+  const { path, disk, connect, onTrouble, pauseMs = PAUSE_MS } = filling;
+  const isThere = await stat(path).then(Boolean, () => false);
+  if (!isThere) {
+    return fillFromPoint(filling);
+  }
+  const volume = await RawVolume.open(path, "write", disk.bytes);
+  try {
+    for (let failures = 1; ; failures += 1) {
+      let source: PointSource | undefined;
+      try {
+        source = await connect();
+        await bring(source, volume, { filling, since });
+        return;
+      } catch (error) {
+        assertTransient(error, { bytes: disk.bytes, failures });
+        onTrouble(error as Error);
+        await sleep(Math.min(PAUSE_MS_MAX, pauseMs * 2 ** (failures - 1)));
+      } finally {
+        source?.close();
+      }
+    }
+  } finally {
+    await volume.close();
+  }
+}
+
+type Change = { readonly filling: PointFilling; readonly since: number };
+
+async function bring(source: PointSource, volume: RawVolume, { filling, since }: Change): Promise<void> {
+  const { disk, onProgress } = filling;
+  const { bytes, ...place } = disk;
+  const take = (frame: DiskFrame): Promise<void> => writeWhole(volume, frame);
+  const isKnown = await source.readDifference({ ...place, since: [String(since)], runs: [], from: 0 }, take);
+  for (let at = 0; !isKnown && at < bytes; at += WINDOW_GRANULES * GRANULE_BYTES) {
+    const runs = await listDiffering(source, volume, { filling, at });
+    if (runs.length > 0) {
+      await source.readDifference({ ...place, since: [], runs, from: 0 }, take);
+    }
+    onProgress(at);
+  }
+  await volume.flush();
+  onProgress(bytes);
+}
+
+/** Zeros count here, unlike in a new file. */
+async function writeWhole(volume: RawVolume, frame: DiskFrame): Promise<void> {
+  if (frame.tag === "blocks") {
+    return writeFrame(volume, frame);
+  }
+  for (const { offset, bytes } of frame.runs) {
+    for (let at = 0; at < bytes; at += ZEROS.length) {
+      await volume.write(offset + at, ZEROS.subarray(0, Math.min(ZEROS.length, bytes - at)));
+    }
+  }
+}
+
+async function listDiffering(
+  source: PointSource,
+  volume: RawVolume,
+  { filling, at }: { readonly filling: PointFilling; readonly at: number },
+): Promise<readonly DiskRun[]> {
+  const { bytes, ...place } = filling.disk;
+  const count = Math.min(WINDOW_GRANULES, Math.ceil((bytes - at) / GRANULE_BYTES));
+  const theirs = await source.readHashes(place, at / GRANULE_BYTES, count);
+  const runs: DiskRun[] = [];
+  for (let index = 0; index < count; index += 1) {
+    const run = {
+      offset: at + index * GRANULE_BYTES,
+      bytes: Math.min(GRANULE_BYTES, bytes - at - index * GRANULE_BYTES),
+    };
+    const own = await volume.read(run.offset, run.bytes);
+    const isZero = own.equals(ZEROS.subarray(0, own.length));
+    const hash = isZero ? ZEROS : await volume.hash(run.offset, run.bytes);
+    if (!hash.subarray(0, HASH_BYTES).equals(theirs.subarray(index * HASH_BYTES, (index + 1) * HASH_BYTES))) {
+      runs.push(run);
+    }
+  }
+  return runs;
+}

@@ -1,0 +1,138 @@
+/** Volumes are filled from a vault in memory, over real TLS. */
+import { randomBytes } from "node:crypto";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { ScriptedVault, type VaultScript } from "../../../test/fixtures/recovery/scripted-vault.ts";
+import { issueCertificate } from "../../platform/net/pki.ts";
+import { TlsCredentials } from "../../platform/net/tls.ts";
+import { VaultReader } from "./vault-reader.ts";
+import { encodeVaultMessage, encodeZeros } from "../core/wire/vault-wire.ts";
+import { fillFromPoint, type PointFilling } from "./point-fill.ts";
+
+const MIB = 2 ** 20;
+const bytes = 5 * MIB + 512;
+const disk = Buffer.alloc(bytes);
+randomBytes(MIB).copy(disk, 512);
+randomBytes(MIB).copy(disk, bytes - MIB);
+
+let directory: string;
+let path: string;
+let vault: ScriptedVault;
+let credentials: TlsCredentials;
+const script: { -readonly [Key in keyof VaultScript]: VaultScript[Key] } = { guests: [], disks: [disk] };
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-fill-"));
+  path = join(directory, "disk.img");
+  delete script.answer;
+  vault = await ScriptedVault.start(join(directory, "pki"), script);
+  const identity = { service: "operator", name: "twinrun" } as const;
+  credentials = await TlsCredentials.open(await issueCertificate(join(directory, "pki"), { identity }));
+});
+
+afterEach(async () => {
+  credentials.close();
+  await vault.stop();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+const troubles: string[] = [];
+
+function fill(change: Partial<PointFilling> = {}): Promise<void> {
+  troubles.length = 0;
+  return fillFromPoint({
+    path,
+    disk: { guest: "1", point: 7, disk: 0, bytes },
+    connect: () => VaultReader.open({ target: { host: "127.0.0.1", port: vault.port }, credentials, silenceMs: 2_000 }),
+    onProgress: () => undefined,
+    onTrouble: ({ message }) => troubles.push(message),
+    partBytes: MIB,
+    pauseMs: 1,
+    ...change,
+  });
+}
+
+const listOffsets = (): readonly number[] =>
+  vault.questions.flatMap(({ question }) => (question.tag === "readWanted" ? [question.offset / MIB] : []));
+
+test("the file is what the disk held, its holes are holes, and nothing lies beside it", async () => {
+  const progress: number[] = [];
+  await fill({ onProgress: (filledBytes) => progress.push(filledBytes) });
+  expect(readFileSync(path).equals(disk)).toBe(true);
+  expect(statSync(path).blocks * 512).toBeLessThan(3 * MIB);
+  expect(readdirSync(directory).sort()).toEqual(["disk.img", "pki"]);
+  expect(progress).toEqual([0, 1, 2, 3, 4, 5].map((count) => count * MIB).concat(bytes));
+  expect(vault.questions[0]?.from).toBe("twinrun://operator/twinrun");
+  const asked = vault.questions.length;
+  await fill();
+  expect(vault.questions.length).toBe(asked);
+});
+
+test("a vault that goes away, falls silent or sends too little is asked again for that part", async () => {
+  const faults = [
+    undefined,
+    [],
+    [encodeZeros(0, [{ offset: 2 * MIB, bytes: 512 }]), encodeVaultMessage({ tag: "readEnd" })],
+  ];
+  script.answer = (question, usual) =>
+    question.tag === "readWanted" && question.offset === 2 * MIB && faults.length > 0 ? faults.shift() : usual;
+  await fill();
+  expect(listOffsets()).toEqual([0, 1, 2, 2, 2, 2, 3, 4, 5]);
+  expect(troubles).toEqual([
+    expect.stringContaining("the vault ended the conversation"),
+    expect.stringContaining("has said nothing for 2 s"),
+    expect.stringContaining("the vault sent 512 of 1048576 bytes"),
+  ]);
+  expect(readFileSync(path).equals(disk)).toBe(true);
+});
+
+test("a program that is started anew goes on where the last one was", async () => {
+  const stop = new Error("killed");
+  script.answer = (question, usual) =>
+    question.tag === "readWanted" && question.offset === 3 * MIB ? undefined : usual;
+  const dies = (): never => {
+    throw stop;
+  };
+  await expect(fill({ onTrouble: dies })).rejects.toBe(stop);
+  expect(existsSync(path)).toBe(false);
+  delete script.answer;
+  vault.questions.length = 0;
+  await fill();
+  expect(listOffsets()).toEqual([3, 4, 5]);
+  expect(readFileSync(path).equals(disk)).toBe(true);
+});
+
+test("what another point left is not taken for this one's", async () => {
+  writeFileSync(`${path}.part`, Buffer.alloc(bytes, 1));
+  writeFileSync(`${path}.position`, JSON.stringify({ guest: "1", point: 6, disk: 0, bytes, filledBytes: 4 * MIB }));
+  await fill();
+  expect(readFileSync(path).equals(disk)).toBe(true);
+});
+
+test("a position whose file is gone does not vouch for the next one, of which nothing is filled", async () => {
+  writeFileSync(`${path}.position`, JSON.stringify({ guest: "1", point: 7, disk: 0, bytes, filledBytes: 4 * MIB }));
+  const stop = new Error("killed");
+  const dies = (): never => {
+    throw stop;
+  };
+  script.answer = () => undefined;
+  await expect(fill({ onTrouble: dies })).rejects.toBe(stop);
+  delete script.answer;
+  await fill();
+  expect(readFileSync(path).equals(disk)).toBe(true);
+});
+
+test("what no repetition mends is said at once", async () => {
+  await expect(fill({ disk: { guest: "1", point: 7, disk: 3, bytes } })).rejects.toThrow("there is no disk 3");
+  await expect(fill({ disk: { guest: "1", point: 7, disk: 0, bytes: 2 ** 52 } })).rejects.toThrow(
+    "the volume has room for",
+  );
+  expect(troubles).toEqual([]);
+});
+
+test("a vault that stays away is given up with its last words", async () => {
+  await vault.stop();
+  await expect(fill()).rejects.toThrow(/nothing listens .* [(]10 attempts[)]/);
+});

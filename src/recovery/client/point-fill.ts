@@ -1,0 +1,201 @@
+/**
+ * Fills a file with what a guest's disk held at a recovery point, straight from the vault.
+ *
+ * Until it is whole the file is called `FILE.part`, and `FILE.position` says how far it is: a pod that is started anew goes on
+ * there. Zeros are not written, so holes stay holes.
+ */
+import { open, readFile, rename, rm, stat, statfs, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { zstdDecompress } from "node:zlib";
+import { Failure } from "../../lib/failure.ts";
+import { type DiskFrame, type PointPart, type VaultReader, VaultReadFailure } from "./vault-reader.ts";
+import { RawVolume } from "../../platform/linux/raw-volume.ts";
+
+/** A conversation with the vault. */
+export interface PointSource {
+  read(part: PointPart): AsyncIterable<DiskFrame>;
+  readDifference: VaultReader["readDifference"];
+  readHashes: VaultReader["readHashes"];
+  close(): void;
+}
+
+export type PointFilling = {
+  /** The file is there as soon as it is whole. */
+  readonly path: string;
+  readonly disk: Omit<PointPart, "offset">;
+  readonly connect: () => Promise<PointSource>;
+  /** Is called after each part. */
+  readonly onProgress: (filledBytes: number) => void;
+  /** Is called when something failed that is tried again. */
+  readonly onTrouble: (error: Error) => void;
+  readonly partBytes?: number | undefined;
+  readonly pauseMs?: number | undefined;
+};
+
+export class FillFailure extends Failure<{ readonly code: "VolumeTooSmall" | "VaultGone" }> {}
+
+/** So much is asked for at once, and done again after a break. */
+const PART_BYTES = 64 * 2 ** 20;
+export const PAUSE_MS = 1_000;
+export const PAUSE_MS_MAX = 30_000;
+/** Attempts in a row that got nowhere, before it is left to a person. */
+const ATTEMPTS_MAX = 10;
+const decompress = promisify(zstdDecompress);
+
+export async function fillFromPoint(filling: PointFilling): Promise<void> {
+  const { path, disk } = filling;
+  if (await stat(path).then(Boolean, () => false)) {
+    return;
+  }
+  const position = new Position(`${path}.position`, disk);
+  const hasPart = await stat(`${path}.part`).then(
+    ({ size }) => size === disk.bytes,
+    () => false,
+  );
+  const from = hasPart ? await position.read() : 0;
+  if (from === 0) {
+    // In this order: a position that stays would vouch for the file that is begun now.
+    await rm(position.path, { force: true });
+    await syncFolder(path);
+    await rm(`${path}.part`, { force: true });
+  }
+  await assertRoom(path, disk.bytes, from);
+  const volume = await RawVolume.open(`${path}.part`, "write", disk.bytes);
+  try {
+    await copyParts(filling, { volume, position, from });
+    await volume.flush();
+  } finally {
+    await volume.close();
+  }
+  await rename(`${path}.part`, path);
+  await rm(position.path, { force: true });
+  await syncFolder(path);
+}
+
+/** Syncs the folder of a file, so that its list of files survives a loss of power. */
+async function syncFolder(path: string): Promise<void> {
+  const folder = await open(dirname(path), "r");
+  await folder.sync().finally(() => folder.close());
+}
+
+/** A disk that would not fit in the end is refused at once. */
+async function assertRoom(path: string, bytes: number, filledBytes: number): Promise<void> {
+  const { bavail, blocks, bsize } = await statfs(dirname(path));
+  if (blocks * bsize < bytes || (filledBytes === 0 && bavail * bsize < bytes)) {
+    throw tooSmall(bytes, bavail * bsize);
+  }
+}
+
+const tooSmall = (bytes: number, freeBytes: number): FillFailure =>
+  new FillFailure(
+    { code: "VolumeTooSmall" },
+    `the disk has ${bytes} bytes, and the volume has room for ${freeBytes}: use a storage class whose volumes are as large as they ` +
+      "are asked to be (spec.storage.first.storageClassName)",
+  );
+
+type Copying = { readonly volume: RawVolume; readonly position: Position; readonly from: number };
+
+async function copyParts(filling: PointFilling, { volume, position, from }: Copying): Promise<void> {
+  const { disk, connect, onProgress, onTrouble, partBytes = PART_BYTES, pauseMs = PAUSE_MS } = filling;
+  let [at, failures] = [from, 0];
+  let source: PointSource | undefined;
+  onProgress(at);
+  while (at < disk.bytes) {
+    try {
+      source ??= await connect();
+      const bytes = Math.min(partBytes, disk.bytes - at);
+      for await (const frame of source.read({ ...disk, offset: at, bytes })) {
+        await writeFrame(volume, frame);
+      }
+      await volume.flush();
+      at += bytes;
+      failures = 0;
+      await position.write(at);
+      onProgress(at);
+    } catch (error) {
+      source?.close();
+      source = undefined;
+      failures += 1;
+      assertTransient(error, { bytes: disk.bytes, failures });
+      onTrouble(error as Error);
+      await sleep(Math.min(PAUSE_MS_MAX, pauseMs * 2 ** (failures - 1)));
+    }
+  }
+  source?.close();
+}
+
+/** Throws what no repetition would mend. */
+export function assertTransient(
+  error: unknown,
+  { bytes, failures }: { readonly bytes: number; readonly failures: number },
+): void {
+  const { code } = error as NodeJS.ErrnoException;
+  if (code === "ENOSPC" || code === "EDQUOT" || code === "EFBIG") {
+    throw tooSmall(bytes, 0);
+  }
+  const isRefused =
+    error instanceof VaultReadFailure && ["NotFound", "NotAllowed", "BadRequest"].includes(error.detail.code);
+  if (isRefused || !(error instanceof Failure)) {
+    throw error;
+  }
+  if (failures >= ATTEMPTS_MAX) {
+    throw new FillFailure({ code: "VaultGone" }, `${error.message} (${failures} attempts)`, { cause: error });
+  }
+}
+
+export async function writeFrame(volume: RawVolume, frame: DiskFrame): Promise<void> {
+  if (frame.tag === "zeros") {
+    return;
+  }
+  const { isCompressed, rawBytes, data, runs } = frame;
+  const content = isCompressed ? await decompress(data, { maxOutputLength: rawBytes }).catch(damaged) : data;
+  if (content.length !== rawBytes) {
+    damaged();
+  }
+  let from = 0;
+  for (const { offset, bytes } of runs) {
+    await volume.write(offset, content.subarray(from, from + bytes));
+    from += bytes;
+  }
+}
+
+function damaged(cause?: unknown): never {
+  const says = "blocks of the vault do not unpack to what they are said to be: it is of another version, or damaged";
+  throw new VaultReadFailure({ code: "Unexpected" }, says, { cause });
+}
+
+/** How far a file is filled, and with what. */
+class Position {
+  readonly path: string;
+  readonly #disk: PointFilling["disk"];
+
+  constructor(path: string, disk: PointFilling["disk"]) {
+    this.path = path;
+    this.#disk = disk;
+  }
+
+  /** 0 for a file of another point. */
+  async read(): Promise<number> {
+    try {
+      const { filledBytes, ...disk } = JSON.parse(await readFile(this.path, "utf8")) as {
+        readonly filledBytes: number;
+      };
+      return JSON.stringify(disk) === this.#say() && Number.isSafeInteger(filledBytes) ? filledBytes : 0;
+    } catch {
+      return 0;
+    }
+  }
+
+  async write(filledBytes: number): Promise<void> {
+    const next = `${this.path}.new`;
+    await writeFile(next, JSON.stringify({ ...(JSON.parse(this.#say()) as object), filledBytes }), { flush: true });
+    await rename(next, this.path);
+  }
+
+  #say(): string {
+    const { guest, point, disk, bytes } = this.#disk;
+    return JSON.stringify({ guest, point, disk, bytes });
+  }
+}

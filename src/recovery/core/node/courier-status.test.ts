@@ -1,0 +1,88 @@
+import { expect, test } from "@jest/globals";
+import { buildReport } from "../../../../test/fixtures/replication/engine-report.ts";
+import { buildGuestPair } from "../../../../test/fixtures/cluster/resources.ts";
+import { parseGuestPair } from "../../../api/guest-pair.ts";
+import { RECOVERY_TROUBLES } from "../../../api/recovery-schemas.ts";
+import {
+  type CourierReport,
+  type PointSummary,
+  type RecoveryTroubleReason,
+} from "../../../replication/core/journal/recovery-order.ts";
+import { encodeCourierStatus } from "./courier-status.ts";
+import { decideWrite, planSideStatus, type SideStatus, type SideView } from "../../../agent/core/side-status.ts";
+
+const at = "2026-01-31T08:30:00.000Z";
+const point: PointSummary = { number: 7, at, kind: "Crash", bytes: 4_096 };
+const calm: CourierReport = {
+  state: "current",
+  points: [point],
+  ageSeconds: 12.4,
+  backlogBytes: 0,
+  sentBytes: 9,
+  clockSkewMs: 0,
+};
+const context = { objectiveSeconds: 60, isLogFull: false, before: undefined };
+
+test("every trouble that a courier has is one of the status, which has one more", () => {
+  const ofCourier: readonly (RecoveryTroubleReason | "LogFull")[] = RECOVERY_TROUBLES; // The compiler is the test.
+  expect(ofCourier).toHaveLength(7);
+});
+
+test("what a vault says cannot spoil the report on the guest", () => {
+  const odd: PointSummary = {
+    number: -1,
+    at: "2026-01-31T08:30:00+01:00",
+    kind: "Crash",
+    bytes: NaN,
+    lockedUntil: "for ever",
+    test: { at: "+275760-09-13T00:00:00.000Z", passed: true, message: "m".repeat(4_096) },
+  };
+  const points = [{ ...point, at: "yesterday" }, odd, ...Array.from({ length: 80 }, () => point)];
+  const trouble = { reason: "Refused", message: "r".repeat(4_096) } as const;
+  const courier = encodeCourierStatus({ ...calm, points, trouble, ageSeconds: -3 }, context);
+  const side = { ...planSideStatus(view({}), undefined, at), courier };
+  expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "pair").status?.sides?.[0]?.courier).toEqual(courier);
+  expect(courier.points[0]).toEqual({ number: 0, at: "2026-01-31T07:30:00.000Z", kind: "Crash", bytes: 0 });
+  expect(courier.ageSeconds).toBe(0);
+});
+
+test("a line that is too slow makes no point look in time for a moment", () => {
+  const late = encodeCourierStatus({ ...calm, ageSeconds: 61, neededMiBPerSecond: 4 }, context);
+  expect(late.fresh).toBe(false);
+  const sentNow = { ...calm, ageSeconds: 30, neededMiBPerSecond: 4 };
+  expect(encodeCourierStatus(sentNow, { ...context, before: late }).fresh).toBe(false);
+  expect(encodeCourierStatus(calm, { ...context, before: late }).fresh).toBe(true);
+});
+
+test("a full log is the reason only where the courier has no other, and points are late", () => {
+  const full = { ...context, isLogFull: true };
+  expect(encodeCourierStatus({ ...calm, ageSeconds: 90 }, full).trouble?.reason).toBe("LogFull");
+  expect(encodeCourierStatus(calm, full).trouble).toBeUndefined();
+  const trouble = { reason: "VaultFull", message: "" } as const;
+  expect(encodeCourierStatus({ ...calm, ageSeconds: 90, trouble }, full).trouble?.reason).toBe("VaultFull");
+});
+
+const view = (recovery: Partial<CourierReport>): SideView => ({
+  node: "node-b",
+  observedGeneration: 1,
+  supervision: "running",
+  wantedShape: null,
+  trouble: null,
+  disks: ["disk0"],
+  links: ["direct"],
+  report: buildReport({ role: "standby" }),
+  faults: [],
+  takeovers: { count: 0, last: undefined },
+  recovery: { ...calm, ...recovery },
+  recoveryObjectiveSeconds: 60,
+});
+
+test("points are listed once a minute, and that they are late is written at once", () => {
+  const plan = (recovery: Partial<CourierReport>): SideStatus => planSideStatus(view(recovery), undefined, at);
+  const written = plan({});
+  const next = plan({ points: [{ ...point, number: 8 }, point], ageSeconds: 1 });
+  expect(decideWrite(next, written, { sinceMs: 59_000 })).toBe("no");
+  expect(decideWrite(next, written, { sinceMs: 60_000 })).toBe("withFigures");
+  expect(decideWrite(plan({ ageSeconds: 59 }), written, { sinceMs: 60_000 })).toBe("no");
+  expect(decideWrite(plan({ ageSeconds: 61 }), written, { sinceMs: 0 })).toBe("atOnce");
+});

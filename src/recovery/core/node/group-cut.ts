@@ -1,0 +1,79 @@
+/**
+ * When the guests of a group are cut for their recovery points: pure. journal/group-cut.ts says why they are cut together.
+ *
+ *   idle --the first one is ready--> gathering --all are--> cutting --all have cut--> idle
+ *                                       |                      |
+ *                                       +-- one is missing ----+--> idle, and their points are made singly
+ *
+ * Each engine has a limit for how long it waits, so nothing here has to end by itself.
+ */
+import { type GroupCutUpdate, type GroupCutStep } from "../../../replication/core/journal/group-cut.ts";
+
+export type GroupCut = {
+  readonly tag: "idle" | "gathering" | "cutting";
+  /** While `gathering`, the guests that are ready; while `cutting`, the guests that have cut. */
+  readonly done: readonly string[];
+  readonly sinceMs: number;
+};
+
+/** What is said to an engine, or to the courier of a guest that is to be cut as well. */
+export type GroupCutEffect =
+  | { readonly to: "engine"; readonly guest: string; readonly step: GroupCutStep }
+  | { readonly to: "courier"; readonly guest: string };
+
+export type GroupCutMove = { readonly state: GroupCut; readonly effects: readonly GroupCutEffect[] };
+
+export const NO_GROUP_CUT: GroupCut = { tag: "idle", done: [], sinceMs: 0 };
+/** After this time every engine has given the cut up. */
+const STALE_MS = 10_000;
+
+/** Somebody in the group of `members` has said something. Guests whose points are not sent from here are in `absent`. */
+export function followGroupCut(
+  before: GroupCut,
+  { guest, news }: { readonly guest: string; readonly news: GroupCutUpdate },
+  situation: Situation,
+): GroupCutMove {
+  const state = situation.nowMs - before.sinceMs > STALE_MS ? NO_GROUP_CUT : before;
+  if (news === "ready") {
+    return whenReady(state, guest, situation);
+  }
+  return state.tag === "cutting" ? whenCut(state, guest, situation.members) : { state, effects: [] };
+}
+
+function whenReady(state: GroupCut, guest: string, { members, absent, nowMs }: Situation): GroupCutMove {
+  const why = sayWhyNot(members, absent);
+  if (why !== undefined) {
+    return { state: NO_GROUP_CUT, effects: [...state.done, guest].map(toEngine({ tag: "over", why })) };
+  }
+  const isFirst = state.tag !== "gathering";
+  const ready = isFirst ? [guest] : [...new Set([...state.done, guest])];
+  if (members.every((member) => ready.includes(member))) {
+    const step: GroupCutStep = { tag: "cut", atMs: nowMs, groupSize: members.length };
+    return { state: { tag: "cutting", done: [], sinceMs: nowMs }, effects: members.map(toEngine(step)) };
+  }
+  const others = members.filter((member) => member !== guest);
+  return {
+    state: { tag: "gathering", done: ready, sinceMs: isFirst ? nowMs : state.sinceMs },
+    effects: isFirst ? others.map((other) => ({ to: "courier", guest: other })) : [],
+  };
+}
+
+function sayWhyNot(members: readonly string[], absent: readonly string[]): string | undefined {
+  if (absent.length > 0) {
+    return `no recovery points of ${absent.join(" and ")} are sent from this node, or the first one is still on its way`;
+  }
+  return members.length > 1 ? undefined : "no other guest of the group has its recovery points sent from this node";
+}
+
+type Situation = { readonly members: readonly string[]; readonly absent: readonly string[]; readonly nowMs: number };
+
+function whenCut(state: GroupCut, guest: string, members: readonly string[]): GroupCutMove {
+  const done = [...new Set([...state.done, guest])];
+  return members.every((member) => done.includes(member))
+    ? { state: NO_GROUP_CUT, effects: members.map(toEngine({ tag: "over", why: "" })) }
+    : { state: { ...state, done }, effects: [] };
+}
+
+const toEngine =
+  (step: GroupCutStep) =>
+  (guest: string): GroupCutEffect => ({ to: "engine", guest, step });

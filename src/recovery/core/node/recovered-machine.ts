@@ -1,0 +1,158 @@
+/**
+ * What QEMU's arguments say of a guest's hardware, for a vault that is to start it somewhere else.
+ *
+ * Read are the ways to write it that QEMU's manual names: options with one or two dashes, values as `key=value,...` or JSON, disks
+ * by `-device` or `-drive if=`. What is left out has QEMU's default. What cannot be told from them is a doubt, a sentence for
+ * people; then the most common answer is taken.
+ */
+import { parseQemuValues, type QemuValues as Values } from "../../../lib/qemu-options.ts";
+import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
+
+export type DerivedMachine = { readonly machine: RecoveredMachine; readonly doubts: readonly string[] };
+
+type Bus = RecoveredMachine["disks"][number]["bus"];
+type NicModel = RecoveredMachine["nics"][number]["model"];
+/** `first` is the key of a value that stands without one at the beginning. */
+type Options = { readonly all: (name: string, first: string) => readonly Values[] };
+
+const BUSES: readonly (readonly [RegExp, Bus])[] = [
+  [/^virtio-blk/, "virtio"],
+  [/^scsi-/, "scsi"],
+  [/^ide-/, "sata"],
+];
+const DRIVE_BUSES: Readonly<Record<string, Bus>> = { virtio: "virtio", scsi: "scsi", ide: "sata" };
+const MODELS: readonly (readonly [RegExp, NicModel])[] = [
+  [/^virtio(-net.*)?$/, "virtio"],
+  [/^e1000e$/, "e1000e"],
+  [/^e1000/, "e1000"],
+  [/^rtl8139$/, "rtl8139"],
+];
+
+/** `diskIds` in the order of the assignment: as far as `bootindex` says nothing, the guest starts from the first one. */
+export function deriveMachine(args: readonly string[], diskIds: readonly string[]): DerivedMachine {
+  const options = readOptions(args);
+  const doubts: string[] = [];
+  const machine = {
+    processors: readProcessors(options),
+    memoryMiB: readMemoryMiB(options, doubts),
+    firmware: readFirmware(options),
+    chipset: readChipset(options, doubts),
+    disks: readDisks(options, diskIds, doubts),
+    nics: readNics(options, doubts),
+  } as const;
+  if (options.all("readconfig", "file").length > 0) {
+    doubts.push("-readconfig names a file that is not read here: hardware in it is missing");
+  }
+  if (options.all("kernel", "file").length > 0) {
+    doubts.push("-kernel names a file of this host: tell the vault of a copy there, in `guests` of its configuration");
+  }
+  return { machine, doubts };
+}
+
+function readOptions(args: readonly string[]): Options {
+  return {
+    all: (name, first) =>
+      args.flatMap((arg, index) =>
+        arg === `-${name}` || arg === `--${name}` ? [parseQemuValues(args[index + 1] ?? "", first)] : [],
+      ),
+  };
+}
+
+function readProcessors(options: Options): number {
+  const {
+    cpus,
+    sockets = "1",
+    dies = "1",
+    clusters = "1",
+    cores = "1",
+    threads = "1",
+  } = options.all("smp", "cpus").at(-1) ?? {};
+  const product = [sockets, dies, clusters, cores, threads].reduce((all, each) => all * Number(each), 1);
+  const count = Number(cpus ?? product);
+  return Number.isSafeInteger(count) && count > 0 ? count : 1;
+}
+
+const DEFAULT_MEMORY_MIB = 128;
+const UNIT_MIB: Readonly<Record<string, number>> = { "": 1, K: 1 / 1024, M: 1, G: 1024, T: 1024 * 1024 };
+
+function readMemoryMiB(options: Options, doubts: string[]): number {
+  const { size } = options.all("m", "size").at(-1) ?? {};
+  if (size === undefined) {
+    return DEFAULT_MEMORY_MIB;
+  }
+  const [, number = "", unit = ""] = /^([0-9]+(?:[.][0-9]+)?)([KMGT]?)B?$/i.exec(size) ?? [];
+  const memoryMiB = Math.ceil(Number(number) * (UNIT_MIB[unit.toUpperCase()] ?? 1));
+  if (number === "" || memoryMiB === 0) {
+    doubts.push(`-m ${size} is no size that is understood here: the guest gets ${DEFAULT_MEMORY_MIB} MiB of memory`);
+    return DEFAULT_MEMORY_MIB;
+  }
+  return memoryMiB;
+}
+
+/** UEFI comes as a flash chip, or as a BIOS file of such a name. */
+function readFirmware(options: Options): RecoveredMachine["firmware"] {
+  const machines = [...options.all("machine", "type"), ...options.all("M", "type")];
+  const hasFlash = options.all("drive", "file").some((drive) => drive["if"] === "pflash");
+  const hasNamedFlash = machines.some((machine) => machine["pflash0"] !== undefined);
+  const hasFile = options.all("bios", "file").some(({ file = "" }) => /OVMF|edk2|uefi/i.test(file));
+  return hasFlash || hasNamedFlash || hasFile ? "UEFI" : "BIOS";
+}
+
+function readChipset(options: Options, doubts: string[]): RecoveredMachine["chipset"] {
+  const machines = [...options.all("machine", "type"), ...options.all("M", "type")];
+  const type = machines.findLast((machine) => machine["type"] !== undefined)?.["type"] ?? "pc";
+  if (/^(pc-)?q35/.test(type)) {
+    return "q35";
+  }
+  if (!/^pc(-i440fx.*)?$/.test(type)) {
+    doubts.push(`-machine ${type} is none that a vault knows: the guest gets a q35`);
+    return "q35";
+  }
+  return "pc";
+}
+
+function readDisks(options: Options, diskIds: readonly string[], doubts: string[]): RecoveredMachine["disks"] {
+  const devices = options.all("device", "driver");
+  const drives = options.all("drive", "file");
+  const disks = diskIds.map((id, index) => {
+    const device = devices.find(({ drive }) => drive === id);
+    const bus =
+      BUSES.find(([pattern]) => pattern.test(device?.["driver"] ?? ""))?.[1] ??
+      DRIVE_BUSES[drives.find((drive) => drive["id"] === id)?.["if"] ?? ""];
+    if (bus === undefined) {
+      doubts.push(`no -device that is known here has drive=${id}: the disk gets the bus virtio`);
+    }
+    const bootIndex = Number(device?.["bootindex"] ?? Infinity);
+    return { id, bus: bus ?? "virtio", turn: Number.isNaN(bootIndex) ? Infinity : bootIndex, index };
+  });
+  const inTurn = disks.toSorted((one, other) =>
+    one.turn === other.turn ? one.index - other.index : one.turn - other.turn,
+  );
+  return inTurn.map(({ id, bus }) => ({ id, bus }));
+}
+
+/** QEMU numbers the addresses that nobody gave from here on. */
+const FIRST_MAC = 0x56;
+
+function readNics(options: Options, doubts: string[]): RecoveredMachine["nics"] {
+  const devices = options
+    .all("device", "driver")
+    .filter(({ netdev }) => netdev !== undefined)
+    .map(({ driver, mac }) => ({ model: driver, mac }));
+  const legacy = options
+    .all("nic", "type")
+    .filter(({ type }) => type !== "none")
+    .map(({ model, mac }) => ({ model, mac }));
+  const oldest = options
+    .all("net", "type")
+    .filter(({ type }) => type === "nic")
+    .map(({ model, macaddr }) => ({ model, mac: macaddr }));
+  return [...devices, ...legacy, ...oldest].map(({ model, mac }, index) => {
+    const known = MODELS.find(([pattern]) => pattern.test(model ?? "e1000"))?.[1];
+    if (known === undefined) {
+      doubts.push(`${model ?? ""} is no NIC that a vault knows: the guest gets a virtio one`);
+    }
+    const numbered = `52:54:00:12:34:${(FIRST_MAC + index).toString(16).padStart(2, "0")}`;
+    return { mac: mac ?? numbered, model: known ?? "virtio" };
+  });
+}

@@ -1,0 +1,183 @@
+/**
+ * What a DRPolicy's status says: whether guests can use it, whether the nodes reach its vault, and whether the points of its guests
+ * are new enough. All of it is what the operator found in the Secret, and what agents report of the couriers of their nodes.
+ */
+import { type Condition, type DrPolicyConditionType, type DrPolicyReason } from "../../../api/conditions.ts";
+import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
+import { type GuestPair } from "../../../api/guest-pair.ts";
+import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
+import { findReturnOrder } from "../../../cluster/core/guest/courier-view.ts";
+import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
+import { encodeConditions, type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import { findWithinPercent, summarizeObjective } from "./objective-record.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+
+/** What the operator found in the Secret that a DRPolicy names. */
+export type PolicyCredentials =
+  | { readonly tag: "usable"; readonly endsAtMs: number }
+  | {
+      readonly tag: "unusable";
+      readonly reason: "SecretNotFound" | "SecretUnusable" | "CertificateExpired";
+      readonly message: string;
+    };
+
+export type PolicyGuest = {
+  /** NAMESPACE/NAME of the ProtectedVM. */
+  readonly name: string;
+  readonly status: ProtectedVmStatus | undefined;
+  readonly pair: Partial<Pick<GuestPair, "spec" | "status">> | undefined;
+};
+
+export type ObservedPolicy = {
+  readonly drPolicy: DrPolicy;
+  /** The status as last written; what is in the object may be older. */
+  readonly previous: DrPolicyStatus | undefined;
+  readonly credentials: PolicyCredentials;
+  readonly guests: readonly PolicyGuest[];
+  readonly nodes: readonly ClusterNode[];
+  /** The pods of the agents. */
+  readonly agents: readonly Pod[];
+  readonly nowMs: number;
+};
+
+type Verdicts = { readonly [Type in DrPolicyConditionType]: Verdict<DrPolicyReason[Type]> };
+
+const WITHIN_MS = 30 * 86_400_000;
+/** A message names at most this many guests or nodes, because there may be hundreds. */
+const NAMED_MAX = 5;
+const WHY_UNTESTED =
+  ", or could not tell the result; a vault that the chart installs tests nothing unless vault.tests.everyDays is set";
+
+export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
+  const { drPolicy, previous, credentials, guests, nowMs } = observed;
+  const verdicts: Verdicts = {
+    Ready: judgeReady(credentials),
+    Reconciling: { status: "False", reason: "Settled", message: "there is nothing to be made" },
+    Stalled: judgeStalled(credentials),
+    TargetReachable: judgeTarget(observed),
+    RecoveryPointsFresh: judgeFreshness(guests),
+    StorageSufficient: judgeStorage(guests),
+    RecoveryTested: judgeTests(guests),
+  };
+  const { generation } = drPolicy.metadata;
+  const points = guests.flatMap(({ status }) => status?.disasterRecovery ?? []);
+  const ages = points.flatMap(({ ageSeconds }) => (ageSeconds === undefined ? [] : [ageSeconds]));
+  const window = { fromMs: nowMs - WITHIN_MS, nowMs };
+  const withinObjectivePercent = findWithinPercent(points.flatMap((each) => summarizeObjective(each, window) ?? []));
+  return {
+    ...(generation === undefined ? {} : { observedGeneration: generation }),
+    conditions: encodeConditions({ previous: previous?.conditions, generation, nowMs }, verdicts),
+    ...(credentials.tag === "usable" ? { certificateEndsAt: encodeTime(credentials.endsAtMs) } : {}),
+    guests: { count: guests.length, fresh: guests.filter(isFresh).length },
+    ...(ages.length === 0 ? {} : { oldestPointSeconds: Math.max(...ages) }),
+    ...(withinObjectivePercent === undefined ? {} : { withinObjectivePercent }),
+  };
+}
+
+/** The part of a status whose changes are written at once. */
+export const withoutPolicyFigures = ({
+  oldestPointSeconds,
+  withinObjectivePercent,
+  ...others
+}: DrPolicyStatus): unknown => ({
+  ...others,
+  isMeasured: [oldestPointSeconds !== undefined, withinObjectivePercent !== undefined],
+});
+
+const findFreshness = ({ status }: PolicyGuest): Condition | undefined =>
+  status?.conditions?.find(({ type }) => type === "RecoveryPointFresh");
+const isFresh = (guest: PolicyGuest): boolean => findFreshness(guest)?.status === "True";
+
+function judgeReady(credentials: PolicyCredentials): Verdicts["Ready"] {
+  return credentials.tag === "usable"
+    ? { status: "True", reason: "Usable", message: "guests can use it" }
+    : { status: "False", reason: "Stalled", message: credentials.message };
+}
+
+function judgeStalled(credentials: PolicyCredentials): Verdicts["Stalled"] {
+  return credentials.tag === "usable"
+    ? { status: "False", reason: "NotStalled", message: "nothing stands in the way" }
+    : { status: "True", reason: credentials.reason, message: credentials.message };
+}
+
+/** Only nodes that are present count: the last report of an absent node may not be true any more. */
+function judgeTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
+  const { drPolicy, guests, nodes, agents } = observed;
+  const sides = guests
+    .filter(({ pair }) => findReturnOrder(pair) === undefined)
+    .flatMap(({ pair }) => pair?.status?.sides ?? [])
+    .filter(({ node }) => readNodeState(node, nodes, agents).awaySinceMs === undefined);
+  const couriers = sides.flatMap(({ node, courier }) => (courier === undefined ? [] : [{ node, courier }]));
+  const missed = couriers.filter(({ courier }) => courier.trouble?.reason === "VaultUnreachable");
+  const { endpoint } = drPolicy.spec.target;
+  if (missed.length > 0) {
+    const from = sayNames([...new Set(missed.map(({ node }) => node))].sort());
+    const why = missed[0]?.courier.trouble?.message ?? "";
+    return { status: "False", reason: "Unreachable", message: `${endpoint} is not reached from ${from}: ${why}` };
+  }
+  if (couriers.some(({ courier }) => courier.state !== "connecting")) {
+    const message = `the nodes that send recovery points reach ${endpoint}`;
+    return { status: "True", reason: "Reachable", message };
+  }
+  const said = sides.length === 0 ? undefined : findSaid(observed);
+  return said ?? { status: "Unknown", reason: "NotReported", message: "no node has connected to the vault yet" };
+}
+
+/** While another node begins to send the points of a guest, nobody reports for a moment, and what was said last stands. */
+function findSaid({ previous }: ObservedPolicy): Verdicts["TargetReachable"] | undefined {
+  const found = previous?.conditions?.find(({ type }) => type === "TargetReachable");
+  const reason = (["Reachable", "Unreachable"] as const).find((each) => each === found?.reason);
+  return found && reason && { status: found.status, reason, message: found.message };
+}
+
+function judgeFreshness(guests: readonly PolicyGuest[]): Verdicts["RecoveryPointsFresh"] {
+  if (guests.length === 0) {
+    return { status: "Unknown", reason: "NoGuests", message: "no guest uses it yet" };
+  }
+  // A guest that does not run has nothing new to keep.
+  const late = guests.filter((guest) => !isFresh(guest) && findFreshness(guest)?.reason !== "NotRunning");
+  const says = sayNames(late.map((guest) => `${guest.name} (${findFreshness(guest)?.reason ?? "NotReported"})`).sort());
+  return late.length === 0
+    ? { status: "True", reason: "Fresh", message: "the newest point of every guest is as new as the objective wants" }
+    : { status: "False", reason: "Late", message: `${says}: kubectl twinrun describe says more of each` };
+}
+
+function judgeStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSufficient"] {
+  const remedy = "give it more room, or let it keep points for a shorter time";
+  if (guests.some((guest) => findFreshness(guest)?.reason === "VaultFull")) {
+    return { status: "False", reason: "VaultFull", message: `the vault refuses new points: ${remedy}` };
+  }
+  const reports = guests.flatMap(({ status }) => status?.disasterRecovery ?? []);
+  const days = Math.min(...reports.map(({ fullInDays = Infinity }) => fullInDays));
+  if (days < Infinity) {
+    const within = days === 0 ? "a day" : `${days + 1} days`;
+    const message = `at the present growth the vault is full within ${within}: ${remedy}`;
+    return { status: "False", reason: "RunningOut", message };
+  }
+  return reports.some(({ newestPoint }) => newestPoint !== undefined)
+    ? { status: "True", reason: "Sufficient", message: "the vault does not expect to be full within a week" }
+    : { status: "Unknown", reason: "NotReported", message: "the vault has no point yet" };
+}
+
+function judgeTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested"] {
+  const tests = guests
+    .map(({ name, status }) => ({ name, test: status?.disasterRecovery?.lastTest }))
+    .sort((one, other) => (one.name < other.name ? -1 : 1));
+  const failed = tests.flatMap(({ name, test }) => (test?.passed === false ? [`${name} (${test.message})`] : []));
+  if (failed.length > 0) {
+    return { status: "False", reason: "NotPassed", message: `not seen to start in the last test: ${sayNames(failed)}` };
+  }
+  const untested = tests.filter(({ test }) => test === undefined).map(({ name }) => name);
+  if (untested.length > 0 || guests.length === 0) {
+    const message = `the vault has not tested ${guests.length === 0 ? "any guest" : sayNames(untested)} yet`;
+    const hasPoints = guests.some(({ status }) => status?.disasterRecovery?.newestPoint !== undefined);
+    return { status: "Unknown", reason: "NotTested", message: hasPoints ? `${message}${WHY_UNTESTED}` : message };
+  }
+  return { status: "True", reason: "Passed", message: "every guest has started in its last test at the vault" };
+}
+
+function sayNames(names: readonly string[]): string {
+  const others = names.length - NAMED_MAX;
+  return `${names.slice(0, NAMED_MAX).join(", ")}${others > 0 ? ` and ${others} more` : ""}`;
+}

@@ -1,0 +1,79 @@
+import { expect, test } from "@jest/globals";
+import { type DisasterRecoveryStatus, LAPSES_MAX } from "../../../api/recovery-schemas.ts";
+import { findWithinPercent, type Moment, recordObjective, summarizeObjective } from "./objective-record.ts";
+
+const startMs = Date.parse("2026-01-31T08:00:00Z");
+const timeOf = (minute: number): string => new Date(startMs + 60_000 * minute).toISOString().replace(".000", "");
+
+type Said = { readonly minute: number; readonly reason: string; readonly newest?: number };
+
+/** What the status says after all of it was written, one after the other. */
+function tell(...said: readonly Said[]): DisasterRecoveryStatus {
+  const calm: DisasterRecoveryStatus = { policy: "far-away", objectiveSeconds: 60 };
+  return said.reduce((status, { minute, reason, newest }) => {
+    const newestPoint = newest === undefined ? status.newestPoint : timeOf(newest);
+    const nowMs = startMs + 60_000 * minute;
+    const moment: Moment = { isFresh: reason === "Fresh", reason, newestPoint, objectiveSeconds: 60, nowMs };
+    return { ...calm, ...(newestPoint === undefined ? {} : { newestPoint }), ...recordObjective(status, moment) };
+  }, calm);
+}
+
+const lapsesOf = (status: DisasterRecoveryStatus): readonly string[] =>
+  (status.lapses ?? []).map(({ from, until = "", reason }) => `${reason} ${from.slice(11, 16)}-${until.slice(11, 16)}`);
+
+test("the record begins with the first point, and knows when the points were late", () => {
+  const status = tell(
+    { minute: 0, reason: "FirstCopy" },
+    { minute: 10, reason: "Fresh", newest: 10 },
+    { minute: 12, reason: "Late" },
+    { minute: 13, reason: "VaultUnreachable" },
+    { minute: 20, reason: "Fresh", newest: 20 },
+  );
+  expect(status.countedSince).toBe(timeOf(10));
+  expect(lapsesOf(status)).toEqual(["VaultUnreachable 08:12-08:20"]);
+  expect(summarizeObjective(status, { fromMs: 0, nowMs: startMs + 60_000 * 50 })).toEqual({
+    sinceMs: startMs + 600_000,
+    keptMs: 32 * 60_000,
+    missedMs: 8 * 60_000,
+    unknownMs: 0,
+    missedCount: 1,
+    worstAgeSeconds: 9 * 60,
+  });
+});
+
+test("time in which nobody looked is neither kept nor missed", () => {
+  const status = tell(
+    { minute: 0, reason: "Fresh", newest: 0 },
+    { minute: 1, reason: "Fresh", newest: 1 },
+    // No operator ran for an hour.
+    { minute: 61, reason: "Fresh", newest: 61 },
+    { minute: 70, reason: "NotRunning" },
+    { minute: 75, reason: "Late" },
+    { minute: 81, reason: "Fresh", newest: 81 },
+  );
+  expect(lapsesOf(status)).toEqual(["Late 09:15-09:21", "NotRunning 09:10-09:15", "NotObserved 08:01-09:01"]);
+  const summary = summarizeObjective(status, { fromMs: 0, nowMs: startMs + 60_000 * 91 });
+  expect(summary).toMatchObject({ keptMs: 20 * 60_000, missedMs: 6 * 60_000, unknownMs: 65 * 60_000 });
+  expect(findWithinPercent(summary === undefined ? [] : [summary])).toBe(76.92);
+});
+
+test("of a lapse that still lasts only the part counts that was asked for", () => {
+  const status = tell({ minute: 0, reason: "Fresh", newest: 0 }, { minute: 10, reason: "VaultFull" });
+  expect(summarizeObjective(status, { fromMs: startMs + 60_000 * 25, nowMs: startMs + 60_000 * 30 })).toMatchObject({
+    keptMs: 0,
+    missedMs: 300_000,
+    worstAgeSeconds: 21 * 60,
+  });
+  expect(findWithinPercent([])).toBeUndefined();
+  expect(summarizeObjective(tell({ minute: 0, reason: "FirstCopy" }), { fromMs: 0, nowMs: startMs })).toBeUndefined();
+});
+
+test("a full record forgets the oldest lapse, and says since when it counts", () => {
+  const many = Array.from({ length: LAPSES_MAX + 1 }, (_, index) => [
+    { minute: 2 * index + 1, reason: "Late" },
+    { minute: 2 * index + 2, reason: "Fresh" },
+  ]).flat();
+  const status = tell({ minute: 0, reason: "Fresh" }, ...many);
+  expect(status.lapses).toHaveLength(LAPSES_MAX);
+  expect(status.countedSince).toBe(timeOf(2));
+});

@@ -1,0 +1,114 @@
+/**
+ * For how long the recovery points of a guest were as new as their objective wants, and for how long not. The status keeps the
+ * periods in which they were not (lapses), so it is written only when one begins or ends, and any operator goes on with the record.
+ *
+ * What nobody saw is no success. While no operator runs, the last status grows old: when the newest point is then much later than
+ * the one that was known, the time in between is a lapse of its own (NotObserved), which counts neither way.
+ */
+import { type DisasterRecoveryStatus, type Lapse, LAPSES_MAX } from "../../../api/recovery-schemas.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+
+export type ObjectiveRecord = Pick<DisasterRecoveryStatus, "countedSince" | "lapses">;
+
+export type Moment = {
+  /** Whether the condition RecoveryPointFresh is True. */
+  readonly isFresh: boolean;
+  readonly reason: string;
+  readonly newestPoint: string | undefined;
+  readonly objectiveSeconds: number;
+  readonly nowMs: number;
+};
+
+/** Reports come about once a minute, and rarely later than after a few. */
+const UNSEEN_MS = 600_000;
+/** Periods of which nobody can say how new the points were, or in which the guest ran elsewhere. */
+const UNCOUNTED: readonly string[] = ["NotRunning", "NotReported", "NotObserved", "Superseded"];
+
+const isCounted = ({ reason }: Pick<Lapse, "reason">): boolean => !UNCOUNTED.includes(reason);
+
+export function recordObjective(previous: DisasterRecoveryStatus | undefined, moment: Moment): ObjectiveRecord {
+  const now = encodeTime(moment.nowMs);
+  if (previous?.countedSince === undefined) {
+    return moment.isFresh ? { countedSince: now } : {};
+  }
+  const { countedSince, lapses = [] } = previous;
+  const all = moment.isFresh ? endLapse(previous, moment, now) : goOn(lapses, moment.reason, now);
+  const [left, leftOut] = [all.slice(0, LAPSES_MAX), all[LAPSES_MAX]];
+  return { countedSince: leftOut?.until ?? countedSince, ...(left.length === 0 ? {} : { lapses: [...left] }) };
+}
+
+function endLapse(
+  { lapses = [], newestPoint: known }: DisasterRecoveryStatus,
+  { newestPoint, objectiveSeconds }: Moment,
+  now: string,
+): readonly Lapse[] {
+  const [latest, ...earlier] = lapses;
+  if (latest !== undefined && latest.until === undefined) {
+    return [{ ...latest, until: now }, ...earlier];
+  }
+  const unseenMs = Date.parse(newestPoint ?? "") - Date.parse(known ?? "");
+  return known !== undefined && newestPoint !== undefined && unseenMs > Math.max(UNSEEN_MS, 3_000 * objectiveSeconds)
+    ? [{ from: known, until: newestPoint, reason: "NotObserved" }, ...lapses]
+    : lapses;
+}
+
+/** The reason may become known later than the lapse; time that counts and time that does not are kept apart. */
+function goOn(lapses: readonly Lapse[], reason: string, now: string): readonly Lapse[] {
+  const [latest, ...earlier] = lapses;
+  if (latest === undefined || latest.until !== undefined) {
+    return [{ from: now, reason }, ...lapses];
+  }
+  if (isCounted(latest) !== isCounted({ reason })) {
+    return [{ from: now, reason }, { ...latest, until: now }, ...earlier];
+  }
+  return latest.reason === "Late" ? [{ ...latest, reason }, ...earlier] : lapses;
+}
+
+export type ObjectiveSummary = {
+  /** The time from which something is known, within the period that was asked for. */
+  readonly sinceMs: number;
+  readonly keptMs: number;
+  readonly missedMs: number;
+  readonly unknownMs: number;
+  readonly missedCount: number;
+  /** The greatest age that a newest point reached while it was too old; undefined if none ever was. */
+  readonly worstAgeSeconds: number | undefined;
+};
+
+/** Undefined for a guest that never had a point. */
+export function summarizeObjective(
+  { countedSince, lapses = [], objectiveSeconds }: DisasterRecoveryStatus,
+  { fromMs, nowMs }: { readonly fromMs: number; readonly nowMs: number },
+): ObjectiveSummary | undefined {
+  if (countedSince === undefined) {
+    return undefined;
+  }
+  const sinceMs = Math.max(fromMs, Date.parse(countedSince));
+  const spans = lapses.flatMap((lapse) => {
+    const [beginMs, endMs] = [Date.parse(lapse.from), lapse.until === undefined ? nowMs : Date.parse(lapse.until)];
+    const insideMs = endMs - Math.max(beginMs, sinceMs);
+    return insideMs <= 0 ? [] : [{ isMissed: isCounted(lapse), insideMs, lastedMs: endMs - beginMs }];
+  });
+  const missed = spans.filter(({ isMissed }) => isMissed);
+  const sum = (some: typeof spans): number => some.reduce((total, { insideMs }) => total + insideMs, 0);
+  const [missedMs, unknownMs] = [sum(missed), sum(spans.filter(({ isMissed }) => !isMissed))];
+  const longestMs = Math.max(...missed.map(({ lastedMs }) => lastedMs));
+  return {
+    sinceMs,
+    keptMs: Math.max(0, nowMs - sinceMs - missedMs - unknownMs),
+    missedMs,
+    unknownMs,
+    missedCount: missed.length,
+    // A lapse begins when the newest point is just as old as it may be.
+    worstAgeSeconds: missed.length === 0 ? undefined : Math.round(longestMs / 1_000) + objectiveSeconds,
+  };
+}
+
+/** In percent, to two digits after the point; undefined while nothing is known. */
+export function findWithinPercent(summaries: readonly ObjectiveSummary[]): number | undefined {
+  const [keptMs, missedMs] = (["keptMs", "missedMs"] as const).map((part) =>
+    summaries.reduce((sum, summary) => sum + summary[part], 0),
+  ) as [number, number];
+  // Rounded down, so that 100 means all of the time.
+  return keptMs + missedMs === 0 ? undefined : Math.floor((10_000 * keptMs) / (keptMs + missedMs)) / 100;
+}

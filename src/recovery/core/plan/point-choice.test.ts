@@ -1,0 +1,87 @@
+import { describe, expect, test } from "@jest/globals";
+import { chooseGuest, choosePoint } from "./point-choice.ts";
+import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+
+const point = (number: number, at: string, passed?: boolean): KeptGuest["points"][number] => ({
+  number,
+  at,
+  kind: "Crash",
+  bytes: 1,
+  ...(passed === undefined ? {} : { test: { at, passed, message: "" } }),
+});
+
+const kept = (uid: string, site: string, points: KeptGuest["points"]): KeptGuest => ({
+  guest: {
+    uid,
+    name: "shop/web",
+    machine: { processors: 1, memoryMiB: 1, firmware: "BIOS", chipset: "pc", disks: [], nics: [] },
+  },
+  site,
+  disks: [],
+  generation: 0,
+  points,
+});
+
+const [old, newer] = ["2026-01-31T08:00:00Z", "2026-01-31T09:00:00Z"];
+
+describe("the guest", () => {
+  const [first, again, elsewhere] = [
+    kept("1", "north", [point(9, old)]),
+    kept("2", "north", [point(1, newer)]),
+    kept("3", "south", [point(1, newer)]),
+  ];
+
+  test("that was made anew under its name counts as it is now", () => {
+    expect(chooseGuest([first, again], { guest: "shop/web" })).toEqual({ tag: "found", value: again });
+    expect(chooseGuest([first, again], { guest: "shop/web", uid: "1" })).toEqual({ tag: "found", value: first });
+  });
+
+  test("of two sites has to be named by its uid", () => {
+    const choice = chooseGuest([again, elsewhere], { guest: "shop/web" });
+    expect(choice).toMatchObject({ tag: "missing", message: expect.stringContaining("2 of north, 3 of south") });
+    expect(chooseGuest([again, elsewhere], { guest: "shop/web", uid: "3" })).toEqual({
+      tag: "found",
+      value: elsewhere,
+    });
+  });
+
+  test("that is not there is named with what to correct", () => {
+    const choice = chooseGuest([first], { guest: "shop/mail" });
+    expect(choice).toMatchObject({ message: expect.stringContaining("spec.recoverFrom.guest must be NAMESPACE/NAME") });
+  });
+});
+
+describe("the point", () => {
+  const guest = kept("1", "north", [point(3, newer, false), point(2, "2026-01-31T08:30:00Z"), point(1, old)]);
+  const number = (at: string): unknown => {
+    const choice = choosePoint(guest, at);
+    return choice.tag === "found" ? choice.value.number : choice.message;
+  };
+
+  test.each([
+    ["Latest", 2],
+    ["3", 3],
+    ["1", 1],
+    ["2026-01-31T08:30:00Z", 2],
+    ["2026-01-31T08:29:59Z", 1],
+    ["2026-01-31T10:29:59+01:00", 3],
+    ["2027-01-01T00:00Z", 3],
+  ])("for %s is number %s", (at, expected) => {
+    expect(number(at)).toBe(expected);
+  });
+
+  test.each(["4", "2026-01-31T07:59:59Z"])("for %s is missing, and those that are there are named", (at) => {
+    expect(number(at)).toContain(`points 1 of ${old} to 3 of ${newer}`);
+  });
+
+  test("is the newest one if its test could tell nothing, as when the vault had too little memory for it", () => {
+    const untried = { ...point(2, newer), test: { at: newer, passed: false, isUnknown: true, message: "" } };
+    expect(choosePoint(kept("1", "north", [untried, point(1, old)]), "Latest")).toMatchObject({ value: { number: 2 } });
+  });
+
+  test("is missing where each has failed its test, and where there is none", () => {
+    const message = (points: KeptGuest["points"]): unknown => choosePoint(kept("1", "north", points), "Latest");
+    expect(message([point(1, old, false)])).toMatchObject({ message: expect.stringContaining("has failed its test") });
+    expect(message([])).toMatchObject({ message: expect.stringContaining("wait for the first one") });
+  });
+});

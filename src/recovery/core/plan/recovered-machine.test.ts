@@ -1,0 +1,184 @@
+import { describe, expect, test } from "@jest/globals";
+import { type Json, readObject, readObjects } from "../../../lib/json-merge.ts";
+import { buildMachine, type MadeMachine, nameDisks } from "./recovered-machine.ts";
+import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+
+const machine: KeptGuest["guest"]["machine"] = {
+  processors: 4,
+  memoryMiB: 2_048,
+  firmware: "UEFI",
+  chipset: "q35",
+  disks: [
+    { id: "ua-system", bus: "scsi" },
+    { id: "ua-data", bus: "virtio" },
+  ],
+  nics: [
+    { mac: "02:00:00:00:00:01", model: "e1000e" },
+    { mac: "02:00:00:00:00:02", model: "virtio" },
+  ],
+};
+
+function build(instance?: Json, more: { readonly metadata?: Json; readonly template?: Json } = {}): MadeMachine {
+  const { metadata, template } = more;
+  const manifest =
+    instance === undefined ? undefined : JSON.stringify({ spec: { template: { metadata, spec: instance } } });
+  const disks = machine.disks.map(({ id }) => ({ id, bytes: 1 }));
+  const kept = {
+    guest: { uid: "1", name: "shop/web", machine, manifest },
+    site: "far",
+    disks,
+    generation: 0,
+    points: [],
+  };
+  const claims = new Map([
+    ["ua-system", "web-system"],
+    ["ua-data", "web-data"],
+  ]);
+  return buildMachine({ kept, claims, template });
+}
+
+const volumes = [
+  { name: "system", persistentVolumeClaim: { claimName: "web-system" } },
+  { name: "data", persistentVolumeClaim: { claimName: "web-data" } },
+];
+
+test("without a manifest the machine is as its engine saw it, with its first card on the pod network", () => {
+  expect(build()).toEqual({
+    labels: {},
+    leftOut: [],
+    spec: {
+      domain: {
+        cpu: { cores: 4 },
+        memory: { guest: "2048Mi" },
+        firmware: { bootloader: { efi: { secureBoot: false } } },
+        devices: {
+          disks: [
+            { name: "system", disk: { bus: "scsi" }, bootOrder: 1 },
+            { name: "data", disk: { bus: "virtio" } },
+          ],
+          interfaces: [{ name: "default", masquerade: {}, model: "e1000e", macAddress: "02:00:00:00:00:01" }],
+        },
+      },
+      networks: [{ name: "default", pod: {} }],
+      volumes,
+    },
+  });
+});
+
+const usual: Json = {
+  hostname: "web",
+  readinessProbe: { periodSeconds: 5, httpGet: { port: 80, path: "/", host: "10.0.0.1" } },
+  domain: {
+    cpu: { sockets: 2, cores: 2, threads: 1, model: "Haswell" },
+    memory: { guest: "2Gi" },
+    machine: { type: "pc-q35-rhel9.4.0" },
+    firmware: { uuid: "5d307ca9", bootloader: { efi: { secureBoot: true } } },
+    devices: {
+      disks: [
+        { name: "data", disk: { bus: "virtio" }, bootOrder: 2, serial: "D1" },
+        { name: "system", disk: { bus: "scsi" }, bootOrder: 1 },
+      ],
+      interfaces: [{ name: "lan", bridge: {}, macAddress: "02:00:00:00:00:01" }],
+    },
+  },
+  networks: [{ name: "lan", multus: { networkName: "default/lan" } }],
+  volumes: [{ name: "system", dataVolume: { name: "elsewhere" } }],
+};
+
+test("a usual manifest brings topology, firmware, order of disks, networks and labels along", () => {
+  const { spec, labels } = build(usual, { metadata: { labels: { app: "web", "kubevirt.io/size": "small" } } });
+  expect(labels).toEqual({ app: "web" });
+  expect(spec).toMatchObject({
+    hostname: "web",
+    readinessProbe: { periodSeconds: 5, httpGet: { port: 80, path: "/" } },
+    domain: {
+      cpu: { sockets: 2, cores: 2, threads: 1 },
+      memory: { guest: "2Gi" },
+      firmware: { uuid: "5d307ca9", bootloader: { efi: { secureBoot: true } } },
+      devices: {
+        disks: [
+          { name: "system", bootOrder: 1 },
+          { name: "data", bootOrder: 2, serial: "D1" },
+        ],
+        interfaces: [{ name: "lan", bridge: {}, macAddress: "02:00:00:00:00:01" }],
+      },
+    },
+    networks: [{ name: "lan", multus: { networkName: "default/lan" } }],
+    volumes,
+  });
+  expect(JSON.stringify(spec)).not.toMatch(/Haswell|rhel|10[.]0[.]0[.]1|elsewhere/);
+});
+
+test("what a stranger could reach this cluster with is not taken over, and devices that are missed are named", () => {
+  const { spec, leftOut } = build(
+    {
+      nodeSelector: { role: "master" },
+      tolerations: [{ operator: "Exists" }],
+      priorityClassName: "system-node-critical",
+      accessCredentials: [{ sshPublicKey: { source: { secret: { secretName: "keys" } } } }],
+      domain: {
+        resources: { limits: { "devices.example/gpu": 1 } },
+        devices: {
+          disks: [{ name: "loot", disk: {} }],
+          hostDevices: [{ name: "a" }],
+          gpus: [{ name: "b" }],
+          filesystems: [{ name: "c" }],
+          interfaces: [{ name: "admin", bridge: {} }],
+        },
+      },
+      networks: [{ name: "admin", multus: { networkName: "kube-system/admin" } }],
+      volumes: [
+        { name: "loot", secret: { secretName: "twinrun-ca" } },
+        { name: "host", hostDisk: { path: "/etc/shadow", type: "Disk" } },
+        { name: "token", serviceAccount: { serviceAccountName: "default" } },
+      ],
+    },
+    { metadata: { annotations: { "hooks.kubevirt.io/hookSidecars": "[]" } } },
+  );
+  expect(leftOut).toEqual(["disk loot", "interface admin"]);
+  expect(Object.keys(spec).sort()).toEqual(["domain", "networks", "volumes"]);
+  expect(Object.keys(readObject(spec, "domain")).sort()).toEqual(["cpu", "devices", "firmware", "memory"]);
+  expect(readObjects(spec, "volumes")).toEqual(volumes);
+  expect(readObject(spec, "domain", "devices")).toMatchObject({ interfaces: [], autoattachPodInterface: false });
+  expect(readObject(spec, "domain", "devices")).not.toHaveProperty("hostDevices");
+});
+
+describe("a manifest that is none", () => {
+  test.each(["{", "[]", '"x"', "null", '{"spec":7}', '{"spec":{"template":{"spec":[1]}}}'])(
+    "%s is ignored",
+    (manifest) => {
+      const disks = [{ id: "ua-system", bytes: 1 }];
+      const kept = {
+        guest: { uid: "1", name: "web", machine, manifest },
+        site: "far",
+        disks,
+        generation: 0,
+        points: [],
+      };
+      const { spec } = buildMachine({ kept, claims: new Map([["ua-system", "web-system"]]), template: undefined });
+      expect(readObject(spec, "domain", "memory")).toEqual({ guest: "2048Mi" });
+    },
+  );
+});
+
+test("the ProtectedVM's own template counts most", () => {
+  const network = { networks: [{ name: "lan", multus: { networkName: "dmz" } }] };
+  const template = {
+    spec: {
+      template: { metadata: { labels: { app: "shop" } }, spec: { domain: { memory: { guest: "8Gi" } }, ...network } },
+    },
+  };
+  const { spec, labels } = build(usual, { metadata: { labels: { app: "web" } }, template });
+  expect(labels).toEqual({ app: "shop" });
+  expect(spec).toMatchObject({ domain: { memory: { guest: "8Gi" }, cpu: { sockets: 2 } }, ...network });
+});
+
+test("each disk has a name of its own that Kubernetes takes", () => {
+  expect(nameDisks(["ua-root", "Root", "---", "disk", "disk 2"])).toEqual([
+    "root",
+    "root-2",
+    "disk",
+    "disk-2",
+    "disk-2-2",
+  ]);
+});

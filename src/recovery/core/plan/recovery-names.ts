@@ -1,0 +1,33 @@
+/** The objects of a recovery, by names that every operator works out again. */
+import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { sha256 } from "../../../lib/sha256.ts";
+import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { nameDisks } from "./recovered-machine.ts";
+
+/** On claims and the VirtualMachine of a recovery: which point of which guest is in them, and for which ProtectedVM. */
+export const RECOVERED_ANNOTATION = "twinrun.dev/recovered-from";
+
+/** The label of a test's pod, by which its NetworkPolicy finds it. */
+export const TEST_LABEL = "twinrun.dev/recovery-test";
+
+export type RecoveryDisk = RecoveryStatus["disks"][number];
+
+/** The claim in the guest's namespace. One that cannot be told from a stranger's has the annotation of another recovery. */
+export function nameClaims({ name }: GuestIdentity, disks: readonly string[]): readonly string[] {
+  return nameDisks(disks).map((disk) => `${name.slice(0, 60)}-${disk}`);
+}
+
+/** The claim and the pod that fills it, in the namespace of the installation, where the key to the vault is. */
+export const fillerOf = ({ guest }: GuestIdentity, namespace: string, { claim }: RecoveryDisk): ObjectName => ({
+  namespace,
+  name: `recovery-${guest}-${sha256(claim).slice(0, 8)}`,
+});
+
+export const encodeOrigin = (
+  { uid: own }: GuestIdentity,
+  { uid, point }: Pick<RecoveryStatus, "uid" | "point">,
+): string => `${uid}/${point} for ${own}`;
+
+export const isOfRecovery = (object: Pick<ClusterObject, "metadata"> | undefined, origin: string): boolean =>
+  object?.metadata.annotations?.[RECOVERED_ANNOTATION] === origin;

@@ -1,0 +1,226 @@
+/** What a ProtectedVM's status says of its recovery points: whether the newest is new enough, which there are, how it was before. */
+import { type Condition, isTrue, type ProtectedVmReason } from "../../../api/conditions.ts";
+import { type DisasterRecoveryStatus, RECOVERY_TROUBLES } from "../../../api/recovery-schemas.ts";
+import { type Courier, findCourier, findReturnOrder, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
+import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import { recordObjective } from "./objective-record.ts";
+
+type RecoveryVerdict = Verdict<ProtectedVmReason["RecoveryPointFresh"]>;
+
+export type RecoveryReport = {
+  readonly verdict: RecoveryVerdict;
+  /** Undefined while nobody knows an objective. */
+  readonly status: DisasterRecoveryStatus | undefined;
+  /** The verdict may change after this time, even if nothing else happens. */
+  readonly settlesInMs: number | undefined;
+};
+
+/**
+ * While the other side begins to send the points, no side reports on them for a moment, and what was said last stands. That all is
+ * well stands for so long after the point that was known last has grown too old: that knowledge was up to a minute old itself.
+ */
+const KEPT_MS = 120_000;
+/** What the operator has from couriers. */
+const REPORTED = ["FirstCopy", "Late", ...RECOVERY_TROUBLES] as const;
+
+/** The facts from which the verdict on a guest's recovery points is made. */
+type Situation = {
+  readonly policy: string;
+  readonly objectiveSeconds: number | undefined;
+  readonly view: PairView | undefined;
+  readonly courier: Courier | undefined;
+  /** The last status about the same DRPolicy, and the condition that went with it. */
+  readonly previous: DisasterRecoveryStatus | undefined;
+  readonly said: Condition | undefined;
+  readonly nowMs: number;
+};
+
+/** Undefined for a guest without a DRPolicy. */
+export function reportRecovery(observed: Observed, view: PairView | undefined): RecoveryReport | undefined {
+  const policy = observed.protectedVm.spec.disasterRecovery?.policyRef.name;
+  if (policy === undefined) {
+    return undefined;
+  }
+  const situation = viewSituation(observed, view, policy);
+  return findReturnOrder(observed.pair) === undefined ? reportPoints(observed, situation) : reportPause(situation);
+}
+
+function reportPoints(observed: Observed, situation: Situation): RecoveryReport {
+  const verdict =
+    judgeSuperseded(situation) ??
+    judgePolicy(observed, situation) ??
+    judgeGuest(situation.view) ??
+    judgeFreshness(situation) ??
+    sayWhyLate(situation);
+  const isKept = verdict.status === "True" && situation.courier?.fresh === undefined;
+  return {
+    verdict,
+    status: encodeStatus(situation, verdict),
+    settlesInMs: isKept ? findTimeLeft(situation) : undefined,
+  };
+}
+
+/** The courier works for the guest's return to its former site, and its points are none of the DRPolicy's. */
+function reportPause(situation: Situation): RecoveryReport {
+  const message = `no points are sent by DRPolicy ${situation.policy} since the guest's return to its former site began`;
+  const verdict = { status: "Unknown", reason: "NotReported", message } as const;
+  return { verdict, status: encodeStatus({ ...situation, courier: undefined }, verdict), settlesInMs: undefined };
+}
+
+function viewSituation({ drPolicy, previous, nowMs }: Observed, view: PairView | undefined, policy: string): Situation {
+  const last = previous?.disasterRecovery;
+  const isSame = last?.policy === policy;
+  return {
+    policy,
+    objectiveSeconds: drPolicy?.spec.recoveryPointObjectiveSeconds ?? readKnownObjective(view),
+    view,
+    courier: findCourier(view),
+    previous: isSame ? last : undefined,
+    said: isSame ? previous?.conditions?.find(({ type }) => type === "RecoveryPointFresh") : undefined,
+    nowMs,
+  };
+}
+
+const readKnownObjective = (view: PairView | undefined): number | undefined =>
+  view?.pair.spec.recovery?.objectiveSeconds;
+
+/** For how long the point that was known last lets the guest count as before; undefined if it does not. */
+function findTimeLeft({ previous, said, nowMs }: Situation): number | undefined {
+  if (previous?.newestPoint === undefined || said?.status !== "True") {
+    return undefined;
+  }
+  const leftMs = Date.parse(previous.newestPoint) + 1_000 * previous.objectiveSeconds + KEPT_MS - nowMs;
+  return leftMs > 0 ? leftMs : undefined;
+}
+
+function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefined {
+  if (courier === undefined || !isSuperseded(courier)) {
+    return undefined;
+  }
+  const returning = findReturn(view);
+  if (returning !== undefined) {
+    return { status: "False", reason: "Superseded", message: `the guest returns from another site: ${returning}` };
+  }
+  const message =
+    `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; there, ` +
+    "twinrun vault return or kubectl twinrun recovery return brings it back; to go on here without what it wrote there, " +
+    "end the guest there, then take spec.disasterRecovery away, unless a return has begun";
+  return { status: "False", reason: "Superseded", message };
+}
+
+/** What the side says whose disks come back from the vault. The other side knows only that the guest is away. */
+function findReturn(view: PairView | undefined): string | undefined {
+  const couriers = (view?.sides ?? []).flatMap(({ report, isSilent }) => (isSilent ? [] : (report?.courier ?? [])));
+  return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
+}
+
+/** What was told to the agents once goes on, whatever becomes of the credentials. */
+function judgePolicy({ drPolicy, pair }: Observed, { policy }: Situation): RecoveryVerdict | undefined {
+  if (drPolicy === undefined) {
+    const message = `there is no DRPolicy ${policy}: make it, or name another in spec.disasterRecovery.policyRef`;
+    return { status: "False", reason: "PolicyNotFound", message };
+  }
+  const { conditions = [] } = drPolicy.status ?? {};
+  if (pair?.spec.recovery?.policy === policy || isTrue(conditions, "Ready")) {
+    return undefined;
+  }
+  const stalled = conditions.find(({ type, status }) => type === "Stalled" && status === "True");
+  const why = stalled === undefined ? "" : `: ${stalled.message}`;
+  return { status: "False", reason: "PolicyNotReady", message: `DRPolicy ${policy} cannot be used yet${why}` };
+}
+
+function judgeGuest(view: PairView | undefined): RecoveryVerdict | undefined {
+  if (view !== undefined && !view.isNew && !view.hasEnded) {
+    return undefined;
+  }
+  const message = view?.hasEnded === true ? "the guest is shut down" : "the guest does not run yet";
+  return { status: "Unknown", reason: "NotRunning", message: `${message}, so there is nothing to make points of` };
+}
+
+/** Undefined if the newest point is too old, or there is none. */
+function judgeFreshness(situation: Situation): RecoveryVerdict | undefined {
+  const { view, courier, objectiveSeconds = 0, said } = situation;
+  if (courier?.fresh ?? findTimeLeft(situation) !== undefined) {
+    const message = `the newest recovery point is no older than ${objectiveSeconds} s${sayWithoutMachine(view)}`;
+    return { status: "True", reason: "Fresh", message };
+  }
+  if (courier !== undefined && !hasJustBegun(courier)) {
+    return undefined;
+  }
+  const reason = REPORTED.find((each) => each === said?.reason);
+  return said === undefined || reason === undefined
+    ? { status: "Unknown", reason: "NotReported", message: "no agent reports on the recovery points yet" }
+    : { status: said.status, reason, message: said.message };
+}
+
+const hasJustBegun = ({ state, trouble }: Courier): boolean => state === "connecting" && trouble === undefined;
+
+function sayWhyLate({ courier, previous, objectiveSeconds = 0 }: Situation): RecoveryVerdict {
+  const isFirst = previous?.newestPoint === undefined && courier?.state !== "current";
+  const what = isFirst
+    ? "there is no recovery point yet"
+    : `the newest recovery point is older than ${objectiveSeconds} s`;
+  if (courier?.trouble !== undefined) {
+    const { reason, message } = courier.trouble;
+    return { status: "False", reason, message: `${what}: ${message}` };
+  }
+  return isFirst
+    ? { status: "False", reason: "FirstCopy", message: `${what}: the vault receives everything for the first time` }
+    : { status: "False", reason: "Late", message: `${what}; the next one is on its way` };
+}
+
+const sayWithoutMachine = (view: PairView | undefined): string =>
+  view?.pair.spec.recovery === undefined || view.pair.spec.recovery.guest.manifest !== undefined
+    ? ""
+    : "; the VirtualMachine is too long to be kept with it, so keep its manifest elsewhere";
+
+function encodeStatus(situation: Situation, { status, reason }: RecoveryVerdict): DisasterRecoveryStatus | undefined {
+  const { policy, objectiveSeconds, courier, previous, nowMs } = situation;
+  if (objectiveSeconds === undefined) {
+    return undefined;
+  }
+  const points = listPoints(courier, previous);
+  const newestPoint = points[0]?.at;
+  return {
+    policy,
+    objectiveSeconds,
+    backlogBytes: courier?.backlogBytes ?? previous?.backlogBytes,
+    ...findUnmet(courier, previous),
+    ...findOutlook(courier, previous),
+    ...(points.length === 0 ? {} : { newestPoint, ageSeconds: findAge(courier, previous), points: [...points] }),
+    ...recordObjective(previous, { isFresh: status === "True", reason, newestPoint, objectiveSeconds, nowMs }),
+  };
+}
+
+const findAge = (courier: Courier | undefined, previous: DisasterRecoveryStatus | undefined): number | undefined =>
+  courier?.ageSeconds ?? previous?.ageSeconds;
+
+/** What points were to be, and are not. A courier that has just begun has not tried yet. */
+function findUnmet(
+  courier: Courier | undefined,
+  previous: DisasterRecoveryStatus | undefined,
+): Pick<DisasterRecoveryStatus, "notFrozen" | "notTogether"> {
+  const { notFrozen, notTogether } = (courier === undefined || hasJustBegun(courier) ? previous : courier) ?? {};
+  return {
+    ...(notFrozen === undefined ? {} : { notFrozen }),
+    ...(notTogether === undefined ? {} : { notTogether }),
+  };
+}
+
+/** A courier that the vault has not welcomed yet knows of no points, which does not mean that there are none. */
+const hasHeardVault = (courier: Courier | undefined): courier is Courier =>
+  courier !== undefined && (courier.points.length > 0 || (courier.state !== "connecting" && !isSuperseded(courier)));
+
+function listPoints(courier: Courier | undefined, previous: DisasterRecoveryStatus | undefined): Courier["points"] {
+  return hasHeardVault(courier) ? courier.points : (previous?.points ?? []);
+}
+
+function findOutlook(
+  courier: Courier | undefined,
+  previous: DisasterRecoveryStatus | undefined,
+): Pick<DisasterRecoveryStatus, "lastTest" | "fullInDays"> {
+  const { lastTest, fullInDays } = (hasHeardVault(courier) ? courier : previous) ?? {};
+  return { ...(lastTest === undefined ? {} : { lastTest }), ...(fullInDays === undefined ? {} : { fullInDays }) };
+}

@@ -1,0 +1,108 @@
+/**
+ * The guest of a test: one instance that nobody protects, on the pod network alone, where a NetworkPolicy lets nothing in or out.
+ * It has none of the guest's labels, by which Services would send it the clients of the real one.
+ */
+import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
+import { mergeJson, readObjects, readPath } from "../../../lib/json-merge.ts";
+import { type ClusterObject, findCondition, isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type Action } from "../../../cluster/core/guest/plan-types.ts";
+import { type RecoveryFacts } from "../../../cluster/core/guest/recovery-facts.ts";
+import { encodeMarks, type GuestIdentity, ownedIn } from "../../../cluster/core/guest/twin-template.ts";
+import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
+import { type MadeMachine } from "./recovered-machine.ts";
+
+export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachine, origin: string): ClusterObject {
+  const { namespace, name, guest } = identity;
+  const { labels, annotations } = encodeMarks(identity);
+  const [card] = readObjects(spec, "domain", "devices", "interfaces");
+  const { model, macAddress } = card ?? {};
+  const interfaces = card === undefined ? [] : [{ name: "isolated", masquerade: {}, model, macAddress }];
+  return {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachineInstance",
+    metadata: {
+      namespace,
+      name,
+      labels: { ...labels, [TEST_LABEL]: guest },
+      annotations: { ...annotations, [RECOVERED_ANNOTATION]: origin },
+      ...ownedIn(identity, namespace),
+    },
+    spec: mergeJson(spec, {
+      domain: { devices: { interfaces, autoattachPodInterface: false } },
+      networks: interfaces.map(() => ({ name: "isolated", pod: {} })),
+      evictionStrategy: "None",
+      // Nobody needs what it has not written yet.
+      terminationGracePeriodSeconds: 0,
+    }),
+  };
+}
+
+type TestResult = NonNullable<RecoveryStatus["test"]>;
+type Judged = Pick<TestResult, "result" | "message">;
+
+/** How long a guest may take until its probe answers, and how long one without a probe and an agent is watched. */
+const BOOT_MS_MAX = 15 * 60_000;
+const WATCHED_MS = 5 * 60_000;
+const TELL_AGAIN_MS = 60_000;
+
+/** Undefined while the test is still running. */
+export function judgeTest(vmi: Vmi, machine: MadeMachine, nowMs: number): TestResult | undefined {
+  const ageMs = readAgeMs(vmi, nowMs);
+  const judged = judgeBoot(vmi, machine, ageMs);
+  return judged && { ...judged, at: encodeTime(nowMs), durationSeconds: Math.round(ageMs / 1_000) };
+}
+
+/** Tells the vault the result until it has it, for its report and for the condition `RecoveryTested` at the guest's site. */
+export function planTestReport(
+  { uid, point, at: pointAt }: RecoveryStatus,
+  { at, result, message, durationSeconds = 0 }: TestResult,
+  { toldTest: told, nowMs }: Pick<RecoveryFacts, "toldTest"> & { readonly nowMs: number },
+): readonly Action[] {
+  if (told?.at === at && (told.isKept || nowMs - told.atMs < TELL_AGAIN_MS)) {
+    return [];
+  }
+  const known = result === "Unproven" ? "Unknown" : result;
+  const test = { point, pointAt, at, result: known, message, durationSeconds } as const;
+  return [{ tag: "recover", step: { tag: "tellTest", uid, test } }];
+}
+
+function judgeBoot(vmi: Vmi, { spec }: MadeMachine, ageMs: number): Judged | undefined {
+  const { phase = "Pending" } = vmi.status ?? {};
+  const after = `after ${Math.round(ageMs / 1_000)} s`;
+  if (isFinal(vmi)) {
+    return { result: "Failed", message: `the guest has ended ${after} (${phase})` };
+  }
+  const hasProbe = readPath(spec, "readinessProbe") !== undefined;
+  const proof = phase === "Running" ? findProof(vmi, hasProbe) : undefined;
+  if (proof !== undefined) {
+    return { result: "Passed", message: `${proof} ${after}` };
+  }
+  if (ageMs >= BOOT_MS_MAX) {
+    return { result: "Failed", message: `${sayLack(vmi)} ${after}` };
+  }
+  const isQuiet = phase === "Running" && !hasProbe;
+  return isQuiet && ageMs >= WATCHED_MS ? { result: "Unproven", message: sayUnproven(vmi, after) } : undefined;
+}
+
+const readAgeMs = ({ metadata }: Vmi, nowMs: number): number =>
+  Math.max(0, nowMs - (Date.parse(metadata.creationTimestamp ?? "") || nowMs));
+
+/** What says that the guest has booted, and not only its QEMU. */
+function findProof(vmi: Vmi, hasProbe: boolean): string | undefined {
+  const isTrue = findCondition(vmi, hasProbe ? "Ready" : "AgentConnected")?.status === "True";
+  const who = hasProbe ? "its readiness probe answered" : "the agent in the guest answered";
+  return isTrue ? who : undefined;
+}
+
+function sayLack(vmi: Vmi): string {
+  if (vmi.status?.phase === "Running") {
+    return "its readiness probe does not answer";
+  }
+  const why = findCondition(vmi, "Synchronized")?.message ?? findCondition(vmi, "PodScheduled")?.message;
+  return `it does not start${why === undefined ? "" : ` (${why})`}`;
+}
+
+const sayUnproven = ({ metadata }: Vmi, after: string): string =>
+  `it still runs ${after}, but has neither a readiness probe nor an agent that could say whether it has booted: look at it with ` +
+  `virtctl vnc ${metadata.name}`;

@@ -1,0 +1,352 @@
+/**
+ * The bytes between a courier and the vault that keeps its guest's recovery points. vault-decoder.ts reads them.
+ *
+ * The source always dials. Both ends show a certificate of one authority: the source that of its site, `twinrun://site/NAME`, the
+ * vault `twinrun://vault/NAME`. Sites are upgraded on their own, so both name the versions that they know when they connect (ALPN,
+ * {@link VAULT_PROTOCOLS}), and speak the newest that both do.
+ *
+ *   courier -> vault   hello {guest, disks, term, ...}
+ *   vault   -> courier welcome {points, ...}  or  superseded {...}  or  refused {...}, which end the connection
+ *   courier -> vault   blocks* zeros* pointEnd {id, ...}
+ *   vault   -> courier pointKept {id, points}      the point is whole and durable, and never before that
+ *   vault   -> courier site {elsewhere}            at any time: the guest is to move there, so it stands still, and its last point
+ *                                                  follows (`lastOf`); null: it is not, so it goes on
+ *   courier -> vault   hashesWanted {disk, firstGranule, count}
+ *   vault   -> courier hashes                      of what it has by then, also of what belongs to no point yet
+ *
+ * The memory of a guest has a connection of its own, so that no point of the disks waits for it. Its protocol is
+ * {@link VAULT_MEMORY_PROTOCOL}, and its "disks" are those of saved-memory.ts:
+ *
+ *   courier -> vault   hello, memoryOf {point}      what follows is the memory of that point, which the vault has already
+ *   courier -> vault   blocks* zeros* pointEnd      with the same id
+ *
+ * Whoever recovers a guest reads: the operator of the vault's own site all guests, a site only those that are returning to it.
+ *
+ *   reader  -> vault   guestsWanted {name}
+ *   vault   -> reader  guests {guests}              without their manifests unless `name` was given
+ *   reader  -> vault   readWanted {guest, point, disk, offset, bytes}
+ *   vault   -> reader  blocks* zeros* readEnd       all of the part, in the order of the disk
+ *   reader  -> vault   pinWanted {guest, point}     it is read later, or more than once: retention leaves it alone for an hour
+ *   vault   -> reader  pinned
+ *   reader  -> vault   tested {guest, point, result, ...}   how a test of that point has ended in the reader's cluster
+ *   vault   -> reader  testNoted
+ *   reader  -> vault   startWanted {guest, by, reason}      the guest runs here from now on: its source is superseded
+ *   vault   -> reader  started {generation}
+ *
+ * A site that is to run a guest again, which ran at the vault, brings its own disks to the point that was made of it there:
+ *
+ *   site    -> vault   siteWanted {guest}
+ *   vault   -> site    site {elsewhere}             with the point to return to, once the guest has ended there
+ *   site    -> vault   differenceWanted {guest, point, disk, since, runs, from}
+ *   vault   -> site    difference {isKnown} blocks* zeros* readEnd     the runs, and what has changed since
+ *   site    -> vault   pointHashesWanted {guest, point, disk, firstGranule, count}     where nobody knows what has changed
+ *   vault   -> site    hashes*
+ *   site    -> vault   returned {guest, point}      its disks hold that point: the guest is its own again
+ *   vault   -> site    site {elsewhere}
+ *
+ * A guest that was recovered in a cluster returns in the same way. The cluster's operator names the certificate and the uid with
+ * which its couriers add points to the guest's own until then, and repeats its request to hear how far the return is:
+ *
+ *   operator -> vault  returnWanted {guest, generation, site, uid, ...}  or  returnCalledOff {guest, uid}
+ *   vault -> operator  returnProgress {phase, ...}
+ *
+ * A frame is a header and its payload. All numbers are unsigned and little-endian.
+ *
+ *   offset  size  header
+ *        0     2  magic, the letters "TV"
+ *        2     1  type, see below
+ *        3     1  zero
+ *        4     4  length of the payload in bytes
+ *
+ *   type        payload
+ *    1 message  JSON of a {@link ToVault} or {@link FromVault}, UTF-8
+ *    2 blocks   u8 disk, u8 1 if the data is one zstd frame, u16 zero, u32 rawBytes, u32 runCount,
+ *               [u64 offset, u32 bytes] a run, data: the runs' bytes one after another
+ *    3 zeros    u8 disk, 3 zero bytes, u32 runCount, [u64 offset, u64 bytes] a run
+ *    4 hashes   u8 disk, 3 zero bytes, u32 firstGranule, 16 bytes a granule: half of its SHA-256, zeros for zeros
+ *
+ * What stands later in the stream wins. Offsets and lengths are multiples of 512. What is not described here is an error.
+ */
+import { assert } from "../../../lib/assert.ts";
+import { Failure } from "../../../lib/failure.ts";
+import {
+  type PointGroup,
+  type PointKind,
+  type PointSummary,
+  type RecoveredGuest,
+  type VaultOutlook,
+  type Whereabouts,
+  type ClusterTest,
+  type ReturnWanted,
+  type ReturnProgress,
+  type KeptGuest,
+} from "../../../replication/core/journal/recovery-order.ts";
+
+export const VAULT_PROTOCOLS = ["twinrun-vault/1"] as const;
+/** A vault that does not know this protocol refuses the connection. */
+export const VAULT_MEMORY_PROTOCOL = "twinrun-vault-memory/1";
+export const VAULT_PORT = 7443;
+
+export const VAULT_HEADER_BYTES = 8;
+export const VAULT_MAGIC = 0x5654;
+export const VAULT_FRAME_TYPES = { message: 1, blocks: 2, zeros: 3, hashes: 4 } as const;
+export type VaultFrameTag = keyof typeof VAULT_FRAME_TYPES;
+
+export const SECTOR_BYTES = 512;
+export const HASH_BYTES = 16;
+export const RUNS_PER_FRAME_MAX = 16 * 1024;
+/** The most bytes in one block, before compression; a sender splits larger ones. */
+export const BLOCK_BYTES_MAX = 4 * 1024 * 1024;
+export const HASHES_PER_FRAME_MAX = 16 * 1024;
+/** One differenceWanted names at most as many runs as fit into a message. */
+export const WANTED_RUNS_MAX = 16 * 1024;
+/** One differenceWanted names at most as many points as an engine remembers. */
+export const SINCE_POINTS_MAX = 64;
+export const VAULT_PAYLOAD_BYTES_MAX: Readonly<Record<VaultFrameTag, number>> = {
+  message: 1024 * 1024,
+  // Data that does not shrink is sent as it is, so a frame is never longer than with its raw bytes.
+  blocks: 12 + RUNS_PER_FRAME_MAX * 12 + BLOCK_BYTES_MAX,
+  zeros: 8 + RUNS_PER_FRAME_MAX * 16,
+  hashes: 8 + HASHES_PER_FRAME_MAX * HASH_BYTES,
+};
+
+export type ToVault =
+  | ReturnWanted
+  | {
+      readonly tag: "returnCalledOff";
+      readonly guest: string;
+      readonly uid: string;
+      /** If the guest was started elsewhere during the return, the answer is Overtaken, and it stands still in the cluster. */
+      readonly unlessOvertaken?: boolean | undefined;
+    }
+  | {
+      readonly tag: "hello";
+      readonly guest: RecoveredGuest;
+      readonly disks: readonly { readonly id: string; readonly bytes: number }[];
+      /** Where the courier runs. What another node, or this one in another term, has sent of an unfinished point is dropped. */
+      readonly node: string;
+      /** The term of the quorum's record: a vault listens to the courier with the highest term. */
+      readonly term: number;
+      readonly objectiveSeconds: number;
+      /** How often the source asks for a test of a point. */
+      readonly testEveryDays?: number | undefined;
+      /** The source's clock; milliseconds since 1970. */
+      readonly nowMs: number;
+    }
+  | { readonly tag: "hashesWanted"; readonly disk: number; readonly firstGranule: number; readonly count: number }
+  /** The id of a point of the guest's disks. */
+  | { readonly tag: "memoryOf"; readonly point: string }
+  /** Asks for one guest by its name, such as shop/web, or with null for all that the reader may see. */
+  | { readonly tag: "guestsWanted"; readonly name: string | null }
+  /** `guest` is its uid. */
+  | ({ readonly tag: "readWanted"; readonly guest: string; readonly point: number; readonly disk: number } & DiskRun)
+  | { readonly tag: "pinWanted"; readonly guest: string; readonly point: number }
+  | ({ readonly tag: "tested"; readonly guest: string } & ClusterTest)
+  /** With `isPlanned` the source stops the guest cleanly, and sends its last point before this is answered. */
+  | {
+      readonly tag: "startWanted";
+      readonly guest: string;
+      readonly by: string;
+      readonly reason: string;
+      readonly isPlanned?: boolean | undefined;
+    }
+  /** Whether its source may run the guest; `takesBack`: it can bring its disks to a point. */
+  | {
+      readonly tag: "siteWanted";
+      readonly guest: string;
+      readonly takesBack: boolean;
+    }
+  /** `since`: ids or numbers of points; the runs have to come in any case. */
+  | {
+      readonly tag: "differenceWanted";
+      readonly guest: string;
+      readonly point: number;
+      readonly disk: number;
+      readonly since: readonly string[];
+      readonly runs: readonly DiskRun[];
+      /** What lies before this place of the disk has come already. */
+      readonly from: number;
+    }
+  | {
+      readonly tag: "pointHashesWanted";
+      readonly guest: string;
+      readonly point: number;
+      readonly disk: number;
+      readonly firstGranule: number;
+      readonly count: number;
+    }
+  | { readonly tag: "returned"; readonly guest: string; readonly point: number }
+  | {
+      readonly tag: "pointEnd";
+      /** A random id by which both ends know the point. */
+      readonly id: string;
+      /** The instant that it shows, by the source's clock; milliseconds since 1970. */
+      readonly atMs: number;
+      readonly epoch: number;
+      readonly kind: PointKind;
+      /** Absent for a point that was not cut together with a group. */
+      readonly group?: PointGroup | undefined;
+      /** Counts the frames of blocks and zeros since the previous point, or since hello. A point with wrong counts is refused. */
+      readonly frames: number;
+      readonly bytes: number;
+      /** The guest stands still since then, because it is to move to the vault's site: the time of that {@link Whereabouts}. */
+      readonly lastOf?: string | undefined;
+    };
+
+export type VaultRefusalCode =
+  /** The vault has no room, and what it keeps is locked. */
+  | "StorageFull"
+  /** A courier with a higher term is connected. */
+  | "StaleTerm"
+  /** There is no such guest, point or disk, or it is none of the reader's. */
+  | "NotFound"
+  /** Counts do not fit: something was lost on the way. All since the last point has to come again. */
+  | "NotWhole"
+  /** The vault's configuration does not let this site send, or not so much. */
+  | "NotAllowed"
+  | "BadRequest"
+  | "StorageFailed";
+
+export type FromVault =
+  | {
+      readonly tag: "welcome";
+      /** The youngest first. */
+      readonly points: readonly PointSummary[];
+      /** The id of the youngest point; null where there is none. */
+      readonly newestPoint: string | null;
+      readonly generation: number;
+      readonly freeBytes: number;
+      readonly outlook?: VaultOutlook | undefined;
+      readonly nowMs: number;
+    }
+  /** The guest runs elsewhere by now: the source stands still, and deletes nothing. */
+  | {
+      readonly tag: "superseded";
+      readonly generation: number;
+      /** Who started the guest at the other site, and why. */
+      readonly by: string;
+      readonly reason: string;
+      readonly at: string;
+      /** Whether the guest went to the other site by a planned move. */
+      readonly isPlanned?: boolean | undefined;
+    }
+  | { readonly tag: "refused"; readonly code: VaultRefusalCode; readonly message: string }
+  | { readonly tag: "guests"; readonly guests: readonly KeptGuest[] }
+  | { readonly tag: "readEnd" }
+  | { readonly tag: "pinned" }
+  | { readonly tag: "testNoted" }
+  | ({ readonly tag: "returnProgress" } & ReturnProgress)
+  | { readonly tag: "started"; readonly generation: number }
+  /** Null: the site that asks may run the guest. */
+  | { readonly tag: "site"; readonly elsewhere: Whereabouts | null }
+  /** False: the vault has none of the points any more, and sends nothing but the runs. */
+  | { readonly tag: "difference"; readonly isKnown: boolean }
+  | {
+      readonly tag: "pointKept";
+      readonly id: string;
+      readonly points: readonly PointSummary[];
+      readonly freeBytes: number;
+      readonly outlook?: VaultOutlook | undefined;
+      readonly nowMs: number;
+    };
+
+export type DiskRun = { readonly offset: number; readonly bytes: number };
+
+export type VaultFrame =
+  | { readonly tag: "message"; readonly message: ToVault | FromVault }
+  | {
+      readonly tag: "blocks";
+      readonly disk: number;
+      readonly runs: readonly DiskRun[];
+      readonly isCompressed: boolean;
+      readonly rawBytes: number;
+      readonly data: Uint8Array;
+    }
+  | { readonly tag: "zeros"; readonly disk: number; readonly runs: readonly DiskRun[] }
+  | { readonly tag: "hashes"; readonly disk: number; readonly firstGranule: number; readonly hashes: Uint8Array };
+
+export type VaultWireFailureDetail = { readonly code: "BadVaultFrame"; readonly problem: string };
+/** Bytes that are no frame. (A message whose JSON is wrong is a MessageFailure.) */
+export class VaultWireFailure extends Failure<VaultWireFailureDetail> {}
+
+/** Arrays to be sent one after another. Data of the caller is in them uncopied: it must not change until it was sent. */
+export type VaultFrameParts = readonly Uint8Array[];
+
+/** What pointEnd counts as bytes of a frame. */
+export const vaultBytesOf = (parts: VaultFrameParts): number =>
+  parts.reduce((sum, part) => sum + part.byteLength, -VAULT_HEADER_BYTES);
+
+export function encodeVaultMessage(message: ToVault | FromVault): VaultFrameParts {
+  const text = new TextEncoder().encode(JSON.stringify(message));
+  return [encodeHead("message", 0, text.byteLength), text];
+}
+
+/** `rawBytes` is given where `data` is compressed. */
+export function encodeBlocks(
+  disk: number,
+  runs: readonly DiskRun[],
+  data: Uint8Array,
+  rawBytes?: number,
+): VaultFrameParts {
+  const head = encodeHead("blocks", 12 + 12 * runs.length, data.byteLength);
+  const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
+  const totalBytes = runs.reduce((sum, { bytes }) => sum + bytes, 0);
+  assert(totalBytes === (rawBytes ?? data.byteLength), "the data is that of the runs");
+  assert(totalBytes > 0 && totalBytes <= BLOCK_BYTES_MAX, `${totalBytes} bytes of blocks`);
+  view.setUint8(0, checkedDisk(disk));
+  view.setUint8(1, rawBytes === undefined ? 0 : 1);
+  view.setUint32(4, totalBytes, true);
+  writeRuns(view, 8, runs, 12);
+  return [head, data];
+}
+
+export function encodeZeros(disk: number, runs: readonly DiskRun[]): VaultFrameParts {
+  const head = encodeHead("zeros", 8 + 16 * runs.length, 0);
+  const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
+  view.setUint8(0, checkedDisk(disk));
+  writeRuns(view, 4, runs, 16);
+  return [head];
+}
+
+export function encodeHashes(disk: number, firstGranule: number, hashes: Uint8Array): VaultFrameParts {
+  assert(hashes.byteLength > 0 && hashes.byteLength % HASH_BYTES === 0, "whole hashes");
+  const head = encodeHead("hashes", 8, hashes.byteLength);
+  const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
+  view.setUint8(0, checkedDisk(disk));
+  view.setUint32(4, firstGranule, true);
+  return [head, hashes];
+}
+
+/** An array with the header written and room for `ownBytes` of the payload; `dataBytes` follow it. */
+function encodeHead(tag: VaultFrameTag, ownBytes: number, dataBytes: number): Uint8Array<ArrayBuffer> {
+  const length = ownBytes + dataBytes;
+  assert(length > 0 && length <= VAULT_PAYLOAD_BYTES_MAX[tag], `a ${tag} frame of ${length} bytes`);
+  const head = new Uint8Array(VAULT_HEADER_BYTES + ownBytes);
+  const view = new DataView(head.buffer);
+  view.setUint16(0, VAULT_MAGIC, true);
+  view.setUint8(2, VAULT_FRAME_TYPES[tag]);
+  view.setUint32(4, length, true);
+  return head;
+}
+
+/** Writes the count of runs at `at`, and the runs after it. */
+function writeRuns(view: DataView, at: number, runs: readonly DiskRun[], runBytes: 12 | 16): void {
+  assert(runs.length > 0 && runs.length <= RUNS_PER_FRAME_MAX, `${runs.length} runs in one frame`);
+  view.setUint32(at, runs.length, true);
+  for (const [index, { offset, bytes }] of runs.entries()) {
+    const isWhole = offset % SECTOR_BYTES === 0 && bytes % SECTOR_BYTES === 0;
+    assert(isWhole && offset >= 0 && bytes > 0 && Number.isSafeInteger(offset + bytes), `${bytes} bytes at ${offset}`);
+    const place = at + 4 + index * runBytes;
+    view.setBigUint64(place, BigInt(offset), true);
+    if (runBytes === 12) {
+      view.setUint32(place + 8, bytes, true);
+    } else {
+      view.setBigUint64(place + 8, BigInt(bytes), true);
+    }
+  }
+}
+
+function checkedDisk(disk: number): number {
+  assert(Number.isInteger(disk) && disk >= 0 && disk <= 0xff, `disk number ${disk}`);
+  return disk;
+}

@@ -1,0 +1,48 @@
+/** Why a courier cannot go on for now: what people are told, and how long it waits before it tries again. */
+import { Failure } from "../../lib/failure.ts";
+import { NetFailure } from "../../platform/net/net-failure.ts";
+import { VaultReadFailure } from "../client/vault-reader.ts";
+import { type Supersession, type RecoveryTroubleReason } from "../../replication/core/journal/recovery-order.ts";
+
+export type CourierFailureDetail =
+  /** The guest's engine is not there, or lets somebody else send the points. */
+  | { readonly code: "SourceGone" }
+  | { readonly code: Exclude<RecoveryTroubleReason, "LinkTooSlow" | "Superseded"> }
+  | ({ readonly code: "Superseded" } & Supersession);
+
+export class CourierFailure extends Failure<CourierFailureDetail> {}
+
+/** What went wrong in a session. Bugs pass through: the process dies of them, and its agent starts another one. */
+export function parseCourierFailure(error: unknown): CourierFailure {
+  if (error instanceof CourierFailure) {
+    return error;
+  }
+  if (error instanceof NetFailure) {
+    return new CourierFailure({ code: "VaultUnreachable" }, error.message, { cause: error });
+  }
+  if (error instanceof VaultReadFailure) {
+    const code = error.detail.code === "Silent" ? "VaultUnreachable" : "Refused";
+    return new CourierFailure({ code }, error.message, { cause: error });
+  }
+  throw error;
+}
+
+type Delays = { readonly firstMs: number; readonly maxMs: number };
+
+const DELAYS: Readonly<Record<CourierFailureDetail["code"], Delays>> = {
+  SourceGone: { firstMs: 100, maxMs: 5_000 },
+  VaultUnreachable: { firstMs: 500, maxMs: 15_000 },
+  VaultFull: { firstMs: 5_000, maxMs: 60_000 },
+  Refused: { firstMs: 1_000, maxMs: 60_000 },
+  DiskReadFailed: { firstMs: 5_000, maxMs: 60_000 },
+  Superseded: { firstMs: 20_000, maxMs: 20_000 },
+};
+
+/**
+ * Returns the delay before the next try, which doubles with each failure in a row. `fraction`, a random number from 0
+ * to 1, spreads the couriers of a site, which all lose their vault at the same moment.
+ */
+export function decideRetryMs(code: CourierFailureDetail["code"], failuresBefore: number, fraction: number): number {
+  const { firstMs, maxMs } = DELAYS[code];
+  return Math.min(maxMs, firstMs * 2 ** Math.min(failuresBefore, 30)) * (0.5 + fraction / 2);
+}

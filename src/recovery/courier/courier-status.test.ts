@@ -1,0 +1,66 @@
+import { expect, test } from "@jest/globals";
+import { type PointSummary } from "../../replication/core/journal/recovery-order.ts";
+import { CourierFailure } from "./courier-failure.ts";
+import { CourierStatus, type Now } from "./courier-status.ts";
+
+const MIB = 1024 * 1024;
+const startMs = Date.parse("2026-01-31T08:00:00.000Z");
+/** Seconds after the start, by a clock that may have been set. */
+const after = (seconds: number, setBySeconds = 0): Now => ({
+  monotonicMs: 5_000 + seconds * 1000,
+  wallMs: startMs + (seconds + setBySeconds) * 1000,
+});
+const pointAt = (seconds: number): PointSummary => ({
+  number: 1,
+  at: new Date(startMs + seconds * 1000).toISOString(),
+  kind: "Crash",
+  bytes: 1,
+});
+
+test("a clock that is set back neither makes points younger nor keeps the next one waiting", () => {
+  const status = new CourierStatus();
+  expect(status.report(60, after(0))).toMatchObject({ ageSeconds: null, clockSkewMs: null });
+  status.whenCut(MIB, after(10));
+  status.whenHeard({ points: [pointAt(10)], nowMs: startMs + 12_500 }, after(12));
+  status.whenKept("p1", after(12));
+  expect(status.report(60, after(30))).toMatchObject({ ageSeconds: 20, clockSkewMs: 500 });
+  expect(status.report(60, after(30, -3600)).ageSeconds).toBe(20);
+  expect(status.viewCut(60, after(30, -3600))).toMatchObject({ ageMs: 20_000, sinceCutMs: 20_000 });
+});
+
+test("a test of which the vault knows neither success nor failure is not reported as one that failed", () => {
+  const failed = { at: pointAt(5).at, passed: false, message: "No bootable device" };
+  const unknown = { ...failed, isUnknown: true, message: "nothing was seen" };
+  const status = new CourierStatus();
+  const points = [unknown, failed].map((each) => ({ ...pointAt(1), test: each }));
+  status.whenHeard({ points, outlook: { lastTest: unknown, fullInDays: 2 }, nowMs: startMs }, after(9));
+  const report = status.report(60, after(10));
+  expect(report.points.map((point) => point.test)).toEqual([undefined, failed]);
+  expect([report.lastTest, report.fullInDays]).toEqual([undefined, 2]);
+});
+
+test("what is on its way belongs to the backlog, and a line that is too slow for it is named with what it needs", () => {
+  const status = new CourierStatus();
+  status.whenCut(0, after(0));
+  status.whenKept("p1", after(1));
+  status.whenCut(100 * MIB, after(100));
+  status.backlog = { loggedBytes: 5 * MIB, markedBytes: MIB };
+  status.whenDone(50 * MIB);
+  status.whenSent(10 * MIB);
+  const report = status.report(60, after(200));
+  expect(report).toMatchObject({ backlogBytes: 56 * MIB, sentBytes: 10 * MIB, neededMiBPerSecond: 0.3 });
+  expect(report.trouble).toEqual({ reason: "LinkTooSlow", message: expect.stringContaining("0.3 MiB/s") });
+});
+
+test("a session that failed says why, unless it was the engine's end, and its part counts as sent until a point is kept", () => {
+  const status = new CourierStatus();
+  status.whenCut(MIB, after(0));
+  status.whenKept("p1", after(1));
+  expect(status.mayHaveParts).toBe(false);
+  status.whenCut(MIB, after(2));
+  status.whenFailed(new CourierFailure({ code: "SourceGone" }, "the engine is gone"));
+  expect(status.report(60, after(3)).trouble).toBeUndefined();
+  expect([status.mayHaveParts, status.isSending]).toEqual([true, false]);
+  status.whenFailed(new CourierFailure({ code: "VaultFull" }, "no room"));
+  expect(status.report(60, after(3)).trouble).toEqual({ reason: "VaultFull", message: "no room" });
+});

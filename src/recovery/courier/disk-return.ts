@@ -1,0 +1,354 @@
+/**
+ * Brings the disks of this side to a recovery point: the guest has run at its vault, ended there, and is to go on here. Nothing else
+ * uses the disks meanwhile.
+ *
+ * An engine has noted what was written here since a point that the vault knows, and the vault knows what has changed since: that is
+ * what comes over the line. After a loss of power nobody knows what was written here. Then both sides' hashes are compared first.
+ *
+ * A transfer that breaks off is resumed where it was. A partial one does no harm: the guest does not run here before
+ * everything has arrived.
+ */
+import { readFile, rm, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { promisify } from "node:util";
+import { zstdDecompress } from "node:zlib";
+import { present } from "../../lib/assert.ts";
+import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from "../../platform/memory/block-device.ts";
+import { readRunState } from "../../platform/qemu/qmp-query.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { type DiskFrame, type PointPlace, VaultReader } from "../client/vault-reader.ts";
+import {
+  type CourierConfig,
+  type ReturnOrder,
+  type Whereabouts,
+  type KeptGuest,
+} from "../../replication/core/journal/recovery-order.ts";
+import { viewAtPoint } from "../core/wire/point-view.ts";
+import { type MarkedReturnOrder, RETURN_MARK } from "../core/wire/return-mark.ts";
+import {
+  LACK_HEAD_FILE,
+  LACK_MARKS_FILE,
+  LACK_VERSION,
+  type ChangedBlocksHeader,
+} from "../../replication/core/journal/source-port.ts";
+import { type DiskRun, HASH_BYTES, WANTED_RUNS_MAX } from "../core/wire/vault-wire.ts";
+import { CourierFailure } from "./courier-failure.ts";
+import { listDiffering, readStretches, wholeSectors } from "./disk-shipping.ts";
+import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
+
+export type DiskReturnOptions = {
+  readonly config: CourierConfig;
+  readonly returning: MarkedReturnOrder;
+  readonly credentials: TlsCredentials;
+  readonly signal: AbortSignal;
+  /** Called with the bytes of all disks that are done, and their total size. */
+  readonly onProgress: (doneBytes: number, allBytes: number) => void;
+};
+
+/** How many granules are compared at a time. They cover 256 MiB, and their hashes take 64 KiB. */
+const WINDOW_GRANULES = 4096;
+const ZEROS = Buffer.alloc(1024 * 1024);
+const MONITOR_TIMEOUT_MS = 10_000;
+const decompress = promisify(zstdDecompress);
+
+type KeptDisk = KeptGuest["disks"][number];
+/** What an engine has noted as written here since the given points of the vault. */
+type Lack = { readonly points: readonly string[]; readonly runsOf: (disk: string) => Promise<readonly DiskRun[]> };
+
+export class DiskReturn {
+  readonly #options: DiskReturnOptions;
+  readonly #runDirectory: string;
+  /** How many bytes of each disk are done, by the disk's id. */
+  readonly #doneBytes = new Map<string, number>();
+  #point: ReturnOrder["point"] | undefined;
+  /** What was noted before the first write of this point. */
+  #lack: Promise<Lack | undefined> | undefined;
+
+  constructor(options: DiskReturnOptions) {
+    this.#options = options;
+    this.#runDirectory = dirname(options.config.sourceSocket);
+  }
+
+  /**
+   * Brings the disks to `point`. Resolves with null if the vault has given the guest back; otherwise the guest still
+   * runs there, and another point follows. Rejects with a NetFailure, a VaultReadFailure or a {@link CourierFailure}.
+   * Calling it again resumes the work.
+   */
+  async run(point: ReturnOrder["point"]): Promise<Whereabouts | null> {
+    if (point.id !== this.#point?.id) {
+      this.#point = point;
+      this.#doneBytes.clear();
+      this.#lack = undefined;
+    }
+    const { guest } = this.#options.config.order;
+    const vault = await this.#connect();
+    try {
+      const kept = (await vault.listGuests(guest.name)).find((each) => each.guest.uid === guest.uid);
+      if (kept === undefined) {
+        throw new CourierFailure({ code: "Refused" }, "the vault does not give the guest back any more");
+      }
+      // A guest that runs on in a cluster may have other disks in its newest point.
+      const all = viewAtPoint(kept, point.number).disks;
+      const { afresh = [] } = this.#options.returning;
+      const disks = all.filter(({ id }) => !afresh.includes(id));
+      const lack = await (this.#lack ??= this.#readLack(disks));
+      // The notes do not cover what is written now. If this is broken off, a return to another point has to compare hashes.
+      await rm(join(this.#runDirectory, LACK_HEAD_FILE), { force: true });
+      await this.#mark(RETURN_MARK.part);
+      await this.#assertNotRun();
+      for (const disk of disks) {
+        const place = { guest: guest.uid, point: point.number, disk: all.indexOf(disk) };
+        await this.#bringDisk(vault, { place, disk, disks, lack });
+      }
+      await this.#assertNotRun();
+      await this.#noteLack(disks, point.id);
+      await this.#mark(RETURN_MARK.whole);
+      return await vault.tellReturned(guest.uid, point.number);
+    } finally {
+      vault.close();
+    }
+  }
+
+  async #mark(text: string): Promise<void> {
+    const { markPath } = this.#options.returning;
+    if (markPath !== undefined) {
+      await writeFile(markPath, text, { mode: 0o600, flush: true });
+    }
+  }
+
+  /** The vault must not let go of the guest if that has written to the disks here meanwhile. */
+  async #assertNotRun(): Promise<void> {
+    const { qmpPath } = this.#options.returning;
+    const state = qmpPath === undefined ? "prelaunch" : await readRunState(qmpPath, MONITOR_TIMEOUT_MS);
+    if (state === undefined) {
+      throw new CourierFailure({ code: "DiskReadFailed" }, "the guest's QEMU does not answer: delete its pod");
+    }
+    if (state !== "prelaunch") {
+      this.#doneBytes.clear();
+      this.#lack = undefined;
+      throw new CourierFailure({ code: "DiskReadFailed" }, "somebody has let the guest run: its pod is made anew");
+    }
+  }
+
+  #connect(): Promise<VaultReader> {
+    const { config, credentials, signal } = this.#options;
+    return VaultReader.open({ target: config.order.vault, credentials, signal });
+  }
+
+  async #bringDisk(vault: VaultReader, work: DiskWork): Promise<void> {
+    const { disk, lack, place } = work;
+    const from = this.#doneBytes.get(disk.id) ?? 0;
+    if (from === disk.bytes) {
+      return;
+    }
+    const opened = await this.#openDisk(disk);
+    try {
+      const writer = new PointWriter(opened, disk.bytes, from, (doneBytes) => {
+        this.#noteDone(work, doneBytes);
+      });
+      const runs = (await lack?.runsOf(disk.id)) ?? [];
+      const isKnown =
+        lack !== undefined &&
+        runs.length <= WANTED_RUNS_MAX &&
+        (await vault.readDifference({ ...place, since: lack.points, runs, from }, writer.take));
+      if (!isKnown) {
+        await this.#compare(vault, writer, { ...work, from });
+      }
+      await opened.file.sync();
+      this.#noteDone(work, disk.bytes);
+    } finally {
+      await opened.file.close();
+    }
+  }
+
+  /** The hashes of the next window are asked for over a connection of their own while this one is compared. */
+  async #compare(vault: VaultReader, writer: PointWriter, work: DiskWork & { readonly from: number }): Promise<void> {
+    const { place, disk, from } = work;
+    const path = this.#pathOf(disk);
+    const own = await openForReading(path);
+    const hashing = await this.#connect();
+    const ask = (window: MarkedRun): Promise<Buffer> => hashing.readHashes(place, window.first, window.count);
+    try {
+      const first = Math.floor(from / MARKED_BYTES);
+      const count = Math.ceil(disk.bytes / MARKED_BYTES) - first;
+      const windows = [...splitRun({ first, count }, WINDOW_GRANULES)];
+      let next = windows[0] && ask(windows[0]);
+      for (const [index, window] of windows.entries()) {
+        const theirs = await present(next, "each window is asked for");
+        const following = windows[index + 1];
+        next = following && ask(following);
+        next?.catch(() => undefined); // It is awaited in its turn, unless this one fails.
+        const runs: DiskRun[] = [];
+        for await (const stretch of readStretches(own.file, { ...disk, path }, window)) {
+          const hashes = theirs.subarray((stretch.offset / MARKED_BYTES - window.first) * HASH_BYTES);
+          runs.push(...[...listDiffering(stretch, hashes)].map(({ offset, bytes }) => ({ offset, bytes })));
+        }
+        if (runs.length > 0) {
+          await vault.readDifference({ ...place, since: [], runs, from: 0 }, writer.take);
+        }
+        this.#noteDone(work, Math.min(disk.bytes, (window.first + window.count) * MARKED_BYTES));
+      }
+    } finally {
+      hashing.close();
+      await own.file.close();
+    }
+  }
+
+  #noteDone({ disk, disks }: DiskWork, doneBytes: number): void {
+    this.#doneBytes.set(disk.id, doneBytes);
+    const sum = (bytes: Iterable<number>): number => [...bytes].reduce((all, each) => all + each, 0);
+    this.#options.onProgress(sum(this.#doneBytes.values()), sum(disks.map(({ bytes }) => bytes)));
+  }
+
+  #pathOf({ id }: KeptDisk): string {
+    const path = this.#options.returning.disks.find((each) => each.id === id)?.path;
+    if (path === undefined) {
+      const says = `the guest has no disk ${id} here any more, and had one at the vault: assign it, or export the disks there`;
+      throw new CourierFailure({ code: "DiskReadFailed" }, says);
+    }
+    return path;
+  }
+
+  async #openDisk(disk: KeptDisk): Promise<OpenedDisk> {
+    const path = this.#pathOf(disk);
+    const opened = await openForWriting(path).catch((cause: unknown) => {
+      const why = cause instanceof Error ? cause.message : String(cause);
+      throw new CourierFailure(
+        { code: "DiskReadFailed" },
+        `disk ${disk.id} cannot be written: ${why}; mend its volume`,
+      );
+    });
+    // KubeVirt enlarges the file of a volume whenever it makes a pod for it, so a longer one is usual.
+    if (wholeSectors(opened.bytes) < disk.bytes) {
+      await opened.file.close();
+      const says = `disk ${disk.id} has ${opened.bytes} bytes here and ${disk.bytes} at the vault: enlarge it here`;
+      throw new CourierFailure({ code: "DiskReadFailed" }, says);
+    }
+    return opened;
+  }
+
+  async #readLack(disks: readonly KeptDisk[]): Promise<Lack | undefined> {
+    try {
+      const text = await readFile(join(this.#runDirectory, LACK_HEAD_FILE), "utf8");
+      const { version, disks: marked, points, writer } = JSON.parse(text) as ChangedBlocksHeader;
+      const isSame = hasSizesOf(marked, disks);
+      if ((version as number) !== LACK_VERSION || writer !== null || points.length === 0 || !isSame) {
+        return undefined;
+      }
+      const granuleCounts = marked.map(({ bytes }) => Math.ceil(bytes / MARKED_BYTES));
+      const marks = { path: join(this.#runDirectory, LACK_MARKS_FILE), granuleCounts };
+      const sizes = new Map(disks.map(({ id, bytes }) => [id, bytes]));
+      return {
+        points,
+        runsOf: (disk) => {
+          const index = marked.findIndex(({ id }) => id === disk);
+          return listMarked(readMarks(marks, index), sizes.get(disk) ?? 0);
+        },
+      };
+    } catch {
+      // The notes are gone after a restart of the host, or if the disks were written while no engine kept track.
+      return undefined;
+    }
+  }
+
+  /**
+   * Writes empty marks, so that the next engine knows that the vault lacks nothing. Where a disk is longer than the point's, or the
+   * engine has further disks, the notes do not fit and hashes are compared.
+   */
+  async #noteLack(disks: readonly KeptDisk[], point: string): Promise<void> {
+    const { disks: own } = this.#options.returning;
+    const headPath = join(this.#runDirectory, LACK_HEAD_FILE);
+    const sizes = await Promise.all(
+      own.flatMap(({ id, path }) => (disks.some((disk) => disk.id === id) ? [measure(id, path)] : [])),
+    );
+    if (!hasSizesOf(sizes, disks)) {
+      return;
+    }
+    const marksBytes = sizes.reduce((sum, { bytes }) => sum + Math.ceil(Math.ceil(bytes / MARKED_BYTES) / 8), 0);
+    await writeFile(join(this.#runDirectory, LACK_MARKS_FILE), Buffer.alloc(marksBytes), { mode: 0o600 });
+    const head: ChangedBlocksHeader = { version: LACK_VERSION, disks: sizes, points: [point], writer: null };
+    await writeFile(headPath, JSON.stringify(head), { mode: 0o600 });
+  }
+}
+
+type DiskWork = {
+  readonly place: PointPlace;
+  readonly disk: KeptDisk;
+  readonly disks: readonly KeptDisk[];
+  readonly lack: Lack | undefined;
+};
+
+const hasSizesOf = (here: readonly KeptDisk[], kept: readonly KeptDisk[]): boolean =>
+  kept.every(({ id, bytes }) => here.some((each) => each.id === id && wholeSectors(each.bytes) === bytes));
+
+async function measure(id: string, path: string): Promise<KeptDisk> {
+  const { file, bytes } = await openForReading(path);
+  await file.close();
+  return { id, bytes };
+}
+
+async function listMarked(marked: AsyncIterable<MarkedRun>, diskBytes: number): Promise<readonly DiskRun[]> {
+  const runs: DiskRun[] = [];
+  for await (const { first, count } of marked) {
+    const offset = first * MARKED_BYTES;
+    runs.push({ offset, bytes: Math.min(count * MARKED_BYTES, diskBytes - offset) });
+  }
+  return runs;
+}
+
+/** Writes what the vault sends, and knows from where to go on after a break. */
+class PointWriter {
+  readonly #disk: OpenedDisk;
+  readonly #diskBytes: number;
+  readonly #onDone: (doneBytes: number) => void;
+  #endBytes: number;
+
+  constructor(disk: OpenedDisk, diskBytes: number, from: number, onDone: (doneBytes: number) => void) {
+    this.#disk = disk;
+    this.#diskBytes = diskBytes;
+    this.#endBytes = from;
+    this.#onDone = onDone;
+  }
+
+  readonly take = async (frame: DiskFrame): Promise<void> => {
+    const [first, last] = [frame.runs[0], frame.runs.at(-1)];
+    if (
+      first === undefined ||
+      last === undefined ||
+      frame.runs.some((run) => run.offset + run.bytes > this.#diskBytes)
+    ) {
+      throw new CourierFailure({ code: "Refused" }, "the vault sent blocks that are not of the disk");
+    }
+    if (first.offset >= this.#endBytes) {
+      this.#onDone(first.offset); // All that lies before it has come.
+    }
+    await (frame.tag === "zeros" ? this.#zero(frame.runs) : this.#write(frame));
+    this.#endBytes = Math.max(this.#endBytes, last.offset + last.bytes);
+  };
+
+  async #zero(runs: readonly DiskRun[]): Promise<void> {
+    for (const { offset, bytes } of runs) {
+      const length = Math.min(bytes, this.#disk.bytes - offset);
+      if (!tryZeroRange(this.#disk.file.fd, offset, length)) {
+        for (let at = 0; at < length; at += ZEROS.length) {
+          await this.#writeAt(offset + at, ZEROS.subarray(0, Math.min(ZEROS.length, length - at)));
+        }
+      }
+    }
+  }
+
+  async #write({ runs, isCompressed, rawBytes, data }: Extract<DiskFrame, { readonly tag: "blocks" }>): Promise<void> {
+    const raw = isCompressed ? await decompress(data, { maxOutputLength: rawBytes }) : data;
+    let from = 0;
+    for (const { offset, bytes } of runs) {
+      await this.#writeAt(offset, raw.subarray(from, from + Math.min(bytes, this.#disk.bytes - offset)));
+      from += bytes;
+    }
+  }
+
+  async #writeAt(offset: number, data: Uint8Array): Promise<void> {
+    for (let done = 0; done < data.byteLength;) {
+      done += (await this.#disk.file.write(data, done, data.byteLength - done, offset + done)).bytesWritten;
+    }
+  }
+}

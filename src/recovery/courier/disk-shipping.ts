@@ -1,0 +1,200 @@
+/**
+ * Copies granules of a disk to the vault while the guest writes to it: whatever changes meanwhile is in the next log.
+ *
+ * Holes are zeros and are not read. Where the vault may have some of it already, its hashes are asked for first, ahead of the
+ * reading, and only what differs is sent.
+ */
+import { createHash } from "node:crypto";
+import { type FileHandle } from "node:fs/promises";
+import { allocateAligned, openForReading } from "../../platform/memory/block-device.ts";
+import { findData } from "../../platform/memory/sparse-file.ts";
+import { HASH_BYTES, SECTOR_BYTES } from "../core/wire/vault-wire.ts";
+import { type LoggedDisk } from "../../replication/core/journal/source-port.ts";
+import { CourierFailure } from "./courier-failure.ts";
+import { MARKED_BYTES, type MarkedRun, splitRun } from "./marked-runs.ts";
+import { type PointStream } from "./point-stream.ts";
+
+export type DiskShipping = {
+  /** Its number among the guest's disks. */
+  readonly disk: number;
+  readonly source: LoggedDisk;
+  /** What has to be copied, in the order of the disk. */
+  readonly runs: AsyncIterable<MarkedRun> | Iterable<MarkedRun>;
+  readonly stream: PointStream;
+  /** Asks for the vault's hashes of a run; undefined if the vault cannot have the data yet. */
+  readonly askHashes: ((run: MarkedRun) => Promise<Uint8Array>) | undefined;
+  /** Called with the bytes that were sent or skipped. */
+  readonly onDone: (bytes: number) => void;
+};
+
+/** Whole granules of the disk; `data` is null for a hole. */
+type Stretch = { readonly offset: number; readonly bytes: number; readonly data: Buffer | null };
+
+/** How many granules one request for hashes covers at most. That is 256 MiB, whose hashes take 64 KiB. */
+const ASKED_GRANULES = 4096;
+/**
+ * Limits the granules whose hashes are requested ahead, because long runs would keep the vault from taking blocks.
+ * Short runs are requested many at a time, or each would wait for the line.
+ */
+const AHEAD_GRANULES = 2 * ASKED_GRANULES;
+const AHEAD_RUNS = 64;
+const READ_BYTES = 1024 * 1024;
+const ZERO_HASH = Buffer.alloc(HASH_BYTES);
+const ZEROS = Buffer.alloc(MARKED_BYTES);
+
+export async function shipDisk(shipping: DiskShipping): Promise<void> {
+  const { source } = shipping;
+  const file = await openDisk(source);
+  try {
+    await shipRuns(shipping, (run) => readStretches(file, source, run));
+  } finally {
+    await file.close();
+  }
+}
+
+type ReadRun = (run: MarkedRun) => AsyncIterable<Stretch> | Iterable<Stretch>;
+
+/** Like {@link shipDisk}, for any data that `readRun` reads, such as memory. */
+export async function shipRuns(shipping: Omit<DiskShipping, "source">, readRun: ReadRun): Promise<void> {
+  for await (const run of askAhead(shipping)) {
+    await shipRun(shipping, readRun, run);
+  }
+  await shipping.stream.flush();
+}
+
+async function shipRun(
+  shipping: Omit<DiskShipping, "source">,
+  readRun: ReadRun,
+  { run, hashes }: RunWithHashes,
+): Promise<void> {
+  for await (const stretch of readRun(run)) {
+    const theirs = hashes?.subarray((stretch.offset / MARKED_BYTES - run.first) * HASH_BYTES);
+    for (const part of theirs === undefined ? [stretch] : listDiffering(stretch, theirs)) {
+      await addStretch(shipping, part);
+    }
+    shipping.onDone(stretch.bytes);
+  }
+}
+
+async function openDisk({ id, path }: LoggedDisk): Promise<FileHandle> {
+  try {
+    return (await openForReading(path)).file;
+  } catch (error) {
+    throw readFailure(id, path, error);
+  }
+}
+
+/** A run with the vault's hashes of it; `hashes` is undefined if they were not requested. */
+type RunWithHashes = { readonly run: MarkedRun; readonly hashes: Uint8Array | undefined };
+
+/** Requests hashes some runs ahead, to hide the line's round trip. */
+async function* askAhead({ runs, askHashes }: Pick<DiskShipping, "runs" | "askHashes">): AsyncGenerator<RunWithHashes> {
+  const asked: Promise<RunWithHashes>[] = [];
+  let askedGranules = 0;
+  const ask = async (run: MarkedRun): Promise<RunWithHashes> => ({ run, hashes: await askHashes?.(run) });
+  for await (const marked of runs) {
+    for (const run of splitRun(marked, ASKED_GRANULES)) {
+      const answer = ask(run);
+      answer.catch(() => undefined); // The connection may end before its turn comes.
+      asked.push(answer);
+      askedGranules += run.count;
+      if (asked.length > AHEAD_RUNS || askedGranules > AHEAD_GRANULES) {
+        const [next] = await Promise.all(asked.splice(0, 1));
+        askedGranules -= next?.run.count ?? 0;
+        yield* next === undefined ? [] : [next];
+      }
+    }
+  }
+  for (const answer of asked) {
+    yield await answer;
+  }
+}
+
+/** The run as far as the disk reaches, in stretches that are either data, a MiB at most, or holes. */
+export async function* readStretches(
+  file: FileHandle,
+  { id, path, bytes }: LoggedDisk,
+  run: MarkedRun,
+): AsyncGenerator<Stretch> {
+  const end = Math.min((run.first + run.count) * MARKED_BYTES, bytes);
+  for (let at = run.first * MARKED_BYTES; at < end;) {
+    const dataAt = findData(file.fd, at, end) ?? end;
+    const hole = dataAt === end ? end - at : Math.floor((dataAt - at) / MARKED_BYTES) * MARKED_BYTES;
+    if (hole > 0) {
+      yield { offset: at, bytes: hole, data: null };
+      at += hole;
+      continue;
+    }
+    const length = Math.min(READ_BYTES, end - at);
+    const data = await readWhole(file, at, length).catch((error: unknown) => {
+      throw readFailure(id, path, error);
+    });
+    yield { offset: at, bytes: length, data };
+    at += length;
+  }
+}
+
+/** Reads `length` bytes, padded with zeros if the file is shorter than its disk. */
+async function readWhole(file: FileHandle, offset: number, length: number): Promise<Buffer> {
+  const data = allocateAligned(length);
+  for (let filled = 0; filled < length;) {
+    const { bytesRead } = await file.read(data, filled, length - filled, offset + filled);
+    if (bytesRead === 0) {
+      data.fill(0, filled);
+      break;
+    }
+    filled += bytesRead;
+  }
+  return data;
+}
+
+/** Yields the granules of a stretch that differ from the vault's hashes. Neighbouring granules are joined. */
+export function* listDiffering({ offset, bytes, data }: Stretch, theirs: Uint8Array): Generator<Stretch> {
+  let start: number | undefined;
+  for (let at = 0; at < bytes; at += MARKED_BYTES) {
+    const hashAt = (at / MARKED_BYTES) * HASH_BYTES;
+    const own = data?.subarray(at, Math.min(bytes, at + MARKED_BYTES)) ?? null;
+    if (isSame(own, theirs.subarray(hashAt, hashAt + HASH_BYTES))) {
+      if (start !== undefined) {
+        yield cutStretch({ offset, bytes, data }, start, at);
+      }
+      start = undefined;
+    } else {
+      start ??= at;
+    }
+  }
+  if (start !== undefined) {
+    yield cutStretch({ offset, bytes, data }, start, bytes);
+  }
+}
+
+const cutStretch = ({ offset, data }: Stretch, from: number, to: number): Stretch => ({
+  offset: offset + from,
+  bytes: to - from,
+  data: data?.subarray(from, to) ?? null,
+});
+
+/** Zeros hash to zeros, so that neither a hole nor what the vault never got needs a hash. */
+function isSame(own: Buffer | null, theirs: Uint8Array): boolean {
+  const isZero = own === null || own.compare(ZEROS, 0, own.length) === 0;
+  if (isZero || ZERO_HASH.equals(theirs)) {
+    return isZero && ZERO_HASH.equals(theirs);
+  }
+  return createHash("sha256").update(own).digest().subarray(0, HASH_BYTES).equals(theirs);
+}
+
+async function addStretch(
+  { disk, stream }: Pick<DiskShipping, "disk" | "stream">,
+  { offset, bytes, data }: Stretch,
+): Promise<void> {
+  await (data === null ? stream.addZeros({ disk, offset, bytes }) : stream.addBlocks({ disk, offset, data }));
+}
+
+function readFailure(id: string, path: string, cause: unknown): CourierFailure {
+  const why = cause instanceof Error ? cause.message : String(cause);
+  const says = `disk ${id} (${path}) cannot be read: ${why}; mend the volume, or move the guest off it`;
+  return new CourierFailure({ code: "DiskReadFailed" }, says, { cause });
+}
+
+/** Rounds a size up to whole sectors, as the wire requires. */
+export const wholeSectors = (bytes: number): number => Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;

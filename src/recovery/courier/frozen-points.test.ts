@@ -1,0 +1,29 @@
+import { expect, test } from "@jest/globals";
+import { type PointSummary } from "../../replication/core/journal/recovery-order.ts";
+import { decideFreezePatienceMs, type FrozenPointView } from "./frozen-points.ts";
+
+const nowMs = Date.parse("2026-01-31T12:00:00Z");
+const pointOf = (kind: PointSummary["kind"], minutesAgo: number): PointSummary => ({
+  number: 1,
+  at: new Date(nowMs - 60_000 * minutesAgo).toISOString(),
+  kind,
+  bytes: 0,
+});
+const view: FrozenPointView = {
+  consistency: "Application",
+  objectiveSeconds: 60,
+  points: [pointOf("Crash", 1), pointOf("Application", 61)],
+  triedForMs: Infinity,
+  nowMs,
+};
+
+test.each<[string, Partial<FrozenPointView>, number | undefined]>([
+  ["the last one is an hour old", {}, 10_000],
+  ["there is none", { points: [] }, 10_000],
+  ["the last one is newer", { points: [pointOf("Crash", 1), pointOf("Application", 59)] }, undefined],
+  ["it has just failed", { triedForMs: 60_000 }, undefined],
+  ["nobody wants any", { consistency: "Crash" }, undefined],
+  ["points must not be late for it", { objectiveSeconds: 15 }, 5_000],
+])("a point may wait for frozen file systems when %s", (_when, change, patienceMs) => {
+  expect(decideFreezePatienceMs({ ...view, ...change })).toBe(patienceMs);
+});

@@ -1,0 +1,37 @@
+/**
+ * Decides when a point is to show frozen file systems. Pure. One such point an hour is enough for users who want files
+ * as a backup tool has them, and the guest cannot write while it is frozen.
+ */
+import { type PointKind, type PointSummary } from "../../replication/core/journal/recovery-order.ts";
+
+export type FrozenPointView = {
+  readonly consistency: PointKind;
+  readonly objectiveSeconds: number;
+  /** The points as the vault last listed them. */
+  readonly points: readonly PointSummary[];
+  /** The time since the last attempt to freeze; Infinity if this courier has made none. */
+  readonly triedForMs: number;
+  /** The wall clock; milliseconds since 1970. */
+  readonly nowMs: number;
+};
+
+const EVERY_MS = 3_600_000;
+/** The time between attempts to freeze, so that a guest without an agent is not asked at every point. */
+const RETRY_MS = 600_000;
+/** Limits the wait for a freeze, so that it does not make the point late. */
+const PATIENCE_MS_MAX = 10_000;
+const PATIENCE_SHARE = 1 / 3;
+
+/** For how long the next point may wait for the guest to be frozen; undefined when it needs no frozen file systems. */
+export function decideFreezePatienceMs(view: FrozenPointView): number | undefined {
+  const { consistency, objectiveSeconds, points, triedForMs, nowMs } = view;
+  const newest = points.find(({ kind }) => kind === "Application");
+  const isDue = newest === undefined || nowMs - Date.parse(newest.at) >= EVERY_MS;
+  return consistency === "Application" && isDue && triedForMs >= RETRY_MS
+    ? Math.min(PATIENCE_MS_MAX, objectiveSeconds * 1000 * PATIENCE_SHARE)
+    : undefined;
+}
+
+/** For how long a point may wait for those of the other guests in its group. */
+export const decideGroupPatienceMs = (objectiveSeconds: number): number =>
+  Math.min(PATIENCE_MS_MAX / 2, objectiveSeconds * 1000 * PATIENCE_SHARE);

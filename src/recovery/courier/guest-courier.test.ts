@@ -1,0 +1,191 @@
+/** The real courier between a guest that never stops writing and a vault: every point is what the disks held at its instant. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
+import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
+import { findFreePort } from "../../../test/fixtures/free-port.ts";
+import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
+import { PlayedSource } from "../../../test/fixtures/recovery/fake-source.ts";
+import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+
+jest.setTimeout(120_000);
+
+const MIB = 1024 * 1024;
+/** The second one ends within a granule. */
+const diskBytes = [8 * MIB, MIB + 512];
+
+let directory: string;
+let source: PlayedSource;
+let vault: PlainVault;
+let order: RecoveryOrder;
+let couriers: CourierChild[] = [];
+
+function startCourier(): CourierChild {
+  const courier = new CourierChild({ order, node: "host-a", sourceSocket: source.socketPath });
+  couriers.push(courier);
+  return courier;
+}
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-courier-"));
+  source = await PlayedSource.open(join(directory, "web"), diskBytes);
+  vault = await PlainVault.open(await issueShared("far", "vault"));
+  order = {
+    policy: "far-away",
+    vault: { host: "127.0.0.1", port: vault.port },
+    tls: await issueShared("here", "site"),
+    guest: {
+      uid: "7c0c",
+      name: "shop/web",
+      machine: { processors: 1, memoryMiB: 512, firmware: "BIOS", chipset: "q35", disks: [], nics: [] },
+    },
+    objectiveSeconds: 2,
+    directory,
+  };
+});
+
+afterEach(async () => {
+  await Promise.all(couriers.map((courier) => courier.kill()));
+  couriers = [];
+  await source.close();
+  await vault.close();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+/** Waits until the vault has so many more points, and compares every one that it has. */
+async function expectPoints(count: number): Promise<void> {
+  const before = vault.points.length;
+  for (let more = 1; more <= count; more += 1) {
+    await until(`${more} more points are there`, () => vault.points.length >= before + more || undefined);
+  }
+  for (const { atMs, disks } of vault.points) {
+    const held = source.cuts.get(atMs);
+    expect(disks.map((disk, index) => findDifference(disk, held?.[index]))).toEqual(disks.map(() => undefined));
+  }
+}
+
+/** Where they differ first; a disk at the vault may be longer by a part of a sector. */
+function findDifference(kept: Buffer, held: Buffer | undefined): number | undefined {
+  if (held !== undefined && kept.subarray(0, held.length).equals(held)) {
+    return undefined;
+  }
+  return held?.findIndex((byte, index) => byte !== kept[index]) ?? -1;
+}
+
+test("points follow one another within the objective, and only what the guest writes crosses the line", async () => {
+  source.write(0, 6 * MIB, Buffer.alloc(MIB, "there before the first point "));
+  source.startWriting();
+  const courier = startCourier();
+  await expectPoints(5);
+  const report = await until("the report follows", () =>
+    (courier.report?.points.length ?? 0) >= 5 ? courier.report : undefined,
+  );
+  expect(report).toMatchObject({ state: "current", clockSkewMs: expect.any(Number) });
+  expect(report.points[0]?.number).toBeGreaterThan(4);
+  expect(report.sentBytes).toBeGreaterThan(0);
+  expect(vault.hello).toMatchObject({ guest: order.guest, term: 1, objectiveSeconds: 2 });
+  source.stopWriting();
+  await expectPoints(2);
+  const receivedBytes = vault.receivedBytes;
+  await expectPoints(2);
+  expect(vault.receivedBytes).toBe(receivedBytes);
+});
+
+test("a line that breaks in the midst of points costs none of those that are there, and makes none that is not whole", async () => {
+  source.startWriting();
+  startCourier();
+  for (const frames of [0, 1, 2]) {
+    await expectPoints(1);
+    source.write(0, 4 * MIB, Buffer.from(Array.from({ length: 3 * MIB }, (_, index) => (index * index) >> 7)));
+    const { breaksCount } = vault;
+    vault.breaksAfterFrames = frames;
+    await until("the line breaks", () => vault.breaksCount > breaksCount || undefined);
+  }
+  await expectPoints(3);
+});
+
+test("a courier that is killed is followed by one that goes on", async () => {
+  source.startWriting();
+  for (let round = 0; round < 3; round += 1) {
+    const courier = startCourier();
+    await expectPoints(1 + round);
+    await courier.kill();
+  }
+  startCourier();
+  await expectPoints(2);
+});
+
+test("a log that was full: what it lacks is copied from the disks", async () => {
+  source.startWriting();
+  startCourier();
+  for (let round = 0; round < 3; round += 1) {
+    await expectPoints(1);
+    const { writesCount } = source;
+    source.logBytesMax = 0;
+    await until("the log lacks some writes", () => source.writesCount > writesCount + 50 || undefined);
+    source.logBytesMax = Infinity;
+  }
+  await expectPoints(2);
+});
+
+test("a vault that forgot points, and an engine that knows nothing: hashes are compared, and only differences sent", async () => {
+  source.startWriting();
+  startCourier();
+  await expectPoints(3);
+  vault.forget(2);
+  await expectPoints(2);
+  source.stopWriting();
+  await expectPoints(2); // The first one may have been cut before the last write.
+  const { receivedBytes, hashesAskedCount } = vault;
+  source.forget();
+  await until("hashes are asked for", () => vault.hashesAskedCount > hashesAskedCount || undefined);
+  await expectPoints(1);
+  expect(vault.receivedBytes).toBe(receivedBytes);
+});
+
+test("a full vault is trouble for as long as it is full, and says so", async () => {
+  source.startWriting();
+  const courier = startCourier();
+  await expectPoints(1);
+  vault.refusal = { code: "StorageFull", message: "everything here is locked until Friday" };
+  // On a busy machine the trouble before and after may be LinkTooSlow.
+  const findFull = (): string | undefined =>
+    courier.report?.trouble?.reason === "VaultFull" ? courier.report.trouble.message : undefined;
+  expect(await until("the trouble shows", findFull)).toContain("locked until Friday");
+  vault.refusal = undefined;
+  await expectPoints(2);
+  expect(findFull()).toBeUndefined();
+});
+
+test("a vault that is away is trouble; once it is there, one point has all that was written meanwhile", async () => {
+  const port = await findFreePort();
+  order = { ...order, vault: { host: "127.0.0.1", port } };
+  source.startWriting();
+  const courier = startCourier();
+  const trouble = await until("the trouble shows", () => courier.report?.trouble);
+  expect(trouble).toMatchObject({ reason: "VaultUnreachable", message: expect.stringContaining(String(port)) });
+  expect(courier.report).toMatchObject({ state: "connecting", ageSeconds: null });
+  await until("the backlog is known", () => (courier.report?.backlogBytes ?? 0) > 0 || undefined);
+  await vault.close();
+  vault = await PlainVault.open(await issueShared("far", "vault"), port);
+  await expectPoints(2);
+});
+
+test("a guest that runs elsewhere by now: the courier stands still, and tells its agent by whom", async () => {
+  const by = { generation: 1, by: "the admin of site b", reason: "fire", at: "2026-01-31T08:30:00.000Z" };
+  vault.supersededBy = { tag: "superseded", ...by };
+  source.startWriting();
+  const courier = startCourier();
+  const told = await until("the agent is told", () => courier.heard.find(({ tag }) => tag === "superseded"));
+  expect(told).toEqual({ tag: "superseded", ...by });
+  expect(courier.report).toMatchObject({ state: "standsStill", trouble: { reason: "Superseded" } });
+  vault.supersededBy = undefined;
+  courier.send({
+    tag: "configure",
+    config: { order: { ...order, objectiveSeconds: 3 }, node: "host-a", sourceSocket: source.socketPath },
+  });
+  await expectPoints(1);
+  expect(vault.hello?.objectiveSeconds).toBe(3);
+});

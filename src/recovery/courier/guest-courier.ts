@@ -1,0 +1,252 @@
+/**
+ * Sends the recovery points of one guest from this side to its vault, for as long as the process lives.
+ *
+ * A session has two connections, to the guest's engine and to the vault, and ends with either of them. Nothing is kept here that the
+ * next session, or the next courier, could not learn from those two.
+ */
+import {
+  type CourierConfig,
+  type FromCourier,
+  type Whereabouts,
+  type RecoveryOrder,
+  type ToCourier,
+} from "../../replication/core/journal/recovery-order.ts";
+import { TlsCredentials } from "../../platform/net/tls.ts";
+import { DEVICES_BYTES, DEVICES_DISK, MEMORY_DISK } from "../core/wire/saved-memory.ts";
+import { type LoggedDisk } from "../../replication/core/journal/source-port.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { sleep } from "../../platform/telemetry/sleep.ts";
+import { CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
+import { CourierStatus } from "./courier-status.ts";
+import { CutAhead } from "./cut-ahead.ts";
+import { wholeSectors } from "./disk-shipping.ts";
+import { MemoryProducer } from "./memory-producer.ts";
+import { makePoints, readNow } from "./point-producer.ts";
+import { type Begun, SourceLink } from "./source-link.ts";
+import { Throttle } from "../../platform/telemetry/throttle.ts";
+import { VaultLink } from "./vault-link.ts";
+
+export type GuestCourierOptions = {
+  readonly config: CourierConfig;
+  readonly sendToAgent: (message: FromCourier) => void;
+  readonly log: Log;
+};
+
+type VaultDisk = Pick<LoggedDisk, "id" | "bytes">;
+
+const LOOK_MS = 1_000;
+const REPORT_MS_MAX = 5_000;
+
+export class GuestCourier {
+  readonly #options: GuestCourierOptions;
+  readonly #status = new CourierStatus();
+  readonly #throttle = new Throttle();
+  #config: CourierConfig;
+  /** Aborted when a session has to begin anew with another order. */
+  #change = new AbortController();
+  #source: SourceLink | undefined;
+  #ahead: CutAhead | undefined;
+  /** Consecutive failures with the same code. */
+  #failures: { readonly code: CourierFailure["detail"]["code"]; readonly count: number } | undefined;
+  #toldAtMs = -Infinity;
+
+  constructor(options: GuestCourierOptions) {
+    this.#options = options;
+    this.#config = options.config;
+    setInterval(() => {
+      if (this.#status.isSending || readNow().monotonicMs - this.#toldAtMs >= REPORT_MS_MAX) {
+        this.#tell();
+      }
+    }, LOOK_MS);
+  }
+
+  take(message: ToCourier): void {
+    if (message.tag === "share") {
+      this.#throttle.setRate(message.bytesPerSecond ?? undefined);
+      return;
+    }
+    if (message.tag === "cutWithGroup") {
+      this.#ahead?.cut();
+      return;
+    }
+    const isOther = JSON.stringify(endsOf(message.config)) !== JSON.stringify(endsOf(this.#config));
+    this.#config = message.config;
+    if (message.config.order.consistency !== "Application") {
+      this.#status.forgetFreeze();
+    }
+    if (isOther) {
+      const change = this.#change;
+      this.#change = new AbortController();
+      change.abort(new CourierFailure({ code: "SourceGone" }, "the order has changed"));
+    }
+  }
+
+  async run(): Promise<never> {
+    for (;;) {
+      const { signal } = this.#change;
+      try {
+        await this.#runSession(signal);
+      } catch (error) {
+        await this.#rest(parseCourierFailure(signal.aborted ? signal.reason : error), signal);
+      }
+    }
+  }
+
+  /** Reports the failure, and waits until it is time to try again or the order changes. */
+  async #rest(failure: CourierFailure, signal: AbortSignal): Promise<void> {
+    const { detail, message } = failure;
+    this.#status.whenFailed(failure);
+    this.#tell();
+    if (detail.code === "Superseded") {
+      const { generation, by, reason, at, isPlanned } = detail;
+      this.#options.sendToAgent({ tag: "superseded", generation, by, reason, at, isPlanned });
+    }
+    const before = this.#failures?.code === detail.code ? this.#failures.count : 0;
+    this.#failures = { code: detail.code, count: before + 1 };
+    const retryMs = Math.round(decideRetryMs(detail.code, before, Math.random()));
+    this.#options.log.warn({ code: detail.code, retryMs }, `no recovery points for now: ${message}`);
+    await sleep(retryMs, signal);
+  }
+
+  async #runSession(signal: AbortSignal): Promise<never> {
+    const { order } = this.#config;
+    const credentials = await TlsCredentials.open(order.tls);
+    let vault: VaultLink | undefined;
+    const close = (): void => vault?.close(signal.reason as CourierFailure);
+    signal.addEventListener("abort", close);
+    try {
+      const source = await this.#openSource(this.#status.newestPoint);
+      const connect = (protocols?: readonly string[]): Promise<VaultLink> =>
+        VaultLink.connect({ vault: order.vault, credentials, throttle: this.#throttle, signal, protocols });
+      vault = await connect();
+      return await this.#serve(await source.begun, vault, order, connect);
+    } finally {
+      signal.removeEventListener("abort", close);
+      vault?.close();
+      credentials.close();
+      if (this.#source?.hasUnkept === true) {
+        this.#source.close(); // So that the engine marks again what the vault may lack.
+      }
+    }
+  }
+
+  async #serve(
+    first: Begun,
+    vault: VaultLink,
+    order: RecoveryOrder,
+    connect: (protocols: readonly string[]) => Promise<VaultLink>,
+  ): Promise<never> {
+    const disks = roundUp(first.disks);
+    vault.onSite = (elsewhere): void => {
+      this.#followMove(elsewhere);
+    };
+    const sayHello = (link: VaultLink, sent: readonly VaultDisk[]): ReturnType<VaultLink["greet"]> =>
+      link.greet({
+        tag: "hello",
+        ...describeOrder(order),
+        disks: sent.map(({ id, bytes }) => ({ id, bytes })),
+        node: this.#config.node,
+        term: first.term,
+        nowMs: Date.now(),
+      });
+    const welcome = await sayHello(vault, disks);
+    this.#status.whenHeard(welcome, readNow());
+    this.#status.newestPoint = welcome.newestPoint;
+    const source = await this.#openSource(welcome.newestPoint);
+    const begun = await source.begun;
+    if (JSON.stringify(roundUp(begun.disks)) !== JSON.stringify(disks)) {
+      throw new CourierFailure({ code: "SourceGone" }, "the guest's disks have changed");
+    }
+    const close = (): void => {
+      vault.close(source.ended.reason as CourierFailure);
+    };
+    source.ended.addEventListener("abort", close, { signal: vault.ended });
+    const isKnown = begun.isKnown || source.hasKept;
+    this.#options.log.info({ newestPoint: welcome.newestPoint, isKnown }, "sending recovery points");
+    this.#ahead = new CutAhead(source);
+    const memory = new MemoryProducer({
+      source,
+      connect: async (protocols) => {
+        const link = await connect(protocols);
+        const sent = [
+          { id: MEMORY_DISK, bytes: source.memoryBytes ?? 0 },
+          { id: DEVICES_DISK, bytes: DEVICES_BYTES },
+        ];
+        return { ...(await sayHello(link, sent)), vault: link };
+      },
+      everyMinutes: () => (source.memoryBytes === undefined ? undefined : this.#config.order.memory?.everyMinutes),
+      isLineBusy: () => this.#status.isSending,
+      onPoints: this.#status.whenMemoryHeard,
+      log: this.#options.log,
+      signal: AbortSignal.any([source.ended, vault.ended]),
+    });
+    void memory.run();
+    return makePoints({
+      ahead: this.#ahead,
+      source,
+      vault,
+      disks,
+      isKnown,
+      status: this.#status,
+      order: () => this.#config.order,
+      onChanged: () => {
+        this.#tell();
+      },
+      onKept: () => {
+        this.#failures = undefined;
+      },
+      memory,
+    });
+  }
+
+  /**
+   * Returns a connection to the engine that begins with this point. An existing one is kept while the vault has all
+   * that was cut, so that the engine's backlog is known even when the vault is unreachable.
+   */
+  async #openSource(newestPoint: string | null): Promise<SourceLink> {
+    const open = this.#source;
+    if (open !== undefined && !open.ended.aborted && !open.hasUnkept && open.newestPoint === newestPoint) {
+      return open;
+    }
+    open?.close();
+    const source = new SourceLink(this.#config.sourceSocket, newestPoint);
+    source.onBacklog = (backlog): void => {
+      this.#status.backlog = backlog;
+    };
+    this.#source = source;
+    await source.begun;
+    return source;
+  }
+
+  /** Passes a planned move on to the agent. The engine then stops the guest for its last point. */
+  #followMove(elsewhere: Whereabouts | null): void {
+    this.#status.move = elsewhere?.at;
+    if (elsewhere !== null) {
+      const { generation, by, reason, at, isPlanned } = elsewhere;
+      this.#options.sendToAgent({ tag: "superseded", generation, by, reason, at, isPlanned });
+    }
+    this.#tell();
+  }
+
+  #tell(): void {
+    const now = readNow();
+    this.#toldAtMs = now.monotonicMs;
+    const report = this.#status.report(this.#config.order.objectiveSeconds, now);
+    this.#options.sendToAgent({ tag: "report", report, isSending: this.#status.isSending });
+  }
+}
+
+/** The part of an order that the vault is told in `hello`. */
+const describeOrder = ({ guest, objectiveSeconds, tests }: RecoveryOrder) => ({
+  guest,
+  objectiveSeconds,
+  testEveryDays: tests?.everyDays,
+});
+
+/** The parts of a configuration whose change needs a new session. */
+function endsOf({ order, sourceSocket }: CourierConfig): unknown {
+  return [sourceSocket, order.vault, order.tls, describeOrder(order)];
+}
+
+const roundUp = (disks: readonly LoggedDisk[]): readonly LoggedDisk[] =>
+  disks.map((disk) => ({ ...disk, bytes: wholeSectors(disk.bytes) }));

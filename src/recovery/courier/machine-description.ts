@@ -1,0 +1,99 @@
+/**
+ * What a QEMU was started with, as far as the guest in it could tell: for a vault, whose own QEMU has to be the same machine to go on
+ * from the guest's memory.
+ */
+import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../lib/qemu-options.ts";
+import { type SavedArgument, type SavedMachine } from "../core/wire/saved-memory.ts";
+
+/**
+ * `first` is the key for a value that is given without one. `keys` lists the keys that the vault is told; without it,
+ * all are told. Paths are always left out.
+ */
+type KeptArgument = { readonly as?: string; readonly first: string; readonly keys?: readonly string[] };
+
+const KEPT: Readonly<Record<string, KeptArgument>> = {
+  machine: { first: "type" },
+  M: { as: "machine", first: "type" },
+  cpu: { first: "model" },
+  smp: { first: "cpus" },
+  m: { first: "size" },
+  numa: { first: "type" },
+  device: { first: "driver" },
+  global: { first: "driver" },
+  vga: { first: "type" },
+  rtc: { first: "base" },
+  usb: { first: "on", keys: [] },
+  nodefaults: { first: "on", keys: [] },
+  "no-acpi": { first: "on", keys: [] },
+  "no-hpet": { first: "on", keys: [] },
+  serial: { first: "chardev", keys: ["chardev"] },
+  parallel: { first: "chardev", keys: ["chardev"] },
+  chardev: { first: "backend", keys: ["id"] },
+  netdev: { first: "type", keys: ["id"] },
+  audiodev: { first: "driver", keys: ["id"] },
+  object: { first: "qom-type", keys: ["qom-type", "id"] },
+  drive: { first: "file", keys: ["if", "unit", "id"] },
+};
+
+/** These arguments change nothing for a running guest, or are covered by other parts of the description. */
+const WITHOUT_EFFECT = new Set([
+  ...[
+    "S",
+    "accel",
+    "action",
+    "add-fd",
+    "append",
+    "blockdev",
+    "boot",
+    "chroot",
+    "compat",
+    "D",
+    "d",
+    "daemonize",
+    "display",
+  ],
+  ...["enable-kvm", "fw_cfg", "incoming", "initrd", "k", "kernel", "mem-prealloc", "mon", "monitor", "msg", "name"],
+  ...["no-reboot", "no-shutdown", "no-user-config", "overcommit", "pidfile", "qmp", "qmp-pretty", "run-with", "runas"],
+  ...["sandbox", "smbios", "spice", "trace", "uuid", "vnc", "watchdog-action"],
+]);
+
+export type DescribedQemu = Pick<SavedMachine, "qemuVersion" | "type" | "drives" | "ramBlocks"> & {
+  /** Its command line, the program first. */
+  readonly command: readonly string[];
+  /** The processor of this host; see `describeProcessor`. */
+  readonly processor: string;
+};
+
+export function describeMachine({ command, processor, ...machine }: DescribedQemu): SavedMachine {
+  const given = [...listArguments(command)];
+  const kept = given.flatMap(({ name, value }) => {
+    const rule = KEPT[name];
+    const picked = rule && pickValues(parseQemuValues(value, rule.first), rule);
+    return picked === undefined ? [] : [{ name: rule?.as ?? name, value: encodeQemuValues(picked) }];
+  });
+  const unknown = given.map(({ name }) => name).filter((name) => KEPT[name] === undefined && !WITHOUT_EFFECT.has(name));
+  const accelerator = given.some(asksForKvm) ? "kvm" : "tcg";
+  const model = parseQemuValues(kept.findLast(({ name }) => name === "cpu")?.value ?? "", "model")["model"];
+  const isOfHost = accelerator === "kvm" && (model === "host" || model === "max");
+  return { ...machine, accelerator, processor: isOfHost ? processor : null, arguments: kept, unknown };
+}
+
+const asksForKvm = ({ name, value }: SavedArgument): boolean =>
+  name === "enable-kvm" || (name === "accel" && /^(accel=)?kvm\b/.test(value)) || /\baccel=kvm\b/.test(value);
+
+/** One or two dashes begin an argument's name; what follows without any is its value. */
+function* listArguments(command: readonly string[]): Generator<SavedArgument> {
+  for (const [index, word] of command.entries()) {
+    if (index > 0 && /^--?[A-Za-z]/.test(word)) {
+      const next = command[index + 1] ?? "-";
+      yield { name: word.replace(/^--?/, ""), value: next.startsWith("-") ? "" : next };
+    }
+  }
+}
+
+/** Leaves paths out: they are useless at another site, and private. */
+function pickValues(values: QemuValues, { keys }: KeptArgument): QemuValues {
+  const isKept = ([key, value]: readonly [string, string]): boolean =>
+    !value.includes("/") && (keys?.includes(key) ?? true);
+  return Object.fromEntries(Object.entries(values).filter(isKept));
+}

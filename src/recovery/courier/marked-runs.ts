@@ -1,0 +1,80 @@
+/** Marked granules as runs, out of the engine's file of bits (MarksFile in source-port.ts), however large it is. */
+import { type FileHandle } from "node:fs/promises";
+import { countBits } from "../../lib/bits.ts";
+import { type MarksFile } from "../../replication/core/journal/source-port.ts";
+import { openSourceFile } from "./source-file.ts";
+
+/** The size of a granule, which one mark or one hash covers. */
+export const MARKED_BYTES = 64 * 1024;
+
+/** Granules of one disk. */
+export type MarkedRun = { readonly first: number; readonly count: number };
+
+const CHUNK_BYTES = 64 * 1024;
+
+/** Yields the runs of set bits. `firstGranule` is the granule that the lowest bit stands for. */
+export function* listRuns(bits: Uint8Array, firstGranule: number): Generator<MarkedRun> {
+  let start: number | undefined;
+  for (let index = 0; index < bits.length; index += 1) {
+    const byte = bits[index] ?? 0;
+    if (byte === (start === undefined ? 0 : 0xff)) {
+      continue; // Most bytes are like the one before them.
+    }
+    for (let bit = 0; bit < 8; bit += 1) {
+      const granule = firstGranule + index * 8 + bit;
+      const isMarked = ((byte >> bit) & 1) === 1;
+      if (isMarked) {
+        start ??= granule;
+      } else if (start !== undefined) {
+        yield { first: start, count: granule - start };
+        start = undefined;
+      }
+    }
+  }
+  if (start !== undefined) {
+    yield { first: start, count: firstGranule + bits.length * 8 - start };
+  }
+}
+
+/** Runs of at most `countMax` granules each. */
+export function* splitRun({ first, count }: MarkedRun, countMax: number): Generator<MarkedRun> {
+  for (let at = first; at < first + count; at += countMax) {
+    yield { first: at, count: Math.min(countMax, first + count - at) };
+  }
+}
+
+/** Yields the marked runs of one disk in ascending order. */
+export async function* readMarks({ path, granuleCounts }: MarksFile, disk: number): AsyncGenerator<MarkedRun> {
+  const file = await openSourceFile(path);
+  try {
+    const start = granuleCounts.slice(0, disk).reduce((sum, count) => sum + Math.ceil(count / 8), 0);
+    const bytes = Math.ceil((granuleCounts[disk] ?? 0) / 8);
+    for (let at = 0; at < bytes; at += CHUNK_BYTES) {
+      yield* listRuns(await readBits(file, start + at, Math.min(CHUNK_BYTES, bytes - at)), at * 8);
+    }
+  } finally {
+    await file.close();
+  }
+}
+
+/** How many granules are marked on all disks. */
+export async function countMarks({ path, granuleCounts }: MarksFile): Promise<number> {
+  const file = await openSourceFile(path);
+  try {
+    const bytes = granuleCounts.reduce((sum, count) => sum + Math.ceil(count / 8), 0);
+    let marked = 0;
+    for (let at = 0; at < bytes; at += CHUNK_BYTES) {
+      const bits = await readBits(file, at, Math.min(CHUNK_BYTES, bytes - at));
+      marked += bits.reduce((sum, byte) => sum + countBits(byte), 0);
+    }
+    return marked;
+  } finally {
+    await file.close();
+  }
+}
+
+async function readBits(file: FileHandle, position: number, length: number): Promise<Uint8Array> {
+  const bits = new Uint8Array(length);
+  const { bytesRead } = await file.read(bits, 0, length, position);
+  return bits.subarray(0, bytesRead);
+}

@@ -1,0 +1,155 @@
+/** The courier's end of source-port.ts: a connection to the engine of its guest. */
+import { createConnection, type Socket } from "node:net";
+import { createInterface } from "node:readline";
+import {
+  type CutWish,
+  type FromSource,
+  SOURCE_PORT_VERSION,
+  type SourceFile,
+  type SourcePiece,
+  type ToSource,
+} from "../../replication/core/journal/source-port.ts";
+import { Answers } from "./pending-replies.ts";
+import { CourierFailure } from "./courier-failure.ts";
+import { type Backlog } from "./cut-schedule.ts";
+
+export type Begun = Extract<FromSource, { readonly tag: "begun" }>;
+
+export class SourceLink {
+  readonly begun: Promise<Begun>;
+  /** The newest point at the vault: the one that this began with, or a later one that was kept. */
+  newestPoint: string | null;
+  /** Whether something was cut that the vault has no whole point of. */
+  hasUnkept = false;
+  /** Whether the vault has kept a point since this link began. From then on the engine knows what the vault lacks. */
+  hasKept = false;
+  /** The size of the guest's memory; undefined while the engine offers none. */
+  memoryBytes: number | undefined;
+  onBacklog: (backlog: Backlog) => void = () => undefined;
+  readonly #socket: Socket;
+  readonly #end = new AbortController();
+  /** Pieces are numbered from 1. */
+  #cutsCount = 0;
+  readonly #beginnings = new Answers<Begun>();
+  readonly #pieces = new Answers<SourcePiece>();
+  #memorySince: string | null | undefined;
+  /** The number of the piece that is to have memory; undefined before it is cut. */
+  memoryPiece: number | undefined;
+  readonly #memoryLogs = new Answers<SourceFile | null>();
+
+  /** `newestPoint`: the id of the newest point that the vault has; null where it has none. */
+  constructor(path: string, newestPoint: string | null) {
+    this.newestPoint = newestPoint;
+    this.#socket = createConnection(path);
+    this.#socket.on("error", (error) => {
+      this.#fail(`the guest's engine cannot be reached: ${error.message}`);
+    });
+    this.#socket.on("close", () => {
+      this.#fail("the guest's engine has ended the connection");
+    });
+    const lines = createInterface({ input: this.#socket });
+    lines.on("error", () => undefined); // The socket's own error handler reports the same error.
+    lines.on("line", (line) => {
+      // The engine is of the same build as we are: its messages are what the type says.
+      this.#take(JSON.parse(line) as FromSource);
+    });
+    this.begun = this.#beginnings.next();
+    this.#send({ tag: "begin", version: SOURCE_PORT_VERSION, newestPoint });
+  }
+
+  /** Aborted with a {@link CourierFailure} when the connection ends. */
+  get ended(): AbortSignal {
+    return this.#end.signal;
+  }
+
+  cut(wish: CutWish = {}): Promise<SourcePiece> {
+    this.ended.throwIfAborted();
+    this.hasUnkept = true;
+    this.#cutsCount += 1;
+    const piece = this.#pieces.next();
+    const memorySince = this.#memorySince;
+    this.#memorySince = undefined;
+    if (memorySince !== undefined) {
+      this.memoryPiece = this.#cutsCount;
+    }
+    this.#send({ tag: "cut", ...wish, memorySince });
+    return piece;
+  }
+
+  /** Asks for memory with the next piece. `since` is the point whose memory the vault has, or null if it has none. */
+  askMemory(since: string | null): void {
+    this.#memorySince = since;
+    this.memoryPiece = undefined;
+  }
+
+  /**
+   * Tells the engine that all marked pages of the last piece with memory were read. Resolves with its log of saved
+   * pages, or with null if what was read is not of one moment.
+   */
+  endMemory(): Promise<SourceFile | null> {
+    this.ended.throwIfAborted();
+    const log = this.#memoryLogs.next();
+    this.#send({ tag: "memoryRead" });
+    return log;
+  }
+
+  /**
+   * Tells the engine which point's memory the vault has kept. Null means that it kept nothing of what was sent since
+   * the newest point with memory.
+   */
+  tellMemoryKept(point: string | null): void {
+    if (!this.ended.aborted) {
+      this.#send({ tag: "memoryKept", point });
+    }
+  }
+
+  tellKept(piece: number, point: string): void {
+    this.newestPoint = point;
+    this.hasUnkept = piece < this.#cutsCount;
+    this.hasKept = true;
+    this.#send({ tag: "kept", piece, point });
+  }
+
+  close(): void {
+    this.#fail("closed here");
+  }
+
+  #send(message: ToSource): void {
+    this.#socket.write(`${JSON.stringify(message)}\n`);
+  }
+
+  #take(message: FromSource): void {
+    switch (message.tag) {
+      case "begun":
+        this.#beginnings.take(message);
+        break;
+      case "cut":
+        this.#pieces.take(message.piece);
+        break;
+      case "memoryLog":
+        this.#memoryLogs.take(message.log);
+        break;
+      case "backlog":
+        this.memoryBytes = message.memoryBytes;
+        this.onBacklog({ loggedBytes: message.logBytes, markedBytes: message.markedBytes });
+        break;
+      case "over":
+        this.#fail(message.why);
+        break;
+      default:
+        message satisfies never;
+    }
+  }
+
+  #fail(why: string): void {
+    if (this.ended.aborted) {
+      return;
+    }
+    const failure = new CourierFailure({ code: "SourceGone" }, why);
+    this.#end.abort(failure);
+    this.#socket.destroy();
+    this.#beginnings.end(failure);
+    this.#pieces.end(failure);
+    this.#memoryLogs.end(failure);
+  }
+}

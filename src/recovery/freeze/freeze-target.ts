@@ -1,0 +1,40 @@
+/** Who can freeze the file systems of a guest that runs on this node. */
+import { readFileSync } from "node:fs";
+import { findGuestAgentChannel } from "../core/node/guest-agent-channel.ts";
+import { nameInRoot } from "../../platform/linux/pinned-path.ts";
+import { type FoundGuest, type QemuOrigin } from "../../replication/core/assignment.ts";
+import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
+
+/** Where KubeVirt's launcher listens for virt-handler, in the pod. */
+const LAUNCHER_SOCKET = "/var/run/kubevirt/sockets/launcher-sock";
+const NO_CHANNEL =
+  "its QEMU has no channel to an agent in it: add -chardev socket,id=agent,path=PATH,server=on,wait=off and " +
+  "-device virtserialport,chardev=agent,name=org.qemu.guest_agent.0";
+
+/** A sentence for people when nobody can. */
+export function findFreezeTarget(qemu: QemuOrigin, found: FoundGuest | undefined): FreezeTarget | string {
+  if (found === undefined) {
+    return "the guest does not run here";
+  }
+  if (qemu.tag === "local") {
+    const socketPath = findGuestAgentChannel(qemu.args);
+    return socketPath === undefined ? NO_CHANNEL : { tag: "guestAgent", socketPath };
+  }
+  const { namespace } = qemu;
+  const domain = readDomainName(found.pid);
+  if (domain?.startsWith(`${namespace}_`) !== true) {
+    return "its QEMU does not have the name that KubeVirt gives one";
+  }
+  const socketPath = nameInRoot(found.qemuRoot, LAUNCHER_SOCKET);
+  return { tag: "launcher", socketPath, namespace, name: domain.slice(namespace.length + 1) };
+}
+
+/** libvirt starts QEMU with `-name guest=NAMESPACE_NAME,debug-threads=on`. */
+function readDomainName(pid: number): string | undefined {
+  try {
+    const args = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0");
+    return /^guest=([^,]+)/.exec(args[args.indexOf("-name") + 1] ?? "")?.[1];
+  } catch {
+    return undefined; // The process has ended.
+  }
+}

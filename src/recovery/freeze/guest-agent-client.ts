@@ -1,0 +1,116 @@
+/** Talks to the agent in a guest (qemu-guest-agent), through the socket on which QEMU listens for that. One command at a time. */
+import { randomInt } from "node:crypto";
+import { connect, type Socket } from "node:net";
+import { createInterface } from "node:readline";
+import { messageOf } from "../../lib/failure.ts";
+import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
+import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
+
+type Answer = { readonly return?: unknown; readonly error?: { readonly desc?: string } };
+
+/** How long an idle guest agent may take to say that it is there. */
+const SYNC_MS = 3_000;
+/** A command may take long, because a freeze first flushes everything that the guest has not written yet. */
+const COMMAND_MS = 60_000;
+/** This limit is longer than any answer to the commands that are sent here. */
+const LINE_LENGTH_MAX = 64 * 1024;
+
+export class GuestAgentClient implements Freezer {
+  readonly #path: string;
+  #socket: Socket | undefined;
+  #hear: (answer: Answer) => void = () => undefined;
+  #fail: (error: Error) => void = () => undefined;
+
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  async freeze(): Promise<void> {
+    const { return: status } = await this.#execute("guest-fsfreeze-status").catch((error: unknown) => {
+      throw new FreezeRefusal(messageOf(error));
+    });
+    if (status === "frozen") {
+      throw new FreezeRefusal("somebody else has frozen them, who has to thaw them as well");
+    }
+    const { return: count, error } = await this.#execute("guest-fsfreeze-freeze");
+    if (error !== undefined || count === 0) {
+      // The agent has thawed what it froze before it failed.
+      throw new FreezeRefusal(`the agent in the guest did not freeze any: ${error?.desc ?? "it found none"}`);
+    }
+  }
+
+  async thaw(): Promise<boolean> {
+    const { return: status } = await this.#execute("guest-fsfreeze-status");
+    if (status === "thawed") {
+      return false;
+    }
+    const { error } = await this.#execute("guest-fsfreeze-thaw");
+    const after = error === undefined ? "thawed" : (await this.#execute("guest-fsfreeze-status")).return;
+    if (after !== "thawed") {
+      throw new Error(`the agent in the guest does not thaw it: ${error?.desc ?? "it does not say why"}`);
+    }
+    return true;
+  }
+
+  close(): void {
+    this.#socket?.destroy();
+    this.#socket = undefined;
+  }
+
+  /** Answers to an earlier client may still be in the channel; they come first and are skipped. */
+  async #execute(command: string): Promise<Answer> {
+    this.#socket ??= this.#connect();
+    const id = randomInt(1, 2 ** 31);
+    await this.#ask({ execute: "guest-sync", arguments: { id } }, SYNC_MS, (answer) => answer.return === id);
+    return this.#ask({ execute: command }, COMMAND_MS, () => true);
+  }
+
+  #ask(message: object, timeoutMs: number, isMeant: (answer: Answer) => boolean): Promise<Answer> {
+    this.#fail(new Error("something else is asked by now"));
+    return new Promise<Answer>((resolve, reject) => {
+      const stopTimer = startLateTimer(timeoutMs, () => {
+        reject(new Error("no agent answers in the guest: install qemu-guest-agent there, and start it"));
+      });
+      this.#hear = (answer): void => {
+        if (isMeant(answer)) {
+          stopTimer();
+          resolve(answer);
+        }
+      };
+      this.#fail = (error): void => {
+        stopTimer();
+        reject(error);
+      };
+      this.#socket?.write(`${JSON.stringify(message)}\n`);
+    });
+  }
+
+  #connect(): Socket {
+    const socket = connect(this.#path);
+    const end = (error: Error): void => {
+      if (this.#socket === socket) {
+        this.#socket = undefined;
+        this.#fail(error);
+      }
+    };
+    socket.on("error", end);
+    socket.on("close", () => {
+      end(new Error("QEMU has closed the channel to the guest's agent"));
+    });
+    const lines = createInterface({ input: socket });
+    lines.on("error", () => undefined); // These are the socket's own errors, passed on.
+    lines.on("line", (line) => {
+      this.#hear(parseAnswer(line));
+    });
+    return socket;
+  }
+}
+
+/** The guest may say anything. */
+function parseAnswer(line: string): Answer {
+  try {
+    return line.length > LINE_LENGTH_MAX ? {} : (Object(JSON.parse(line)) as Answer);
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,157 @@
+/** A guest that is frozen for a recovery point is thawed again, whatever becomes of those who wanted it. The guest is played. */
+import { spawn } from "node:child_process";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { until } from "../../../test/fixtures/replication/agent-host.ts";
+import { PlayedGuestAgent } from "../../../test/fixtures/recovery/fake-guest-agent.ts";
+import { type FreezeUpdate } from "../../replication/core/journal/freeze.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { GuestFreezer } from "./guest-freezer.ts";
+import { listEnvironments } from "../../platform/linux/linux-process.ts";
+
+jest.setTimeout(240_000);
+
+let directory: string;
+let socketPath: string;
+let guest: PlayedGuestAgent;
+let news: FreezeUpdate[];
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-freezer-"));
+  socketPath = join(directory, "agent.sock");
+  guest = await PlayedGuestAgent.open(socketPath);
+  news = [];
+});
+
+afterEach(async () => {
+  await guest.close();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+const startFreezer = (): GuestFreezer =>
+  new GuestFreezer({
+    runDirectory: directory,
+    findTarget: () => ({ tag: "guestAgent", socketPath }),
+    onNews: (each) => news.push(each),
+    log: silentLog,
+  });
+
+/** Of the process that has the guest frozen. */
+const listWorkers = (): readonly number[] =>
+  listEnvironments((environment) => environment.includes(`TWINRUN_FREEZER=${directory}`)).map(
+    ({ identity }) => identity.pid,
+  );
+
+const waitForNews = (tag: FreezeUpdate["tag"]): Promise<FreezeUpdate> =>
+  until(`the guest is ${tag}`, () => news.find((each) => each.tag === tag));
+
+test("it is frozen until it is to be thawed, and nothing is left of that", async () => {
+  const freezer = startFreezer();
+  freezer.follow("freeze");
+  await waitForNews("frozen");
+  expect(guest.isFrozen).toBe(true);
+  freezer.follow("thaw");
+  // On a busy machine its time may be over by then.
+  expect(await waitForNews("thawed")).toMatchObject({ why: expect.stringMatching(/^$|not cut within/) });
+  expect(guest.isFrozen).toBe(false);
+  await until("its process ends", () => (listWorkers().length === 0 ? true : undefined));
+  await until("no file says that it is frozen", () => !readdirSync(directory).includes("frozen.json") || undefined);
+});
+
+test("nobody thaws it: then it is thawed after a while, which the point is told", async () => {
+  startFreezer().follow("freeze");
+  await waitForNews("frozen");
+  expect(await waitForNews("thawed")).toMatchObject({ why: expect.stringContaining("not cut within 8 s") });
+  expect(guest.isFrozen).toBe(false);
+});
+
+test("the process that holds it is killed: another one thaws it", async () => {
+  startFreezer().follow("freeze");
+  await waitForNews("frozen");
+  listWorkers().forEach((pid) => process.kill(pid, "SIGKILL"));
+  await waitForNews("thawed");
+  await until("it is thawed", () => !guest.isFrozen || undefined);
+});
+
+test("the agent is killed: the process that holds the guest thaws it", async () => {
+  const code = `
+    const { GuestFreezer } = await import(${JSON.stringify(new URL("guest-freezer.ts", import.meta.url).href)});
+    const { silentLog } = await import(${JSON.stringify(new URL("../../platform/telemetry/log.ts", import.meta.url).href)});
+    const target = { tag: "guestAgent", socketPath: ${JSON.stringify(socketPath)} };
+    new GuestFreezer({
+      runDirectory: ${JSON.stringify(directory)}, findTarget: () => target, log: silentLog,
+      onNews: () => process.kill(process.pid, "SIGKILL"),
+    }).follow("freeze");`;
+  const agent = spawn(process.execPath, ["--input-type=module", "--eval", code], { stdio: "inherit" });
+  await new Promise((resolve) => agent.once("exit", resolve));
+  await until("it is thawed", () => (guest.freezesCount === 1 && !guest.isFrozen) || undefined);
+});
+
+test("all of them are killed at once: the next agent thaws the guest, and only if it was frozen", async () => {
+  startFreezer().thawLeftover();
+  expect(listWorkers()).toEqual([]);
+  writeFileSync(join(directory, "frozen.json"), "{}");
+  guest.isFrozen = true;
+  startFreezer().thawLeftover();
+  await until("it is thawed", () => !guest.isFrozen || undefined);
+  await until("no file says that it is frozen", () => !readdirSync(directory).includes("frozen.json") || undefined);
+});
+
+/** The kernel refuses a variable of this size, and fork throws as it does for lack of memory. */
+function withoutProcesses(act: () => void): void {
+  process.env["TWINRUN_TEST_BALLAST"] = "x".repeat(4 * 1024 * 1024);
+  try {
+    act();
+  } finally {
+    delete process.env["TWINRUN_TEST_BALLAST"];
+  }
+}
+
+test("no process can be started: a freeze is given up, a thaw is tried again", async () => {
+  withoutProcesses(() => {
+    startFreezer().follow("freeze");
+  });
+  expect(news).toEqual([{ tag: "thawed", why: expect.stringContaining("no process could be started") }]);
+  expect(readdirSync(directory)).not.toContain("frozen.json");
+  guest.isFrozen = true;
+  withoutProcesses(() => {
+    startFreezer().thawFound();
+  });
+  expect(readdirSync(directory)).toContain("frozen.json");
+  await until("it is thawed", () => !guest.isFrozen || undefined);
+});
+
+test("an agent that has no file descriptors left gives the freeze up and lives on", async () => {
+  const code = `
+    const { openSync } = await import("node:fs");
+    const { GuestFreezer } = await import(${JSON.stringify(new URL("guest-freezer.ts", import.meta.url).href)});
+    const { silentLog } = await import(${JSON.stringify(new URL("../../platform/telemetry/log.ts", import.meta.url).href)});
+    const target = { tag: "guestAgent", socketPath: ${JSON.stringify(socketPath)} };
+    try { for (;;) openSync("/dev/null"); } catch {}
+    new GuestFreezer({
+      runDirectory: ${JSON.stringify(directory)}, findTarget: () => target, log: silentLog,
+      onNews: ({ why }) => { process.exitCode = why.includes("EMFILE") ? 42 : 1; },
+    }).follow("freeze");`;
+  const command = [process.execPath, "--input-type=module", "--eval", code];
+  const agent = spawn("sh", ["-c", 'ulimit -n 128 && exec "$@"', "sh", ...command], { stdio: "inherit" });
+  expect(await new Promise((resolve) => agent.once("exit", resolve))).toBe(42);
+});
+
+test.each([
+  ["has no agent", { isSilent: true }, "install qemu-guest-agent"],
+  ["cannot be frozen", { refusal: "a file system is busy" }, "a file system is busy"],
+  ["is frozen by somebody else", { isFrozen: true }, "somebody else"],
+])("a guest that %s stays as it is, and the reason is said", async (_what, state, why) => {
+  Object.assign(guest, state);
+  const freezer = startFreezer();
+  await until("the reason is said", () => {
+    if (listWorkers().length === 0) {
+      freezer.follow("freeze"); // Again, if a busy machine has answered too late.
+    }
+    return news.find((each) => each.tag === "thawed" && each.why.includes(why));
+  });
+  await until("its process ends", () => (listWorkers().length === 0 ? true : undefined));
+  expect(guest).toMatchObject({ ...state, freezesCount: 0 });
+});

@@ -1,0 +1,146 @@
+/**
+ * Has the guest frozen and thawed that runs here, as its engine wishes; the work is done by a process of its own (main/freeze.ts).
+ *
+ * That process thaws the guest when it is told to, when its time is over, and when this one dies. For the case that it dies itself, a
+ * file in the guest's run directory says that the guest may be frozen; whoever finds it there has it thawed.
+ */
+import { type ChildProcess, fork } from "node:child_process";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { messageOf } from "../../lib/failure.ts";
+import {
+  type FreezeUpdate,
+  type FreezeTarget,
+  type FreezeRequest,
+  type ToFreezer,
+} from "../../replication/core/journal/freeze.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { keepStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
+
+export type GuestFreezerOptions = {
+  readonly runDirectory: string;
+  /** Who can freeze the guest that runs here now; a sentence for people when nobody can. */
+  readonly findTarget: () => FreezeTarget | string;
+  readonly onNews: (news: FreezeUpdate) => void;
+  readonly log: Log;
+};
+
+const PROGRAM = fileURLToPath(new URL("../../main/freeze.ts", import.meta.url));
+const NODE_FLAGS = ["--max-semi-space-size=2", "--max-old-space-size=32", "--v8-pool-size=1"];
+/** A variable in the freezer's environment that tells an administrator what this process is. */
+const MARKER = "TWINRUN_FREEZER";
+const RETRY_MS = 1_000;
+
+export class GuestFreezer {
+  readonly #options: GuestFreezerOptions;
+  readonly #path: string;
+  #process: ChildProcess | undefined;
+
+  constructor(options: GuestFreezerOptions) {
+    this.#options = options;
+    this.#path = join(options.runDirectory, "frozen.json");
+  }
+
+  follow(wish: FreezeRequest): void {
+    if (wish === "thaw") {
+      this.thaw();
+    } else if (this.#process !== undefined) {
+      this.#options.onNews({ tag: "thawed", why: "they are still being thawed after the last recovery point" });
+    } else {
+      this.#start("freeze");
+    }
+  }
+
+  /** Does nothing if the guest is not frozen. */
+  thaw(): void {
+    if (this.#process?.connected === true) {
+      const target = { tag: "guestAgent", socketPath: "" } as const; // The freezer knows its target already.
+      this.#process.send({ tag: "thaw", target } satisfies ToFreezer, () => undefined);
+    }
+  }
+
+  /** To be called when an agent starts: the one before may have died with all its processes. */
+  thawLeftover(): void {
+    if (existsSync(this.#path)) {
+      this.thawFound();
+    }
+  }
+
+  /** To be called when a guest goes on here that may have been frozen at its other side. */
+  thawFound(): void {
+    if (this.#process === undefined) {
+      this.#start("thaw");
+    }
+  }
+
+  #start(wish: FreezeRequest): void {
+    const { findTarget, onNews, log } = this.#options;
+    const target = findTarget();
+    if (typeof target === "string") {
+      removeStateFile(this.#path);
+      onNews({ tag: "thawed", why: target });
+      return;
+    }
+    const mayBeFrozen = wish === "thaw" || existsSync(this.#path);
+    keepStateFile(this.#path, { version: 1 }, log);
+    try {
+      this.#fork({ tag: wish, target }, mayBeFrozen);
+    } catch (error) {
+      this.#whenNotStarted(error, mayBeFrozen); // The host has no memory for another process.
+    }
+  }
+
+  #fork(order: ToFreezer, mayBeFrozen: boolean): void {
+    const { runDirectory, onNews } = this.#options;
+    const child = fork(PROGRAM, [], {
+      execArgv: NODE_FLAGS,
+      detached: true,
+      stdio: ["ignore", "inherit", "inherit", "ipc"],
+      env: { ...process.env, [MARKER]: runDirectory },
+    });
+    this.#process = child;
+    child.on("message", (news) => {
+      onNews(news as FreezeUpdate); // The child is of the same build as this process.
+    });
+    child.on("error", (error) => {
+      if (child.pid === undefined) {
+        this.#whenNotStarted(error, mayBeFrozen);
+      }
+    });
+    child.on("exit", (code) => {
+      this.#whenEnded(code);
+    });
+    // Without file descriptors the child has no channel and no `send`; its error follows.
+    if (child.connected) {
+      child.send(order, () => undefined);
+    }
+  }
+
+  /** A point can do without a freeze, but a guest that may be frozen has to be thawed. */
+  #whenNotStarted(error: unknown, mayBeFrozen: boolean): void {
+    this.#process = undefined;
+    this.#options.log.error({ error }, "cannot start the process that freezes and thaws the guest");
+    this.#options.onNews({ tag: "thawed", why: `no process could be started for it: ${messageOf(error)}` });
+    if (mayBeFrozen) {
+      setTimeout(() => {
+        this.thawFound();
+      }, RETRY_MS).unref();
+    } else {
+      removeStateFile(this.#path);
+    }
+  }
+
+  #whenEnded(code: number | null): void {
+    this.#process = undefined;
+    if (code === 0) {
+      removeStateFile(this.#path);
+      return;
+    }
+    this.#options.log.error({ code }, "the process that freezes the guest has died; another one thaws it");
+    this.#options.onNews({ tag: "thawed", why: "the process that freezes them has died" });
+    setTimeout(() => {
+      this.thawFound();
+    }, RETRY_MS);
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Freezes the file systems of one guest for as long as a recovery point needs, and thaws them whatever happens to those who wanted
+ * it. It is the work of a process of its own (main/freeze.ts), for a guest that stays frozen is as good as dead.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { Failure, messageOf } from "../../lib/failure.ts";
+import { type FreezeUpdate, type FreezeRequest } from "../../replication/core/journal/freeze.ts";
+
+/** A way to freeze the guest: its own agent, or KubeVirt's launcher. */
+export interface Freezer {
+  /** Rejects with a sentence for people: with a {@link FreezeRefusal} when it has not touched the guest. */
+  freeze(): Promise<void>;
+  /** Resolves when the file systems are thawed for certain, with whether they were frozen until then. */
+  thaw(): Promise<boolean>;
+  close(): void;
+}
+
+/** A freeze was refused before it touched the guest, so the guest is as it was. */
+export class FreezeRefusal extends Failure<{ readonly code: "NotFrozen" }> {
+  constructor(message: string) {
+    super({ code: "NotFrozen" }, message);
+  }
+}
+
+export type GuestFreezingOptions = {
+  readonly freezer: Freezer;
+  readonly tell: (news: FreezeUpdate) => void;
+  /** Called when nothing is left to do. */
+  readonly onOver: () => void;
+};
+
+/** Freezing may take this long, because the guest first flushes everything that it has not written yet. */
+const FREEZE_MS = 10_000;
+/** The longest time that file systems stay frozen: Windows thaws by itself after 10 s. */
+const HOLD_MS = 8_000;
+const RETRY_MS = 1_000;
+/**
+ * How long a thaw is retried for a guest that may or may not be frozen. For a guest that is known to be frozen it is
+ * retried until it succeeds.
+ */
+const UNSURE_MS = 600_000;
+
+export class GuestFreezing {
+  readonly #options: GuestFreezingOptions;
+  #state: "freezing" | "frozen" | "thawing" = "freezing";
+  #limit: NodeJS.Timeout | undefined;
+
+  constructor(options: GuestFreezingOptions) {
+    this.#options = options;
+  }
+
+  /** The first wish: `thaw` is for a guest that may have been left frozen. */
+  begin(wish: FreezeRequest): void {
+    if (wish === "freeze") {
+      void this.#freeze();
+    } else {
+      this.thaw();
+    }
+  }
+
+  /** Also called when the process that asked for the freeze is gone. `why` is given if the freeze is cut short. */
+  thaw(why = ""): void {
+    const before = this.#state;
+    if (before === "thawing") {
+      return;
+    }
+    this.#state = "thawing";
+    clearTimeout(this.#limit);
+    if (before === "freezing") {
+      // Nobody has to wait for a guest that is not frozen yet, and perhaps never will be.
+      this.#options.tell({ tag: "thawed", why: why === "" ? "they were not frozen yet" : why });
+      void this.#thaw(Date.now() + UNSURE_MS).then(() => {
+        this.#end();
+      });
+      return;
+    }
+    void this.#thaw(Infinity).then((wasFrozen) => {
+      this.#options.tell({
+        tag: "thawed",
+        why: why === "" && !wasFrozen ? "the guest has thawed them by itself" : why,
+      });
+      this.#end();
+    });
+  }
+
+  #end(): void {
+    this.#options.freezer.close();
+    this.#options.onOver();
+  }
+
+  async #freeze(): Promise<void> {
+    const { freezer, tell } = this.#options;
+    this.#limit = setTimeout(() => {
+      this.thaw(`they were not frozen within ${FREEZE_MS / 1000} s`);
+    }, FREEZE_MS);
+    try {
+      await freezer.freeze();
+    } catch (error) {
+      if (!(error instanceof FreezeRefusal)) {
+        this.thaw(messageOf(error));
+      } else if (this.#state === "freezing") {
+        this.#state = "thawing";
+        clearTimeout(this.#limit);
+        tell({ tag: "thawed", why: error.message });
+        this.#end();
+      }
+      return;
+    }
+    if (this.#state === "freezing") {
+      this.#state = "frozen";
+      clearTimeout(this.#limit);
+      tell({ tag: "frozen" });
+      this.#limit = setTimeout(() => {
+        this.thaw(`the recovery point was not cut within ${HOLD_MS / 1000} s`);
+      }, HOLD_MS);
+    }
+  }
+
+  /** Returns false if the file systems were thawed already. If QEMU and its socket are gone, nothing is left frozen. */
+  async #thaw(untilMs: number): Promise<boolean> {
+    const { freezer } = this.#options;
+    for (;;) {
+      try {
+        return await freezer.thaw();
+      } catch (error) {
+        if (isGone(error) || Date.now() >= untilMs) {
+          return false;
+        }
+        await sleep(RETRY_MS);
+      }
+    }
+  }
+}
+
+/** Nobody listens on the socket any more. */
+const isGone = (error: unknown): boolean =>
+  ["ENOENT", "ECONNREFUSED", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "");

@@ -1,0 +1,163 @@
+/**
+ * Has KubeVirt freeze a guest: libvirt has the channel to the guest's agent for itself, and virt-launcher, beside it in the pod, does
+ * for virt-handler what is asked here (`kubevirt.cmd.v1.Cmd`, gRPC over a unix socket). It thaws the guest by itself when nobody
+ * does.
+ *
+ *   FreezeVirtualMachine(FreezeRequest {1: VMI, 2: int32 unfreezeTimeoutSeconds})    UnfreezeVirtualMachine(VMIRequest {1: VMI})
+ *   VMI {1: bytes, JSON of the VirtualMachineInstance, of which its name counts}     Response {1: bool success, 2: string message}
+ *   GetGuestInfo(EmptyRequest {})    GuestInfoResponse {1: Response, 2: JSON with the fsFreezeStatus of a moment ago}
+ *
+ * A gRPC message is one byte that is 0 (not compressed), its length in four (big-endian), and protobuf.
+ */
+import { connect as connectSession, constants, type ClientHttp2Session, type IncomingHttpHeaders } from "node:http2";
+import { messageOf } from "../../lib/failure.ts";
+import { connectPinned } from "../../platform/linux/pinned-files.ts";
+import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
+import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
+
+/** This time is longer than Twinrun ever keeps a guest frozen. */
+const THAW_AFTER_SECONDS = 20;
+const CALL_MS = 60_000;
+const ANSWER_BYTES_MAX = 64 * 1024;
+const HEAD_BYTES = 5;
+
+type Launcher = Extract<FreezeTarget, { readonly tag: "launcher" }>;
+
+export class LauncherClient implements Freezer {
+  readonly #vmi: Buffer;
+  readonly #socketPath: string;
+  #session: ClientHttp2Session | undefined;
+
+  constructor({ socketPath, namespace, name }: Launcher) {
+    this.#socketPath = socketPath;
+    const json = JSON.stringify({ metadata: { namespace, name }, spec: { domain: { devices: {} } } });
+    this.#vmi = encodeField(1, encodeField(1, Buffer.from(json)));
+  }
+
+  async freeze(): Promise<void> {
+    const info = await this.#post("GetGuestInfo", Buffer.alloc(0)).catch((error: unknown) => {
+      throw new FreezeRefusal(messageOf(error));
+    });
+    if (/"fsFreezeStatus": *"frozen"/.test(info.toString("utf8"))) {
+      throw new FreezeRefusal("somebody else has frozen them, who has to thaw them as well");
+    }
+    await this.#call("FreezeVirtualMachine", Buffer.concat([this.#vmi, Buffer.from([0x10, THAW_AFTER_SECONDS])]));
+  }
+
+  /** KubeVirt does not tell whether it was frozen; nothing but this thaws it so soon. */
+  async thaw(): Promise<boolean> {
+    await this.#call("UnfreezeVirtualMachine", this.#vmi);
+    return true;
+  }
+
+  close(): void {
+    this.#session?.destroy();
+    this.#session = undefined;
+  }
+
+  async #call(method: string, message: Buffer): Promise<void> {
+    const { success, message: says } = parseResponse(await this.#post(method, message));
+    if (!success) {
+      throw new Error(`KubeVirt's launcher refuses: ${says === "" ? "it does not say why" : says}`);
+    }
+  }
+
+  #post(method: string, message: Buffer): Promise<Buffer> {
+    const head = Buffer.alloc(HEAD_BYTES);
+    head.writeUInt32BE(message.length, 1);
+    return new Promise((resolve, reject) => {
+      this.#session ??= this.#open(reject);
+      this.#session.once("error", reject);
+      const call = this.#session.request({
+        [constants.HTTP2_HEADER_METHOD]: "POST",
+        [constants.HTTP2_HEADER_PATH]: `/kubevirt.cmd.v1.Cmd/${method}`,
+        [constants.HTTP2_HEADER_CONTENT_TYPE]: "application/grpc",
+        [constants.HTTP2_HEADER_TE]: "trailers",
+      });
+      const parts: Buffer[] = [];
+      let bytes = 0;
+      call.on("data", (part: Buffer) => {
+        bytes += part.length;
+        parts.push(part);
+        if (bytes > ANSWER_BYTES_MAX) {
+          call.destroy(new Error("KubeVirt's launcher sends more than an answer"));
+        }
+      });
+      let status: string | string[] | undefined;
+      let says: string | string[] | undefined;
+      const readStatus = (headers: IncomingHttpHeaders): void => {
+        status = headers["grpc-status"] ?? status;
+        says = headers["grpc-message"] ?? says;
+      };
+      call.on("response", readStatus);
+      call.on("trailers", readStatus);
+      call.on("error", reject);
+      call.setTimeout(CALL_MS, () => {
+        call.destroy(new Error("KubeVirt's launcher does not answer"));
+      });
+      call.on("close", () => {
+        if (status === "0") {
+          resolve(Buffer.concat(parts));
+        } else {
+          const why = says?.toString() ?? `status ${status?.toString() ?? "unknown"} of gRPC`;
+          reject(new Error(`KubeVirt's launcher refuses: ${why}`));
+        }
+      });
+      call.end(Buffer.concat([head, message]));
+    });
+  }
+
+  #open(fail: (error: Error) => void): ClientHttp2Session {
+    const session = connectSession("http://launcher", { createConnection: () => connectPinned(this.#socketPath) });
+    session.on("error", fail);
+    session.on("close", () => {
+      if (this.#session === session) {
+        this.#session = undefined;
+      }
+    });
+    return session;
+  }
+}
+
+/** Encodes a protobuf field that holds a message or bytes. */
+function encodeField(field: number, data: Buffer): Buffer {
+  const length: number[] = [];
+  for (let left = data.length; ; left >>>= 7) {
+    length.push(left > 0x7f ? (left & 0x7f) | 0x80 : left);
+    if (left <= 0x7f) {
+      return Buffer.concat([Buffer.from([(field << 3) | 2, ...length]), data]);
+    }
+  }
+}
+
+/** Fields that are not there have their default: no success, no words. */
+function parseResponse(answer: Buffer): { readonly success: boolean; readonly message: string } {
+  let at = HEAD_BYTES;
+  const readNumber = (): number => {
+    let value = 0;
+    for (let shift = 0; shift < 28; shift += 7) {
+      const byte = answer[at] ?? 0;
+      at += 1;
+      value |= (byte & 0x7f) << shift;
+      if (byte <= 0x7f) {
+        break;
+      }
+    }
+    return value;
+  };
+  let success = false;
+  let message = "";
+  while (at < answer.length) {
+    const field = readNumber();
+    const value = readNumber();
+    if (field === 0x08) {
+      success = value === 1;
+    } else if (field === 0x12) {
+      message = answer.toString("utf8", at, at + value);
+      at += value;
+    } else {
+      break; // This is a field of a later version; the two known fields come first.
+    }
+  }
+  return { success, message };
+}

@@ -1,0 +1,116 @@
+/** Keeps the status of DRPolicies, and the credentials for their vaults. */
+import { type DrPolicyStatus, parseDrPolicy } from "../../api/dr-policy.ts";
+import { guestNameOf } from "../../api/guest-names.ts";
+import {
+  planDrPolicyStatus,
+  type PolicyCredentials,
+  type PolicyGuest,
+  withoutPolicyFigures,
+} from "../core/plan/dr-policy-status.ts";
+import { decideStatusWrite } from "../../cluster/core/objects/status-write.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
+import { keyOf } from "../../platform/kube/kube-object.ts";
+import { type ObjectCaches } from "../../cluster/informers/object-caches.ts";
+import { type RecoveryCredentials } from "./recovery-credentials.ts";
+import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
+
+export type DrPolicyReconcilerOptions = {
+  readonly cluster: Pick<Cluster, "applyStatus">;
+  readonly caches: ObjectCaches;
+  /** The namespace that holds the GuestPairs. */
+  readonly namespace: string;
+  readonly credentials: Pick<RecoveryCredentials, "keep" | "checkAfterMs">;
+  /** Whether this process certainly leads at this moment. */
+  readonly isLeader: () => boolean;
+  /** Milliseconds of the epoch, for times in objects. */
+  readonly nowMs: () => number;
+};
+
+type Written = { readonly status: DrPolicyStatus; readonly atMs: number };
+
+/**
+ * This name is queued when leading begins, and then again and again: the last DRPolicy may have been deleted while nobody led, and
+ * the certificate for returns belongs to none.
+ */
+export const NO_POLICY = "";
+/** Each report on a guest asks for a look, and there may be a thousand guests. */
+const LOOK_EVERY_MS = 1_000;
+
+export class DrPolicyReconciler {
+  readonly #options: DrPolicyReconcilerOptions;
+  /** The last written status by name, because the cache may be a moment old. */
+  readonly #written = new Map<string, Written>();
+  readonly #lookedAtMs = new Map<string, number>();
+
+  constructor(options: DrPolicyReconcilerOptions) {
+    this.#options = options;
+  }
+
+  /** Returns when to look again. The name of no DRPolicy takes away the credentials that belong to none. */
+  async reconcile(name: string): Promise<number | undefined> {
+    const { caches, credentials, nowMs } = this.#options;
+    if (!caches.drPolicies.isSynced) {
+      return name === NO_POLICY ? LOOK_EVERY_MS : undefined; // Nobody knows which there are; the first list tells of each.
+    }
+    const now = nowMs();
+    const sinceMs = now - (this.#lookedAtMs.get(name) ?? -Infinity);
+    if (sinceMs >= 0 && sinceMs < LOOK_EVERY_MS) {
+      return LOOK_EVERY_MS - sinceMs;
+    }
+    const found = await credentials.keep(caches.drPolicies.list().map((each) => parseDrPolicy(each, "DRPolicy")));
+    const own = found.get(name);
+    if (own === undefined || caches.drPolicies.get(name) === undefined) {
+      this.#written.delete(name);
+      this.#lookedAtMs.delete(name);
+      return name === NO_POLICY ? credentials.checkAfterMs : undefined;
+    }
+    this.#lookedAtMs.set(name, now);
+    return Math.min(credentials.checkAfterMs, (await this.#report(name, own, now)) ?? Infinity);
+  }
+
+  /** Returns when something may be written that is known already. */
+  async #report(name: string, credentials: PolicyCredentials, now: number): Promise<number | undefined> {
+    const { caches, isLeader } = this.#options;
+    const drPolicy = parseDrPolicy(caches.drPolicies.get(name), `DRPolicy ${name}`);
+    const written = this.#written.get(name);
+    const previous = written?.status ?? drPolicy.status;
+    const status = planDrPolicyStatus({
+      drPolicy,
+      previous,
+      credentials,
+      guests: this.#listGuests(name),
+      nodes: caches.nodes.list(),
+      agents: caches.agents.list(),
+      nowMs: now,
+    });
+    const decision = decideStatusWrite({ status: previous, atMs: written?.atMs }, status, {
+      withoutFigures: withoutPolicyFigures,
+      nowMs: now,
+    });
+    if (decision.tag === "write" && isLeader()) {
+      await this.#write(name, status);
+      this.#written.set(name, { status, atMs: now });
+    }
+    return decision.tag === "later" ? decision.afterMs : undefined;
+  }
+
+  #listGuests(policy: string): readonly PolicyGuest[] {
+    const { caches, namespace } = this.#options;
+    return caches.protectedVms.listBy("policy", policy).map(({ metadata, status }) => {
+      const guest = guestNameOf(metadata.name, metadata.uid ?? "");
+      return { name: keyOf(metadata), status, pair: caches.pairs.get(keyOf({ namespace, name: guest })) };
+    });
+  }
+
+  async #write(name: string, status: DrPolicyStatus): Promise<void> {
+    const intent = { apiVersion: "twinrun.dev/v1alpha1", kind: "DRPolicy", metadata: { name }, status };
+    try {
+      await this.#options.cluster.applyStatus(intent, OPERATOR_FIELD_MANAGER);
+    } catch (error) {
+      if (!hasKubeCode(error, "NotFound")) {
+        throw error; // NotFound is ignored: the object is gone, and nobody will read its status.
+      }
+    }
+  }
+}

@@ -1,0 +1,203 @@
+/** The operator's half of a recovery, with a vault over real TLS and an API server that only keeps objects. */
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { ScriptedVault } from "../../../test/fixtures/recovery/scripted-vault.ts";
+import { buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
+import { parseProtectedVm, type ProtectedVm } from "../../api/protected-vm.ts";
+import { RETURN_SECRET } from "../../api/recovery-return.ts";
+import { type RecoveryStep } from "../../cluster/core/guest/recovery-facts.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
+import { issueCertificate } from "../../platform/net/pki.ts";
+import { TlsCredentials } from "../../platform/net/tls.ts";
+import { Recoveries } from "./recoveries.ts";
+
+const machine = { processors: 1, memoryMiB: 1, firmware: "BIOS", chipset: "pc", disks: [], nics: [] } as const;
+const kept = { guest: { uid: "1", name: "shop/web", machine }, site: "far", disks: [], generation: 0, points: [] };
+
+let directory: string;
+let vault: ScriptedVault;
+let credentials: TlsCredentials;
+const objects = new Map<string, KubeObject & Json>();
+const keyOf = ({ kind, namespace = "", name }: ObjectRef): string => `${kind.kind} ${namespace}/${name}`;
+
+const put = (kind: string, namespace: string, name: string, more: Json = {}): void => {
+  const object = { apiVersion: "v1", kind, metadata: { namespace, name }, ...more };
+  objects.set(`${kind} ${namespace}/${name}`, object);
+};
+
+const cluster = {
+  read: (ref: ObjectRef) => Promise.resolve(objects.get(keyOf(ref))),
+  list: ({ kind }: { readonly kind: string }) =>
+    Promise.resolve({ items: [...objects.values()].filter((object) => object.kind === kind) }),
+  create: ({ kind, metadata, ...more }: KubeObject & Json) => {
+    put(kind, metadata.namespace ?? "", metadata.name, more);
+    return Promise.resolve({});
+  },
+  patch: (ref: ObjectRef, patch: Json) => {
+    objects.set(keyOf(ref), mergeJson(objects.get(keyOf(ref)) ?? {}, patch) as KubeObject & Json);
+    return Promise.resolve({});
+  },
+  remove: (ref: ObjectRef) => Promise.resolve(void objects.delete(keyOf(ref))),
+  readText: () =>
+    Promise.resolve('{"filledBytes":1}\nNode says {"filledBytes":7}\n{"filledBytes":5}\n{"trouble":"slow"}\n'),
+} as unknown as Cluster;
+
+beforeAll(async () => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-recoveries-"));
+  vault = await ScriptedVault.start(join(directory, "pki"), { guests: [kept], disks: [] });
+  const identity = { service: "operator", name: "twinrun" } as const;
+  credentials = await TlsCredentials.open(await issueCertificate(join(directory, "pki"), { identity }));
+});
+
+afterAll(async () => {
+  credentials.close();
+  await vault.stop();
+  rmSync(directory, { recursive: true });
+});
+
+const build = (annotations: Readonly<Record<string, string>> = {}): ProtectedVm => {
+  const recoverFrom = { guest: "shop/web", use: "Takeover", reason: "fire" };
+  const object = buildProtectedVm({ virtualMachineRef: undefined, recoverFrom });
+  const metadata = { name: "web", namespace: "shop", uid: "0a1b2c3d", annotations };
+  return parseProtectedVm({ ...object, metadata }, "the test's ProtectedVM");
+};
+
+const open = (port = vault.port, nowMs = 5): Recoveries =>
+  new Recoveries({
+    cluster,
+    namespace: "twinrun",
+    vault: {
+      service: "twinrun-vault",
+      port,
+      endpoint: undefined,
+      tlsSecret: "tls",
+      image: "twinrun",
+      pullSecrets: [],
+    },
+    openCredentials: () => Promise.resolve(credentials),
+    nowMs: () => nowMs,
+  });
+
+async function answerTo(step: RecoveryStep, protectedVm = build(), recoveries = open()): Promise<unknown> {
+  await recoveries.perform(step, protectedVm);
+  return recoveries.observe(protectedVm)?.answer;
+}
+
+test("the vault is asked at its Service's address, and the Namespace says whose guests may come", async () => {
+  put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
+  const annotations = { "twinrun.dev/may-recover": "bank, mail," };
+  objects.set("Namespace /shop", { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop", annotations } });
+  expect(await answerTo({ tag: "askVault", guest: "shop/web" })).toEqual({
+    tag: "listed",
+    atMs: 5,
+    guests: [kept],
+    sources: ["bank", "mail"],
+    started: undefined,
+  });
+  // Pods find it without a DNS.
+  expect(open().observe(build())?.site?.host).toBe("$(TWINRUN_VAULT_SERVICE_HOST)");
+});
+
+test("a takeover is told with the name of the person who asked, and remembered", async () => {
+  const recoveries = open();
+  const protectedVm = build({ "twinrun.dev/recovery-asked-by": "ann" });
+  const step = { tag: "supersedeSource", guest: "shop/web", uid: "1", reason: "fire", isPlanned: false } as const;
+  const started = { uid: "1", generation: 1 };
+  expect(await answerTo(step, protectedVm, recoveries)).toMatchObject({ tag: "listed", started });
+  expect(vault.questions.map(({ question }) => question)).toContainEqual({
+    tag: "startWanted",
+    guest: "1",
+    by: "ann",
+    reason: "fire",
+    isPlanned: false,
+  });
+  expect(await answerTo({ tag: "askVault", guest: "shop/web" }, protectedVm, recoveries)).toMatchObject({ started });
+});
+
+test("the vault is asked to pin a point, and one that is away is not asked again at once", async () => {
+  const step = { tag: "pinPoint", uid: "1", point: 7 } as const;
+  for (const recoveries of [open(), open(1)]) {
+    await recoveries.perform(step, build());
+    expect(recoveries.observe(build())?.pinned).toEqual({ point: 7, atMs: 5 });
+  }
+  expect(vault.questions.at(-1)?.question).toEqual({ tag: "pinWanted", guest: "1", point: 7 });
+});
+
+test("the vault is told the result of a test, and one that is away is known not to have it", async () => {
+  const at = "2026-01-31T08:30:00Z";
+  const seen = { point: 7, pointAt: at, at, result: "Passed", message: "it answered", durationSeconds: 9 } as const;
+  for (const [recoveries, isKept] of [[open(), true] as const, [open(1), false] as const]) {
+    await recoveries.perform({ tag: "tellTest", uid: "1", test: seen }, build());
+    expect(recoveries.observe(build())?.toldTest).toEqual({ at, atMs: 5, isKept });
+  }
+  expect(vault.questions.at(-1)?.question).toEqual({ tag: "tested", guest: "1", by: "ProtectedVM shop/web", ...seen });
+});
+
+test("what stands in the way is said with its consequence", async () => {
+  const step = { tag: "supersedeSource", guest: "shop/web", uid: "1", reason: "fire", isPlanned: false } as const;
+  expect(await answerTo(step, build(), open(1))).toMatchObject({
+    tag: "failed",
+    message: expect.stringMatching(/the guest is not started, or its former site could run it, too: nothing listens/),
+  });
+  objects.delete("Service twinrun/twinrun-vault");
+  const answer = await answerTo({ tag: "askVault", guest: "shop/web" });
+  expect(answer).toMatchObject({ message: expect.stringContaining("install the vault with vault.enabled") });
+});
+
+test("a volume is given to another claim once, however often that is asked for", async () => {
+  const [from, to] = [
+    { namespace: "twinrun", name: "recovery-web" },
+    { namespace: "shop", name: "web-root" },
+  ];
+  put("PersistentVolume", "", "pv", { spec: { claimRef: { ...from, uid: "7", resourceVersion: "8" } } });
+  const read = (): Json => readObject(objects.get("PersistentVolume /pv"), "spec", "claimRef");
+  const step = { tag: "moveVolume", volume: "pv", from, to } as const;
+  await open().perform(step, build());
+  expect(read()).toEqual(to);
+  // The controller has bound it by now; without its uid the claim would count as lost.
+  put("PersistentVolume", "", "pv", { spec: { claimRef: { ...to, uid: "9" } } });
+  await open().perform(step, build());
+  expect(read()).toEqual({ ...to, uid: "9" });
+});
+
+test("the network of a test counts as closed only if no other policy opens it", async () => {
+  const recoveries = open();
+  const [name, protectedVm] = [{ namespace: "shop", name: "recovery-test-web" }, build()];
+  const isolate = async (): Promise<unknown> => {
+    await recoveries.perform({ tag: "isolate", name, label: "web-0a1b2c3d" }, protectedVm);
+    return recoveries.observe(protectedVm)?.isolation;
+  };
+  expect(await isolate()).toEqual({ tag: "closed" });
+  put("NetworkPolicy", "shop", "allow-dns", { spec: { podSelector: {}, egress: [{ ports: [{ port: 53 }] }] } });
+  expect(await isolate()).toEqual({ tag: "open", policy: "allow-dns" });
+  await recoveries.perform({ tag: "removeIsolation", name }, protectedVm);
+  expect([...objects.keys()].filter((key) => key.startsWith("NetworkPolicy"))).toEqual([
+    "NetworkPolicy shop/allow-dns",
+  ]);
+});
+
+test("the last whole line of the pod's log says how much of a disk is there", async () => {
+  const recoveries = open();
+  await recoveries.perform({ tag: "readFilledBytes", pod: "recovery-web" }, build());
+  expect(recoveries.observe(build())?.filledBytes).toEqual(new Map([["recovery-web", 5]]));
+});
+
+test("no return is opened with a certificate that has ended", async () => {
+  put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
+  const pki = join(directory, "pki");
+  const files = await issueCertificate(pki, { identity: { service: "site", name: "returns" }, days: 1 });
+  const encode = (path: string): string => readFileSync(path).toString("base64");
+  const data = { "tls.crt": encode(files.certPath), "tls.key": encode(files.keyPath), "ca.crt": encode(files.caPath) };
+  put("Secret", "twinrun", RETURN_SECRET, { data });
+  const [recoveries, { length }] = [open(vault.port, Date.now() + 2 * 86_400_000), vault.questions];
+  await recoveries.perform({ tag: "followReturn", id: "return-1", uid: "1", generation: 1, disks: [] }, build());
+  expect(recoveries.observe(build())?.returnAnswer).toMatchObject({
+    tag: "failed",
+    message: expect.stringMatching(/twinrun-return-tls ended at .* put a new one there/),
+  });
+  expect(vault.questions).toHaveLength(length);
+});

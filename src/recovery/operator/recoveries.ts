@@ -1,0 +1,378 @@
+/**
+ * What the operator asks the vault of this site, and does for guests that come back from there (decide/recovery). All that is
+ * kept here may be lost at any moment: it is asked for again.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type ProtectedVm } from "../../api/protected-vm.ts";
+import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
+import { RETURN_SECRET } from "../../api/recovery-return.ts";
+import { GUEST_LABEL } from "../../api/vmi-contract.ts";
+import { type ClusterObject, type ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
+import { guestNameOf } from "../../api/guest-names.ts";
+import {
+  type RecoveryFacts,
+  type RecoveryStep,
+  type ReturnAnswer,
+  type ReturnStep,
+  type VaultAnswer,
+} from "../../cluster/core/guest/recovery-facts.ts";
+import { findOpenPolicy } from "../core/plan/open-policies.ts";
+import { TEST_LABEL } from "../core/plan/recovery-names.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { present } from "../../lib/assert.ts";
+import { messageOf } from "../../lib/failure.ts";
+import { isJson, type Json, readText } from "../../lib/json-merge.ts";
+import { readCertificate } from "../../platform/net/certificate.ts";
+import { type Target } from "../../platform/net/net-failure.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
+import { readSecretText, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
+import { judgeCredentials } from "./site-secret.ts";
+import { type VaultFlags } from "./vault-flags.ts";
+import { type KeptGuest } from "../../replication/core/journal/recovery-order.ts";
+
+export type RecoveriesOptions = {
+  readonly cluster: Cluster;
+  /** The namespace of the installation, where volumes are filled. */
+  readonly namespace: string;
+  readonly vault: VaultFlags | undefined;
+  /** Opens the credentials for the vault, which may take a while to appear. */
+  readonly openCredentials: () => Promise<TlsCredentials>;
+  readonly nowMs?: (() => number) | undefined;
+};
+
+/** On a Namespace: the namespaces whose guests may be recovered in it, beside its own; `*`: all. */
+const SOURCES_ANNOTATION = "twinrun.dev/may-recover";
+
+const MOVE_SETTLES_MS = 300;
+const FIELD_MANAGER = "twinrun-operator";
+const pods = kindOf("v1", "Pod");
+const volumes = kindOf("v1", "PersistentVolume");
+const policies = kindOf("networking.k8s.io/v1", "NetworkPolicy");
+
+/** Longer than a guest needs to stop at its site, and to send what is left. The vault goes on without us, and is asked again. */
+const MOVE_MS_MAX = 120_000;
+/** The longest name that the vault's protocol carries. */
+const NAME_LENGTH_MAX = 253;
+
+/** The vault answers at once how far a return is, and the operator has more to do for the guest. */
+const RETURN_SILENCE_MS = 10_000;
+
+type Question = Extract<RecoveryStep, { readonly tag: "askVault" | "supersedeSource" }>;
+type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
+
+type Known = {
+  answer?: VaultAnswer;
+  returnAnswer?: ReturnAnswer;
+  started?: { readonly uid: string; readonly generation: number };
+  pinned?: RecoveryFacts["pinned"];
+  toldTest?: RecoveryFacts["toldTest"];
+  isolation?: RecoveryFacts["isolation"];
+  readonly filledBytes: Map<string, number>;
+};
+
+export class Recoveries {
+  readonly #options: RecoveriesOptions;
+  /** What is known of each recovery, by the uid of its ProtectedVM. */
+  readonly #known = new Map<string, Known>();
+
+  constructor(options: RecoveriesOptions) {
+    this.#options = options;
+  }
+
+  get hasVault(): boolean {
+    return this.#options.vault !== undefined;
+  }
+
+  /** Whether the vault belongs to this installation, which issues its certificates. */
+  get isVaultOurs(): boolean {
+    const { vault } = this.#options;
+    return vault !== undefined && vault.endpoint === undefined;
+  }
+
+  /** Returns undefined for a ProtectedVM that recovers nothing. */
+  observe({ metadata, spec }: ProtectedVm): RecoveryFacts | undefined {
+    if (spec.recoverFrom === undefined) {
+      return undefined;
+    }
+    const { vault } = this.#options;
+    const known = this.#recall(metadata.uid);
+    const template: unknown = spec.virtualMachineTemplate;
+    return {
+      template: isJson(template) ? template : undefined,
+      site: vault && {
+        // The pod has the Service's address in a variable, whereas its name would need DNS.
+        host: vault.endpoint?.host ?? `$(${vault.service.toUpperCase().replaceAll("-", "_")}_SERVICE_HOST)`,
+        port: vault.endpoint?.port ?? vault.port,
+        tlsSecret: vault.tlsSecret,
+        image: vault.image,
+        pullSecrets: vault.pullSecrets,
+      },
+      answer: known.answer,
+      returnAnswer: known.returnAnswer,
+      pinned: known.pinned,
+      toldTest: known.toldTest,
+      filledBytes: known.filledBytes,
+      isolation: known.isolation,
+    };
+  }
+
+  #recall(uid = ""): Known {
+    const known = this.#known.get(uid) ?? { filledBytes: new Map<string, number>() };
+    this.#known.set(uid, known);
+    return known;
+  }
+
+  async perform(step: RecoveryStep, protectedVm: ProtectedVm): Promise<void> {
+    const known = this.#recall(protectedVm.metadata.uid);
+    if (step.tag === "followReturn" || step.tag === "callOffReturn") {
+      known.returnAnswer = await this.#askOfReturn(step, protectedVm);
+    } else {
+      await this.#recover(step, protectedVm, known);
+    }
+  }
+
+  async #recover(step: Exclude<RecoveryStep, ReturnStep>, protectedVm: ProtectedVm, known: Known): Promise<void> {
+    const { cluster, namespace } = this.#options;
+    switch (step.tag) {
+      case "askVault":
+      case "supersedeSource":
+        known.answer = await this.#ask(step, protectedVm, known);
+        return;
+      case "pinPoint":
+        known.pinned = await this.#pin(step.uid, step.point);
+        return;
+      case "tellTest":
+        known.toldTest = await this.#tellTest(step, protectedVm);
+        return;
+      case "readFilledBytes":
+        known.filledBytes.set(
+          step.pod,
+          (await this.#readFilledBytes(step.pod)) ?? known.filledBytes.get(step.pod) ?? 0,
+        );
+        return;
+      case "moveVolume":
+        return this.#moveVolume(step);
+      case "removePod":
+        return cluster.remove({ kind: pods, namespace, name: step.name });
+      case "isolate":
+        known.isolation = await this.#isolate(step.name, step.label, protectedVm);
+        return;
+      case "removeIsolation":
+        await cluster.remove({ kind: policies, ...step.name });
+        this.#known.delete(protectedVm.metadata.uid ?? "");
+        return;
+    }
+  }
+
+  /** What fails becomes part of the status. */
+  async #ask(step: Question, protectedVm: ProtectedVm, known: Known): Promise<VaultAnswer> {
+    const { nowMs = Date.now } = this.#options;
+    try {
+      const sources = await this.#readSources(protectedVm.metadata.namespace ?? "");
+      const guests = await this.#talk(step, protectedVm, known);
+      return { tag: "listed", atMs: nowMs(), guests, sources, started: known.started };
+    } catch (error) {
+      return { tag: "failed", atMs: nowMs(), message: sayFailure(step, error) };
+    }
+  }
+
+  async #talk(step: Question, protectedVm: ProtectedVm, known: Known): Promise<readonly KeptGuest[]> {
+    const credentials = await this.#options.openCredentials();
+    // A guest that moves in order has to stop before the vault answers.
+    const silenceMs = step.tag === "supersedeSource" && step.isPlanned ? MOVE_MS_MAX : undefined;
+    const reader = await VaultReader.open({ target: await this.#findVault(), credentials, silenceMs });
+    try {
+      if (step.tag === "supersedeSource") {
+        const { uid, reason, isPlanned } = step;
+        const generation = await reader.supersede({ guest: uid, by: nameAsker(protectedVm), reason, isPlanned });
+        known.started = { uid: step.uid, generation };
+      }
+      return await reader.listGuests(step.guest);
+    } finally {
+      reader.close();
+    }
+  }
+
+  /** What fails becomes part of the status. */
+  async #askOfReturn(step: ReturnStep, protectedVm: ProtectedVm): Promise<ReturnAnswer> {
+    const { openCredentials, nowMs = Date.now } = this.#options;
+    const { id, uid: guest, tag: asked } = step;
+    let reader: VaultReader | undefined;
+    try {
+      const { host, port } = await this.#findVault();
+      const wanted: Parameters<VaultReader["followReturn"]>[0] =
+        step.tag === "callOffReturn"
+          ? { tag: "returnCalledOff", guest, uid: id, unlessOvertaken: step.unlessOvertaken }
+          : {
+              tag: "returnWanted",
+              guest,
+              uid: id,
+              generation: step.generation,
+              disks: step.disks,
+              site: await this.#readOwnSite(),
+              by: nameAsker(protectedVm),
+            };
+      const credentials = await openCredentials();
+      reader = await VaultReader.open({ target: { host, port }, credentials, silenceMs: RETURN_SILENCE_MS });
+      const progress = await reader.followReturn(wanted);
+      return { tag: "told", id, asked, atMs: nowMs(), progress, vault: { host, port } };
+    } catch (error) {
+      return { tag: "failed", id, asked, atMs: nowMs(), message: sayReturnFailure(error, reader !== undefined) };
+    } finally {
+      reader?.close();
+    }
+  }
+
+  /** The name in the certificate that couriers show to the vault for a return. Throws a sentence with the remedy. */
+  async #readOwnSite(): Promise<string> {
+    const { cluster, namespace, nowMs = Date.now } = this.#options;
+    const secret = await cluster.read<SecretObject>({ kind: kindOf("v1", "Secret"), namespace, name: RETURN_SECRET });
+    const judged = judgeCredentials(secret, `${namespace}/${RETURN_SECRET}`, nowMs());
+    if (judged.tag === "unusable") {
+      const remedy = this.isVaultOurs
+        ? "the operator sees to that within a minute"
+        : "it takes a site's certificate from the vault's authority";
+      throw new Error(`the nodes cannot send to the vault: ${judged.message}; ${remedy}`);
+    }
+    const certificate = secret && readCertificate(readSecretText(secret, "tls.crt"));
+    return present(certificate?.identity, "usable credentials name their site").name;
+  }
+
+  /** A failure is not told: the pod that reads the point meets the same one, and says it. */
+  async #pin(uid: string, point: number): Promise<RecoveryFacts["pinned"]> {
+    const { nowMs = Date.now } = this.#options;
+    await this.#tryTo((reader) => reader.pin(uid, point));
+    return { point, atMs: nowMs() };
+  }
+
+  async #tellTest({ uid, test }: TellTest, { metadata }: ProtectedVm): Promise<RecoveryFacts["toldTest"]> {
+    const { nowMs = Date.now } = this.#options;
+    const by = `ProtectedVM ${metadata.namespace ?? ""}/${metadata.name}`.slice(0, NAME_LENGTH_MAX);
+    const isKept = await this.#tryTo((reader) => reader.tellTested(uid, { ...test, by }));
+    return { at: test.at, atMs: nowMs(), isKept };
+  }
+
+  /** False if it failed. For requests that are repeated a minute later. */
+  async #tryTo(tell: (reader: VaultReader) => Promise<void>): Promise<boolean> {
+    let reader: VaultReader | undefined;
+    try {
+      const credentials = await this.#options.openCredentials();
+      reader = await VaultReader.open({ target: await this.#findVault(), credentials });
+      await tell(reader);
+      return true;
+    } catch {
+      return false;
+    } finally {
+      reader?.close();
+    }
+  }
+
+  async #findVault(): Promise<Target> {
+    const { cluster, namespace, vault } = this.#options;
+    if (vault?.endpoint !== undefined) {
+      return vault.endpoint;
+    }
+    const name = vault?.service ?? "";
+    type Service = KubeObject & { readonly spec?: { readonly clusterIP?: string } };
+    const service = await cluster.read<Service>({ kind: kindOf("v1", "Service"), namespace, name });
+    const host = service?.spec?.clusterIP;
+    if (host === undefined) {
+      throw new Error(`there is no Service ${namespace}/${name}: install the vault with vault.enabled`);
+    }
+    return { host, port: vault?.port ?? 0 };
+  }
+
+  async #readSources(name: string): Promise<readonly string[]> {
+    const found = await this.#options.cluster.read<KubeObject>({
+      kind: kindOf("v1", "Namespace"),
+      namespace: undefined,
+      name,
+    });
+    const text = found?.metadata.annotations?.[SOURCES_ANNOTATION] ?? "";
+    return text
+      .split(",")
+      .map((each) => each.trim())
+      .filter((each) => each !== "");
+  }
+
+  /** Reads the progress from the log of the pod that fills a volume; undefined until the pod has logged any. */
+  async #readFilledBytes(name: string): Promise<number | undefined> {
+    const { cluster, namespace } = this.#options;
+    const log = await cluster
+      .readText({ kind: pods, namespace, name }, "log", { tailLines: 10, limitBytes: 10_000 })
+      .catch(() => "");
+    const told = log.split("\n").flatMap((line) => /^[{]"filledBytes":([0-9]{1,16})[}]$/.exec(line)?.[1] ?? []);
+    const last = told.at(-1);
+    return last === undefined ? undefined : Number(last);
+  }
+
+  /**
+   * The claim that has it becomes `Lost`, and is deleted afterwards. See syncVolume in Kubernetes' persistent volume controller.
+   */
+  async #moveVolume({ volume: name, from, to }: Extract<RecoveryStep, { readonly tag: "moveVolume" }>): Promise<void> {
+    const { cluster } = this.#options;
+    type Volume = KubeObject & { readonly spec?: { readonly claimRef?: Json } };
+    const volume = await cluster.read<Volume>({ kind: volumes, name });
+    const claim = volume?.spec?.claimRef;
+    if (readText(claim, "namespace") !== from.namespace || readText(claim, "name") !== from.name) {
+      return; // The volume has moved already.
+    }
+    const claimRef = { ...to, uid: null, resourceVersion: null };
+    const { resourceVersion } = volume?.metadata ?? {};
+    await cluster.patch(
+      { kind: volumes, name },
+      { metadata: { resourceVersion }, spec: { claimRef } },
+      { fieldManager: FIELD_MANAGER },
+    );
+    // A claim that comes before the controller has seen this waits for its next round, up to 15 s later.
+    await sleep(MOVE_SETTLES_MS);
+  }
+
+  async #isolate(name: ObjectName, label: string, { metadata }: ProtectedVm): Promise<RecoveryFacts["isolation"]> {
+    const { cluster } = this.#options;
+    const policy = {
+      apiVersion: "networking.k8s.io/v1",
+      kind: "NetworkPolicy",
+      metadata: { ...name, labels: { "app.kubernetes.io/part-of": "twinrun" } },
+      spec: { podSelector: { matchLabels: { [TEST_LABEL]: label } }, policyTypes: ["Ingress", "Egress"] },
+    };
+    await cluster.create(policy, { fieldManager: FIELD_MANAGER }).catch((error: unknown) => {
+      if (!hasKubeCode(error, "AlreadyExists")) {
+        throw error;
+      }
+    });
+    const { items } = await cluster.list<KubeObject & ClusterObject>(policies, { namespace: name.namespace });
+    // These are the labels that KubeVirt gives the guest's pod.
+    const labels = {
+      [TEST_LABEL]: label,
+      [GUEST_LABEL]: guestNameOf(metadata.name, metadata.uid ?? ""),
+      "kubevirt.io": "virt-launcher",
+      "kubevirt.io/domain": metadata.name,
+      "vm.kubevirt.io/name": metadata.name,
+    };
+    const open = findOpenPolicy(items, labels);
+    return open === undefined ? { tag: "closed" } : { tag: "open", policy: open.metadata.name };
+  }
+}
+
+function nameAsker({ metadata: { name, namespace = "", annotations } }: ProtectedVm): string {
+  const by = annotations?.[RECOVERY_ASKED_BY_ANNOTATION] ?? `ProtectedVM ${namespace}/${name}`;
+  return by.slice(0, NAME_LENGTH_MAX);
+}
+
+/** A vault that knows no returns from a cluster ends the connection without a word. */
+function sayReturnFailure(error: unknown, wasConnected: boolean): string {
+  const isCutOff = wasConnected && !(error instanceof VaultReadFailure);
+  return `${messageOf(error)}${isCutOff ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
+}
+
+function sayFailure({ tag, guest }: Question, error: unknown): string {
+  const why = messageOf(error);
+  return tag === "askVault"
+    ? `the vault of this site does not say which recovery points there are: ${why}`
+    : `the vault was not told that ${guest} runs here from now on. Until it is, the guest is not started, or its former site could ` +
+        `run it, too: ${why}`;
+}

@@ -1,0 +1,131 @@
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { buildDrPolicy } from "../../../test/fixtures/cluster/resources.ts";
+import { type DrPolicy, parseDrPolicy } from "../../api/dr-policy.ts";
+import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
+import { createAuthority, issueCertificate } from "../../platform/net/pki.ts";
+import { encodeData, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
+import { judgeCredentials } from "./site-secret.ts";
+import { RecoveryCredentials, type RecoveryCredentialsOptions } from "./recovery-credentials.ts";
+
+type Texts = Readonly<Record<string, string>>;
+
+const directory = mkdtempSync(join(tmpdir(), "twinrun-credentials-"));
+let site: Texts;
+let node: Texts;
+let foreignCa: string;
+
+async function issue(place: string, identity: PeerIdentity): Promise<Texts> {
+  const { certPath, keyPath, caPath } = await issueCertificate(place, { identity });
+  const [cert, key, ca] = [certPath, keyPath, caPath].map((path) => readFileSync(path, "utf8")) as [
+    string,
+    string,
+    string,
+  ];
+  return { "tls.crt": cert, "tls.key": key, "ca.crt": ca };
+}
+
+beforeAll(async () => {
+  const [own, foreign] = ["own", "foreign"].map((name) => join(directory, name)) as [string, string];
+  await Promise.all([own, foreign].map((place) => createAuthority(place)));
+  site = await issue(own, { service: "site", name: "north" });
+  node = await issue(own, { service: "node", name: "node-a" });
+  foreignCa = readFileSync(join(foreign, "ca.crt"), "utf8");
+});
+
+afterAll(() => {
+  rmSync(directory, { recursive: true });
+});
+
+const buildSecret = (name: string, texts: Texts): SecretObject => ({
+  apiVersion: "v1",
+  kind: "Secret",
+  metadata: { name, namespace: "twinrun" },
+  data: encodeData(texts),
+});
+
+const judge = (texts: Texts | undefined, afterDays = 0): string => {
+  const nowMs = Date.now() + afterDays * 86_400_000;
+  const found = judgeCredentials(texts && buildSecret("far-away", texts), "twinrun/far-away", nowMs);
+  return found.tag === "usable" ? found.tag : `${found.reason}: ${found.message}`;
+};
+
+test("a Secret is usable, or it is said what is wrong with it and nothing of what is in it", () => {
+  expect(judge(site)).toBe("usable");
+  expect(judge(undefined)).toMatch(/^SecretNotFound: there is no Secret twinrun\/far-away: make it, with tls[.]crt/);
+  const wrong: readonly (readonly [Texts, string])[] = [
+    [{}, "tls.crt and tls.key and ca.crt are missing"],
+    [{ ...site, "ca.crt": "" }, "ca.crt is missing"],
+    [{ ...site, "tls.crt": "hunter2" }, "tls.crt is no certificate in PEM"],
+    [{ ...site, "tls.key": node["tls.key"] ?? "" }, "tls.key is not the key of tls.crt"],
+    [node, "tls.crt is no certificate of a site"],
+    [{ ...site, "ca.crt": foreignCa }, "tls.crt was not issued by an authority in ca.crt"],
+  ];
+  for (const [texts, says] of wrong) {
+    expect(judge(texts)).toContain(`SecretUnusable: Secret twinrun/far-away: ${says}`);
+    expect(judge(texts)).not.toMatch(/BEGIN|hunter2/);
+  }
+  expect(judge(site, 4_000)).toMatch(/^CertificateExpired: the certificate in Secret twinrun\/far-away ended at/);
+});
+
+/** An API server with Secrets; `applied` is what was written, by entry. */
+function playServer(secrets: Map<string, SecretObject>) {
+  const applied: string[][] = [];
+  const cluster = {
+    read: ({ name }: { readonly name: string }) => Promise.resolve(secrets.get(name)),
+    apply: (secret: SecretObject) => {
+      secrets.set(secret.metadata.name, secret);
+      applied.push(Object.keys(secret.data ?? {}).sort());
+      return Promise.resolve(secret);
+    },
+  } as unknown as RecoveryCredentialsOptions["cluster"];
+  return { cluster, applied };
+}
+
+const buildPolicy = (name: string): DrPolicy => {
+  const target = { endpoint: "vault.example.org:7443", credentialsSecretRef: { name } };
+  return parseDrPolicy({ ...buildDrPolicy({ target }), metadata: { name } }, name);
+};
+const entriesOf = (policy: string): readonly string[] =>
+  ["ca.crt", "tls.crt", "tls.key"].map((each) => `${policy}_${each}`);
+
+test("the agents' Secret has what is usable of every policy, and nothing of one that is gone", async () => {
+  let nowMs = Date.now();
+  const secrets = new Map([["east", buildSecret("east", site)]]);
+  const { cluster, applied } = playServer(secrets);
+  const options = { cluster, namespace: "twinrun", isLeader: () => true, nowMs: () => nowMs };
+  const credentials = new RecoveryCredentials(options);
+  const both = ["east", "west"].map(buildPolicy);
+  expect([...(await credentials.keep(both))].map(([name, { tag }]) => `${name} ${tag}`)).toEqual([
+    "east usable",
+    "west unusable",
+  ]);
+  expect(applied).toEqual([entriesOf("east")]);
+  secrets.set("west", buildSecret("west", site));
+  await credentials.keep(both); // Not looked at again so soon.
+  nowMs += 5_000;
+  await credentials.keep(both);
+  nowMs += 30_000;
+  await credentials.keep(both); // Nothing has changed.
+  expect(applied).toEqual([entriesOf("east"), [...entriesOf("east"), ...entriesOf("west")]]);
+  // Another operator finds a policy less than the one before it.
+  await new RecoveryCredentials(options).keep([]);
+  expect(applied.at(-1)).toEqual([]);
+});
+
+test("at a site with a vault the agents also get the certificate for returns, which is no policy's", async () => {
+  const { cluster, applied } = playServer(new Map([["twinrun-return-tls", buildSecret("twinrun-return-tls", site)]]));
+  const options = { cluster, namespace: "twinrun", nowMs: Date.now, isLeader: () => true, hasVault: true };
+  expect((await new RecoveryCredentials(options).keep([])).size).toBe(0);
+  expect(applied).toEqual([entriesOf("twinrun-return")]);
+});
+
+test("nothing is written where there never was a policy, or by an operator that may not lead any more", async () => {
+  const { cluster, applied } = playServer(new Map([["east", buildSecret("east", site)]]));
+  const options = { cluster, namespace: "twinrun", nowMs: Date.now };
+  await new RecoveryCredentials({ ...options, isLeader: () => true }).keep([]);
+  await new RecoveryCredentials({ ...options, isLeader: () => false }).keep([buildPolicy("east")]);
+  expect(applied).toEqual([]);
+});

@@ -1,0 +1,110 @@
+/**
+ * The certificates with which this site shows itself to vaults. Each DRPolicy names a Secret that its owner made. What is usable in
+ * them is kept in one Secret, which the agents' pods have as files (api/recovery-credentials.ts): agents may read no Secret.
+ */
+import { CREDENTIAL_ENTRIES, nameCredential, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
+import { RETURN_POLICY, RETURN_SECRET } from "../../api/recovery-return.ts";
+import { type DrPolicy } from "../../api/dr-policy.ts";
+import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import {
+  encodeData,
+  MANAGED_LABELS,
+  readSecretText,
+  type SecretObject,
+} from "../../cluster/certificates/authority-secret.ts";
+import { cachedKinds } from "../../cluster/informers/object-caches.ts";
+import { judgeCredentials } from "./site-secret.ts";
+import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
+
+export type RecoveryCredentialsOptions = {
+  readonly cluster: Pick<Cluster, "read" | "apply">;
+  /** The namespace of the installation, which also holds the Secrets of DRPolicies. */
+  readonly namespace: string;
+  /** Whether this site has a vault, through which recovered guests can return. Their certificate is kept like a DRPolicy's. */
+  readonly hasVault?: boolean | undefined;
+  /** Whether this process certainly leads at this moment. */
+  readonly isLeader: () => boolean;
+  readonly nowMs: () => number;
+};
+
+type Found = ReadonlyMap<string, PolicyCredentials>;
+type PolicyNames = Pick<DrPolicy, "metadata" | "spec">;
+
+/** Secrets are polled at this interval, because nothing reports a change to them. */
+const CHECK_MS = 30_000;
+/** While a Secret is unusable the interval is shorter, because somebody may be mending it at this moment. */
+const CHECK_BAD_MS = 5_000;
+
+export class RecoveryCredentials {
+  readonly #options: RecoveryCredentialsOptions;
+  #last: { readonly wanted: string; readonly atMs: number; readonly found: Found } | undefined;
+  /** What the common Secret holds; undefined before the first look. */
+  #kept: string | undefined;
+
+  constructor(options: RecoveryCredentialsOptions) {
+    this.#options = options;
+  }
+
+  /** When to look at the Secrets again. */
+  get checkAfterMs(): number {
+    const isBad = [...(this.#last?.found.values() ?? [])].some(({ tag }) => tag === "unusable");
+    return isBad ? CHECK_BAD_MS : CHECK_MS;
+  }
+
+  /** What there is for each DRPolicy, by its name. `policies` are all there are: what belongs to no one is taken away. */
+  async keep(policies: readonly PolicyNames[]): Promise<Found> {
+    const { namespace, nowMs } = this.#options;
+    const ofPolicies = policies.map(({ metadata, spec }) => ({
+      policy: metadata.name,
+      name: spec.target.credentialsSecretRef.name,
+    }));
+    const isReturnKept = this.#options.hasVault === true && !ofPolicies.some(({ policy }) => policy === RETURN_POLICY);
+    const ofReturns = isReturnKept ? [{ policy: RETURN_POLICY, name: RETURN_SECRET }] : [];
+    const refs = [...ofPolicies, ...ofReturns];
+    const wanted = JSON.stringify(refs);
+    const atMs = nowMs();
+    if (this.#last?.wanted === wanted && atMs - this.#last.atMs < this.checkAfterMs) {
+      return this.#last.found;
+    }
+    const read = await Promise.all(
+      refs.map(async ({ policy, name }) => {
+        const secret = await this.#read(name);
+        return { policy, secret, credentials: judgeCredentials(secret, `${namespace}/${name}`, atMs) };
+      }),
+    );
+    const usable = read.flatMap(({ policy, secret, credentials }) =>
+      credentials.tag === "usable" && secret !== undefined
+        ? CREDENTIAL_ENTRIES.map((entry) => [nameCredential(policy, entry), readSecretText(secret, entry)] as const)
+        : [],
+    );
+    await this.#write(Object.fromEntries(usable));
+    const found = new Map(read.slice(0, ofPolicies.length).map(({ policy, credentials }) => [policy, credentials]));
+    this.#last = { wanted, atMs, found };
+    return found;
+  }
+
+  #read(name: string): Promise<SecretObject | undefined> {
+    const { cluster, namespace } = this.#options;
+    return cluster.read<SecretObject>({ kind: cachedKinds.secret, namespace, name });
+  }
+
+  async #write(texts: Readonly<Record<string, string>>): Promise<void> {
+    const { cluster, namespace, isLeader } = this.#options;
+    const data = encodeData(texts);
+    this.#kept ??= encodeEntries((await this.#read(RECOVERY_CREDENTIALS_SECRET))?.data);
+    const wanted = encodeEntries(data);
+    if (wanted === this.#kept || !isLeader()) {
+      return;
+    }
+    const metadata = { name: RECOVERY_CREDENTIALS_SECRET, namespace, labels: MANAGED_LABELS };
+    const secret = { apiVersion: "v1", kind: "Secret", metadata, type: "Opaque", data };
+    await cluster.apply<KubeObject>(secret, OPERATOR_FIELD_MANAGER);
+    this.#kept = wanted;
+  }
+}
+
+/** Equal entries give the same text, whatever their order. */
+const encodeEntries = (data: Readonly<Record<string, string>> = {}): string =>
+  JSON.stringify(Object.entries(data).toSorted(([one], [other]) => (one < other ? -1 : 1)));

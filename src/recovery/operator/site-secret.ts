@@ -1,0 +1,51 @@
+/** Whether couriers can show a vault what a Secret holds: that of a DRPolicy, or the one for returns. */
+import { CREDENTIAL_ENTRIES } from "../../api/recovery-credentials.ts";
+import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
+import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
+import { readSecretText, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
+
+/** `place` is NAMESPACE/NAME of the Secret. What is in it is repeated nowhere. */
+export function judgeCredentials(secret: SecretObject | undefined, place: string, nowMs: number): PolicyCredentials {
+  if (secret === undefined) {
+    const message = `there is no Secret ${place}: make it, with ${CREDENTIAL_ENTRIES.join(", ")}`;
+    return { tag: "unusable", reason: "SecretNotFound", message };
+  }
+  const [cert, key, authorities] = CREDENTIAL_ENTRIES.map((entry) => readSecretText(secret, entry)) as [
+    string,
+    string,
+    string,
+  ];
+  const fault = findFault({ cert, key, authorities });
+  const facts = readCertificate(cert);
+  if (fault !== undefined || facts === undefined) {
+    return { tag: "unusable", reason: "SecretUnusable", message: `Secret ${place}: ${fault ?? "tls.crt"}` };
+  }
+  if (facts.notAfterMs <= nowMs) {
+    const ended = new Date(facts.notAfterMs).toISOString();
+    const message = `the certificate in Secret ${place} ended at ${ended}: put a new one there, with its key`;
+    return { tag: "unusable", reason: "CertificateExpired", message };
+  }
+  return { tag: "usable", endsAtMs: facts.notAfterMs };
+}
+
+type Pems = { readonly cert: string; readonly key: string; readonly authorities: string };
+
+function findFault({ cert, key, authorities }: Pems): string | undefined {
+  const missing = CREDENTIAL_ENTRIES.filter((_, index) => [cert, key, authorities][index] === "");
+  if (missing.length > 0) {
+    return `${missing.join(" and ")} ${missing.length === 1 ? "is" : "are"} missing`;
+  }
+  const facts = readCertificate(cert);
+  if (facts === undefined) {
+    return "tls.crt is no certificate in PEM";
+  }
+  if (!hasKey(cert, key)) {
+    return "tls.key is not the key of tls.crt";
+  }
+  if (facts.identity?.service !== "site") {
+    return "tls.crt is no certificate of a site: its alternative name has to be the URI twinrun://site/NAME";
+  }
+  return readCertificates(authorities).some(({ pem }) => isIssuedBy(cert, pem))
+    ? undefined
+    : "tls.crt was not issued by an authority in ca.crt";
+}

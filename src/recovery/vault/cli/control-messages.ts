@@ -1,0 +1,155 @@
+/**
+ * What people at the vault's computer ask the running vault, over the unix socket {@link CONTROL_SOCKET} in its run directory,
+ * which only its user may open.
+ *
+ * The client sends one line, JSON of a {@link ControlRequest}. The vault answers with lines of {@link ControlLine}: progress,
+ * then the result or why there is none. After the result of an export come frames of recovery/core/wire/vault-wire.ts with the
+ * disk, up to readEnd. A client that leaves breaks off what it asked for, unless that has already changed something.
+ *
+ * Clients load this file. `import type` keeps the server out of them; with `import { type … }` Node would load the module.
+ */
+import { type PointSummary } from "../../../replication/core/journal/recovery-order.ts";
+import type { Freshness } from "../guests/age-watch.ts";
+import type { GroupInstant } from "../guests/group-choice.ts";
+import type { PlannedMove, TestEvent } from "../guests/guest-history.ts";
+import type { GuestStart } from "../guests/guest-record.ts";
+import type { ObjectiveDay } from "../guests/objective-days.ts";
+import type { ReturnedGuest } from "../guests/planned-moves.ts";
+import type { StoredDisk } from "../store/stored-point.ts";
+import type { GuestCopyState } from "../guests/vault-copies.ts";
+
+export const CONTROL_SOCKET = "vault.sock";
+
+/** With neither field the newest point is meant. */
+export type PointSelector = {
+  readonly number?: number | undefined;
+  /** Chooses the newest point at or before this time; milliseconds since 1970. */
+  readonly atMs?: number | undefined;
+};
+
+type Named = { readonly guest: string };
+
+export type ControlRequest =
+  | { readonly tag: "status" }
+  | { readonly tag: "points"; readonly guest: string | null }
+  /** Which guests have points of one instant. */
+  | { readonly tag: "group"; readonly name: string; readonly point: PointSelector }
+  | (Named & { readonly tag: "test"; readonly point: PointSelector })
+  | (Named & {
+      readonly tag: "start";
+      readonly point: PointSelector;
+      readonly by: string;
+      readonly reason: string;
+      readonly isForced: boolean;
+    })
+  | (Named & {
+      readonly tag: "stop";
+      readonly by: string;
+      readonly isForced: boolean;
+      readonly givesBack: boolean;
+      readonly patienceMs: number;
+    })
+  | (Named & { readonly tag: "move"; readonly by: string; readonly reason: string })
+  | (Named & {
+      readonly tag: "return";
+      readonly by: string;
+      readonly isForced: boolean;
+      readonly patienceMs: number;
+    })
+  | { readonly tag: "verify"; readonly guest: string | null }
+  | { readonly tag: "report"; readonly sinceMs: number }
+  | (Named & { readonly tag: "export"; readonly point: PointSelector; readonly disk: string | null });
+
+export type VaultGuestStatus = {
+  readonly site: string;
+  readonly guest: string;
+  readonly uid: string;
+  readonly freshness: Freshness;
+  readonly ageSeconds: number;
+  readonly objectiveSeconds: number;
+  readonly isConnected: boolean;
+  readonly heardAt: string;
+  readonly sourceAheadMs: number;
+  readonly pointsCount: number;
+  readonly usedBytes: number;
+  readonly lastTest: TestEvent | null;
+  readonly start: GuestStart | null;
+  /** The state of a guest that is to run here; null for any other guest. */
+  readonly run: { readonly isRunning: boolean; readonly problem?: string | undefined } | null;
+  /** The state of the guest's copies in the S3 store; null if the vault makes no copies. */
+  readonly copy: GuestCopyState | null;
+};
+
+export type GuestPoints = {
+  readonly site: string;
+  readonly guest: string;
+  readonly points: readonly (PointSummary & {
+    readonly disks: readonly StoredDisk[];
+    /** When it was copied into the S3 store; null: it was not. */
+    readonly copiedAt: string | null;
+  })[];
+};
+
+export type ReportRow = ObjectiveDay & {
+  readonly site: string;
+  readonly guest: string;
+  readonly objectiveSeconds: number;
+  /** The first day of the report on which the guest was watched. */
+  readonly from: string;
+  readonly watchedPercent: number;
+  /** The share of the watched time that was within the objective; null if no time was watched. */
+  readonly withinObjectivePercent: number | null;
+  /** The instant that the newest point with frozen file systems shows; null where there is none. */
+  readonly frozenPointAt: string | null;
+  readonly tests: readonly TestEvent[];
+  readonly startsCount: number;
+  readonly moves: readonly PlannedMove[];
+};
+
+export type VerifiedGuest = {
+  readonly site: string;
+  readonly guest: string;
+  readonly readBytes: number;
+  readonly badPoints: readonly {
+    readonly number: number;
+    readonly problem: string;
+    /** The same point in the S3 store, or else the newest one there before it; null: there is none. */
+    readonly copy: { readonly number: number; readonly at: string } | null;
+  }[];
+};
+
+export type ControlResults = {
+  readonly group: GroupInstant;
+  readonly status: {
+    readonly guests: readonly VaultGuestStatus[];
+    readonly freeBytes: number;
+    /** The daily growth of all guests whose points were kept for long enough to measure it. */
+    readonly growthBytesPerDay: number;
+    readonly problems: readonly string[];
+  };
+  readonly points: readonly GuestPoints[];
+  readonly test: TestEvent;
+  readonly start: {
+    readonly guest: string;
+    readonly generation: number;
+    readonly pointAt: string;
+    /** Holds the guest's disks and its console log. */
+    readonly directory: string;
+    /** The directory of console.sock and vnc.sock. */
+    readonly sockets: string;
+    /** Null if the guest resumed from its memory, else why it boots; absent if the point has no memory. */
+    readonly memory?: string | null | undefined;
+  };
+  readonly stop: { readonly guest: string; readonly directory: string | null };
+  /** `bytes` is what the last point took on the line. */
+  readonly move: ControlResults["start"] & { readonly bytes: number; readonly durationSeconds: number };
+  readonly return: ReturnedGuest & { readonly guest: string; readonly site: string };
+  readonly verify: readonly VerifiedGuest[];
+  readonly report: readonly ReportRow[];
+  readonly export: { readonly guest: string; readonly pointAt: string; readonly disk: StoredDisk };
+};
+
+export type ControlLine =
+  | { readonly tag: "progress"; readonly says: string }
+  | { readonly tag: "done"; readonly result: unknown }
+  | { readonly tag: "failed"; readonly code: string; readonly message: string };

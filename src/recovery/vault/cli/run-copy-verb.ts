@@ -1,0 +1,90 @@
+/** Carries out the verbs that read copied points from the S3 store, on any computer. */
+import { mkdir } from "node:fs/promises";
+import { resolve } from "node:path";
+import { type CopiesReaderConfig } from "../../api/vault-config.ts";
+import { writeLocalTime } from "../../../lib/past-time.ts";
+import { oneLine } from "../../../lib/table.ts";
+import { CopyFailure } from "../s3/copy-failure.ts";
+import { findGuests, type FoundCopy, type GuestCopies, restoreDisk } from "../s3/copy-reader.ts";
+import { ObjectStore } from "../s3/object-store.ts";
+import { show, type VerbTerminal } from "./run-vault-verb.ts";
+import { type AskingCommand, type CopyVerb } from "./vault-command.ts";
+import { writeCopiedGuests, writeCopiedPoints } from "./vault-views.ts";
+
+type Verb = {
+  readonly command: AskingCommand<CopyVerb>;
+  readonly config: CopiesReaderConfig;
+  readonly terminal: VerbTerminal;
+};
+
+/** Throws a {@link CopyFailure} with the remedy. */
+export async function runCopyVerb(verb: Verb): Promise<void> {
+  const objects = await ObjectStore.open(verb.config.copies);
+  try {
+    await (verb.command.tag === "copies" ? listCopies(verb, objects) : restore(verb, objects));
+  } finally {
+    objects.close();
+  }
+}
+
+async function listCopies(verb: Verb, objects: ObjectStore): Promise<void> {
+  const guests = await findGuests(objects);
+  const { guest } = verb.command;
+  if (guest === "") {
+    const rows = guests.map(({ newest, pointsCount }) => ({ ...newest.manifest, pointsCount }));
+    show(verb, rows, () => writeCopiedGuests(rows, Date.now()));
+    return;
+  }
+  const points = (await find(guests, guest).listPoints()).map(({ manifest }) => manifest);
+  show(verb, points, () => writeCopiedPoints(points, Date.now()));
+}
+
+async function restore({ command, config, terminal }: Verb, objects: ObjectStore): Promise<void> {
+  const copy = choose(command, await find(await findGuests(objects), command.guest).listPoints());
+  const { disks, at, number, guest } = copy.manifest;
+  const chosen = disks.filter(({ id }) => command.disk === null || id === command.disk);
+  if (chosen.length === 0) {
+    const ids = disks.map(({ id }) => id).join(", ");
+    throw new CopyFailure("NotFound", `point ${number} has no disk ${command.disk ?? ""}; its disks are ${ids}`);
+  }
+  const directory = resolve(command.to);
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  const onProgress = (says: string): void => {
+    terminal.say(oneLine(says));
+  };
+  for (const disk of chosen) {
+    const image = await restoreDisk(objects, { copy, disk, directory, keyFile: config.encryptionKeyPath, onProgress });
+    terminal.say(oneLine(`${image} is disk ${disk.id} of ${guest.name} as it was at ${writeLocalTime(at)}`));
+  }
+}
+
+/** Finds a guest by its name, by `SITE:NAME` where several sites have one of that name, or by its uid. */
+function find(guests: readonly GuestCopies[], wanted: string): GuestCopies {
+  const found = guests.filter(({ newest: { manifest } }) =>
+    [manifest.guest.name, `${manifest.site}:${manifest.guest.name}`, manifest.guest.uid].includes(wanted),
+  );
+  const [guest] = found;
+  if (guest === undefined) {
+    throw new CopyFailure("NotFound", `the store has no guest ${wanted}; \`twinrun vault copies\` lists all`);
+  }
+  if (found.length > 1) {
+    const names = found.map(
+      ({ newest: { manifest } }) => `${manifest.site}:${manifest.guest.name} (${manifest.guest.uid})`,
+    );
+    throw new CopyFailure("NotFound", `several guests are called ${wanted}: say ${names.join(", ")}`);
+  }
+  return guest;
+}
+
+function choose({ guest, point }: AskingCommand<CopyVerb>, copies: readonly FoundCopy[]): FoundCopy {
+  const copy = copies.find(({ manifest }) =>
+    point.number === undefined ? Date.parse(manifest.at) <= (point.atMs ?? Infinity) : manifest.number === point.number,
+  );
+  if (copy === undefined) {
+    throw new CopyFailure(
+      "NotFound",
+      `the store has no such point of ${guest}; \`twinrun vault copies ${guest}\` lists all`,
+    );
+  }
+  return copy;
+}

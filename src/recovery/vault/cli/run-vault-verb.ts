@@ -1,0 +1,277 @@
+/** Carries out a verb for a person at the vault's computer: asks the running vault, and prints what it says. */
+import { open, rename, rm, writeFile } from "node:fs/promises";
+import { userInfo } from "node:os";
+import { createInterface } from "node:readline/promises";
+import { writeAge } from "../../../lib/age.ts";
+import { Failure } from "../../../lib/failure.ts";
+import { type Paint } from "../../../lib/colors.ts";
+import { writeLocalTime } from "../../../lib/past-time.ts";
+import { oneLine } from "../../../lib/table.ts";
+import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
+import { askVault, type ControlAnswer } from "./control-client.ts";
+import { type ControlRequest, type ControlResults } from "./control-messages.ts";
+import { copyDiskFrames } from "./disk-image.ts";
+import { type AskingCommand, type VaultVerb } from "./vault-command.ts";
+import { writeSize } from "../../../lib/size.ts";
+import {
+  writePoints,
+  writeReportCsv,
+  writeReportTable,
+  writeStatus,
+  writeTest,
+  writeVerifiedPoints,
+} from "./vault-views.ts";
+
+export class NotConfirmed extends Failure<{ readonly code: "NotConfirmed" }> {}
+
+export type VerbTerminal = {
+  readonly paint: Paint;
+  readonly canAsk: boolean;
+  readonly print: (text: string) => void;
+  readonly say: (line: string) => void;
+  readonly ask: (question: string) => Promise<string>;
+};
+
+type Command = AskingCommand<VaultVerb>;
+type Verb = { readonly command: Command; readonly runDirectory: string; readonly terminal: VerbTerminal };
+
+/** How long a guest may take to shut itself down. */
+const STOP_MS = 180_000;
+
+export function openVerbTerminal(paint: Paint): VerbTerminal {
+  const { stdin, stdout, stderr } = process;
+  return {
+    paint,
+    canAsk: stdin.isTTY,
+    print: (text) => void stdout.write(text),
+    say: (line) => void stderr.write(`${line}\n`),
+    ask: async (question) => {
+      const lines = createInterface({ input: stdin, output: stderr });
+      try {
+        return await lines.question(`${question} `);
+      } finally {
+        lines.close();
+      }
+    },
+  };
+}
+
+/** Resolves with the exit status. Throws a ControlFailure if the vault refuses. */
+export async function runVaultVerb(verb: Verb): Promise<number> {
+  return RUNS[verb.command.tag](verb);
+}
+
+const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
+  status: async (verb) => {
+    const result = await ask(verb, { tag: "status" });
+    show(verb, result, () => writeStatus(result, Date.now(), verb.terminal.paint));
+    return result.guests.some(({ freshness }) => freshness === "Late") ? 1 : 0;
+  },
+  points: async (verb) => {
+    const { guest, point, switches } = verb.command;
+    if (switches.has("group")) {
+      const result = await ask(verb, { tag: "group", name: guest, point });
+      show(verb, result, () => [`${result.at}  ${result.guests.map(({ name }) => name).join(", ")}`]);
+      return 0;
+    }
+    const result = await ask(verb, { tag: "points", guest: guest === "" ? null : guest });
+    show(verb, result, () => writePoints(result, Date.now(), verb.terminal.paint));
+    return 0;
+  },
+  test: (verb) =>
+    forEachGuest(verb, async ({ guest, point }) => {
+      const result = await ask(verb, { tag: "test", guest, point });
+      show(verb, result, () => writeTest(result));
+      return result.result === "Passed" ? 0 : 1;
+    }),
+  start: runStart,
+  stop: runStop,
+  move: runMove,
+  return: runReturn,
+  verify: async (verb) => {
+    const { guest } = verb.command;
+    const result = await ask(verb, { tag: "verify", guest: guest === "" ? null : guest });
+    show(verb, result, () => result.map(writeVerifiedPoints));
+    return result.some(({ badPoints }) => badPoints.length > 0) ? 1 : 0;
+  },
+  export: runExport,
+  report: async (verb) => {
+    const { sinceMs, output } = verb.command;
+    const result = await ask(verb, { tag: "report", sinceMs });
+    if (output === "csv") {
+      verb.terminal.print(writeReportCsv(result));
+    } else {
+      show(verb, result, () => writeReportTable(result, verb.terminal.paint));
+    }
+    return 0;
+  },
+};
+
+type Chosen = Pick<Command, "guest" | "point">;
+
+/** Runs `run` for the named guest or, with --group, for each guest of the group in turn. Returns the worst status. */
+async function forEachGuest(verb: Verb, run: (chosen: Chosen) => Promise<number>): Promise<number> {
+  const { guest, point, switches } = verb.command;
+  if (!switches.has("group")) {
+    return run({ guest, point });
+  }
+  const { at, guests } = await ask(verb, { tag: "group", name: guest, point });
+  verb.terminal.say(`all guests of ${guest} have a point of ${at}: ${guests.map(({ name }) => name).join(", ")}`);
+  const statuses: number[] = [];
+  for (const { name, uid } of guests) {
+    const status = await run({ guest: uid, point: { atMs: Date.parse(at) } }).catch((error: unknown) => {
+      // The others go on all the same, and this one can be tried again with the same time.
+      verb.terminal.say(`${name}: ${error instanceof Error ? error.message : String(error)}`);
+      return 1;
+    });
+    statuses.push(status);
+  }
+  return Math.max(...statuses);
+}
+
+async function runStart(verb: Verb): Promise<number> {
+  const { guest: name, reason, switches } = verb.command;
+  await confirm(verb, [
+    `${switches.has("group") ? `All guests of ${name}` : name} will run on this computer, and what they write stays here.`,
+    "Its source stands still as soon as it hears of that. Where it cannot hear of it, both may run: make sure that it does not.",
+  ]);
+  const isForced = switches.has("force-owner");
+  return forEachGuest(verb, async ({ guest, point }) => {
+    const started = await ask(verb, { tag: "start", guest, point, by: nameCaller(), reason, isForced });
+    show(verb, started, () => [
+      `${started.guest} runs here, from the point of ${writeLocalTime(started.pointAt)}`,
+      ...(started.memory === undefined ? [] : [describeMemory(started.memory)]),
+      `its disks and the log of its console are in ${started.directory}`,
+      `its console is at ${started.sockets}/console.sock, its display (VNC) at ${started.sockets}/vnc.sock`,
+    ]);
+    return 0;
+  });
+}
+
+const describeMemory = (whyNot: string | null): string =>
+  whyNot === null ? "it goes on from its memory" : `it boots, and does not go on from its memory: ${oneLine(whyNot)}`;
+
+async function runStop(verb: Verb): Promise<number> {
+  const { guest, switches } = verb.command;
+  const [isForced, givesBack] = [switches.has("force"), switches.has("give-back")];
+  await confirm(verb, [
+    `${guest} will be ${isForced ? "switched off" : "shut down"} on this computer.`,
+    ...(givesBack ? ["Its source may run it again, with what it had: what was written here does not go there."] : []),
+  ]);
+  const request = { tag: "stop", guest, by: nameCaller(), isForced, givesBack, patienceMs: STOP_MS } as const;
+  const { guest: name, directory } = await ask(verb, request);
+  const kept =
+    directory === null ? [] : [`its disks stay in ${directory}, and it goes on from there when it is started again`];
+  show(verb, { guest: name, directory }, () => [`${name} does not run here`, ...kept]);
+  return 0;
+}
+
+async function runMove(verb: Verb): Promise<number> {
+  const { guest, reason } = verb.command;
+  await confirm(verb, [
+    `${guest} will stand still at its site for a moment, and start on this computer with all that it had written.`,
+  ]);
+  const moved = await ask(verb, { tag: "move", guest, by: nameCaller(), reason });
+  show(verb, moved, () => [
+    `${moved.guest} runs here ${writeAge(moved.durationSeconds * 1_000)} after it stood still at its site, and lacks nothing`,
+    `its disks and the log of its console are in ${moved.directory}`,
+    `its console is at ${moved.sockets}/console.sock, its display (VNC) at ${moved.sockets}/vnc.sock`,
+  ]);
+  return 0;
+}
+
+async function runReturn(verb: Verb): Promise<number> {
+  const { guest, switches } = verb.command;
+  const isForced = switches.has("force");
+  await confirm(verb, [
+    `${guest} will be ${isForced ? "switched off" : "shut down"} on this computer, and start at its site with all that it has written.`,
+  ]);
+  const request = { tag: "return", guest, by: nameCaller(), isForced, patienceMs: STOP_MS } as const;
+  const returned = await ask(verb, request);
+  show(verb, returned, () => [
+    `${returned.guest} is back at ${returned.site} ${writeAge(returned.durationSeconds * 1_000)} after it ended here`,
+    `${writeSize(returned.readBytes)} crossed the line for disks of ${writeSize(returned.diskBytes)}`,
+  ]);
+  return 0;
+}
+
+/** The file stays empty until the disk is whole beside it, so that an export that was killed cannot pass for a disk. */
+async function runExport(verb: Verb): Promise<number> {
+  const { guest, point, disk: wanted, to } = verb.command;
+  const answer = await call(verb, { tag: "export", guest, point, disk: wanted });
+  const { disk, pointAt } = answer.result;
+  const part = `${to}.${process.pid}.part`;
+  await writeFile(to, "", { flag: "wx", mode: 0o600 }).catch((error: unknown) => {
+    answer.close();
+    throw error;
+  });
+  try {
+    const file = await open(part, "wx", 0o600);
+    try {
+      await file.truncate(disk.bytes);
+      await copyDiskFrames(answer.rest, new VaultDecoder("vault"), file);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    await rename(part, to);
+  } catch (error) {
+    await Promise.all([to, part].map((path) => rm(path, { force: true })));
+    throw error;
+  } finally {
+    answer.close();
+  }
+  verb.terminal.say(
+    `${to} is disk ${disk.id} of ${guest} as it was at ${writeLocalTime(pointAt)}, ${writeSize(disk.bytes)}`,
+  );
+  return 0;
+}
+
+async function ask<Request extends ControlRequest>(
+  verb: Verb,
+  request: Request,
+): Promise<ControlResults[Request["tag"]]> {
+  const { result, close } = await call(verb, request);
+  close();
+  return result;
+}
+
+function call<Request extends ControlRequest>(
+  { runDirectory, terminal }: Verb,
+  request: Request,
+): Promise<ControlAnswer<Request["tag"]>> {
+  return askVault(runDirectory, request, (says) => {
+    terminal.say(oneLine(says));
+  });
+}
+
+/** Prints in the output format that the command asks for. */
+export function show(
+  { command, terminal }: { readonly command: { readonly output: string }; readonly terminal: VerbTerminal },
+  result: unknown,
+  write: () => readonly string[],
+): void {
+  const lines = command.output === "json" ? [JSON.stringify(result, undefined, 4)] : write();
+  terminal.print(`${lines.join("\n")}\n`);
+}
+
+async function confirm({ command, terminal }: Verb, explains: readonly string[]): Promise<void> {
+  explains.forEach(terminal.say);
+  if (command.switches.has("yes")) {
+    return;
+  }
+  if (!terminal.canAsk) {
+    const says = "nothing was done: this has to be confirmed, and standard input is no terminal; give --yes";
+    throw new NotConfirmed({ code: "NotConfirmed" }, says);
+  }
+  if (!/^y(es)?$/i.test((await terminal.ask("Go on? [y/N]")).trim())) {
+    throw new NotConfirmed({ code: "NotConfirmed" }, "nothing was done");
+  }
+}
+
+/** The user's name; under sudo that of the original user. */
+function nameCaller(): string {
+  const { username } = userInfo();
+  const behind = process.env["SUDO_USER"] ?? "";
+  return behind === "" ? username : `${behind} (as ${username})`;
+}

@@ -1,0 +1,96 @@
+import { describe, expect, test } from "@jest/globals";
+import { plainPaint } from "../../../lib/colors.ts";
+import { type ReportRow, type VaultGuestStatus } from "./control-messages.ts";
+import { type TestEvent } from "../guests/guest-history.ts";
+import { writeReportCsv, writeReportTable, writeStatus } from "./vault-views.ts";
+
+const now = Date.parse("2026-05-02T12:00:00Z");
+const tested: TestEvent = {
+  tag: "tested",
+  at: "2026-05-01T12:00:00Z",
+  point: 7,
+  pointAt: "2026-05-01T11:59:00Z",
+  result: "Failed",
+  message: 'the console says "halt", and no more',
+  durationSeconds: 12.5,
+  evidence: "/e",
+};
+const web: VaultGuestStatus = {
+  site: "hamburg",
+  guest: "shop/web",
+  uid: "7c0c",
+  freshness: "Fresh",
+  ageSeconds: 41,
+  objectiveSeconds: 60,
+  isConnected: true,
+  heardAt: "2026-05-02T11:59:59Z",
+  sourceAheadMs: 0,
+  pointsCount: 31,
+  usedBytes: 3 * 2 ** 30,
+  lastTest: tested,
+  start: null,
+  run: null,
+  copy: null,
+};
+
+describe("status", () => {
+  test("has a line for each guest, and what cannot be read", () => {
+    const start = { generation: 1, by: "ann", reason: "flood", at: "2026-05-02T10:00:00Z", run: null };
+    const moved: VaultGuestStatus = { ...web, guest: "shop/db", isConnected: false, lastTest: null, start };
+    const lines = writeStatus(
+      { guests: [web, moved], freeBytes: 5e12, growthBytesPerDay: 4e11, problems: ["x\ny"] },
+      now,
+      plainPaint,
+    );
+    expect(lines).toEqual([
+      "SITE      GUEST      NEWEST POINT   OBJECTIVE   POINTS   SIZE    SOURCE          LAST TEST        RUNS",
+      "hamburg   shop/web   41s ago        60s         31       3 GiB   connected       failed 24h ago   at its source",
+      "hamburg   shop/db    41s ago        60s         31       3 GiB   silent for 1s   never            elsewhere, started by ann",
+      ...["", "4.55 TiB free on the vault's disk, which is enough for 12 days at the present growth", "x y"],
+    ]);
+  });
+});
+
+test("copies have a column, and what keeps them from being made is said", () => {
+  const newest = { number: 7, at: "2026-05-02T09:00:00Z", keptAt: "", copiedAt: "", lockedUntil: "" };
+  const guests: readonly VaultGuestStatus[] = [
+    { ...web, copy: { newest, isLate: false, waitingBytes: 0, problem: null } },
+    { ...web, copy: { newest: null, isLate: true, waitingBytes: 2 ** 30, problem: "no room" } },
+  ];
+  const lines = writeStatus({ guests, freeBytes: 1, growthBytesPerDay: 0, problems: [] }, now, plainPaint);
+  expect(lines[0]).toMatch(/ RUNS +COPIED$/);
+  expect(lines[1]).toMatch(/ at its source +3h ago$/);
+  expect(lines[2]).toMatch(/ at its source +none yet, 1 GiB on the way$/);
+  expect(lines.slice(5)).toEqual(["points of shop/web are not copied: no room"]);
+});
+
+test("the report is a table for people and CSV for programs, in which texts stay whole", () => {
+  const costs = { point: 9, durationSeconds: 4.5, bytes: 4096 };
+  const row: ReportRow = {
+    site: "hamburg",
+    guest: "shop/web",
+    objectiveSeconds: 60,
+    from: "2026-02-01",
+    startsCount: 0,
+    tests: [tested],
+    moves: [{ tag: "moved", at: "2026-04-01T08:00:00Z", by: "ann", reason: "repair", ...costs }],
+    watchedSeconds: 86_400,
+    outsideSeconds: 90,
+    worstAgeSeconds: 150,
+    watchedPercent: 99.5,
+    withinObjectivePercent: 99.89,
+    frozenPointAt: null,
+  };
+  expect(writeReportTable([row], plainPaint)[1]).toMatch(
+    /^hamburg +shop\/web +2026-02-01 +60s +2m30s +90s +99.89% +- +99.5% +1 \(0 passed, 1 failed\) +0 +1$/,
+  );
+  const lines = writeReportCsv([row]).split("\r\n");
+  expect(lines[1]).toBe("guest,hamburg,shop/web,2026-02-01,60,150,90,99.89,99.5,0,,,,,,,,,,,,,");
+  expect(lines[2]).toBe(
+    'test,hamburg,shop/web,2026-02-01,60,,,,,,2026-05-01T12:00:00Z,2026-05-01T11:59:00Z,Failed,12.5,"the console says ""halt"", and no more",/e,,,,,,,',
+  );
+  expect(lines[3]).toBe(
+    "move,hamburg,shop/web,2026-02-01,60,,,,,,,,,,,,,2026-04-01T08:00:00Z,vault,ann,repair,4.5,4096",
+  );
+  expect(lines[0]?.split(",")).toHaveLength(lines[1]?.split(",").length ?? 0);
+});

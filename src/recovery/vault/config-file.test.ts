@@ -1,0 +1,52 @@
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type VaultConfig } from "../api/vault-config.ts";
+import { type Log, silentLog } from "../../platform/telemetry/log.ts";
+import { ConfigFile } from "./config-file.ts";
+
+let directory: string;
+let path: string;
+let file: ConfigFile | undefined;
+const sample = readFileSync("config/samples/vault.yaml", "utf8");
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-vault-config-"));
+  path = join(directory, "vault.yaml");
+  writeFileSync(path, sample);
+});
+afterEach(() => {
+  file?.close();
+  rmSync(directory, { recursive: true });
+});
+
+test("a changed file is taken up, but for what a vault cannot change while it runs; a wrong one changes nothing", async () => {
+  const said: { readonly fields: object; readonly message: string }[] = [];
+  const note = (fields: object, message: string): void => void said.push({ fields, message });
+  const log: Log = { ...silentLog, info: note, error: note };
+  const changes: VaultConfig[] = [];
+  file = ConfigFile.open(path);
+  file.follow(log, (config) => changes.push(config), 5);
+  const until = async (count: number): Promise<void> => {
+    while (said.length < count) {
+      await new Promise((resolve) => setTimeout(resolve, 5));
+    }
+  };
+
+  writeFileSync(path, `${sample}lokedFor: 1d\n`);
+  await until(1);
+  expect(said[0]?.message).toBe("the configuration has changed and cannot be used; the earlier one stays in use");
+  expect(changes).toEqual([]);
+
+  writeFileSync(path, `${sample.replace("/var/lib/twinrun-vault", "/srv/points")}lockedFor: 1d\n`);
+  await until(2);
+  expect(said[1]).toMatchObject({ fields: { later: ["directory"] } });
+  expect(changes).toMatchObject([{ lockedFor: 86_400_000, directory: "/var/lib/twinrun-vault" }]);
+});
+
+test("a file that is missing is named, with the flag", () => {
+  expect(() => ConfigFile.open(join(directory, "nothing.yaml"))).toThrow(
+    /nothing.yaml cannot be read .* --config FILE/,
+  );
+});

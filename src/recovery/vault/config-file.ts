@@ -1,0 +1,86 @@
+/** The vault's configuration, read again when its file changes. What cannot be used leaves the earlier one in use. */
+import { readFileSync, statSync } from "node:fs";
+import { parse } from "yaml";
+import {
+  type CopiesReaderConfig,
+  parseCopiesReaderConfig,
+  parseVaultConfig,
+  type VaultConfig,
+} from "../api/vault-config.ts";
+import { decodeText } from "../../lib/decode-text.ts";
+import { Failure } from "../../lib/failure.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+
+export class ConfigFileFailure extends Failure<{ readonly code: "ConfigUnreadable"; readonly path: string }> {}
+
+const LOOK_EVERY_MS = 5_000;
+/** Fields whose change needs a restart. */
+const FIXED = ["listen", "directory", "runDirectory", "tls", "encryptionKeyPath", "metrics", "logLevel"] as const;
+
+export class ConfigFile {
+  readonly #path: string;
+  #config: VaultConfig;
+  #stamp: string;
+  #timer: NodeJS.Timeout | undefined;
+
+  private constructor(path: string) {
+    this.#path = path;
+    this.#stamp = readStamp(path);
+    this.#config = readConfig(path);
+  }
+
+  /** Throws an InputFailure that names every mistake, or a {@link ConfigFileFailure}. */
+  static open(path: string): ConfigFile {
+    return new ConfigFile(path);
+  }
+
+  get config(): VaultConfig {
+    return this.#config;
+  }
+
+  follow(log: Log, onChanged: (config: VaultConfig) => void, everyMs: number = LOOK_EVERY_MS): void {
+    this.#timer = setInterval(() => {
+      const stamp = readStamp(this.#path);
+      if (stamp === this.#stamp) {
+        return;
+      }
+      this.#stamp = stamp;
+      try {
+        const next = readConfig(this.#path);
+        const later = FIXED.filter((field) => JSON.stringify(next[field]) !== JSON.stringify(this.#config[field]));
+        const kept = Object.fromEntries(FIXED.map((field) => [field, this.#config[field]])) as Partial<VaultConfig>;
+        this.#config = { ...next, ...kept };
+        log.info(
+          { later },
+          `the changed configuration is in use${later.length === 0 ? "" : `, but for ${later.join(", ")}: these need a restart`}`,
+        );
+        onChanged(this.#config);
+      } catch (error) {
+        log.error({ error }, "the configuration has changed and cannot be used; the earlier one stays in use");
+      }
+    }, everyMs).unref();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+}
+
+/** What a file says of copies in an S3 store; it need not be the configuration of a vault. Throws as {@link ConfigFile.open}. */
+export const readCopiesConfig = (path: string): CopiesReaderConfig => parseCopiesReaderConfig(readYaml(path), path);
+
+const readConfig = (path: string): VaultConfig => parseVaultConfig(readYaml(path), path);
+
+function readYaml(path: string): unknown {
+  try {
+    return parse(decodeText(readFileSync(path)));
+  } catch (cause) {
+    const says = `${path} cannot be read as YAML (${cause instanceof Error ? cause.message : String(cause)}): name the vault's configuration with --config FILE`;
+    throw new ConfigFileFailure({ code: "ConfigUnreadable", path }, says, { cause });
+  }
+}
+
+function readStamp(path: string): string {
+  const found = statSync(path, { bigint: true, throwIfNoEntry: false });
+  return found === undefined ? "missing" : `${String(found.ino)}.${String(found.mtimeNs)}.${String(found.size)}`;
+}

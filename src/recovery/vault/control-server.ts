@@ -1,0 +1,148 @@
+/** The unix socket at which people at the vault's computer ask the vault; see control-messages.ts. */
+import { chmodSync, mkdirSync, rmSync } from "node:fs";
+import { connect, createServer, type Server, type Socket } from "node:net";
+import { join } from "node:path";
+import { Failure } from "../../lib/failure.ts";
+import { encodeVaultMessage, type VaultFrameParts, type VaultRefusalCode } from "../core/wire/vault-wire.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { CONTROL_SOCKET, type ControlLine, type ControlRequest } from "./cli/control-messages.ts";
+import { type ControlOutcome, type VaultControl } from "./vault-control.ts";
+import { toRefusal, VaultRefusal } from "./guests/vault-refusal.ts";
+
+export class VaultRunsFailure extends Failure<{ readonly code: "VaultRuns" }> {}
+
+const REQUEST_LENGTH_MAX = 64 * 1024;
+const MESSAGE_LENGTH_MAX = 4_096;
+
+type FrameStream = NonNullable<ControlOutcome["stream"]>;
+
+/** Throws where another vault answers: it has guests and tests that this one would take for its own. */
+export async function assertAlone(runDirectory: string): Promise<void> {
+  if (await isAnswered(join(runDirectory, CONTROL_SOCKET))) {
+    const says = `a vault runs already with the run directory ${runDirectory}: stop it, or give this one a runDirectory of its own`;
+    throw new VaultRunsFailure({ code: "VaultRuns" }, says);
+  }
+}
+
+/** Replaces an existing socket, which is taken to be a dead vault's; see {@link assertAlone}. */
+export async function openControlServer(runDirectory: string, control: VaultControl, log: Log): Promise<Server> {
+  const path = join(runDirectory, CONTROL_SOCKET);
+  mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
+  rmSync(path, { force: true });
+  const server = createServer((socket) => {
+    socket.on("error", () => undefined);
+    void serve(socket, control, log);
+  });
+  const before = process.umask(0o177); // The socket must never exist with a wider mode, not for a moment.
+  try {
+    await new Promise<void>((resolve, reject) => {
+      server.once("error", reject).listen(path, resolve);
+    });
+  } finally {
+    process.umask(before);
+  }
+  chmodSync(path, 0o600);
+  return server;
+}
+
+function isAnswered(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path);
+    socket.once("connect", () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.once("error", () => {
+      resolve(false);
+    });
+  });
+}
+
+async function serve(socket: Socket, control: VaultControl, log: Log): Promise<void> {
+  const left = new AbortController();
+  socket.once("close", () => {
+    left.abort(new VaultRefusal("BadRequest", "who asked for it has left"));
+  });
+  try {
+    const request = parseRequest(await readLine(socket));
+    const onProgress = (says: string): void => {
+      say(socket, { tag: "progress", says });
+    };
+    const { result, stream } = await control.carryOut(request, { onProgress, signal: left.signal });
+    say(socket, { tag: "done", result });
+    if (stream !== undefined) {
+      await sendFrames(socket, stream, log);
+    }
+  } catch (error) {
+    say(socket, { tag: "failed", ...explain(error, log) });
+  }
+  socket.end();
+}
+
+function say(socket: Socket, line: ControlLine): void {
+  socket.write(`${JSON.stringify(line)}\n`);
+}
+
+/** A failure is sent as a frame too, because the client would misread a line of JSON among frames. */
+async function sendFrames(socket: Socket, { frames, end }: FrameStream, log: Log): Promise<void> {
+  try {
+    for await (const parts of frames) {
+      await send(socket, parts);
+    }
+    await send(socket, encodeVaultMessage({ tag: "readEnd" }));
+  } catch (error) {
+    const { code, message } = explain(error, log);
+    const refused = { code: code === "Failed" ? "StorageFailed" : code, message: message.slice(0, MESSAGE_LENGTH_MAX) };
+    if (!socket.destroyed) {
+      await send(socket, encodeVaultMessage({ tag: "refused", ...refused }));
+    }
+  } finally {
+    await end();
+  }
+}
+
+function explain(error: unknown, log: Log): { readonly code: VaultRefusalCode | "Failed"; readonly message: string } {
+  const refusal = toRefusal(error);
+  if (refusal !== undefined) {
+    return { code: refusal.detail.code, message: refusal.message };
+  }
+  log.error({ error }, "a request of this computer failed");
+  return { code: "Failed", message: error instanceof Error ? error.message : String(error) };
+}
+
+function parseRequest(line: string): ControlRequest {
+  try {
+    return JSON.parse(line) as ControlRequest; // Only our own program sends it, run by the vault's user.
+  } catch (error) {
+    throw new VaultRefusal("BadRequest", "the request is no line of JSON", error);
+  }
+}
+
+function readLine(socket: Socket): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let heard = "";
+    socket.on("data", (chunk: Buffer) => {
+      heard += chunk.toString("utf8");
+      if (heard.includes("\n")) {
+        resolve(heard.slice(0, heard.indexOf("\n")));
+      } else if (heard.length > REQUEST_LENGTH_MAX) {
+        reject(new VaultRefusal("BadRequest", "the request is too long"));
+      }
+    });
+    socket.once("close", () => {
+      reject(new VaultRefusal("BadRequest", "nothing was asked"));
+    });
+  });
+}
+
+async function send(socket: Socket, parts: VaultFrameParts): Promise<void> {
+  const isTaken = parts.map((part) => socket.write(part)).at(-1);
+  if (isTaken === false && !socket.destroyed) {
+    await new Promise<void>((resolve) => {
+      socket.once("drain", resolve).once("close", resolve);
+    });
+  }
+  if (socket.destroyed) {
+    throw new VaultRefusal("BadRequest", "who asked for it has left");
+  }
+}

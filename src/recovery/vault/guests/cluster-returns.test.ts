@@ -1,0 +1,260 @@
+/**
+ * A guest goes back from the cluster in which it was recovered. The vault and what writes the disks at its site are real; the
+ * operator and the couriers are played.
+ */
+import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
+import { randomBytes, randomUUID } from "node:crypto";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-assignment.ts";
+import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
+import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
+import { present } from "../../../lib/assert.ts";
+import { filesOf } from "../../../platform/net/pki.ts";
+import { TlsCredentials } from "../../../platform/net/tls.ts";
+import { type Whereabouts, type ReturnWanted } from "../../../replication/core/journal/recovery-order.ts";
+import { encodeBlocks, type FromVault, type ToVault } from "../../core/wire/vault-wire.ts";
+import { DiskReturn } from "../../courier/disk-return.ts";
+
+jest.setTimeout(120_000);
+
+const MIB = 1024 * 1024;
+const GRANULE_BYTES = 65_536;
+const diskBytes = 4 * MIB;
+const config = { sites: { hamburg: {} }, operators: ["twinrun"], retention: { recentMax: 2 } };
+const home = { service: "site", name: "hamburg" } as const;
+const cluster = { service: "site", name: "twinrun-return" } as const;
+const operator = { service: "operator", name: "twinrun" } as const;
+type Peer = typeof home | typeof cluster | typeof operator;
+
+let bench: VaultBench;
+/** What the guest has written, wherever it runs. */
+const disk = randomBytes(diskBytes);
+let generation = 0;
+
+const sitePath = (): string => join(bench.directory, "site", "root.raw");
+
+beforeAll(async () => {
+  bench = await VaultBench.create([home, cluster, operator]);
+  await bench.start(config);
+  mkdirSync(join(bench.directory, "site"));
+  writeFileSync(sitePath(), disk);
+  const courier = await bench.connect(home.service, home.name);
+  await courier.ask(helloOf("web", diskBytes, { term: 3 }), "welcome");
+  await courier.send(encodeBlocks(0, [{ offset: 0, bytes: diskBytes }], disk));
+  courier.endPoint("whole");
+  await courier.expect("pointKept");
+  courier.close();
+  await recover();
+});
+afterAll(() => bench.remove());
+
+async function ask<Tag extends FromVault["tag"]>(
+  { service, name }: Peer,
+  message: ToVault,
+  tag: Tag,
+): Promise<Extract<FromVault, { readonly tag: Tag }>> {
+  const peer = await bench.connect(service, name);
+  return peer.ask(message, tag).finally(() => {
+    peer.close();
+  });
+}
+
+async function recover(): Promise<void> {
+  ({ generation } = await ask(operator, { tag: "startWanted", guest: "web", by: "ann", reason: "fire" }, "started"));
+}
+
+const wish = (uid: string): ReturnWanted => ({
+  tag: "returnWanted",
+  guest: "web",
+  generation,
+  site: cluster.name,
+  uid,
+  by: "ann",
+  disks: [{ id: "root", sentAs: "system" }],
+});
+const follow = async (uid: string): Promise<string> => (await ask(operator, wish(uid), "returnProgress")).phase;
+const callOff = async (uid: string): Promise<string> =>
+  (await ask(operator, { tag: "returnCalledOff", guest: "web", uid }, "returnProgress")).phase;
+const askWhere = async (peer: Peer, guest: string): Promise<Whereabouts | null> =>
+  (await ask(peer, { tag: "siteWanted", guest, takesBack: true }, "site")).elsewhere;
+const findOffer = async () => present((await askWhere(home, "web"))?.returnPoint, "a point for the site");
+
+const clusterHello = (uid: string) => helloOf(uid, diskBytes, { disks: [{ id: "system", bytes: diskBytes }], term: 9 });
+
+async function connectCluster(uid: string): Promise<VaultPeer> {
+  const courier = await bench.connect(cluster.service, cluster.name);
+  await courier.ask(clusterHello(uid), "welcome");
+  return courier;
+}
+
+async function write(courier: VaultPeer, offset: number, lastOf?: string): Promise<void> {
+  const data = randomBytes(4096);
+  disk.set(data, offset);
+  await courier.send(encodeBlocks(0, [{ offset, bytes: data.length }], data));
+  courier.endPoint(randomUUID(), lastOf === undefined ? {} : { lastOf });
+  // The answer to a last point may be overtaken by the news that the guest has left.
+  while (lastOf !== undefined && !JSON.stringify(await courier.hear()).includes("superseded")) {
+    // The other answer.
+  }
+  if (lastOf === undefined) {
+    await courier.expect("pointKept");
+  }
+}
+
+/** Resolves with null if the site has the guest then. */
+async function bringHome(point: { readonly number: number; readonly id: string }): Promise<Whereabouts | null> {
+  const tls = filesOf(bench.pki, home);
+  const vault = { host: "127.0.0.1", port: bench.port };
+  const order = buildRecoveryOrder({ vault, tls, guest: helloOf("web", diskBytes).guest });
+  const credentials = await TlsCredentials.open(tls);
+  const disks = new DiskReturn({
+    config: { order, node: "a", sourceSocket: join(bench.directory, "site", "none.sock") },
+    returning: { point, disks: [{ id: "root", path: sitePath() }] },
+    credentials,
+    signal: new AbortController().signal,
+    onProgress: () => undefined,
+  });
+  return disks.run(point).finally(() => {
+    credentials.close();
+  });
+}
+
+/** Leads a return up to the moment at which the guest is told to stand still. */
+async function leadToStop(uid: string): Promise<{ readonly courier: VaultPeer; readonly lastOf: string }> {
+  expect(await follow(uid)).toBe("Sending");
+  const courier = await connectCluster(uid);
+  await write(courier, MIB);
+  expect((await askWhere(home, "web"))?.returnPoint).toBeUndefined();
+  expect(await follow(uid)).toBe("Copying");
+  const ahead = await findOffer();
+  expect(await follow(uid)).toBe("Copying");
+  expect(await askWhere(cluster, uid)).toBeNull();
+  expect(await bringHome(ahead)).not.toBeNull();
+  expect(await follow(uid)).toBe("Stopping");
+  const { elsewhere } = await courier.expect("site");
+  expect(await askWhere(cluster, uid)).toMatchObject({ isPlanned: true, reason: "it returns to hamburg" });
+  return { courier, lastOf: elsewhere?.at ?? "" };
+}
+
+async function restart(): Promise<void> {
+  await bench.stop();
+  await bench.start(config);
+}
+
+test("only an operator asks for a return, and only for the guest's last start", async () => {
+  expect((await ask(home, wish("r0"), "refused")).message).toMatch(/only an operator/);
+  expect((await ask(home, { tag: "returnCalledOff", guest: "web", uid: "r0" }, "refused")).code).toBe("NotAllowed");
+  expect((await ask(cluster, clusterHello("r0"), "refused")).message).toMatch(/may not send/);
+  const outdated = { ...wish("r0"), generation: generation - 1 };
+  expect((await ask(operator, outdated, "refused")).message).toMatch(/ann .* has started shop\/web anew/);
+  expect(await callOff("late")).toBe("CalledOff");
+  expect(await follow("late")).toBe("CalledOff");
+});
+
+test("a return is called off after the guest's last point, and its site does not get the guest", async () => {
+  const { courier, lastOf } = await leadToStop("r1");
+  expect((await ask(cluster, { tag: "guestsWanted", name: null }, "guests")).guests).toEqual([]);
+  await write(courier, 2 * MIB, lastOf);
+  expect(await follow("r1")).toBe("Finishing");
+  const last = await findOffer();
+  expect(await callOff("r1")).toBe("CalledOff");
+  await expect(bringHome(last)).rejects.toThrow(/does not give the guest back any more/);
+  const returned = { tag: "returned", guest: "web", point: last.number } as const;
+  expect((await ask(home, returned, "refused")).message).toMatch(/does not return to point/);
+  expect(await askWhere(cluster, "r1")).toBeNull();
+  expect(await askWhere(home, "web")).toMatchObject({ reason: "fire" });
+  expect(await follow("r1")).toBe("CalledOff");
+  expect((await ask(cluster, clusterHello("r1"), "refused")).message).toMatch(/called off/);
+  expect(bench.vault?.guests[0]?.record.start?.wasReturning).toBe(true);
+});
+
+test("a guest returns by the difference through a vault that is restarted, and stays stopped in the cluster", async () => {
+  await leadToStop("r2");
+  await restart();
+  expect(await askWhere(cluster, "r2")).toBeNull();
+  const courier = await connectCluster("r2");
+  // More points than retention keeps: the one that the site holds has to stay.
+  for (const offset of [0, 4096, 8192, 12_288]) {
+    await write(courier, offset);
+  }
+  expect(await follow("r2")).toBe("Copying");
+  const held = await findOffer();
+  expect(bench.vault?.guests[0]?.points.map(({ id }) => id)).toContain(held.id);
+  expect(await follow("r2")).toBe("Stopping");
+  await write(courier, 3 * MIB, (await courier.expect("site")).elsewhere?.at);
+  await restart();
+  expect(await follow("r2")).toBe("Finishing");
+  expect(await ask(cluster, clusterHello("r2"), "superseded")).toMatchObject({ isPlanned: true });
+  expect(await bringHome(await findOffer())).toBeNull();
+  expect(readFileSync(sitePath()).equals(disk)).toBe(true);
+
+  const { phase, readBytes } = await ask(operator, wish("r2"), "returnProgress");
+  expect(phase).toBe("Returned");
+  expect(readBytes).toBeGreaterThan(4096);
+  expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
+  expect(await callOff("r2")).toBe("Returned");
+  expect(await askWhere(cluster, "r2")).toMatchObject({ reason: "it returns to hamburg" });
+  expect(bench.vault?.guests.map(({ record }) => [record.guest.uid, record.disks])).toEqual([
+    ["web", [{ id: "root", bytes: diskBytes }]],
+  ]);
+  await ask(home, helloOf("web", diskBytes, { term: 3 }), "welcome");
+});
+
+test("a disk that has grown is named, and another start ends the return and stops the guest in the cluster", async () => {
+  await recover();
+  await follow("r3");
+  const courier = await bench.connect(cluster.service, cluster.name);
+  await courier.ask({ ...clusterHello("r3"), disks: [{ id: "system", bytes: diskBytes + MIB }] }, "welcome");
+  await write(courier, 0);
+  expect((await ask(operator, wish("r3"), "returnProgress")).obstacle).toMatch(/disk root is new or has grown/);
+  const before = wish("r3");
+  await recover();
+  await courier.expect("superseded");
+  expect((await ask(operator, before, "refused")).message).toMatch(/this return has ended/);
+  expect((await askWhere(home, "web"))?.returnPoint).toBeUndefined();
+});
+
+test("a deletion leaves the guest of an overtaken return standing still, and a call-off lets it run", async () => {
+  const deleted = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
+  expect((await ask(operator, deleted, "returnProgress")).phase).toBe("Overtaken");
+  expect(await askWhere(cluster, "r3")).toMatchObject({ reason: "fire" });
+  expect(await callOff("r3")).toBe("CalledOff");
+  expect(await askWhere(cluster, "r3")).toBeNull();
+  await follow("r4");
+  for (const uid of ["r4", "never"]) {
+    expect((await ask(operator, { ...deleted, uid }, "returnProgress")).phase).toBe("CalledOff");
+  }
+});
+
+test("a site reads only the offered point, and with the disks that the guest had then", async () => {
+  await follow("r5");
+  const first = await connectCluster("r5");
+  // The disk was larger in the last point, so the vault has begun it anew.
+  await first.send(encodeBlocks(0, [{ offset: 0, bytes: diskBytes }], disk));
+  await write(first, 8192);
+  await askWhere(home, "web");
+  await follow("r5");
+  const offered = await findOffer();
+  const courier = await bench.connect(cluster.service, cluster.name);
+  const disks = ["added", "system"].map((id) => ({ id, bytes: diskBytes + MIB }));
+  await courier.ask({ ...clusterHello("r5"), disks }, "welcome");
+  courier.endPoint(randomUUID());
+  await courier.expect("pointKept");
+  const newer = {
+    tag: "readWanted",
+    guest: "web",
+    point: offered.number + 1,
+    disk: 0,
+    offset: 0,
+    bytes: 4096,
+  } as const;
+  expect((await ask(home, newer, "refused")).message).toMatch(/reads only the point/);
+  expect(await bringHome(offered)).not.toBeNull();
+  expect(readFileSync(sitePath()).equals(disk)).toBe(true);
+});
+
+test("a return that the vault does not know is not taken for a new guest", async () => {
+  const hello = helloOf(`return-${randomUUID()}-k3x`, diskBytes);
+  expect((await ask(home, hello, "refused")).message).toMatch(/knows no return/);
+});

@@ -1,0 +1,139 @@
+/**
+ * What happened to a guest, for reports: `events.jsonl` has a line for each test and start, `days.json` how old its points were, and
+ * `tests/` the evidence of each test. All of it is kept for longer than the points that it speaks of.
+ */
+import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { type AgeSample, noteAge, type ObjectiveDays } from "./objective-days.ts";
+import { type BootVerdict } from "../machine/boot-verdict.ts";
+import { writeDurably } from "../store/durable-files.ts";
+
+export type TestEvent = BootVerdict & {
+  readonly tag: "tested";
+  readonly at: string;
+  readonly point: number;
+  readonly pointAt: string;
+  readonly durationSeconds: number;
+  /** A folder with the console's last lines and the screen, or the ProtectedVM of a test in a cluster. */
+  readonly evidence: string;
+  /** Set if this point was tested because a later one does not start. */
+  readonly isSearch?: true;
+};
+export type HistoryEvent =
+  | TestEvent
+  | {
+      readonly tag: "started";
+      readonly at: string;
+      readonly by: string;
+      readonly reason: string;
+      readonly generation: number;
+      /** The point that the guest was started from; null if it was started on another computer. */
+      readonly point: number | null;
+    }
+  | { readonly tag: "stopped" | "givenBack"; readonly at: string; readonly by: string }
+  | PlannedMove;
+
+/** A planned move to the vault, or a return from it. */
+export type PlannedMove = {
+  /** `moved`: to this computer. `returned`: to its own site. */
+  readonly tag: "moved" | "returned";
+  readonly at: string;
+  readonly by: string;
+  readonly reason: string;
+  readonly point: number;
+  /** The guest's downtime. */
+  readonly durationSeconds: number;
+  /** What crossed the line during the downtime. */
+  readonly bytes: number;
+};
+
+const DAYS_FILE = "days.json";
+const EVENTS_FILE = "events.jsonl";
+const TESTS_FOLDER = "tests";
+const EVENTS_MAX = 10_000;
+const TESTS_MAX = 400;
+
+export class GuestHistory {
+  readonly #directory: string;
+  #days: ObjectiveDays;
+  #writtenDays: ObjectiveDays;
+  #events: readonly HistoryEvent[];
+  #saved: Promise<void> = Promise.resolve();
+
+  private constructor(directory: string, days: ObjectiveDays, events: readonly HistoryEvent[]) {
+    this.#directory = directory;
+    this.#days = days;
+    this.#writtenDays = days;
+    this.#events = events;
+  }
+
+  /** A file that cannot be read counts as empty, which affects only the report. */
+  static async load(directory: string): Promise<GuestHistory> {
+    const [days, events] = await Promise.all(
+      [DAYS_FILE, EVENTS_FILE].map((file) => readFile(join(directory, file), "utf8").catch(() => "")),
+    );
+    const lines = (events ?? "").split("\n").flatMap((line) => parseJson(line) ?? []);
+    return new GuestHistory(directory, (parseJson(days ?? "") ?? {}) as ObjectiveDays, lines as HistoryEvent[]);
+  }
+
+  get days(): ObjectiveDays {
+    return this.#days;
+  }
+
+  /** The events, the oldest first. */
+  get events(): readonly HistoryEvent[] {
+    return this.#events;
+  }
+
+  get lastTest(): TestEvent | undefined {
+    return this.#events.findLast((event) => event.tag === "tested" && event.isSearch !== true) as TestEvent | undefined;
+  }
+
+  noteAge(sample: AgeSample): void {
+    this.#days = noteAge(this.#days, sample);
+  }
+
+  async add(event: HistoryEvent): Promise<void> {
+    this.#events = [...this.#events, event].slice(-EVENTS_MAX);
+    await appendFile(join(this.#directory, EVENTS_FILE), `${JSON.stringify(event)}\n`, { mode: 0o600, flush: true });
+  }
+
+  /** Stores a test's console output and screenshot, and returns their folder. */
+  async keepEvidence(name: string, console: string, screenshot: Buffer | undefined): Promise<string> {
+    const folder = join(this.#directory, TESTS_FOLDER);
+    const own = join(folder, name);
+    await mkdir(own, { recursive: true, mode: 0o700 });
+    await writeFile(join(own, "console.txt"), `${console}\n`, { mode: 0o600 });
+    if (screenshot !== undefined) {
+      await writeFile(join(own, "screen.png"), screenshot, { mode: 0o600 });
+    }
+    for (const old of (await readdir(folder)).sort().slice(0, -TESTS_MAX)) {
+      await rm(join(folder, old), { recursive: true, force: true });
+    }
+    return own;
+  }
+
+  /** Called now and then, and at the end: what a crash takes away is a gap in the report. */
+  save(): Promise<void> {
+    const saving = this.#saved.then(() => this.#write()); // A vault that stops may be in the middle of another save.
+    this.#saved = saving.catch(() => undefined);
+    return saving;
+  }
+
+  async #write(): Promise<void> {
+    const days = this.#days;
+    if (days !== this.#writtenDays) {
+      await writeDurably(join(this.#directory, DAYS_FILE), `${JSON.stringify(days)}\n`);
+      this.#writtenDays = days;
+    }
+  }
+}
+
+/** Undefined for a line that a loss of power has cut. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text) ?? undefined;
+  } catch {
+    return undefined;
+  }
+}

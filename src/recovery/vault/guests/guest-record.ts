@@ -1,0 +1,157 @@
+/**
+ * What a vault knows of a guest beside its points: `guest.json` in the guest's folder, whole at any moment.
+ *
+ * The record keeps each machine description for the points that were made with it, so that a later description, which
+ * may be wrong, makes no older point unusable.
+ */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import {
+  type RecoveredGuest,
+  type RecoveredMachine,
+  type Whereabouts,
+} from "../../../replication/core/journal/recovery-order.ts";
+import { writeDurably } from "../store/durable-files.ts";
+import { type DiskFile } from "../store/guest-store.ts";
+import { type StoredDisk } from "../store/stored-point.ts";
+import { type ChangeRecord } from "./unusual-change.ts";
+
+/** The guest runs where the vault is, or wherever its points were read: its source is superseded. */
+export type GuestStart = {
+  readonly generation: number;
+  readonly by: string;
+  readonly reason: string;
+  /** ISO 8601. */
+  readonly at: string;
+  /** The run on this computer; null if the guest was started somewhere else. */
+  readonly run: GuestRunRecord | null;
+  /** See Whereabouts. */
+  readonly isPlanned?: boolean | undefined;
+  /** Absent while the guest is not to go back. */
+  readonly returning?: GuestReturn | undefined;
+  /** A return was called off by another start, so the disks at the guest's site may hold a part of a point. */
+  readonly wasReturning?: boolean | undefined;
+};
+
+/** The point to which the guest's own site brings its disks when the guest returns. */
+export type GuestReturn = {
+  readonly number: number;
+  readonly id: string;
+  readonly by: string;
+  /** When the guest had ended; ISO 8601. */
+  readonly since: string;
+  /** The guest still runs here: another point follows with the rest. */
+  readonly isAhead?: boolean | undefined;
+};
+
+/** A return of the guest from the cluster in which it was recovered; see cluster-returns.ts. */
+export type ClusterReturn = {
+  /** What the cluster's couriers and agents call the guest for this return, and the name in their certificate. */
+  readonly uid: string;
+  readonly site: string;
+  /** That of the start with which the cluster got the guest. */
+  readonly generation: number;
+  readonly by: string;
+  /** When it was asked for; ISO 8601. */
+  readonly at: string;
+  /** The id of each disk in the points, and in the cluster. */
+  readonly disks: readonly { readonly id: string; readonly sentAs: string }[];
+  /** Points with higher numbers are the cluster's. */
+  readonly afterPoint: number;
+  /** The ids of the points that the disks at the guest's site are likely to hold. */
+  readonly heldPoints: readonly string[];
+  /** How many points the site was offered while the guest ran, and the number of the last one that has arrived there. */
+  readonly roundsCount: number;
+  readonly arrivedPoint?: number | undefined;
+  /** What the site had read for this return when it last reported a point. */
+  readonly readBytes: number;
+  /** What the cluster is told once its last point is here. */
+  readonly left?: Whereabouts | undefined;
+  readonly end?: "Returned" | "CalledOff" | undefined;
+};
+
+export type GuestRunRecord = {
+  readonly point: number;
+  /** The time of the point, for display. */
+  readonly pointAt: string;
+  readonly directory: string;
+  /** The overlays in `directory`, which lie over the disks of the point. */
+  readonly disks: readonly DiskFile[];
+  /**
+   * The files between `disks` and the point, the lowest first. Each set holds what the guest had written when its disks
+   * were cut.
+   */
+  readonly cuts?: readonly (readonly DiskFile[])[] | undefined;
+  /** The id of the point that has all that the guest has written here; absent once it runs again. */
+  readonly keptAs?: string | undefined;
+  /** False once it was stopped, or has switched itself off. */
+  readonly isWanted: boolean;
+};
+
+export type GuestRecord = {
+  readonly version: 1;
+  readonly site: string;
+  readonly guest: RecoveredGuest;
+  readonly disks: readonly StoredDisk[];
+  readonly objectiveSeconds: number;
+  readonly generation: number;
+  /** Times of the vault's own clock, ISO 8601. */
+  readonly firstHeardAt: string;
+  readonly heardAt: string;
+  /** How far the source's clock was ahead of this one when it connected last. */
+  readonly sourceAheadMs: number;
+  /** The guest's machine descriptions, the oldest first. Each applies from its point on. */
+  readonly machines: readonly { readonly fromPoint: number; readonly machine: RecoveredMachine }[];
+  /** Node and term of the courier that has written what came since the newest point; empty if no courier has. */
+  readonly sender: string;
+  /** The size of its points when last measured. */
+  readonly usedBytes: number;
+  /** The size of its saved memory; absent if there never was any. */
+  readonly memoryBytes?: number | undefined;
+  /** How often the source asks for a test; absent where it does not. */
+  readonly testEveryDays?: number | undefined;
+  /** When the points were last verified, and the numbers of the damaged ones. */
+  readonly verified?: { readonly at: string; readonly badPoints: readonly number[] } | undefined;
+  /** The next courier is to send whole disks into new chains of layers. */
+  readonly needsWholeCopy?: boolean | undefined;
+  readonly changes?: ChangeRecord | undefined;
+  /** Points from which a cluster fills volumes, by their ids, and until when they are kept for that (ISO 8601). */
+  readonly pinned?: readonly { readonly id: string; readonly until: string }[] | undefined;
+  /** The oldest first. One that is complete stays, because it keeps the guest from running in that cluster again. */
+  readonly clusterReturns?: readonly ClusterReturn[] | undefined;
+  readonly start: GuestStart | null;
+};
+
+const FILE = "guest.json";
+
+/** Rejects with a sentence for people when there is none, or none that can be read. */
+export async function readGuestRecord(directory: string): Promise<GuestRecord> {
+  const path = join(directory, FILE);
+  const record = JSON.parse(await readFile(path, "utf8")) as GuestRecord | null;
+  // Only vaults write the file, and always whole, so only its version is checked.
+  if ((record?.version as number | undefined) !== 1 || record === null) {
+    throw new Error(`${path} is of another version; run the version of Twinrun that wrote it, or a newer one`);
+  }
+  return record;
+}
+
+export async function writeGuestRecord(directory: string, record: GuestRecord): Promise<void> {
+  await writeDurably(join(directory, FILE), `${JSON.stringify(record, undefined, 2)}\n`);
+}
+
+/** Whether the guest's site may have begun to write a point of this vault over its own disks. */
+export const hasBegunReturn = ({ start }: GuestRecord): boolean =>
+  start?.returning !== undefined || start?.wasReturning === true;
+
+/** What the guest's machine was like when that point was made. */
+export function machineAt({ machines, guest }: GuestRecord, point: number): RecoveredMachine {
+  return machines.findLast(({ fromPoint }) => fromPoint <= point)?.machine ?? guest.machine;
+}
+
+/** Adds the machine of the newest point, and drops those that no point uses any more. */
+export function noteMachine(record: GuestRecord, newest: number, oldest: number): GuestRecord {
+  const { machines, guest } = record;
+  const isNew = JSON.stringify(machines.at(-1)?.machine) !== JSON.stringify(guest.machine);
+  const all = isNew ? [...machines, { fromPoint: newest, machine: guest.machine }] : machines;
+  return { ...record, machines: all.filter((_, index) => (all[index + 1]?.fromPoint ?? Infinity) > oldest) };
+}

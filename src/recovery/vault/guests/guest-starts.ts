@@ -1,0 +1,331 @@
+/**
+ * Runs recovered guests on this computer, on overlays over their points. A start raises the guest's generation, so that its
+ * source stands still as soon as it hears of it; what a guest writes here stays until a person removes it.
+ */
+import { createHash } from "node:crypto";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { type GuestNetwork, type VaultConfig } from "../../api/vault-config.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type GuestRecord, type GuestRunRecord, hasBegunReturn } from "./guest-record.ts";
+import { type ResumeOptions, type ResumeResult, resumeFromMemory } from "./memory-resume.ts";
+import { configOf, planMachine, workDirectoryOf } from "./machine-plan.ts";
+import { GuestRun, type GuestRunState } from "../machine/guest-run.ts";
+import { listMachineArguments } from "../machine/machine-arguments.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+import { VaultRefusal } from "./vault-refusal.ts";
+
+export type StartRequest = {
+  /** The point to start from. If undefined, the disks of the last run here are used, or else the newest point. */
+  readonly point: StoredPoint | undefined;
+  readonly by: string;
+  readonly reason: string;
+  /** Start even if the source may still run the guest. */
+  readonly isForced: boolean;
+  /** The guest has moved here in order; see planned-moves.ts. */
+  readonly isPlanned?: boolean | undefined;
+};
+export type StopRequest = {
+  readonly by: string;
+  readonly isForced: boolean;
+  readonly patienceMs: number;
+  /** The source may run the guest again. */
+  readonly givesBack: boolean;
+};
+
+export type StartedRun = GuestRunRecord & {
+  /** Null if the guest resumed from its memory, else why it boots; undefined if the point has no memory. */
+  readonly memory?: string | null | undefined;
+};
+
+type PlannedRun = Pick<ResumeOptions, "plan" | "launch"> & { readonly networks: readonly GuestNetwork[] };
+
+/** A source that was heard from within this time may still run the guest. */
+const SOURCE_LIVES_MS = 60_000;
+const CONSOLE_FILE = "console.log";
+
+export class GuestStarts {
+  readonly #config: () => VaultConfig;
+  readonly #runs = new Map<VaultGuest, GuestRun>();
+  readonly #starting = new Set<VaultGuest>();
+  readonly #log: Log;
+
+  constructor(config: () => VaultConfig, log: Log) {
+    this.#config = config;
+    this.#log = log;
+  }
+
+  /** Finds the guests that run here since before this program was started, and starts those that should. */
+  resume(guests: readonly VaultGuest[]): void {
+    for (const guest of guests) {
+      const run = guest.record.start?.run;
+      if (run?.isWanted === true) {
+        this.#log.info({ guest: guest.name }, "a recovered guest is to run here");
+        this.#runs.set(guest, GuestRun.resume(this.#optionsOf(guest, run)));
+      }
+    }
+  }
+
+  /** Undefined for a guest that is not to run here. */
+  stateOf(guest: VaultGuest): GuestRunState | undefined {
+    return this.#runs.get(guest)?.state;
+  }
+
+  /** Starts the guest here. Throws a {@link VaultRefusal} that names the remedy; the source may then go on. */
+  async start(guest: VaultGuest, request: StartRequest): Promise<StartedRun> {
+    this.#assertStartable(guest, request);
+    this.#starting.add(guest);
+    let run: GuestRunRecord | undefined;
+    try {
+      const chosen = await this.#chooseDisks(guest, request.point);
+      run = chosen;
+      const { by, reason, isPlanned } = request;
+      const gone = await this.#goOn(guest, chosen);
+      const noteStart = async (): Promise<void> => {
+        const generation = await guest.supersede({ by, reason, run: chosen, isPlanned });
+        if (isPlanned !== true) {
+          const event = { tag: "started", at: new Date().toISOString(), by, reason, generation } as const;
+          await guest.history.add({ ...event, point: chosen.point });
+        }
+        guest.log.warn(
+          { by, reason, generation, point: chosen.point },
+          "the guest is started here; its source is superseded",
+        );
+      };
+      const started = await GuestRun.start(this.#optionsOf(guest, chosen), noteStart, gone?.loaded);
+      this.#runs.set(guest, started);
+      return { ...chosen, memory: gone?.whyNot };
+    } catch (error) {
+      if (run !== undefined && guest.record.start?.run?.directory === run.directory) {
+        await this.#noteOff(guest);
+      } else if (run !== undefined) {
+        // The guest never ran on these overlays, and they keep their point from being merged.
+        await rm(run.directory, { recursive: true, force: true });
+      }
+      throw error;
+    } finally {
+      this.#starting.delete(guest);
+    }
+  }
+
+  /**
+   * Switches the running guest to new overlay files. Resolves with the files that it has written before, the lowest
+   * first, or with undefined if the guest does not run or was cut before.
+   */
+  async cut(guest: VaultGuest): Promise<GuestRunRecord["cuts"]> {
+    const [run, record] = [this.#runs.get(guest), guest.record.start?.run];
+    if (run?.state.isRunning !== true || record === undefined || record === null || record.cuts !== undefined) {
+      return undefined;
+    }
+    const disks = await guest.store.use((store) => store.followOverlays(record.disks));
+    const cuts = [record.disks];
+    // The record is changed first: a machine that is started anew from here on has all files, whether or not the
+    // running one gets to write to the new ones.
+    await guest.change((old) => changeRun(old, (known) => ({ ...known, disks, cuts })));
+    const ids = guest.machineAt(record.point).disks.map(({ id }) => id);
+    const files = ids.map((id) => disks.find((disk) => disk.id === id)?.path ?? "");
+    await run.cut(files, this.#config().encryptionKeyPath !== undefined);
+    return cuts;
+  }
+
+  /**
+   * Makes a point of what a guest has written here before it was stopped, so that whoever takes the newest point leaves nothing
+   * behind. Resolves with the run that the newest point has all of, or with undefined for a guest that runs here or never did.
+   */
+  async keepStopped(guest: VaultGuest): Promise<GuestRunRecord | undefined> {
+    const run = guest.record.start?.run ?? undefined;
+    if (run === undefined || run.isWanted) {
+      return undefined;
+    }
+    if (isRunKept(guest)) {
+      return run;
+    }
+    this.#assertStartable(guest, { isForced: true });
+    this.#starting.add(guest); // A guest that ran meanwhile would change the files that are read.
+    try {
+      const { point: base, disks, cuts = [] } = run;
+      const { id } = await guest.keepRun({ base, files: [...cuts, disks] });
+      await guest.change((record) => changeRun(record, (known) => ({ ...known, keptAs: id })));
+      return run;
+    } finally {
+      this.#starting.delete(guest);
+    }
+  }
+
+  /** Builds the guest's machine from its newest point, and takes it down before it runs. Throws why it cannot be built. */
+  async rehearse(guest: VaultGuest): Promise<void> {
+    this.#assertStartable(guest, { isForced: true });
+    this.#starting.add(guest);
+    try {
+      const run = await this.#chooseDisks(guest, guest.points[0]);
+      await GuestRun.rehearse(this.#optionsOf(guest, run)).finally(() =>
+        rm(run.directory, { recursive: true, force: true }),
+      );
+    } finally {
+      this.#starting.delete(guest);
+    }
+  }
+
+  /** Throws a {@link VaultRefusal} when the guest does not switch itself off in time. */
+  async stop(guest: VaultGuest, { by, isForced, patienceMs, givesBack }: StopRequest): Promise<void> {
+    const run = this.#runs.get(guest);
+    if (givesBack) {
+      assertUntouched(guest);
+    } else if (run === undefined) {
+      throw new VaultRefusal("NotFound", `${guest.name} does not run here`);
+    }
+    if (run !== undefined) {
+      if (!(await run.stop(isForced, patienceMs))) {
+        const says = `${guest.name} does not switch itself off: shut it down from within, or take its power away with --force`;
+        throw new VaultRefusal("NotAllowed", says);
+      }
+      this.#runs.delete(guest);
+      await this.#noteOff(guest);
+      await guest.history.add({ tag: "stopped", at: new Date().toISOString(), by });
+      guest.log.warn({ by }, "the recovered guest was stopped");
+    }
+    if (givesBack && guest.record.start !== null) {
+      await guest.change((record) => {
+        assertUntouched({ name: guest.name, record }); // A return may have begun while the guest shut down.
+        return { ...record, start: null };
+      });
+      await guest.history.add({ tag: "givenBack", at: new Date().toISOString(), by });
+      guest.log.warn({ by }, "the guest's source may run it again");
+    }
+  }
+
+  /** Detaches from the guests, which keep running. */
+  async close(): Promise<void> {
+    await Promise.all([...this.#runs.values()].map((run) => run.detach()));
+  }
+
+  #assertStartable(guest: VaultGuest, { isForced }: Pick<StartRequest, "isForced">): void {
+    const { start } = guest.record;
+    const refuse = (says: string): never => {
+      throw new VaultRefusal("NotAllowed", says);
+    };
+    if (this.#runs.has(guest) || this.#starting.has(guest)) {
+      refuse(`${guest.name} runs here already: stop it first`);
+    }
+    if (isForced) {
+      return;
+    }
+    if (start !== null && start.run === null) {
+      refuse(
+        `${guest.name} was started on another computer at ${start.at} by ${start.by}: add --force-owner if it does not run there`,
+      );
+    }
+    const silentMs = Date.now() - guest.heardAtMs;
+    if (start === null && (guest.isConnected || silentMs < SOURCE_LIVES_MS)) {
+      const heard = guest.isConnected ? "is connected" : `was heard from ${Math.round(silentMs / 1000)} s ago`;
+      refuse(
+        `the source of ${guest.name} ${heard} and may run the guest: switch the guest off there, or add --force-owner if it does not run`,
+      );
+    }
+  }
+
+  async #chooseDisks(guest: VaultGuest, wanted: StoredPoint | undefined): Promise<GuestRunRecord> {
+    const before = guest.record.start?.run;
+    if (wanted === undefined && before !== undefined && before !== null) {
+      return { ...before, isWanted: true, keptAs: undefined };
+    }
+    const point = wanted ?? guest.points[0];
+    if (point === undefined) {
+      throw new VaultRefusal("NotFound", `${guest.name} has no recovery point yet`);
+    }
+    const directory = join(guest.directory, "runs", new Date().toISOString().replaceAll(/[:.]/g, "-"));
+    const overlays = await guest.store.use((store) => store.makeOverlays(point.number, directory));
+    const disks = overlays.map(({ id, path }) => ({ id, path }));
+    return { point: point.number, pointAt: point.at, directory, disks, isWanted: true };
+  }
+
+  /** Undefined where there is nothing to go on from: the point has no memory, or the guest has run on its disks already. */
+  async #goOn(guest: VaultGuest, run: GuestRunRecord): Promise<ResumeResult | undefined> {
+    const point = guest.points.find(({ number }) => number === run.point);
+    const hasRun = guest.record.start?.run?.directory === run.directory;
+    if (hasRun || point === undefined || guest.memory.find(point.id) === undefined) {
+      return undefined;
+    }
+    const { plan, networks, launch } = await this.#planRun(guest, run);
+    return resumeFromMemory({ guest, point, plan, networks, launch, consoleLog: join(run.directory, CONSOLE_FILE) });
+  }
+
+  async #planRun(guest: VaultGuest, { point, disks, directory: home }: GuestRunRecord): Promise<PlannedRun> {
+    const config = this.#config();
+    const plan = await planMachine({ guest, config, point, disks, home, directory: socketsOf(config, guest) });
+    const networks = networksOf(config, guest, plan.machine.nics.length);
+    return { plan, networks, launch: { binary: config.qemu, workDirectory: workDirectoryOf(guest), isNiced: false } };
+  }
+
+  #optionsOf(guest: VaultGuest, run: GuestRunRecord): Parameters<typeof GuestRun.resume>[0] {
+    const directory = socketsOf(this.#config(), guest);
+    const consoleLog = join(run.directory, CONSOLE_FILE);
+    return {
+      directory,
+      consoleLog,
+      log: guest.log,
+      onOff: () => {
+        this.#runs.delete(guest);
+        void this.#noteOff(guest);
+      },
+      prepare: async () => {
+        const known = guest.record.start?.run;
+        const current = known?.directory === run.directory ? known : run; // Its disks may have been cut since.
+        const { plan, networks, launch } = await this.#planRun(guest, current);
+        const args = listMachineArguments({ ...plan, consoleLog, network: { tag: "real", networks } });
+        return { ...launch, args, directory };
+      },
+    };
+  }
+
+  async #noteOff(guest: VaultGuest): Promise<void> {
+    await guest.change((record) => changeRun(record, (run) => ({ ...run, isWanted: false })));
+  }
+}
+
+/** A site that was given the guest back would boot it from disks that are half its own and half a point. */
+function assertUntouched({ name, record }: Pick<VaultGuest, "name" | "record">): void {
+  if (hasBegunReturn(record)) {
+    const says =
+      `${record.site} may have begun to bring the disks of ${name} back, so they are not as they were: finish that with ` +
+      "return; to drop what was written here, first stop the guest and start it from an earlier point";
+    throw new VaultRefusal("NotAllowed", says);
+  }
+}
+
+/** Whether the newest point has all that the stopped guest wrote here. The last step of a return makes such a point, too. */
+function isRunKept({ record: { start }, points: [newest] }: VaultGuest): boolean {
+  const { run, returning } = start ?? {};
+  const returned = returning?.isAhead === true ? undefined : returning?.id;
+  return newest !== undefined && [run?.keptAs, returned].includes(newest.id);
+}
+
+function changeRun(record: GuestRecord, changed: (run: GuestRunRecord) => GuestRunRecord): GuestRecord {
+  const { start } = record;
+  return start === null || start.run === null ? record : { ...record, start: { ...start, run: changed(start.run) } };
+}
+
+/** The guest's own directory for sockets. A hash keeps it within the length limit of socket paths. */
+export function socketsOf({ runDirectory }: VaultConfig, { record }: VaultGuest): string {
+  const hash = createHash("sha256").update(`${record.site}/${record.guest.uid}`).digest("hex");
+  return join(runDirectory, `guest-${hash.slice(0, 12)}`);
+}
+
+function networksOf(config: VaultConfig, guest: VaultGuest, nicsCount: number): readonly GuestNetwork[] {
+  const networks = configOf(config, guest)?.networks ?? (config.network === undefined ? [] : [config.network]);
+  const field = `sites.${guest.record.site}.guests.${guest.name}.networks`;
+  if (nicsCount > 0 && networks.length === 0) {
+    throw new VaultRefusal(
+      "NotAllowed",
+      `there is no network for ${guest.name}: name a bridge as network in the vault's configuration, or as ${field}`,
+    );
+  }
+  if (networks.length < nicsCount && networks.at(-1)?.tap !== undefined) {
+    throw new VaultRefusal(
+      "NotAllowed",
+      `${guest.name} has ${nicsCount} NICs, and a tap is for one: name ${nicsCount} networks as ${field}`,
+    );
+  }
+  return networks;
+}

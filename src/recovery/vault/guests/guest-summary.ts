@@ -1,0 +1,49 @@
+/**
+ * A guest as readers are told of it. Pure.
+ *
+ * Disks and machine are taken from the points. What a source has announced since belongs to no point yet, and may be a lie.
+ */
+import { type GuestRecord, machineAt } from "./guest-record.ts";
+import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
+import { type PointHardware, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+
+type Guest = { readonly record: GuestRecord; readonly points: readonly StoredPoint[] };
+
+/**
+ * Describes a guest with at most `pointsMax` points. `isWhole` adds the manifest and the hardware of earlier points.
+ */
+export function describeKeptGuest({ record, points }: Guest, pointsMax: number, isWhole: boolean): KeptGuest {
+  const { uid, name, manifest } = record.guest;
+  const listed = choosePoints({ record, points }, pointsMax);
+  const [newest] = points;
+  const { disks, machine } = newest === undefined ? { ...record, ...record.guest } : hardwareAt(record, newest);
+  const earlier = isWhole ? listEarlierHardware(listed.map((point) => hardwareAt(record, point))) : [];
+  return {
+    guest: { uid, name, machine, ...(isWhole && manifest !== undefined ? { manifest } : {}) },
+    site: record.site,
+    disks,
+    generation: record.generation,
+    points: listed.map(summaryOf),
+    ...(earlier.length === 0 ? {} : { earlier }),
+  };
+}
+
+/** The newest point, the one of a return and the locked ones come first, so that no flood of later points hides them. */
+function choosePoints({ record, points }: Guest, pointsMax: number): readonly StoredPoint[] {
+  const offered = points.filter(({ number }) => number === record.start?.returning?.number);
+  const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
+  const chosen = [...new Set([...points.slice(0, 1), ...offered, ...locked, ...points])].slice(0, pointsMax);
+  return chosen.toSorted((one, other) => other.number - one.number);
+}
+
+const hardwareAt = (record: GuestRecord, { number, disks }: StoredPoint): PointHardware => ({
+  untilPoint: number,
+  disks,
+  machine: machineAt(record, number),
+});
+
+/** Returns the hardware descriptions that differ from that of the next younger point. */
+function listEarlierHardware(all: readonly PointHardware[]): readonly PointHardware[] {
+  const texts = all.map(({ disks, machine }) => JSON.stringify([disks, machine]));
+  return all.filter((_, index) => index > 0 && texts[index] !== texts[index - 1]);
+}

@@ -1,0 +1,258 @@
+/**
+ * Proves that guests start from their points: boots a point in a network that leads nowhere, and keeps what was seen. One at a
+ * time, by the schedule and when somebody asks. Where the newest point does not start, earlier ones tell since when.
+ */
+import { rm } from "node:fs/promises";
+import { availableParallelism } from "node:os";
+import { join } from "node:path";
+import { type VaultConfig } from "../../api/vault-config.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type TestEvent } from "./guest-history.ts";
+import { planMachine, proofOf, workDirectoryOf } from "./machine-plan.ts";
+import { resumeFromMemory } from "./memory-resume.ts";
+import { type BootReport, type BootTestOptions, testBoot, testConsoleOf } from "../machine/boot-test.ts";
+import { endQemu, isQemuThere } from "../machine/qemu-process.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { VaultStoreFailure } from "../store/vault-store-failure.ts";
+import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOutcome } from "./test-plan.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+import { toRefusal, VaultRefusal } from "./vault-refusal.ts";
+import { type ClusterTest } from "../../../replication/core/journal/recovery-order.ts";
+
+export type GuestTestsOptions = {
+  readonly config: () => VaultConfig;
+  readonly listGuests: () => readonly VaultGuest[];
+  readonly log: Log;
+};
+
+export type OnProgress = (line: string) => void;
+
+const LOOK_EVERY_MS = 60_000;
+const MIB = 1024 * 1024;
+const MESSAGE_LENGTH_MAX = 4_000;
+
+export class GuestTests {
+  readonly #options: GuestTestsOptions;
+  readonly #over = new AbortController();
+  readonly #timer: NodeJS.Timeout;
+  #last: Promise<unknown> = Promise.resolve();
+  #isScheduled = false;
+
+  constructor(options: GuestTestsOptions) {
+    this.#options = options;
+    this.#timer = setInterval(() => void this.testDue(), LOOK_EVERY_MS);
+  }
+
+  /** Ends what a vault that was killed has left running. */
+  async clean(): Promise<void> {
+    if (await isQemuThere(this.#directory)) {
+      await endQemu(this.#directory);
+    }
+    for (const guest of this.#options.listGuests()) {
+      await rm(homeOf(guest), { recursive: true, force: true });
+    }
+  }
+
+  /** Tests this point, and earlier ones where it does not start. Tests that were asked for before come first. */
+  test(guest: VaultGuest, point: StoredPoint, onProgress: OnProgress, signal?: AbortSignal): Promise<TestEvent> {
+    const signals = [this.#over.signal, ...(signal === undefined ? [] : [signal])];
+    const tested = this.#last.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
+    this.#last = tested.catch(() => undefined);
+    return tested;
+  }
+
+  /**
+   * Records a test that a cluster has made, once however often it is reported. Only a pass is noted with the point: a guest may
+   * fail to start there for reasons of the cluster, and a recovery would pass over a point that has failed.
+   */
+  async noteOfCluster(guest: VaultGuest, test: ClusterTest): Promise<void> {
+    const { at, point, pointAt, result, message, durationSeconds, by: evidence } = test;
+    if (Number.isNaN(Date.parse(at)) || Number.isNaN(Date.parse(pointAt))) {
+      throw new VaultRefusal("BadRequest", "at and pointAt of a test have to be times in ISO 8601");
+    }
+    if (
+      guest.history.events.some((known) => known.tag === "tested" && known.at === at && known.evidence === evidence)
+    ) {
+      return;
+    }
+    const event: TestEvent = { tag: "tested", at, point, pointAt, result, message, durationSeconds, evidence };
+    await guest.history.add(event);
+    if (result === "Passed" && guest.points.some(({ number }) => number === point)) {
+      await this.#note(guest, event);
+    }
+  }
+
+  /** Tests the guest whose turn it is by the schedule, if there is one. */
+  async testDue(): Promise<void> {
+    const { config, listGuests, log } = this.#options;
+    const due = listGuests().find(({ record, points, history }) => {
+      const lastTestMs = history.lastTest === undefined ? undefined : Date.parse(history.lastTest.at);
+      const before = { lastTestMs, firstHeardMs: Date.parse(record.firstHeardAt) };
+      return points.length > 0 && isTestDue(grantTestWish(config().tests, record.testEveryDays), before, Date.now());
+    });
+    const [newest] = due?.points ?? [];
+    if (this.#isScheduled || due === undefined || newest === undefined) {
+      return;
+    }
+    this.#isScheduled = true;
+    try {
+      await this.test(due, newest, () => undefined);
+      const withMemory = due.points.find(({ id }) => due.memory.find(id) !== undefined);
+      if (withMemory !== undefined && withMemory.number !== newest.number) {
+        await this.test(due, withMemory, () => undefined);
+      }
+    } catch (error) {
+      log.warn({ error, guest: due.name }, "a scheduled test was broken off");
+    } finally {
+      this.#isScheduled = false;
+    }
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer);
+    this.#over.abort(new Error("the vault stops"));
+    await this.#last;
+  }
+
+  get #directory(): string {
+    return join(this.#options.config().runDirectory, "test");
+  }
+
+  async #testAndSearch(
+    guest: VaultGuest,
+    newest: StoredPoint,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<TestEvent> {
+    const points = guest.points.filter(({ number }) => number <= newest.number);
+    const outcomes = new Map<number, TestOutcome>(
+      points.flatMap(({ number, test }) => (test?.passed === true ? [[number, "Passed"] as const] : [])),
+    );
+    let first = await this.#testOne(guest, newest, onProgress, signal);
+    outcomes.set(newest.number, first.result);
+    const numbers = points.map(({ number }) => number);
+    for (;;) {
+      const earlier = points.find(({ number }) => number === chooseEarlierPoint(numbers, outcomes));
+      if (earlier === undefined) {
+        break;
+      }
+      onProgress(`it does not start (${first.message}); trying the point of ${earlier.at}`);
+      const event = await this.#testOne(guest, earlier, onProgress, signal);
+      await guest.history.add({ ...event, isSearch: true });
+      outcomes.set(earlier.number, event.result);
+    }
+    if (first.result === "Failed") {
+      first = { ...first, message: `${first.message}; ${explainSince(points, outcomes)}` };
+      await this.#note(guest, first);
+    }
+    await guest.history.add(first);
+    return first;
+  }
+
+  async #testOne(
+    guest: VaultGuest,
+    point: StoredPoint,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<TestEvent> {
+    signal.throwIfAborted();
+    const at = new Date().toISOString();
+    onProgress(`starting ${guest.name} from its point of ${point.at}`);
+    const report = await this.#boot(guest, point, signal);
+    const name = `${at.replaceAll(/[:.]/g, "-")}-point-${point.number}`;
+    const evidence = await guest.history.keepEvidence(name, report.lastLines, report.screenshot);
+    const { result, message, durationSeconds } = report;
+    const event: TestEvent = {
+      tag: "tested",
+      at,
+      point: point.number,
+      pointAt: point.at,
+      result,
+      message,
+      durationSeconds,
+      evidence,
+    };
+    await this.#note(guest, event);
+    const fields = { point: point.number, result, durationSeconds, evidence };
+    guest.log[result === "Passed" ? "info" : "warn"](fields, `test of a recovery point: ${message}`);
+    return event;
+  }
+
+  /** A point that cannot be opened, or a machine that cannot be built, is a result. */
+  async #boot(guest: VaultGuest, point: StoredPoint, signal: AbortSignal): Promise<BootReport> {
+    const config = this.#options.config();
+    const machine = guest.machineAt(point.number);
+    const lacksMiB = machine.memoryMiB - Math.floor(process.availableMemory() / MIB);
+    const none = { durationSeconds: 0, lastLines: "" };
+    if (lacksMiB > 0) {
+      const says = `not tried: the guest has ${machine.memoryMiB} MiB of memory, ${lacksMiB} more than is free on this computer`;
+      return { ...none, result: "Unknown", message: says };
+    }
+    const home = homeOf(guest);
+    try {
+      const plan = async (): Promise<BootTestOptions> => {
+        await rm(home, { recursive: true, force: true }); // What a guest has written there is not the point any more.
+        const disks = await guest.store.use((store) => store.makeOverlays(point.number, home));
+        const own = { guest, config, point: point.number, disks, home, directory: this.#directory };
+        const processors = Math.min(machine.processors, availableParallelism());
+        return {
+          plan: { ...(await planMachine(own)), machine: { ...machine, processors } },
+          binary: config.qemu,
+          workDirectory: workDirectoryOf(guest),
+          proof: proofOf(config, guest),
+          patienceSeconds: config.tests.patienceSeconds,
+          signal,
+        };
+      };
+      if (guest.memory.find(point.id) === undefined) {
+        return await testBoot(await plan());
+      }
+      const gone = await testGoingOn(guest, point, await plan());
+      return gone.result === "Passed" ? gone : addMemory(await testBoot(await plan()), gone.message);
+    } catch (error) {
+      const refusal = toRefusal(error);
+      if (refusal === undefined) {
+        throw error;
+      }
+      // Merged since it was chosen, or this computer lacks something: that says nothing about the point.
+      const isDamaged = error instanceof VaultStoreFailure && error.detail.code !== "NoSuchPoint";
+      const result = isDamaged ? "Failed" : "Unknown";
+      return { ...none, result, message: refusal.message };
+    } finally {
+      await rm(home, { recursive: true, force: true });
+    }
+  }
+
+  async #note(guest: VaultGuest, { at, point, result, message }: TestEvent): Promise<void> {
+    const says = `${result === "Unknown" ? "unknown: " : ""}${message}`.slice(0, MESSAGE_LENGTH_MAX);
+    const test = {
+      at,
+      passed: result === "Passed",
+      ...(result === "Unknown" ? { isUnknown: true } : {}),
+      message: says,
+    };
+    try {
+      await guest.store.use((store) => store.noteTest(point, test));
+    } catch (error) {
+      guest.log.warn({ error, point }, "the result of a test cannot be noted with its point");
+    }
+  }
+}
+
+async function testGoingOn(guest: VaultGuest, point: StoredPoint, options: BootTestOptions): Promise<BootReport> {
+  const { plan, binary, workDirectory } = options;
+  const consoleLog = testConsoleOf(plan.directory);
+  await rm(consoleLog, { force: true });
+  const launch = { binary, workDirectory, isNiced: true };
+  const { loaded, whyNot } = await resumeFromMemory({ guest, point, plan, consoleLog, networks: null, launch });
+  return loaded === undefined
+    ? { result: "Unknown", message: whyNot, durationSeconds: 0, lastLines: "" }
+    : testBoot({ ...options, loaded });
+}
+
+const addMemory = (report: BootReport, whyNot: string): BootReport => ({
+  ...report,
+  message: `${report.message}; it boots, and does not go on from its memory: ${whyNot}`,
+});
+
+const homeOf = ({ directory }: VaultGuest): string => join(directory, "test");

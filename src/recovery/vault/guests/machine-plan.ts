@@ -1,0 +1,95 @@
+/**
+ * What it takes to build the machine of a guest on this computer: its description, the vault's configuration, and what is
+ * installed.
+ */
+import { accessSync, constants, existsSync } from "node:fs";
+import { copyFile } from "node:fs/promises";
+import { join } from "node:path";
+import { type RecoveredGuestConfig, type StartProof, type VaultConfig } from "../../api/vault-config.ts";
+import { assertMachine, type MachinePlan } from "../machine/machine-arguments.ts";
+import { storeOf, type VaultGuest } from "./vault-guest.ts";
+import { VaultRefusal } from "./vault-refusal.ts";
+
+export type PlannedMachine = Omit<MachinePlan, "network" | "consoleLog">;
+
+export type MachineWish = {
+  readonly guest: VaultGuest;
+  readonly config: VaultConfig;
+  readonly point: number;
+  readonly disks: MachinePlan["disks"];
+  /** The directory of the overlays, which also gets the UEFI variables. */
+  readonly home: string;
+  /** The directory for the machine's sockets. */
+  readonly directory: string;
+};
+
+/** Where distributions put the firmware of a UEFI without secure boot, and the variables that a new machine begins with. */
+const FIRMWARE = [
+  { code: "/usr/share/OVMF/OVMF_CODE_4M.fd", variables: "/usr/share/OVMF/OVMF_VARS_4M.fd" },
+  { code: "/usr/share/OVMF/OVMF_CODE.fd", variables: "/usr/share/OVMF/OVMF_VARS.fd" },
+  { code: "/usr/share/edk2/ovmf/OVMF_CODE.fd", variables: "/usr/share/edk2/ovmf/OVMF_VARS.fd" },
+  { code: "/usr/share/edk2/x64/OVMF_CODE.4m.fd", variables: "/usr/share/edk2/x64/OVMF_VARS.4m.fd" },
+] as const;
+
+export const configOf = ({ sites }: VaultConfig, { record, name }: VaultGuest): RecoveredGuestConfig | undefined =>
+  sites[record.site]?.guests[name];
+
+/** Capped by the configuration, because a compromised site could announce an objective that is never missed. */
+export const objectiveSecondsOf = ({ sites }: VaultConfig, { record }: VaultGuest): number =>
+  Math.min(record.objectiveSeconds, (sites[record.site]?.objectiveMax ?? Infinity) / 1_000);
+
+export const proofOf = (config: VaultConfig, guest: VaultGuest): StartProof | undefined =>
+  configOf(config, guest)?.proof ?? config.tests.proof;
+
+/** QEMU runs there: the layers of an encrypted store name each other without a path. */
+export const workDirectoryOf = ({ directory }: VaultGuest): string => join(storeOf(directory), "layers");
+
+export async function planMachine({
+  guest,
+  config,
+  point,
+  disks,
+  home,
+  directory,
+}: MachineWish): Promise<PlannedMachine> {
+  const machine = guest.machineAt(point);
+  assertMachine(
+    machine,
+    disks.map(({ id }) => id),
+  );
+  const { kernel, initrd, append } = configOf(config, guest) ?? {};
+  return {
+    name: guest.name,
+    machine,
+    disks,
+    directory,
+    keyFile: config.encryptionKeyPath,
+    accelerator: config.accelerator ?? (hasKvm() ? "kvm" : "tcg"),
+    firmware: machine.firmware === "UEFI" ? await provideFirmware(config, home) : undefined,
+    ...(kernel === undefined ? {} : { boot: { kernel, initrd, append } }),
+  };
+}
+
+function hasKvm(): boolean {
+  try {
+    accessSync("/dev/kvm", constants.R_OK | constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** A machine writes to its variables, so it gets a copy; one that ran before has it already. */
+async function provideFirmware({ firmware }: VaultConfig, home: string): Promise<MachinePlan["firmware"]> {
+  const found = firmware ?? FIRMWARE.find(({ code, variables }) => existsSync(code) && existsSync(variables));
+  if (found === undefined) {
+    const says =
+      "the guest has a UEFI, and none is found on this computer: install ovmf (Debian) or edk2-ovmf (Fedora), or name its files as firmware in the vault's configuration";
+    throw new VaultRefusal("NotFound", says);
+  }
+  const variables = join(home, "variables.fd");
+  if (!existsSync(variables)) {
+    await copyFile(found.variables, variables);
+  }
+  return { code: found.code, variables };
+}

@@ -1,0 +1,105 @@
+/** Lets a guest go on from the memory of one of its points, where this computer can; else it is known why not, and it boots. */
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { present } from "../../../lib/assert.ts";
+import { MessageFailure } from "../../../lib/message-parsers.ts";
+import {
+  decodeDevices,
+  describeProcessor,
+  DEVICES_PLACE,
+  MEMORY_PLACE,
+  readDevicesBytes,
+} from "../../core/wire/saved-memory.ts";
+import { type MachineNetwork } from "../machine/machine-arguments.ts";
+import { loadMemory, type LoadedGuest } from "../machine/memory-load.ts";
+import { type QemuLaunch } from "../machine/qemu-process.ts";
+import { listSavedArguments, MemoryMisfit } from "../machine/saved-arguments.ts";
+import { type PlannedMachine } from "./machine-plan.ts";
+import { type GuestStore, type PointReader } from "../store/guest-store.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { VaultStoreFailure } from "../store/vault-store-failure.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+
+export type ResumeOptions = {
+  readonly guest: VaultGuest;
+  /** The point of the disks that the memory belongs to. */
+  readonly point: StoredPoint;
+  readonly plan: PlannedMachine;
+  readonly consoleLog: string;
+  /** One network for each NIC; with null the NICs are not connected. */
+  readonly networks: readonly MachineNetwork[] | null;
+  readonly launch: Omit<QemuLaunch, "args" | "directory">;
+};
+
+/** Either a paused guest with its memory loaded, or the reason why it has to boot. */
+export type ResumeResult =
+  { readonly loaded: LoadedGuest; readonly whyNot: null } | { readonly loaded?: undefined; readonly whyNot: string };
+
+const HEAD_BYTES = 512;
+/** Where the shim is in a checkout and in the npm package. */
+const SHIM_PATHS = ["../../../../build/twinrun-shim.so", "../../../build/twinrun-shim.so"].map((path) =>
+  join(import.meta.dirname, path),
+);
+
+export async function resumeFromMemory(going: ResumeOptions): Promise<ResumeResult> {
+  const { guest, point } = going;
+  const kept = guest.memory.find(point.id);
+  if (kept === undefined) {
+    return { whyNot: "the point has no memory" };
+  }
+  try {
+    const loaded = await guest.memory.store.use((store) => load(going, store, kept.number));
+    return { loaded, whyNot: null };
+  } catch (error) {
+    const isMisfit =
+      error instanceof MemoryMisfit || error instanceof VaultStoreFailure || error instanceof MessageFailure;
+    if (!isMisfit) {
+      throw error;
+    }
+    guest.log.warn({ error, point: point.number }, "the guest cannot go on from its memory");
+    return { whyNot: error.message };
+  }
+}
+
+async function load(going: ResumeOptions, store: GuestStore, number: number): Promise<LoadedGuest> {
+  const { guest, plan, consoleLog, networks, launch } = going;
+  const shimPath = SHIM_PATHS.find((path) => existsSync(path));
+  if (shimPath === undefined) {
+    throw new MemoryMisfit(`${present(SHIM_PATHS[0], "a path")} is missing: install Twinrun as a package, or run make`);
+  }
+  const reader = await store.openPoint(number);
+  try {
+    const { memory, state } = await readDevices(reader);
+    const processor = describeProcessor(readFileSync("/proc/cpuinfo", "utf8"));
+    const args = listSavedArguments(memory.machine, { ...plan, consoleLog, networks, processor });
+    return await loadMemory({
+      launch: { ...launch, args, directory: plan.directory },
+      machine: memory.machine,
+      deviceState: state,
+      readPages: (offset, bytes) => reader.read(MEMORY_PLACE, offset, bytes),
+      ageMs: () => Math.max(0, Date.now() + guest.record.sourceAheadMs - memory.takenAtMs),
+      shimPath,
+      log: guest.log,
+    });
+  } finally {
+    await reader.close();
+  }
+}
+
+async function readDevices(
+  reader: PointReader,
+): Promise<{ readonly memory: NonNullable<ReturnType<typeof decodeDevices>>["memory"]; readonly state: Buffer }> {
+  const read = async (bytes: number): Promise<Buffer | undefined> => {
+    const data = await reader.read(DEVICES_PLACE, 0, Math.ceil(bytes / HEAD_BYTES) * HEAD_BYTES);
+    return data === "zeros" ? undefined : data;
+  };
+  const head = await read(HEAD_BYTES);
+  const bytes = head === undefined ? undefined : readDevicesBytes(head);
+  const all = bytes === undefined ? undefined : await read(bytes);
+  const decoded = all === undefined ? undefined : decodeDevices(all);
+  if (decoded === undefined) {
+    throw new MemoryMisfit("its memory was sent by another version of Twinrun: run that version here, or a newer one");
+  }
+  const { memory, state } = decoded;
+  return { memory, state: Buffer.from(state.buffer, state.byteOffset, state.byteLength) };
+}

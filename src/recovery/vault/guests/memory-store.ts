@@ -1,0 +1,105 @@
+/**
+ * The memory of a guest in a vault: a store of its own beside that of the disks, in which a point has the id of the disks' point that
+ * it belongs to. There are few, for what ran hours ago is seldom wanted back; the disks of each stay as long as it does.
+ */
+import { join } from "node:path";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { OpenStore } from "./open-store.ts";
+import { type GuestStore, type StoreOptions } from "../store/guest-store.ts";
+import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
+import { type Hello, nameSender, type PointSink, type ActiveCourier } from "./point-sink.ts";
+import { VaultRefusal } from "./vault-refusal.ts";
+
+export type MemoryStoreOptions = {
+  /** The guest's directory. */
+  readonly directory: string;
+  readonly points: readonly StoredPoint[];
+  readonly storeOptions: () => Omit<StoreOptions, "disks">;
+  /** Whether the vault has this point of the disks. */
+  readonly hasPoint: (id: string) => boolean;
+  readonly usedBytes: number;
+  /** Records the store's size for the next start of the vault, and resolves when that is done. */
+  readonly noteUsed: (bytes: number) => Promise<void>;
+  readonly log: Log;
+};
+
+const POINTS_MAX = 8;
+
+export const memoryStoreOf = (directory: string): string => join(directory, "memory");
+
+export class MemoryStore implements PointSink {
+  readonly store: OpenStore;
+  /** The size of the store when last measured. */
+  usedBytes: number;
+  readonly #options: MemoryStoreOptions;
+  #disks: readonly StoredDisk[] = [];
+  #courier: ActiveCourier | undefined;
+  #sender = "";
+  /** The id of the point whose memory is arriving now. */
+  #coming: string | undefined;
+
+  constructor(options: MemoryStoreOptions) {
+    const { directory, points, storeOptions, log } = options;
+    this.#options = options;
+    this.usedBytes = options.usedBytes;
+    const chooseOptions = (): StoreOptions => {
+      const { retention, ...others } = storeOptions();
+      const recentMax = Math.min(POINTS_MAX, retention.recentMax);
+      return { ...others, disks: this.#disks, retention: { ...retention, recentMax, hourlyMs: 0, dailyMs: 0 } };
+    };
+    this.store = new OpenStore(memoryStoreOf(directory), points, chooseOptions, log);
+  }
+
+  /** Returns undefined if that point has no memory, so that the guest can only be booted from it. */
+  find(id: string): StoredPoint | undefined {
+    return this.store.points.find((point) => point.id === id);
+  }
+
+  /** Whether the disks of that point are to stay. */
+  needs(id: string): boolean {
+    return id === this.#coming || this.find(id) !== undefined;
+  }
+
+  async seat(courier: ActiveCourier, hello: Hello): Promise<boolean> {
+    const before = this.#courier;
+    this.#courier = courier;
+    this.#coming = undefined;
+    await before?.leave(new VaultRefusal("StaleTerm", "another courier sends the guest's memory from now on"));
+    this.#disks = hello.disks;
+    return this.#sender !== nameSender(hello);
+  }
+
+  noteSender(hello: Hello): Promise<void> {
+    this.#sender = nameSender(hello);
+    return Promise.resolve();
+  }
+
+  unseat(courier: ActiveCourier): void {
+    if (this.#courier === courier) {
+      this.#courier = undefined;
+      this.#coming = undefined;
+    }
+  }
+
+  expect(point: string): void {
+    this.#assertPoint(point);
+    this.#coming = point;
+  }
+
+  async keep(store: GuestStore, point: NewPoint): Promise<StoredPoint> {
+    this.#assertPoint(point.id);
+    const kept = await store.keep(point);
+    this.usedBytes = (await store.room()).usedBytes;
+    await this.#options.noteUsed(this.usedBytes);
+    return kept;
+  }
+
+  #assertPoint(id: string): void {
+    if (!this.#options.hasPoint(id)) {
+      throw new VaultRefusal(
+        "NotFound",
+        `there is no point ${id} of the guest's disks, to which its memory could belong`,
+      );
+    }
+  }
+}

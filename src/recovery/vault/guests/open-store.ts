@@ -1,0 +1,116 @@
+/**
+ * Opens the store of a guest when somebody needs it, and closes it when nobody has for a minute: an open one has a process of its
+ * own. A store that broke is opened anew for the next borrower.
+ */
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { GuestStore, type StoreOptions } from "../store/guest-store.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { VaultStoreFailure } from "../store/vault-store-failure.ts";
+
+export type StoreHandle = {
+  readonly store: GuestStore;
+  /** Pass the error that occurred, if any: a broken store is then reopened. */
+  readonly giveBack: (failure?: unknown) => void;
+};
+
+type Opened = { readonly store: Promise<GuestStore>; borrowersCount: number };
+
+const IDLE_MS = 60_000;
+
+export class OpenStore {
+  readonly #directory: string;
+  readonly #options: () => StoreOptions;
+  readonly #log: Log;
+  #opened: Opened | undefined;
+  /** The store that was opened last. It stays when it is closed: a point under way may become whole after that. */
+  #current: GuestStore | undefined;
+  /** The points until the store is first opened. */
+  readonly #points: readonly StoredPoint[];
+  #closing: Promise<void> = Promise.resolve();
+  #idle: NodeJS.Timeout | undefined;
+
+  /** `options` are asked for at each opening. */
+  constructor(directory: string, points: readonly StoredPoint[], options: () => StoreOptions, log: Log) {
+    this.#directory = directory;
+    this.#points = points;
+    this.#options = options;
+    this.#log = log;
+  }
+
+  /** The points, the youngest first. */
+  get points(): readonly StoredPoint[] {
+    return this.#current?.points ?? this.#points;
+  }
+
+  async borrow(): Promise<StoreHandle> {
+    clearTimeout(this.#idle);
+    const opened = (this.#opened ??= { store: this.#open(), borrowersCount: 0 });
+    opened.borrowersCount += 1;
+    let isOut = true;
+    const giveBack = (failure?: unknown): void => {
+      if (!isOut) {
+        return;
+      }
+      isOut = false;
+      opened.borrowersCount -= 1;
+      if (failure instanceof VaultStoreFailure && failure.detail.code === "StoreBroken") {
+        this.#drop(opened);
+      }
+      this.#closeWhenIdle();
+    };
+    try {
+      return { store: await opened.store, giveBack };
+    } catch (error) {
+      this.#drop(opened);
+      throw error;
+    }
+  }
+
+  async use<Result>(act: (store: GuestStore) => Promise<Result>): Promise<Result> {
+    const { store, giveBack } = await this.borrow();
+    try {
+      const result = await act(store);
+      giveBack();
+      return result;
+    } catch (error) {
+      giveBack(error);
+      throw error;
+    }
+  }
+
+  async close(): Promise<void> {
+    clearTimeout(this.#idle);
+    if (this.#opened !== undefined) {
+      this.#drop(this.#opened);
+    }
+    await this.#closing;
+  }
+
+  /** Waits until the previous instance has closed its files. */
+  async #open(): Promise<GuestStore> {
+    await this.#closing;
+    this.#current = await GuestStore.open(this.#directory, this.#options());
+    return this.#current;
+  }
+
+  #closeWhenIdle(): void {
+    clearTimeout(this.#idle);
+    if (this.#opened?.borrowersCount === 0) {
+      this.#idle = setTimeout(() => void this.close(), IDLE_MS).unref();
+    }
+  }
+
+  #drop(opened: Opened): void {
+    if (this.#opened !== opened) {
+      return;
+    }
+    this.#opened = undefined;
+    const close = async (): Promise<void> => {
+      const store = await opened.store.catch(() => undefined);
+      await store?.close();
+    };
+    this.#closing = close().catch((error: unknown) => {
+      this.#log.warn({ error }, "a store of recovery points did not close cleanly");
+    });
+  }
+}

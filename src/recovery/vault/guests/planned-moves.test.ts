@@ -1,0 +1,322 @@
+/** A guest changes its site in order, and back. Vault and courier are real, the source is played, the guest has nothing to boot. */
+import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
+import { execFileSync, fork } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-assignment.ts";
+import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
+import { type Hello, helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
+import { present } from "../../../lib/assert.ts";
+import { filesOf } from "../../../platform/net/pki.ts";
+import { type CourierConfig, type FromCourier } from "../../../replication/core/journal/recovery-order.ts";
+import {
+  LACK_HEAD_FILE,
+  LACK_MARKS_FILE,
+  type ChangedBlocksHeader,
+} from "../../../replication/core/journal/source-port.ts";
+import { encodeBlocks } from "../../core/wire/vault-wire.ts";
+import { type ControlRequest, type ControlResults } from "../cli/control-messages.ts";
+import { VaultControl } from "../vault-control.ts";
+
+jest.setTimeout(300_000);
+
+const MIB = 1024 * 1024;
+const GRANULE_BYTES = 65_536;
+const diskBytes = 8 * MIB;
+const config = { sites: { hamburg: {} }, operators: ["admin"] };
+const uid = "web";
+const name = "shop/web";
+
+let bench: VaultBench;
+let said: string[] = [];
+beforeAll(async () => {
+  bench = await VaultBench.create([
+    { service: "site", name: "hamburg" },
+    { service: "operator", name: "admin" },
+  ]);
+  await bench.start(config);
+});
+afterAll(async () => {
+  await ask({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 }).catch(
+    () => undefined,
+  );
+  await bench.remove();
+});
+
+async function ask<Request extends ControlRequest>(
+  request: Request,
+  signal = new AbortController().signal,
+): Promise<ControlResults[Request["tag"]]> {
+  const control = new VaultControl(present(bench.vault, "the vault"));
+  const { result } = await control.carryOut(request, { onProgress: (line) => void said.push(line), signal });
+  return result as ControlResults[Request["tag"]];
+}
+
+/** Without a network, which the vault has none for. */
+function hello(): Hello {
+  const plain = helloOf(uid, diskBytes);
+  return { ...plain, guest: { ...plain.guest, machine: { ...plain.guest.machine, nics: [] } } };
+}
+
+async function connect(): Promise<VaultPeer> {
+  const courier = await bench.connect("site", "hamburg");
+  await courier.ask(hello(), "welcome");
+  return courier;
+}
+
+const disk = Buffer.alloc(diskBytes);
+async function sendPoint(courier: VaultPeer, offset: number, id: string, lastOf?: string): Promise<void> {
+  const data = randomBytes(4096);
+  disk.set(data, offset);
+  await courier.send(encodeBlocks(0, [{ offset, bytes: data.length }], data));
+  courier.endPoint(id, lastOf === undefined ? {} : { lastOf });
+  await courier.expect("pointKept");
+}
+
+/** The image of the disk at its site, and the order for its courier to bring it back. */
+async function bringBack(point: { readonly number: number; readonly id: string }): Promise<Buffer> {
+  const runDirectory = join(bench.directory, "site");
+  const order = buildRecoveryOrder({
+    vault: { host: "127.0.0.1", port: bench.port },
+    tls: filesOf(bench.pki, { service: "site", name: "hamburg" }),
+    guest: hello().guest,
+  });
+  const path = join(runDirectory, "root.raw");
+  const returning = { point, disks: [{ id: "root", path }] };
+  const message: CourierConfig = { order, node: "a", sourceSocket: join(runDirectory, "none.sock"), returning };
+  const program = fileURLToPath(new URL("../../../main/courier.ts", import.meta.url));
+  const child = fork(program, [], { execArgv: [], stdio: ["ignore", "ignore", "inherit", "ipc"] });
+  try {
+    await new Promise<void>((resolve, reject) => {
+      child.on("message", (heard: FromCourier) => {
+        if (heard.tag === "returned") {
+          resolve();
+        }
+      });
+      child.once("exit", () => {
+        reject(new Error("the courier has ended"));
+      });
+      child.send({ tag: "configure", config: message });
+    });
+  } finally {
+    child.kill("SIGKILL");
+  }
+  return readFileSync(path);
+}
+
+/** The site asks whether the guest is its own, as its agents do all the time. */
+async function askSite(): Promise<{ readonly number: number; readonly id: string } | undefined> {
+  const agent = await bench.connect("site", "hamburg");
+  const asked = { tag: "siteWanted", guest: uid, takesBack: true } as const;
+  const { elsewhere } = await agent.ask(asked, "site");
+  agent.close();
+  return elsewhere?.returnPoint;
+}
+
+async function awaitReturnPoint(): Promise<{ readonly number: number; readonly id: string }> {
+  for (;;) {
+    const point = await askSite();
+    if (point !== undefined) {
+      return point;
+    }
+    await new Promise((resolve) => setTimeout(resolve, 100));
+  }
+}
+
+/** As the guest would, which is off. */
+function writeAtVault(directory: string, offset: number): void {
+  const byte = (offset / GRANULE_BYTES) % 256;
+  execFileSync("qemu-io", ["-f", "qcow2", "-c", `write -P ${byte} ${offset} 4096`, join(directory, "disk-0.qcow2")]);
+  disk.fill(byte, offset, offset + 4096);
+}
+
+test("a guest starts at the vault from its last point, and one that is called off goes on at its site", async () => {
+  const move = { tag: "move", guest: name, by: "ann", reason: "repair" } as const;
+  const ofPrimary = await connect();
+  await expect(ask(move)).rejects.toThrow(/no recovery point yet/);
+  await sendPoint(ofPrimary, 0, "first");
+
+  // The move is asked for just while the standby takes over the sending of points.
+  ofPrimary.close();
+  while (bench.vault?.guests[0]?.isConnected === true) {
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
+  const leaving = new AbortController();
+  const calledOff = ask(move, leaving.signal);
+  calledOff.catch(() => undefined);
+  const courier = await connect();
+  const { elsewhere: former } = await Promise.race([courier.expect("site"), calledOff as Promise<never>]);
+  expect(former).toMatchObject({ by: "ann", reason: "repair", isPlanned: true });
+  leaving.abort();
+  await expect(calledOff).rejects.toThrow(/called off; the guest goes on at its site/);
+  expect(await courier.expect("site")).toMatchObject({ elsewhere: null });
+
+  const moved = ask(move);
+  const { elsewhere } = await courier.expect("site");
+  await sendPoint(courier, MIB, "not the last one");
+  await sendPoint(courier, 2 * MIB, "of the move before", former?.at);
+  await sendPoint(courier, 3 * MIB, "last", elsewhere?.at);
+  expect(await courier.expect("superseded")).toMatchObject({ isPlanned: true, reason: "repair" });
+  const { directory } = await moved;
+  expect(present(bench.vault, "the vault").guests[0]?.record.start?.run).toMatchObject({ directory, point: 4 });
+  await expect(ask(move)).rejects.toThrow(/runs here already/);
+});
+
+test("it returns by what has changed, and the report tells both", async () => {
+  const runDirectory = join(bench.directory, "site");
+  mkdirSync(runDirectory);
+  writeFileSync(join(runDirectory, "root.raw"), disk);
+  // What an engine leaves of a guest that stood still: nothing was written since the last point but one granule.
+  const head: ChangedBlocksHeader = {
+    version: 1,
+    disks: [{ id: "root", bytes: diskBytes }],
+    points: ["last"],
+    writer: null,
+  };
+  writeFileSync(join(runDirectory, LACK_HEAD_FILE), JSON.stringify(head));
+  const marks = Buffer.alloc(diskBytes / GRANULE_BYTES / 8);
+  marks[15] = 1;
+  writeFileSync(join(runDirectory, LACK_MARKS_FILE), marks);
+  const site = Buffer.from(disk);
+  site.fill(9, 15 * 8 * GRANULE_BYTES, 15 * 8 * GRANULE_BYTES + 512);
+  writeFileSync(join(runDirectory, "root.raw"), site);
+
+  const back = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
+  await expect(ask(back)).rejects.toThrow(/no host of hamburg asks for shop\/web/);
+  await askSite();
+  const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
+  const { directory } = await ask(stop);
+  writeAtVault(directory ?? "", 5 * MIB);
+  const returned = ask(back);
+  const heard = await bringBack(await awaitReturnPoint());
+  expect(heard.equals(disk)).toBe(true);
+  const { readBytes } = await returned;
+  expect(readBytes).toBeGreaterThan(0);
+  expect(readBytes).toBeLessThan(2 * GRANULE_BYTES);
+  expect(existsSync(directory ?? "")).toBe(false);
+  expect(JSON.parse(readFileSync(join(runDirectory, LACK_HEAD_FILE), "utf8"))).toMatchObject({ writer: null });
+
+  const courier = await connect();
+  courier.close();
+  const [row] = await ask({ tag: "report", sinceMs: 0 });
+  expect(row?.moves).toMatchObject([
+    { tag: "moved", by: "ann", reason: "repair", point: 4 },
+    { tag: "returned", by: "ann", point: 5, bytes: readBytes },
+  ]);
+});
+
+test("what a guest that runs has written goes ahead, and the rest follows when it has ended", async () => {
+  await askSite();
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  const { directory } = await ask(start);
+  await ask({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
+  writeAtVault(directory, 4 * MIB);
+  await ask(start);
+  await askSite();
+  said = [];
+  const returned = ask({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  const first = await awaitReturnPoint();
+  expect(present(bench.vault, "the vault").guests[0]?.record.start?.run?.isWanted).toBe(true);
+  expect((await bringBack(first)).equals(disk)).toBe(true);
+  await returned;
+  expect(said.join()).toMatch(/sent while it runs on.*to point \d+.*switched off here.*to point \d+/);
+});
+
+test("after a loss of power both sides' hashes tell what has changed, and a repeated command goes on", async () => {
+  await askSite();
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  const { directory } = await ask(start);
+  await ask({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
+  writeAtVault(directory, 6 * MIB);
+  const runDirectory = join(bench.directory, "site");
+  [LACK_HEAD_FILE, LACK_MARKS_FILE].forEach((file) => {
+    rmSync(join(runDirectory, file));
+  });
+  const site = Buffer.from(disk);
+  site.set(randomBytes(4096), 7 * MIB); // Never sent.
+  writeFileSync(join(runDirectory, "root.raw"), site);
+
+  const leaving = new AbortController();
+  const back = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
+  const first = ask(back, leaving.signal);
+  first.catch(() => undefined);
+  const point = await awaitReturnPoint();
+  leaving.abort(new Error("left"));
+  await expect(first).rejects.toThrow("left");
+  await bench.stop();
+  await bench.start(config);
+  await askSite();
+  said = [];
+  const again = ask(back);
+  // A courier that is started anew has the point in its order with which the return began.
+  expect((await bringBack({ number: point.number - 1, id: "ahead" })).equals(disk)).toBe(true);
+  const { readBytes } = await again;
+  expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
+  expect(said.join()).toContain(`brings its disks to point ${point.number}`);
+});
+
+test("a guest is not given back if a return begins while it shuts down", async () => {
+  await ask({ tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true });
+  const { guests, starts } = present(bench.vault, "the vault");
+  const guest = present(guests[0], "a guest");
+  const stopped = starts.stop(guest, { by: "ann", isForced: true, patienceMs: 0, givesBack: true });
+  const returning = { number: 1, id: "first", by: "bob", since: new Date().toISOString(), isAhead: true };
+  await guest.change((record) => ({ ...record, start: record.start && { ...record.start, returning } }));
+  await expect(stopped).rejects.toThrow(/finish that with return/);
+  await guest.change((record) => ({ ...record, start: null }));
+});
+
+test("a site that may hold half of a return is not given the guest back, also after another start", async () => {
+  await askSite();
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
+  await ask(start);
+  await ask(stop);
+  const calledOff = ask({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  calledOff.catch(() => undefined);
+  await awaitReturnPoint();
+  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+  await ask(start);
+  await expect(calledOff).rejects.toThrow(/started shop\/web here again/);
+  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+});
+
+test("what a stopped guest wrote here is in what is exported, and in what a cluster recovers", async () => {
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
+  const vault = present(bench.vault, "the vault");
+  const guest = present(vault.guests[0], "a guest");
+  const readNewest = (offset: number): Promise<unknown> =>
+    guest.store.use(async (store) => {
+      const reader = await store.openPoint(present(guest.points[0], "a point").number);
+      return reader.read(0, offset, 4096).finally(() => reader.close());
+    });
+  const exportDisk = async (): Promise<void> => {
+    const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
+    const { stream } = await new VaultControl(vault).carryOut(
+      { tag: "export", guest: name, point: {}, disk: null },
+      call,
+    );
+    await stream?.end();
+  };
+  await ask(stop).catch(() => undefined); // The test before leaves it running.
+  const { directory } = await ask(start);
+  await ask(stop);
+  writeAtVault(directory, 2 * MIB);
+  await exportDisk();
+  expect(await readNewest(2 * MIB)).toEqual(disk.subarray(2 * MIB, 2 * MIB + 4096));
+  const [exported] = guest.points;
+  await exportDisk();
+  expect(guest.points[0]?.id).toBe(exported?.id);
+
+  await ask(start);
+  await ask(stop);
+  writeAtVault(directory, 3 * MIB);
+  const admin = await bench.connect("operator", "admin");
+  await admin.ask({ tag: "startWanted", guest: uid, by: "ann", reason: "the cluster is built" }, "started");
+  admin.close();
+  expect(await readNewest(3 * MIB)).toEqual(disk.subarray(3 * MIB, 3 * MIB + 4096));
+  expect(existsSync(directory)).toBe(false);
+});

@@ -1,0 +1,411 @@
+/**
+ * Guests that change their site in order, and lose nothing: to this computer, or back to where they came from.
+ *
+ *   move     the machine is built here once, to see that it can be; then the source lets the guest stand still, sends its last point,
+ *            and the guest starts here from that very point
+ *   return   its site brings its own disks, by the difference, to a point of what the guest has written here, while it runs on; then
+ *            the guest ends here, the same is done with the rest, and it starts there
+ *
+ * One field decides where the guest runs: `start` in its record. It is written when the guest is about to run here, and
+ * removed when its site has all of its data. So after any interruption the same command resumes the work.
+ */
+import { rm } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { writeAge } from "../../../lib/age.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type GuestReturn, type GuestRunRecord } from "./guest-record.ts";
+import { type GuestStarts } from "./guest-starts.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+import { VaultRefusal } from "./vault-refusal.ts";
+
+export type MoveRequest = {
+  readonly by: string;
+  readonly reason: string;
+  readonly onProgress: (says: string) => void;
+  /** Aborted when the client disconnects. */
+  readonly signal: AbortSignal;
+};
+export type ReturnRequest = Omit<MoveRequest, "reason"> & {
+  /** Takes the guest's power away. */
+  readonly isForced: boolean;
+  readonly patienceMs: number;
+};
+
+export type MovedGuest = { readonly run: GuestRunRecord; readonly bytes: number; readonly durationSeconds: number };
+export type ReturnedGuest = {
+  /** The bytes that crossed the line, out of the `diskBytes` that the guest's disks have. */
+  readonly readBytes: number;
+  readonly diskBytes: number;
+  readonly durationSeconds: number;
+};
+
+/** If the last point has not arrived by then, the move is called off. */
+export const MOVE_MS_MAX = 15 * 60_000;
+/** How long a host's request for the guest stays valid. Hosts ask every 20 s whether the guest is theirs. */
+export const TAKES_BACK_MS = 60_000;
+/** When the other side of a pair takes over the sending of points, no courier is connected for a moment. */
+const COURIER_CHANGE_MS = 15_000;
+const LOOK_MS = 500;
+const TELL_MS = 10_000;
+
+/** An operator reads no progress, and asks again when its connection is gone. */
+const UNWATCHED = { onProgress: (): void => undefined, signal: new AbortController().signal };
+
+const refuse = (says: string): never => {
+  throw new VaultRefusal("NotAllowed", says);
+};
+const secondsSince = (ms: number): number => Math.round((Date.now() - ms) / 100) / 10;
+
+/** Resolves when a courier of the guest is connected, or the last one has been gone for longer than a change of couriers takes. */
+async function awaitCourier(guest: VaultGuest): Promise<void> {
+  const untilMs = Math.min(guest.heardAtMs, Date.now()) + COURIER_CHANGE_MS;
+  while (!guest.isConnected && guest.record.start === null && Date.now() < untilMs) {
+    await sleep(LOOK_MS);
+  }
+}
+
+export class PlannedMoves {
+  readonly #starts: GuestStarts;
+  readonly #log: Log;
+  readonly #moving = new Set<VaultGuest>();
+  readonly #returns = new Map<VaultGuest, ReturnUnderWay>();
+  /** For guests that still run here, the ids of the points that their sites have received by now. */
+  readonly #arrived = new Set<string>();
+  readonly #end = new AbortController();
+  /** For each return, the guest's `readBytes` when the return was requested. */
+  readonly #readBefore = new WeakMap<GuestReturn, number>();
+
+  constructor(starts: GuestStarts, log: Log) {
+    this.#starts = starts;
+    this.#log = log;
+  }
+
+  /** Throws a {@link VaultRefusal} with the remedy; then the guest goes on where it was. */
+  async move(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
+    await awaitCourier(guest);
+    this.#assertMovable(guest);
+    this.#moving.add(guest);
+    try {
+      request.onProgress(`${guest.name} runs on while its machine is tried here`);
+      await this.#starts.rehearse(guest);
+      return await this.#carryOut(guest, request);
+    } finally {
+      guest.endMove();
+      this.#moving.delete(guest);
+    }
+  }
+
+  /**
+   * Moves the guest to a cluster that reads its points from here. Resolves with the guest's generation when its last
+   * point has arrived. It may be called again, for example by an operator that has restarted.
+   */
+  async moveElsewhere(guest: VaultGuest, by: string, reason: string): Promise<number> {
+    const { start } = guest.record;
+    if (start?.isPlanned === true && start.run === null) {
+      return start.generation;
+    }
+    await awaitCourier(guest);
+    this.#assertMovable(guest);
+    this.#moving.add(guest);
+    try {
+      const { point, durationSeconds } = await this.#stopAtSource(guest, { by, reason, ...UNWATCHED });
+      const generation = await guest.supersede({ by, reason, run: null, isPlanned: true });
+      const moved = { point: point.number, durationSeconds, bytes: point.bytes };
+      await guest.history.add({ tag: "moved", at: new Date().toISOString(), by, reason, ...moved });
+      return generation;
+    } finally {
+      guest.endMove();
+      this.#moving.delete(guest);
+    }
+  }
+
+  /**
+   * Returns the guest to its site. Throws a {@link VaultRefusal} with the remedy. A client that disconnects does not
+   * end the return, and one that asks again follows the same return.
+   */
+  async bringBack(guest: VaultGuest, request: ReturnRequest): Promise<ReturnedGuest> {
+    const under = this.#returns.get(guest) ?? this.#startReturn(guest, request);
+    under.listeners.add(request.onProgress);
+    try {
+      return await orLeft(under.done, request.signal);
+    } finally {
+      under.listeners.delete(request.onProgress);
+    }
+  }
+
+  #startReturn(guest: VaultGuest, request: ReturnRequest): ReturnUnderWay {
+    const listeners = new Set([request.onProgress]);
+    const onProgress = (says: string): void => {
+      listeners.forEach((tell) => {
+        tell(says);
+      });
+    };
+    const done = this.#return(guest, { ...request, onProgress }).finally(() => {
+      this.#returns.delete(guest);
+    });
+    done.catch((error: unknown) => {
+      guest.log.warn({ error }, "the guest does not return for now");
+    });
+    const under = { done, listeners };
+    this.#returns.set(guest, under);
+    return under;
+  }
+
+  async #return(guest: VaultGuest, request: ReturnRequest): Promise<ReturnedGuest> {
+    assertReturnable(guest);
+    await this.#awaitHost(guest, request);
+    const readBefore = guest.readBytes;
+    const { start } = guest.record;
+    if (start?.returning === undefined) {
+      await this.#sendAhead(guest, request);
+    }
+    const known = guest.record.start?.returning;
+    const returning = known === undefined || known.isAhead === true ? await this.#endHere(guest, request) : known;
+    this.#readBefore.set(returning, readBefore);
+    await this.#awaitSite(guest, returning, request);
+    const diskBytes = guest.record.disks.reduce((sum, { bytes }) => sum + bytes, 0);
+    const durationSeconds = secondsSince(Date.parse(returning.since));
+    return { readBytes: guest.readBytes - readBefore, diskBytes, durationSeconds };
+  }
+
+  /** A guest that was moved a moment ago has hosts that have not asked for it yet. */
+  async #awaitHost(guest: VaultGuest, { patienceMs, onProgress }: ReturnRequest): Promise<void> {
+    const { site } = guest.record;
+    const deadlineMs = Date.now() + Math.min(patienceMs, TAKES_BACK_MS);
+    const isAsked = (): boolean => Date.now() - guest.takesBackAtMs <= TAKES_BACK_MS;
+    if (!isAsked()) {
+      onProgress(`waiting for a host of ${site} to ask for ${guest.name}`);
+    }
+    while (!isAsked()) {
+      if (Date.now() >= deadlineMs) {
+        const says = `no host of ${site} asks for ${guest.name}`;
+        refuse(`${says}: see that an agent runs there with this guest and reaches the vault, and repeat the command`);
+      }
+      await sleep(LOOK_MS);
+      this.#end.signal.throwIfAborted();
+    }
+  }
+
+  /** Sends most of what the guest has written here while it still runs. */
+  async #sendAhead(guest: VaultGuest, request: ReturnRequest): Promise<void> {
+    const files = await this.#starts.cut(guest).catch((error: unknown) => {
+      guest.log.warn({ error }, "the guest's disks cannot be cut while it runs: all of it is sent when it has ended");
+      return undefined;
+    });
+    const base = guest.record.start?.run?.point;
+    if (files === undefined || base === undefined) {
+      return;
+    }
+    request.onProgress(`what ${guest.name} has written here is sent while it runs on`);
+    const { number, id } = await guest.keepRun({ base, files });
+    const returning = { number, id, by: request.by, since: new Date().toISOString(), isAhead: true };
+    await this.#offer(guest, returning, true);
+    await this.#awaitSite(guest, returning, request);
+  }
+
+  /** The site may bring its disks to that point from now on. */
+  async #offer(guest: VaultGuest, returning: GuestReturn, isWanted: boolean): Promise<void> {
+    await guest.change((record) => {
+      const { start } = record;
+      if (start?.run?.isWanted !== isWanted) {
+        throw new VaultRefusal("NotAllowed", `somebody has started or stopped ${guest.name} here meanwhile`);
+      }
+      return { ...record, start: { ...start, returning } };
+    });
+    this.#log.info(
+      { guest: guest.name, point: returning.number },
+      "the guest's site may bring its disks to this point",
+    );
+  }
+
+  /** Called when the guest's site reports that its disks hold that point. */
+  async takeBack(guest: VaultGuest, point: number): Promise<void> {
+    const { start } = guest.record;
+    if (start === null) {
+      return; // The site asks again because it did not get our first answer.
+    }
+    const { returning, run } = start;
+    if (returning?.number !== point) {
+      return refuse(`${guest.name} does not return to point ${point}: somebody has started it here again`);
+    }
+    if (returning.isAhead === true) {
+      this.#arrived.add(returning.id);
+      return;
+    }
+    await guest.change((record) => ({ ...record, start: null }));
+    const readBytes = guest.readBytes - (this.#readBefore.get(returning) ?? guest.readBytes);
+    await noteReturned(guest, returning, readBytes);
+    if (run !== null) {
+      await rm(run.directory, { recursive: true, force: true }); // The point has all of it.
+    }
+  }
+
+  /** Returns under way go on when somebody asks for them again. */
+  close(): void {
+    this.#end.abort(new VaultRefusal("NotAllowed", "the vault ends; repeat the command when it runs again"));
+  }
+
+  #assertMovable(guest: VaultGuest): void {
+    const { start } = guest.record;
+    if (start !== null) {
+      const isHere = this.#starts.stateOf(guest) !== undefined;
+      refuse(
+        isHere
+          ? `${guest.name} runs here already`
+          : `${guest.name} was started by ${start.by} at ${start.at}: use start`,
+      );
+    }
+    if (this.#moving.has(guest)) {
+      refuse(`${guest.name} is being moved already`);
+    }
+    if (!guest.isConnected) {
+      const silence = writeAge(Date.now() - guest.heardAtMs);
+      refuse(
+        `the site of ${guest.name} has been silent for ${silence}: mend the line, or use start if the site is lost`,
+      );
+    }
+    if (guest.points.length === 0) {
+      refuse(`${guest.name} has no recovery point yet: wait for the first one`);
+    }
+  }
+
+  async #carryOut(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
+    const { by, reason } = request;
+    const { point } = await this.#stopAtSource(guest, request);
+    const run = await this.#starts.start(guest, { point, by, reason, isForced: true, isPlanned: true });
+    const durationSeconds = sinceSource(guest, point);
+    const moved = { point: point.number, durationSeconds, bytes: point.bytes };
+    await guest.history.add({ tag: "moved", at: new Date().toISOString(), by, reason, ...moved });
+    return { run, bytes: point.bytes, durationSeconds };
+  }
+
+  /** Resolves with the guest's last point. Until endMove it stands still at its site. */
+  async #stopAtSource(
+    guest: VaultGuest,
+    { by, reason, onProgress, signal }: MoveRequest,
+  ): Promise<{ readonly point: StoredPoint; readonly durationSeconds: number }> {
+    const last = guest.beginMove(by, reason);
+    onProgress(`${guest.record.site} is to stop ${guest.name} and to send what is left`);
+    guest.log.warn({ by, reason }, "the guest is to move here");
+    const point = await awaitLastPoint(last, signal);
+    if (point === undefined) {
+      return refuse(
+        signal.aborted
+          ? "the move was called off; the guest goes on at its site"
+          : `its last point has not come within ${writeAge(MOVE_MS_MAX)}: the guest goes on at its site, whose hosts say why`,
+      );
+    }
+    return { point, durationSeconds: sinceSource(guest, point) };
+  }
+
+  /** Resolves when all that the guest has written here is a point. */
+  async #endHere(guest: VaultGuest, request: ReturnRequest): Promise<GuestReturn> {
+    const { by, isForced, patienceMs, onProgress } = request;
+    if (this.#starts.stateOf(guest) !== undefined) {
+      onProgress(`${guest.name} is ${isForced ? "switched off" : "shut down"} here`);
+      await this.#starts.stop(guest, { by, isForced, patienceMs, givesBack: false });
+    }
+    const since = new Date().toISOString();
+    const { run, returning: ahead } = guest.record.start ?? {};
+    if (run === undefined || run === null) {
+      return refuse(`${guest.name} was given back meanwhile`);
+    }
+    onProgress("a recovery point is made of what it has written here");
+    const { point: base, disks, cuts = [] } = run;
+    const { number, id } = await guest.keepRun({ base, files: [...cuts, disks], keptAs: ahead?.id });
+    const returning = { number, id, by, since };
+    await this.#offer(guest, returning, false);
+    return returning;
+  }
+
+  /** Resolves when its site has the point. */
+  async #awaitSite(guest: VaultGuest, returning: GuestReturn, { onProgress }: ReturnRequest): Promise<void> {
+    const { name, record } = guest;
+    const readBefore = guest.readBytes;
+    let toldAtMs = Date.now();
+    onProgress(`${record.site} brings its disks to point ${returning.number}`);
+    for (;;) {
+      this.#end.signal.throwIfAborted();
+      const { start } = guest.record;
+      if (start === null || this.#arrived.delete(returning.id)) {
+        return;
+      }
+      if (start.returning?.id !== returning.id) {
+        refuse(`somebody has started ${name} here again: it does not return`);
+      }
+      if (Date.now() - toldAtMs >= TELL_MS) {
+        toldAtMs = Date.now();
+        onProgress(`${((guest.readBytes - readBefore) / 2 ** 20).toFixed(1)} MiB have crossed the line`);
+      }
+      await sleep(LOOK_MS);
+    }
+  }
+}
+
+/** Puts a finished return into the guest's history and log. `readBytes` is what has crossed the line for it. */
+export async function noteReturned(guest: VaultGuest, returning: GuestReturn, readBytes: number): Promise<void> {
+  const { number: point, by, since } = returning;
+  await guest.history.add({
+    tag: "returned",
+    at: new Date().toISOString(),
+    by,
+    reason: "",
+    point,
+    bytes: readBytes,
+    durationSeconds: secondsSince(Date.parse(since)),
+  });
+  guest.log.warn({ by, point, readBytes }, "the guest has returned to its site");
+}
+
+type ReturnUnderWay = {
+  readonly done: Promise<ReturnedGuest>;
+  readonly listeners: Set<(says: string) => void>;
+};
+
+/** The seconds since the guest stood still at its source. */
+const sinceSource = (guest: VaultGuest, { at }: StoredPoint): number =>
+  secondsSince(Date.parse(at) - guest.record.sourceAheadMs);
+
+function assertReturnable(guest: VaultGuest): void {
+  const { start, site } = guest.record;
+  if (start === null) {
+    return refuse(`${guest.name} is at its site, ${site}`);
+  }
+  if (start.run === null) {
+    const says = `${guest.name} was started in a cluster by ${start.by}, and what it writes there is not here`;
+    refuse(`${says}: send it back from there, with kubectl twinrun recovery return`);
+  }
+}
+
+/** Rejects when the client disconnects. */
+async function orLeft<Result>(done: Promise<Result>, signal: AbortSignal): Promise<Result> {
+  const { promise, reject } = Promise.withResolvers<never>();
+  const leave = (): void => {
+    reject(signal.reason as Error);
+  };
+  signal.addEventListener("abort", leave);
+  try {
+    return await Promise.race([done, promise]);
+  } finally {
+    signal.removeEventListener("abort", leave);
+  }
+}
+
+/** Undefined after a timeout, or when the client disconnects. */
+export async function awaitLastPoint(
+  last: Promise<StoredPoint>,
+  signal: AbortSignal,
+): Promise<StoredPoint | undefined> {
+  const over = AbortSignal.any([signal, AbortSignal.timeout(MOVE_MS_MAX)]);
+  const { promise, resolve } = Promise.withResolvers<undefined>();
+  const end = (): void => {
+    resolve(undefined);
+  };
+  over.addEventListener("abort", end);
+  try {
+    return over.aborted ? undefined : await Promise.race([last, promise]);
+  } finally {
+    over.removeEventListener("abort", end);
+  }
+}

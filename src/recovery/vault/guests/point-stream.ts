@@ -1,0 +1,71 @@
+/** Streams a part of a point as wire frames, for readers that recover the guest elsewhere and for exports. */
+import { promisify } from "node:util";
+import { constants, zstdCompress } from "node:zlib";
+import {
+  type DiskRun,
+  encodeBlocks,
+  encodeZeros,
+  SECTOR_BYTES,
+  type VaultFrameParts,
+} from "../../core/wire/vault-wire.ts";
+import { type PointReader } from "../store/guest-store.ts";
+import { VaultRefusal } from "./vault-refusal.ts";
+
+const PIECE_BYTES = 1024 * 1024;
+const READ_BYTES = 32 * PIECE_BYTES;
+const GAP_BYTES_MAX = 2 * 1024 ** 3;
+const ZEROS = Buffer.alloc(PIECE_BYTES);
+const compress = promisify(zstdCompress);
+const FAST = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
+
+/** Yields the frames in the order of the disk. Throws a {@link VaultRefusal} for a part that is not within the disk. */
+export async function* streamPart(reader: PointReader, disk: number, part: DiskRun): AsyncGenerator<VaultFrameParts> {
+  assertPart(reader, disk, part);
+  const end = part.offset + part.bytes;
+  let zerosFrom = part.offset;
+  for (let offset = part.offset; offset < end; offset += READ_BYTES) {
+    const bytes = Math.min(READ_BYTES, end - offset);
+    const read = await reader.read(disk, offset, bytes);
+    for (const run of read === "zeros" ? [] : listFilled(read, offset)) {
+      yield* encodeGap(disk, zerosFrom, run.offset);
+      yield await encodePiece(
+        disk,
+        run,
+        (read as Buffer).subarray(run.offset - offset, run.offset - offset + run.bytes),
+      );
+      zerosFrom = run.offset + run.bytes;
+    }
+    // The waiting reader gets a frame now and then, however large a hole is.
+    if (offset + bytes - zerosFrom >= GAP_BYTES_MAX) {
+      yield* encodeGap(disk, zerosFrom, offset + bytes);
+      zerosFrom = offset + bytes;
+    }
+  }
+  yield* encodeGap(disk, zerosFrom, end);
+}
+
+/** The pieces that are not all zeros. */
+function listFilled(read: Buffer, offset: number): readonly DiskRun[] {
+  const pieces = Array.from({ length: Math.ceil(read.length / PIECE_BYTES) }, (_, index) => index * PIECE_BYTES);
+  return pieces.flatMap((at) => {
+    const piece = read.subarray(at, at + PIECE_BYTES);
+    return piece.equals(ZEROS.subarray(0, piece.length)) ? [] : [{ offset: offset + at, bytes: piece.length }];
+  });
+}
+
+function assertPart({ disks }: PointReader, disk: number, { offset, bytes }: DiskRun): void {
+  const size = disks[disk]?.bytes ?? -1;
+  if (offset % SECTOR_BYTES !== 0 || bytes % SECTOR_BYTES !== 0 || offset + bytes > size) {
+    throw new VaultRefusal("NotFound", `the point has no ${bytes} bytes at ${offset} of disk ${disk}`);
+  }
+}
+
+const encodeGap = (disk: number, offset: number, end: number): readonly VaultFrameParts[] =>
+  end > offset ? [encodeZeros(disk, [{ offset, bytes: end - offset }])] : [];
+
+async function encodePiece(disk: number, run: DiskRun, piece: Buffer): Promise<VaultFrameParts> {
+  const packed = await compress(piece, FAST);
+  return packed.byteLength < run.bytes
+    ? encodeBlocks(disk, [run], packed, run.bytes)
+    : encodeBlocks(disk, [run], piece);
+}

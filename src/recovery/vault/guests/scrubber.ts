@@ -1,0 +1,85 @@
+/**
+ * Reads the points of guests to find damage on the vault's disk, by schedule and on request, one guest at a time. Every new point
+ * would inherit damage of the newest one, so in that case the source is asked for a whole copy.
+ */
+import { type VaultConfig } from "../../api/vault-config.ts";
+import { type VerifyProgress, type VerifyResult } from "../store/verification.ts";
+import { isTestDue } from "./test-plan.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+
+const LOOK_EVERY_MS = 60_000;
+
+export class GuestChecks {
+  readonly #config: () => VaultConfig;
+  readonly #listGuests: () => readonly VaultGuest[];
+  readonly #over = new AbortController();
+  readonly #timer: NodeJS.Timeout;
+  /** When the schedule last chose a guest, so that one whose store cannot be read does not keep the others waiting. */
+  readonly #chosenAtMs = new Map<VaultGuest, number>();
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(config: () => VaultConfig, listGuests: () => readonly VaultGuest[]) {
+    this.#config = config;
+    this.#listGuests = listGuests;
+    this.#timer = setInterval(() => void this.verifyDue(), LOOK_EVERY_MS);
+  }
+
+  verify(guest: VaultGuest, onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
+    const verified = this.#last.then(() => this.#verify(guest, onProgress));
+    this.#last = verified.catch(() => undefined);
+    return verified;
+  }
+
+  /** Verifies all guests whose turn it is. */
+  async verifyDue(): Promise<void> {
+    const due = this.#listGuests().filter((guest) => this.#isDue(guest));
+    await Promise.all(
+      due.map(async (guest) => {
+        this.#chosenAtMs.set(guest, Date.now());
+        await this.verify(guest, () => undefined).catch((error: unknown) => {
+          guest.log.error({ error }, "the scheduled verification of its points was broken off");
+        });
+      }),
+    );
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer);
+    this.#over.abort(new Error("the vault stops"));
+    await this.#last;
+  }
+
+  #isDue(guest: VaultGuest): boolean {
+    const { verify } = this.#config();
+    const { verified, firstHeardAt } = guest.record;
+    const isDueAfter = (lastTestMs: number | undefined, everyDays: number): boolean =>
+      isTestDue({ ...verify, everyDays }, { lastTestMs, firstHeardMs: Date.parse(firstHeardAt) }, Date.now());
+    return (
+      guest.points.length > 0 &&
+      isDueAfter(verified && Date.parse(verified.at), verify.everyDays) &&
+      isDueAfter(this.#chosenAtMs.get(guest), 1)
+    );
+  }
+
+  async #verify(guest: VaultGuest, onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
+    const { signal } = this.#over;
+    signal.throwIfAborted();
+    const at = new Date().toISOString();
+    const { base, result } = await guest.store.use(async (store) => ({
+      base: store.basePoint,
+      result: await store.verify((progress) => {
+        signal.throwIfAborted();
+        onProgress(progress);
+      }),
+    }));
+    const badPoints = result.badPoints.map(({ number }) => number);
+    await guest.change((record) => ({ ...record, verified: { at, badPoints } }));
+    if (badPoints.length > 0) {
+      guest.log.error({ badPoints: result.badPoints }, "recovery points are damaged: check the vault's disk");
+    }
+    if (base !== undefined && badPoints.includes(base.number)) {
+      await guest.askForWholeCopy();
+    }
+    return result;
+  }
+}

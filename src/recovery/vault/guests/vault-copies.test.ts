@@ -1,0 +1,130 @@
+/** A vault that copies what a source sends into a real S3 server, as people see it. */
+import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { randomBytes } from "node:crypto";
+import { open, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
+import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
+import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
+import { present } from "../../../lib/assert.ts";
+import { plainPaint } from "../../../lib/colors.ts";
+import { encodeBlocks } from "../../core/wire/vault-wire.ts";
+import { type ControlRequest, type ControlResults } from "../cli/control-messages.ts";
+import { runCopyVerb } from "../cli/run-copy-verb.ts";
+import { parseVaultCommand } from "../cli/vault-command.ts";
+import { VaultControl } from "../vault-control.ts";
+import { writeStatus, writeVerifiedPoints } from "../cli/vault-views.ts";
+
+const MIB = 2 ** 20;
+const runIfThere = s3ServerMissing === undefined ? describe : describe.skip;
+
+runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3ServerMissing})`}`, () => {
+  let bench: VaultBench;
+  let server: S3Server;
+
+  beforeAll(async () => {
+    bench = await VaultBench.create([
+      { service: "site", name: "hamburg" },
+      { service: "monitor", name: "prometheus" },
+    ]);
+    server = await S3Server.start(join(bench.directory, "s3"));
+    await server.makeBucket("copies", true);
+  }, 120_000);
+
+  afterAll(async () => {
+    await server.stop(); // It writes into the bench's directory.
+    await bench.remove();
+  }, 120_000);
+
+  async function ask<Request extends ControlRequest>(request: Request): Promise<ControlResults[Request["tag"]]> {
+    const control = new VaultControl(present(bench.vault, "the vault"));
+    const call = { onProgress: () => undefined, signal: new AbortController().signal };
+    return (await control.carryOut(request, call)).result as ControlResults[Request["tag"]];
+  }
+
+  /** Asks until the answer is as wanted, for as long as the test may take. */
+  async function askUntil<Request extends ControlRequest>(
+    request: Request,
+    isWanted: (result: ControlResults[Request["tag"]]) => boolean,
+  ): Promise<ControlResults[Request["tag"]]> {
+    for (;;) {
+      const result = await ask(request);
+      if (isWanted(result)) {
+        return result;
+      }
+      await new Promise((resolve) => setTimeout(resolve, 200));
+    }
+  }
+
+  const describeCopies = (changes: object): object => {
+    const { endpoint, accessKeyIdPath, secretAccessKeyPath } = server.configOf();
+    return { endpoint, accessKeyIdPath, secretAccessKeyPath, bucket: "copies", lockedFor: "1h", ...changes };
+  };
+
+  test("says what is copied, what a damaged point can be restored from, and why nothing is copied", async () => {
+    const sites = { hamburg: {} };
+    await bench.start({ sites, copies: describeCopies({}) });
+    const courier = await bench.connect("site", "hamburg");
+    await courier.ask(helloOf("web", 4 * MIB), "welcome");
+    const data = randomBytes(MIB);
+    await courier.send(encodeBlocks(0, [{ offset: 65_536, bytes: MIB }], data));
+    courier.endPoint("one");
+    await courier.expect("pointKept");
+    courier.close();
+    const [listed] = await askUntil({ tag: "points", guest: null }, ([guest]) => guest?.points[0]?.copiedAt !== null);
+    expect(listed?.points).toMatchObject([{ number: 1, copiedAt: expect.any(String) }]);
+    const { guests } = await ask({ tag: "status" });
+    expect(guests).toMatchObject([{ copy: { newest: { number: 1 }, isLate: false, problem: null } }]);
+    const figures = await bench.readFigures({ service: "monitor", name: "prometheus" });
+    expect(figures).toContain('twinrun_vault_guest_copy_late{site="hamburg",guest="shop/web"} 0');
+    expect(figures).toMatch(/^twinrun_vault_copied_bytes_total\{site="hamburg"\} [1-9][0-9]{6}/m);
+
+    await ask({ tag: "verify", guest: null }); // It notes the hashes.
+    await damage(join(bench.directory, "points/hamburg/web/store/layers/0001-0000000001.qcow2"), data);
+    const [verified] = await ask({ tag: "verify", guest: null });
+    expect(writeVerifiedPoints(present(verified, "a guest"))).toMatch(
+      /damaged:\n {2}point 1: .*; the S3 store has a copy of it: twinrun vault restore shop\/web --point 1 --to DIRECTORY$/,
+    );
+
+    await bench.stop();
+    await bench.start({ sites, copies: describeCopies({ bucket: "nowhere" }) });
+    const told = await askUntil({ tag: "status" }, ({ problems }) => problems.length > 1);
+    expect(told.problems[0]).toMatch(/^points of shop\/web are damaged: 1;/);
+    expect(writeStatus(told, Date.now(), plainPaint).at(-1)).toMatch(/^points are not copied: the access key may not /);
+    await bench.stop();
+
+    // The vault is gone. What is left is the store, and a file that says where it is.
+    const said: string[] = [];
+    const printed: string[] = [];
+    const terminal = {
+      paint: plainPaint,
+      canAsk: false,
+      ask: () => Promise.resolve(""),
+      print: (text: string) => void printed.push(text),
+      say: (line: string) => void said.push(line),
+    };
+    const config = { copies: server.configOf() };
+    const run = async (line: string): Promise<void> => {
+      const command = parseVaultCommand(line.split(" "), Date.now());
+      await runCopyVerb({ command: command as Parameters<typeof runCopyVerb>[0]["command"], config, terminal });
+    };
+    await run("copies");
+    expect(printed.join("")).toMatch(/^SITE +GUEST +POINT .*\nhamburg +shop\/web +1 .* 1\n$/);
+    const target = join(bench.directory, "restored");
+    await run(`restore shop/web --to ${target}`);
+    expect(said.at(-1)).toMatch(/restored\/root.raw is disk root of shop\/web as it was at /);
+    const image = await readFile(join(target, "root.raw"));
+    expect(image.equals(Buffer.concat([Buffer.alloc(65_536), data, Buffer.alloc(3 * MIB - 65_536)]))).toBe(true);
+    await expect(run(`restore shop/web --to ${target}`)).rejects.toThrow(/root.raw is there already: remove it, or/);
+    await expect(run("copies shop/db")).rejects.toThrow("the store has no guest shop/db");
+  }, 300_000);
+});
+
+/** Writes over a part of what the file has of `data`. */
+async function damage(path: string, data: Buffer): Promise<void> {
+  const at = (await readFile(path)).indexOf(data.subarray(0, 4096));
+  expect(at).toBeGreaterThan(0);
+  const file = await open(path, "r+");
+  await file.write(Buffer.from("damage"), 0, 6, at + 100);
+  await file.close();
+}

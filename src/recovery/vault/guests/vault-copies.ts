@@ -1,0 +1,222 @@
+/**
+ * Copies points of all guests into an S3 store, one step of each guest after the other, so that a large guest does not keep the
+ * others waiting. What fails is said in the log and the status, and tried again; points are kept and served all the same.
+ */
+import { type CopiesConfig, type VaultConfig } from "../../api/vault-config.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { sleep } from "../../../platform/telemetry/sleep.ts";
+import { Throttle } from "../../../platform/telemetry/throttle.ts";
+import { CopyFailure } from "../s3/copy-failure.ts";
+import { type CopiedPoint } from "../s3/copy-record.ts";
+import { GuestCopier } from "../s3/guest-copier.ts";
+import { ObjectStore } from "../s3/object-store.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { storeOf, type VaultGuest } from "./vault-guest.ts";
+
+export type GuestCopyState = {
+  /** The newest point that is in the store; null if there is none yet. */
+  readonly newest: CopiedPoint | null;
+  /** A point has waited for more than twice as long as it should. */
+  readonly isLate: boolean;
+  /** The size of the layers that are ready but have not arrived in the store yet. */
+  readonly waitingBytes: number;
+  /** Why this guest's points are not copied, with the remedy. */
+  readonly problem: string | null;
+};
+
+type Opened = { readonly key: string; readonly objects: ObjectStore };
+
+const LOOK_EVERY_MS = 10_000;
+/** The pause after a failure of one guest. It is long, because each attempt may read a lot. */
+const RETRY_MS = 300_000;
+const REPEAT_MS = 3_600_000;
+const MIB = 1024 ** 2;
+
+export class VaultCopies {
+  readonly #config: () => VaultConfig;
+  readonly #listGuests: () => readonly VaultGuest[];
+  readonly #log: Log;
+  readonly #onSent: (guest: VaultGuest, bytes: number) => void;
+  readonly #copiers = new Map<VaultGuest, GuestCopier>();
+  readonly #problems = new Map<VaultGuest, { readonly says: string; readonly atMs: number }>();
+  readonly #toldAtMs = new Map<string, number>();
+  readonly #throttle = new Throttle();
+  readonly #ending = new AbortController();
+  #ended: Promise<void> = Promise.resolve();
+  #opened: Opened | undefined;
+  #problem: string | undefined;
+
+  constructor(parts: {
+    readonly config: () => VaultConfig;
+    readonly listGuests: () => readonly VaultGuest[];
+    readonly log: Log;
+    readonly onSent: (guest: VaultGuest, bytes: number) => void;
+  }) {
+    this.#config = parts.config;
+    this.#listGuests = parts.listGuests;
+    this.#log = parts.log;
+    this.#onSent = parts.onSent;
+  }
+
+  start(): void {
+    this.takeUpRate();
+    this.#ended = this.#run();
+  }
+
+  /** Applies the configured rate, also to the upload that is under way. */
+  takeUpRate(): void {
+    const { mibPerSecond } = this.#config().copies ?? {};
+    this.#throttle.setRate(mibPerSecond === undefined ? undefined : mibPerSecond * MIB);
+  }
+
+  /** Why no points are copied at all, with the remedy. */
+  get problem(): string | undefined {
+    return this.#problem;
+  }
+
+  /** Null where no copies are made. */
+  stateOf(guest: VaultGuest): GuestCopyState | null {
+    const { copies } = this.#config();
+    if (copies === undefined) {
+      return null;
+    }
+    const copier = this.#copiers.get(guest);
+    const newest = copier?.points.at(-1) ?? null;
+    const waitingMs = Date.now() - findWaitingMs(guest.points, newest);
+    return {
+      newest,
+      isLate: waitingMs > 2 * copies.every,
+      waitingBytes: copier?.waitingBytes ?? 0,
+      problem: this.#problems.get(guest)?.says ?? null,
+    };
+  }
+
+  /** Points of the guest that are in the store and locked there, by their numbers. */
+  listPoints(guest: VaultGuest): ReadonlyMap<number, CopiedPoint> {
+    const isThere = ({ lockedUntil }: CopiedPoint): boolean => Date.parse(lockedUntil) > Date.now();
+    return new Map((this.#copiers.get(guest)?.points ?? []).filter(isThere).map((point) => [point.number, point]));
+  }
+
+  /** An interrupted upload resumes at the next start. */
+  async close(): Promise<void> {
+    this.#ending.abort();
+    await this.#ended;
+    this.#opened?.objects.close();
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#ending;
+    const isEnding = (): boolean => signal.aborted;
+    while (!isEnding()) {
+      try {
+        await this.#copyAll();
+      } catch (error) {
+        if (!isEnding()) {
+          this.#problem = describeError(error);
+          this.#tell(this.#log, error, `points are not copied: ${this.#problem}`);
+        }
+      }
+      await sleep(LOOK_EVERY_MS, signal);
+    }
+  }
+
+  /** Copies until nothing is left to do, or the configuration has changed. */
+  async #copyAll(): Promise<void> {
+    const guests = this.#listGuests();
+    for (const guest of guests) {
+      if (!this.#copiers.has(guest)) {
+        this.#copiers.set(guest, await loadCopier(guest));
+      }
+    }
+    const { copies } = this.#config();
+    if (copies === undefined) {
+      this.#problem = undefined;
+      return;
+    }
+    const { objects } = await this.#open(copies);
+    let busy = guests.filter((guest) => Date.now() - (this.#problems.get(guest)?.atMs ?? 0) >= RETRY_MS);
+    while (busy.length > 0 && !this.#ending.signal.aborted && this.#config().copies === copies) {
+      const still: VaultGuest[] = [];
+      for (const guest of busy) {
+        if (await this.#copy(guest, objects, copies)) {
+          still.push(guest);
+        }
+      }
+      busy = still;
+    }
+  }
+
+  /** Opens the store and checks its bucket. The open store is reused until a failure or a change of configuration. */
+  async #open(copies: CopiesConfig): Promise<Opened> {
+    const key = JSON.stringify(copies);
+    if (this.#opened?.key === key && this.#problem === undefined) {
+      return this.#opened;
+    }
+    this.#opened?.objects.close();
+    this.#opened = undefined;
+    const objects = await ObjectStore.open(copies, this.#throttle);
+    await objects.check().catch((error: unknown) => {
+      objects.close();
+      throw error;
+    });
+    this.#problem = undefined;
+    this.#opened = { key, objects };
+    this.#log.info({ bucket: copies.bucket }, "points are copied into the S3 store");
+    return this.#opened;
+  }
+
+  /** Returns true if there may be more to do. Throws only failures that concern all guests. */
+  async #copy(guest: VaultGuest, objects: ObjectStore, copies: CopiesConfig): Promise<boolean> {
+    const copier = this.#copiers.get(guest);
+    const { signal } = this.#ending;
+    try {
+      const sentBytes = await copier?.step({
+        objects,
+        signal,
+        keyFile: this.#config().encryptionKeyPath,
+        bucket: `${copies.endpoint}/${copies.bucket}`,
+        rules: { everyMs: copies.every, wholeEveryMs: copies.wholeEvery, lockedForMs: copies.lockedFor },
+      });
+      this.#problems.delete(guest);
+      this.#onSent(guest, sentBytes ?? 0);
+      return sentBytes !== undefined;
+    } catch (error) {
+      if (signal.aborted || (error instanceof CopyFailure && CONCERNS_ALL.has(error.detail.code))) {
+        throw error;
+      }
+      const says = describeError(error);
+      this.#problems.set(guest, { says, atMs: Date.now() });
+      this.#tell(guest.log, error, `its points are not copied: ${says}`);
+      return false;
+    }
+  }
+
+  /** Logs the same message at most once an hour. */
+  #tell(log: Log, error: unknown, says: string): void {
+    if (Date.now() - (this.#toldAtMs.get(says) ?? 0) >= REPEAT_MS) {
+      this.#toldAtMs.set(says, Date.now());
+      log.error({ error }, says);
+    }
+  }
+}
+
+const CONCERNS_ALL: ReadonlySet<CopyFailure["detail"]["code"]> = new Set(["Unreachable", "Bucket", "Rights"]);
+
+const loadCopier = (guest: VaultGuest): Promise<GuestCopier> =>
+  GuestCopier.load({
+    store: storeOf(guest.directory),
+    site: guest.record.site,
+    uid: guest.record.guest.uid,
+    describe: (point) => ({ ...guest.record.guest, machine: guest.machineAt(point) }),
+    useStore: (act) => guest.store.use(act),
+  });
+
+/** When the first point was kept that should be copied by now; milliseconds since 1970. */
+function findWaitingMs(points: readonly StoredPoint[], newest: CopiedPoint | null): number {
+  const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
+  const wanted = locked.length > 0 ? locked : points;
+  const first = wanted.findLast(({ number }) => number > (newest?.number ?? 0));
+  return first === undefined ? Infinity : Date.parse(first.keptAt);
+}
+
+const describeError = (error: unknown): string => (error instanceof Error ? error.message : String(error));

@@ -1,0 +1,436 @@
+/**
+ * One guest of a vault: its record, its store, and the courier that is listened to. Its folder has the name of its uid, in that
+ * of its site, so nothing that one site says can name what is another's.
+ */
+import { randomUUID } from "node:crypto";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { findClusterReturn, findOpenReturn, findSiteBeyond, listReturnPoints } from "./cluster-return-record.ts";
+import { GuestHistory } from "./guest-history.ts";
+import {
+  type GuestRecord,
+  hasBegunReturn,
+  machineAt,
+  noteMachine,
+  readGuestRecord,
+  writeGuestRecord,
+} from "./guest-record.ts";
+import { MemoryStore, memoryStoreOf } from "./memory-store.ts";
+import { OpenStore } from "./open-store.ts";
+import { GuestStore, type StoreOptions, type WrittenOverlays } from "../store/guest-store.ts";
+import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
+import { type Whereabouts, type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
+import { type Hello, nameSender, type PointArrival, type PointSink, type ActiveCourier } from "./point-sink.ts";
+import { explainUnusualChange, findUnusualChange, noteChange } from "./unusual-change.ts";
+import { VaultRefusal } from "./vault-refusal.ts";
+
+export type VaultGuestOptions = {
+  readonly directory: string;
+  readonly storeOptions: () => Omit<StoreOptions, "guest" | "log">;
+  readonly log: Log;
+};
+
+type Loaded = {
+  readonly record: GuestRecord;
+  readonly points: readonly StoredPoint[];
+  readonly memoryPoints: readonly StoredPoint[];
+  readonly history: GuestHistory;
+};
+
+/** How long after the last contact a lower term is still refused. The courier of the higher term may be reconnecting. */
+const TERM_COUNTS_MS = 10 * 60_000;
+const NO_SENDER = "";
+/** How long a pin lasts. An operator renews it every minute, for as long as it needs the point. */
+const PINNED_MS = 60 * 60_000;
+
+export class VaultGuest implements PointSink {
+  readonly directory: string;
+  readonly store: OpenStore;
+  readonly memory: MemoryStore;
+  readonly history: GuestHistory;
+  readonly log: Log;
+  /** The size of its points when last measured. */
+  usedBytes: number;
+  /** Null until there is enough history. */
+  growthBytesPerDay: number | null = null;
+  /** When its site last said that it can bring its disks to a point; milliseconds since 1970. */
+  takesBackAtMs = -Infinity;
+  /** What its site has read of points since this program began. */
+  readBytes = 0;
+  #record: GuestRecord;
+  #written: Promise<void> = Promise.resolve();
+  #courier: ActiveCourier | undefined;
+  #term = 0;
+  /** The uid in the hello of that term. A cluster that returns the guest has a uid and terms of its own. */
+  #termOf: string | undefined;
+  #heardAtMs: number;
+  #move: { readonly site: Whereabouts; readonly whenLastKept: (point: StoredPoint) => void } | undefined;
+
+  private constructor(
+    { directory, storeOptions, log }: VaultGuestOptions,
+    { record, points, memoryPoints, history }: Loaded,
+  ) {
+    const { uid, name } = record.guest;
+    this.history = history;
+    this.directory = directory;
+    this.log = log.child({ site: record.site, guest: name });
+    this.#record = record;
+    this.usedBytes = record.usedBytes;
+    this.#heardAtMs = Date.parse(record.heardAt);
+    const options = (): StoreOptions => ({
+      ...storeOptions(),
+      guest: uid,
+      disks: this.#record.disks,
+      log: this.log,
+      isNeeded: (id) =>
+        this.memory.needs(id) ||
+        listReturnPoints(this.#record).includes(id) ||
+        this.#listPinned().some((pinned) => pinned.id === id),
+    });
+    this.store = new OpenStore(storeOf(directory), points, options, this.log);
+    this.memory = new MemoryStore({
+      directory,
+      points: memoryPoints,
+      storeOptions: () => ({ ...storeOptions(), guest: uid, log: this.log }),
+      hasPoint: (id) => this.points.some((point) => point.id === id),
+      usedBytes: record.memoryBytes ?? 0,
+      noteUsed: (memoryBytes) => this.change((before) => ({ ...before, memoryBytes })),
+      log: this.log,
+    });
+  }
+
+  static async load(options: VaultGuestOptions): Promise<VaultGuest> {
+    const record = await readGuestRecord(options.directory);
+    // A vault that was killed before it made the guest's first store has left a record and no points.
+    const points = await GuestStore.readPoints(storeOf(options.directory)).catch(ignoreMissing);
+    const memoryPoints = await GuestStore.readPoints(memoryStoreOf(options.directory)).catch(ignoreMissing);
+    return new VaultGuest(options, {
+      record,
+      points,
+      memoryPoints,
+      history: await GuestHistory.load(options.directory),
+    });
+  }
+
+  static async create(options: VaultGuestOptions, site: string, hello: Hello): Promise<VaultGuest> {
+    await mkdir(options.directory, { recursive: true, mode: 0o700 });
+    const now = new Date().toISOString();
+    const record: GuestRecord = {
+      version: 1,
+      site,
+      ...describe(hello),
+      sender: NO_SENDER,
+      generation: 0,
+      firstHeardAt: now,
+      heardAt: now,
+      machines: [],
+      usedBytes: 0,
+      start: null,
+    };
+    await writeGuestRecord(options.directory, record);
+    const history = await GuestHistory.load(options.directory);
+    return new VaultGuest(options, { record, points: [], memoryPoints: [], history });
+  }
+
+  get record(): GuestRecord {
+    return this.#record;
+  }
+
+  get name(): string {
+    return this.#record.guest.name;
+  }
+
+  /** The points, the youngest first. */
+  get points(): readonly StoredPoint[] {
+    return this.store.points;
+  }
+
+  /** The numbers of the points that the last verification found damaged, as far as they are still kept. */
+  get damagedPoints(): readonly number[] {
+    const kept = new Set(this.points.map(({ number }) => number));
+    return (this.#record.verified?.badPoints ?? []).filter((number) => kept.has(number));
+  }
+
+  /** A sentence for people; undefined while the guest writes as usual. */
+  get unusualChange(): string | undefined {
+    const change = findUnusualChange(this.#record.changes, Date.now());
+    return change && `${this.name} ${explainUnusualChange(change, this.points)}`;
+  }
+
+  get isConnected(): boolean {
+    return this.#courier !== undefined;
+  }
+
+  /** The age of the newest point by this computer's clock; without a point, the time since the first contact. */
+  ageMs(nowMs: number): number {
+    const [newest] = this.points;
+    const { firstHeardAt, sourceAheadMs } = this.#record;
+    return newest === undefined
+      ? nowMs - Date.parse(firstHeardAt)
+      : nowMs - Math.min(Date.parse(newest.at) - sourceAheadMs, Date.parse(newest.keptAt));
+  }
+
+  /** When the guest's source was last heard from; milliseconds since 1970, by this computer's clock. */
+  get heardAtMs(): number {
+    return this.#heardAtMs;
+  }
+
+  noteHeard(): void {
+    this.#heardAtMs = Date.now();
+  }
+
+  machineAt(point: number): RecoveredMachine {
+    return machineAt(this.#record, point);
+  }
+
+  /** Changes the record, one change after the other. Resolves when this one is durable. */
+  change(changed: (record: GuestRecord) => GuestRecord): Promise<void> {
+    const next = this.#written.then(async () => {
+      const record = changed(this.#record);
+      if (record !== this.#record) {
+        await writeGuestRecord(this.directory, record);
+        this.#record = record;
+      }
+    });
+    this.#written = next.catch(() => undefined);
+    return next;
+  }
+
+  /**
+   * Whether another site runs the guest by now, so that its source has to stand still. Nothing that a source says ends that, except
+   * a return that was asked for here: its certificate may be stolen.
+   */
+  get isSuperseded(): boolean {
+    return this.#record.start !== null;
+  }
+
+  /** Whether those who know the guest by this uid have to stand still and send no more: its source, or a cluster that returns it. */
+  findSupersession(uid: string): Whereabouts | null {
+    const back = findClusterReturn(this.#record, uid);
+    if (back !== undefined) {
+      return findSiteBeyond(this.#record, back);
+    }
+    return this.isSuperseded ? this.findOtherSite() : null;
+  }
+
+  /**
+   * Returns the guest's whereabouts as its source is told them, or null if the source may run the guest. With the uid of a return
+   * it is the same for the cluster of that return.
+   */
+  findOtherSite(uid = this.#record.guest.uid): Whereabouts | null {
+    const { start } = this.#record;
+    const back = findClusterReturn(this.#record, uid);
+    if (back !== undefined) {
+      return findSiteBeyond(this.#record, back) ?? (back.end === undefined ? this.#findMove() : null);
+    }
+    if (start === null) {
+      return this.#findMove();
+    }
+    const { by, reason, at, isPlanned, returning } = start;
+    return {
+      generation: start.generation,
+      by,
+      reason,
+      at,
+      ...(isPlanned === undefined ? {} : { isPlanned }),
+      ...(returning === undefined ? {} : { returnPoint: { number: returning.number, id: returning.id } }),
+    };
+  }
+
+  #findMove(): Whereabouts | null {
+    return this.#move?.site ?? null;
+  }
+
+  /**
+   * Begins a move here: the source is told to let the guest stand still. Resolves with its last point. Until
+   * {@link endMove} the guest runs nowhere else. The move is recorded only in this process, so if the process ends, the
+   * guest goes on where it was.
+   */
+  beginMove(by: string, reason: string): Promise<StoredPoint> {
+    const { promise, resolve } = Promise.withResolvers<StoredPoint>();
+    const at = new Date().toISOString();
+    const site = { generation: this.#record.generation + 1, by, reason, at, isPlanned: true };
+    this.#move = { site, whenLastKept: resolve };
+    this.#courier?.tellSite(site);
+    return promise;
+  }
+
+  /** The guest has left those who know it by this uid, or is to go on there. */
+  endMove(uid = this.#record.guest.uid): void {
+    this.#move = undefined;
+    if (this.#termOf !== uid) {
+      return;
+    }
+    if (this.findSupersession(uid) === null) {
+      this.#courier?.tellSite(null);
+    } else {
+      this.#courier?.supersede();
+    }
+  }
+
+  /** Resolves when the last write of the courier that was listened to has ended. */
+  async dismissCourier(refusal: VaultRefusal): Promise<void> {
+    await this.#courier?.leave(refusal);
+  }
+
+  /**
+   * Listens only to this courier from now on. The previous courier is told to go, and its last write has ended when
+   * this resolves. Throws a {@link VaultRefusal} if a courier with a higher term is connected, or was a moment ago.
+   * Resolves with true if another courier sent before: a takeover may have rolled the guest back to before some of that
+   * courier's last blocks.
+   */
+  async seat(courier: ActiveCourier, hello: Hello): Promise<boolean> {
+    const isRecent = this.#courier !== undefined || Date.now() - this.#heardAtMs < TERM_COUNTS_MS;
+    if (hello.term < this.#term && isRecent && hello.guest.uid === this.#termOf) {
+      throw new VaultRefusal(
+        "StaleTerm",
+        `a courier of term ${this.#term} sends the points of ${this.name}, not one of ${hello.term}`,
+      );
+    }
+    const before = this.#courier;
+    this.#courier = courier;
+    this.#term = hello.term;
+    this.#termOf = hello.guest.uid;
+    this.noteHeard();
+    await before?.leave(new VaultRefusal("StaleTerm", `another courier sends the points of ${this.name} from now on`));
+    if (this.#courier !== courier) {
+      throw new VaultRefusal("StaleTerm", `another courier has connected for ${this.name} meanwhile`);
+    }
+    const isOther = this.#record.sender !== nameSender(hello);
+    await this.change((record) => {
+      const { uid } = hello.guest;
+      const isOwn = uid === record.guest.uid;
+      if (this.findSupersession(uid) !== null || (!isOwn && findOpenReturn(record)?.uid !== uid)) {
+        throw new VaultRefusal("StaleTerm", `${this.name} was started elsewhere a moment ago`);
+      }
+      // The guest stays what its site has described, whatever a cluster has made of it.
+      return { ...record, ...(isOwn ? describe(hello) : { disks: hello.disks }), heardAt: new Date().toISOString() };
+    });
+    return isOther;
+  }
+
+  noteSender(hello: Hello): Promise<void> {
+    const sender = nameSender(hello);
+    return this.change((record) => (record.sender === sender ? record : { ...record, sender }));
+  }
+
+  unseat(courier: ActiveCourier): void {
+    if (this.#courier === courier) {
+      this.#courier = undefined;
+    }
+  }
+
+  /** Retention leaves the point alone for {@link PINNED_MS}, also over a restart. Throws a {@link VaultRefusal} if it is gone. */
+  async pin(number: number): Promise<void> {
+    const id = this.points.find((point) => point.number === number)?.id;
+    if (id === undefined) {
+      throw new VaultRefusal("NotFound", `${this.name} has no point ${number}; the vault may have merged it meanwhile`);
+    }
+    const until = new Date(Date.now() + PINNED_MS).toISOString();
+    await this.change((record) => ({
+      ...record,
+      pinned: [...this.#listPinned().filter((pinned) => pinned.id !== id), { id, until }],
+    }));
+  }
+
+  #listPinned(): NonNullable<GuestRecord["pinned"]> {
+    return (this.#record.pinned ?? []).filter(({ until }) => Date.parse(until) > Date.now());
+  }
+
+  /** Disconnects the courier. When it is back it finds empty disks, and fills them. */
+  async askForWholeCopy(): Promise<void> {
+    await this.change((record) => ({ ...record, needsWholeCopy: true }));
+    const says = `the newest point of ${this.name} is damaged on the vault's disk, so a whole copy follows`;
+    await this.#courier?.leave(new VaultRefusal("StorageFailed", says));
+  }
+
+  /** Prepares the store for the disks of a courier that has connected. */
+  async setDisks(store: GuestStore, disks: readonly StoredDisk[]): Promise<void> {
+    const { needsWholeCopy = false } = this.#record;
+    await store.setDisks(disks, needsWholeCopy);
+    if (needsWholeCopy) {
+      await this.change((record) => ({ ...record, needsWholeCopy: undefined }));
+    }
+  }
+
+  /** Keeps what was sent, and what has to be known to start the guest from it. */
+  async keep(store: GuestStore, point: NewPoint, { lastOf, incompressibleBytes }: PointArrival): Promise<StoredPoint> {
+    // Neither a whole copy nor what a cluster has gathered since a recovery says how fast the guest writes.
+    const isCatchingUp = store.basePoint === undefined || this.isSuperseded;
+    const wasUsual = this.unusualChange === undefined;
+    const kept = await this.#noteKept(store, await store.keep(point), isCatchingUp ? 0 : incompressibleBytes);
+    const { unusualChange } = this;
+    if (wasUsual && unusualChange !== undefined) {
+      this.log.warn({}, unusualChange);
+    }
+    if (lastOf !== undefined && lastOf === this.#move?.site.at) {
+      this.#move.whenLastKept(kept);
+    }
+    return kept;
+  }
+
+  /** A point of what the guest has written here; see {@link GuestStore.keepOverlays}. */
+  async keepRun(written: WrittenOverlays): Promise<StoredPoint> {
+    // If this is broken off and the guest is given back, its courier must not go on with what was written here.
+    await this.change((record) => ({ ...record, sender: NO_SENDER }));
+    const point = { id: randomUUID(), atMs: Date.now() + this.#record.sourceAheadMs, epoch: 0, kind: "Crash" } as const;
+    return this.store.use(async (store) => this.#noteKept(store, await store.keepOverlays(written, point)));
+  }
+
+  async #noteKept(store: GuestStore, kept: StoredPoint, incompressibleBytes = 0): Promise<StoredPoint> {
+    const { usedBytes, growthBytesPerDay } = await store.room();
+    this.usedBytes = usedBytes;
+    this.growthBytesPerDay = growthBytesPerDay;
+    const oldest = store.points.at(-1)?.number ?? kept.number;
+    const heardAt = new Date().toISOString();
+    await this.change((record) => ({
+      ...noteMachine(record, kept.number, oldest),
+      usedBytes,
+      heardAt,
+      changes: noteChange(record.changes, incompressibleBytes, Date.now()),
+    }));
+    return kept;
+  }
+
+  /** The guest runs elsewhere from now on. Resolves with its new generation, when that is durable and its source was told. */
+  async supersede(start: Omit<NonNullable<GuestRecord["start"]>, "generation" | "at">): Promise<number> {
+    await this.change((record) => {
+      const generation = record.generation + 1;
+      const wasReturning = hasBegunReturn(record) ? true : undefined;
+      return { ...record, generation, start: { ...start, generation, at: new Date().toISOString(), wasReturning } };
+    });
+    this.#courier?.supersede();
+    return this.#record.generation;
+  }
+
+  async closeStores(): Promise<void> {
+    await Promise.all([this.store.close(), this.memory.store.close()]);
+  }
+
+  async close(): Promise<void> {
+    await this.closeStores();
+    await this.#written;
+    await this.history.save();
+  }
+}
+
+/** The folder of a guest's store. */
+export const storeOf = (directory: string): string => join(directory, "store");
+
+type Described = Pick<GuestRecord, "guest" | "disks" | "objectiveSeconds" | "testEveryDays" | "sourceAheadMs">;
+
+const describe = ({ guest, disks, objectiveSeconds, testEveryDays, nowMs }: Hello): Described => ({
+  guest,
+  disks,
+  objectiveSeconds,
+  testEveryDays,
+  sourceAheadMs: nowMs - Date.now(),
+});
+
+function ignoreMissing(error: unknown): readonly StoredPoint[] {
+  if ((error as NodeJS.ErrnoException).code === "ENOENT") {
+    return [];
+  }
+  throw error;
+}

@@ -1,0 +1,43 @@
+/** What a vault does not do for a peer, or for a person at its computer, with the word that the wire has for it. */
+import { Failure } from "../../../lib/failure.ts";
+import { type VaultRefusalCode } from "../../core/wire/vault-wire.ts";
+import { MachineFailure } from "../machine/machine-arguments.ts";
+import { VaultStoreFailure, type VaultStoreFailureDetail } from "../store/vault-store-failure.ts";
+
+export class VaultRefusal extends Failure<{ readonly code: VaultRefusalCode }> {
+  constructor(code: VaultRefusalCode, message: string, cause?: unknown) {
+    super({ code }, message, { cause });
+  }
+}
+
+const STORE_CODES: Readonly<Record<VaultStoreFailureDetail["code"], VaultRefusalCode>> = {
+  StoreFull: "StorageFull",
+  StoreBroken: "StorageFailed",
+  StoreInUse: "StorageFailed",
+  StoreUnreadable: "StorageFailed",
+  StoreKey: "StorageFailed",
+  StoreOptions: "BadRequest",
+  NoSuchPoint: "NotFound",
+  BadRange: "BadRequest",
+};
+
+/** Returns undefined for an error that is a bug. */
+export function toRefusal(error: unknown): VaultRefusal | undefined {
+  if (error instanceof VaultRefusal) {
+    return error;
+  }
+  if (error instanceof VaultStoreFailure) {
+    return new VaultRefusal(STORE_CODES[error.detail.code], error.message, error);
+  }
+  if (error instanceof MachineFailure) {
+    return new VaultRefusal("BadRequest", error.message, error);
+  }
+  const { syscall, message } = error as Partial<NodeJS.ErrnoException>;
+  return syscall === undefined
+    ? undefined
+    : new VaultRefusal(
+        "StorageFailed",
+        `the vault cannot write or read its files (${message ?? ""}): look at its disk`,
+        error,
+      );
+}

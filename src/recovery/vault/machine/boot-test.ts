@@ -1,0 +1,159 @@
+/**
+ * Starts a guest in a network that leads nowhere, watches until it is known whether it came up, and takes the machine away again.
+ * What it writes goes to its overlays, which belong to the caller.
+ */
+import { mkdirSync, openSync, closeSync, fstatSync, readFileSync, readSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { sleep } from "../../../platform/telemetry/sleep.ts";
+import {
+  type BootSigns,
+  type BootVerdict,
+  judgeBoot,
+  judgeGoingOn,
+  readConsole,
+  type StartProofWish,
+} from "./boot-verdict.ts";
+import { GuestAgentProbe } from "./guest-agent.ts";
+import { listMachineArguments, MACHINE_FILES, type MachinePlan } from "./machine-arguments.ts";
+import { type LoadedGuest } from "./memory-load.ts";
+import { endQemu, launchQemu, QemuStartFailure, readLastWords } from "./qemu-process.ts";
+import { TestNetwork } from "./test-network.ts";
+
+export type BootTestOptions = {
+  readonly plan: Omit<MachinePlan, "network" | "consoleLog">;
+  readonly binary: string;
+  readonly workDirectory: string;
+  readonly proof?: (StartProofWish & { readonly address?: string | undefined }) | undefined;
+  readonly patienceSeconds: number;
+  readonly signal: AbortSignal;
+  /** Of a guest that goes on from its memory; it is not booted then. */
+  readonly loaded?: LoadedGuest | undefined;
+};
+
+export type BootReport = BootVerdict & {
+  readonly durationSeconds: number;
+  /** The end of what the serial console said. */
+  readonly lastLines: string;
+  /** PNG. */
+  readonly screenshot?: Buffer | undefined;
+};
+
+const LOOK_EVERY_MS = 500;
+const CONSOLE_BYTES_MAX = 256 * 1024;
+const LAST_LINES = 40;
+
+/** Rejects only when `signal` ends it: that a machine cannot be built is a result, too. */
+export async function testBoot(options: BootTestOptions): Promise<BootReport> {
+  const { plan, proof, signal, loaded } = options;
+  const { directory, machine } = plan;
+  const startedMs = performance.now();
+  const consoleLog = testConsoleOf(directory);
+  if (loaded === undefined) {
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+    rmSync(consoleLog, { force: true });
+  }
+  const macs = machine.nics.map(({ mac }) => mac);
+  const network = await TestNetwork.open(join(directory, "lan.sock"), { macs, ...proof });
+  try {
+    const qmp = loaded?.qmp ?? (await launch(options, network.path));
+    await loaded?.goOn();
+    const verdict = await watch(qmp, { options, network, consoleLog, startedMs });
+    const screenshot = await takeScreenshot(qmp, directory);
+    await endQemu(directory, qmp);
+    signal.throwIfAborted();
+    return { ...verdict, durationSeconds: secondsSince(startedMs), lastLines: readLastLines(consoleLog), screenshot };
+  } catch (error) {
+    await endQemu(directory);
+    if (!(error instanceof QemuStartFailure)) {
+      throw error;
+    }
+    return { result: "Failed", message: error.message, durationSeconds: secondsSince(startedMs), lastLines: "" };
+  } finally {
+    network.close();
+  }
+}
+
+export const testConsoleOf = (directory: string): string => join(directory, "console.log");
+
+function launch({ plan, binary, workDirectory }: BootTestOptions, socket: string): Promise<QmpClient> {
+  const { directory } = plan;
+  const network = { tag: "isolated", socket } as const;
+  const args = listMachineArguments({ ...plan, consoleLog: testConsoleOf(directory), network });
+  return launchQemu({ binary, args, directory, workDirectory, isNiced: true });
+}
+
+type Watched = {
+  readonly options: BootTestOptions;
+  readonly network: TestNetwork;
+  readonly consoleLog: string;
+  readonly startedMs: number;
+};
+
+async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }: Watched): Promise<BootVerdict> {
+  const { plan, proof, patienceSeconds, signal, loaded } = options;
+  const agent = new GuestAgentProbe(join(plan.directory, MACHINE_FILES.agent));
+  let seen: Pick<BootSigns, "hasPanicked" | "resetsCount" | "ended"> = { hasPanicked: false, resetsCount: 0 };
+  const forget = qmp.onEvent(({ event }) => {
+    seen = {
+      hasPanicked: seen.hasPanicked || event === "GUEST_PANICKED",
+      resetsCount: seen.resetsCount + (event === "RESET" ? 1 : 0),
+      ended: event === "SHUTDOWN" ? "the guest has switched itself off" : seen.ended,
+    };
+  });
+  try {
+    for (;;) {
+      const seconds = secondsSince(startedMs);
+      const signs: BootSigns = {
+        ...seen,
+        ended: qmp.isOpen ? seen.ended : `QEMU ended: ${readLastWords(plan.directory)}`,
+        console: readConsole(readTail(consoleLog)),
+        hasAgentAnswered: agent.hasAnswered,
+        portAnswer: network.answer,
+        overAfterSeconds: seconds < patienceSeconds ? undefined : patienceSeconds,
+      };
+      const verdict = loaded === undefined ? judgeBoot(signs, proof) : judgeGoingOn(signs, seconds);
+      if (verdict !== undefined || signal.aborted) {
+        return verdict ?? { result: "Unknown", message: "the test was broken off" };
+      }
+      await sleep(LOOK_EVERY_MS, signal);
+    }
+  } finally {
+    forget();
+    agent.close();
+  }
+}
+
+const secondsSince = (startedMs: number): number => Math.round((performance.now() - startedMs) / 100) / 10;
+
+async function takeScreenshot(qmp: QmpClient, directory: string): Promise<Buffer | undefined> {
+  const filename = join(directory, "screen.png");
+  try {
+    await qmp.execute("screendump", { filename, format: "png" });
+    return readFileSync(filename);
+  } catch {
+    return undefined; // It is evidence for people, and a QEMU without PNG has none.
+  } finally {
+    rmSync(filename, { force: true });
+  }
+}
+
+const readLastLines = (path: string): string =>
+  readConsole(readTail(path)).trimEnd().split("\n").slice(-LAST_LINES).join("\n");
+
+function readTail(path: string): string {
+  let file: number | undefined;
+  try {
+    file = openSync(path, "r");
+    const { size } = fstatSync(file);
+    const tail = Buffer.alloc(Math.min(size, CONSOLE_BYTES_MAX));
+    readSync(file, tail, 0, tail.length, size - tail.length);
+    return tail.toString("utf8");
+  } catch {
+    return "";
+  } finally {
+    if (file !== undefined) {
+      closeSync(file);
+    }
+  }
+}

@@ -1,0 +1,238 @@
+/**
+ * Keeps a recovered guest running on this computer until it is stopped or switches itself off. Its QEMU outlives the vault's
+ * program, which finds it again; one that died, as with a loss of power, is started anew from the same disks.
+ */
+import { statSync, truncateSync } from "node:fs";
+import { join } from "node:path";
+import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { sleep } from "../../../platform/telemetry/sleep.ts";
+import { diskNodeOf, encodeDiskNode, MACHINE_FILES } from "./machine-arguments.ts";
+import { type LoadedGuest } from "./memory-load.ts";
+import { endQemu, isQemuThere, launchQemu, type QemuLaunch, readLastWords } from "./qemu-process.ts";
+
+export type GuestRunOptions = {
+  /** Supplies QEMU's arguments. It is called at each start, because the configuration may have changed. */
+  readonly prepare: () => Promise<QemuLaunch>;
+  readonly directory: string;
+  readonly consoleLog: string;
+  readonly log: Log;
+  /** The guest has switched itself off, and does not run any more. */
+  readonly onOff: () => void;
+};
+
+export type GuestRunState = { readonly isRunning: boolean; readonly problem?: string | undefined };
+
+const FIND_MS = 10_000;
+const RESTART_MS = 5_000;
+const RESTART_MS_MAX = 60_000;
+const LOOK_EVERY_MS = 60_000;
+const CONSOLE_BYTES_MAX = 16 * 1024 * 1024;
+const STOP_MS = 500;
+
+export class GuestRun {
+  readonly #options: GuestRunOptions;
+  readonly #detached = new AbortController();
+  #qmp: QmpClient | undefined;
+  #problem: string | undefined;
+  #isOff = false;
+  #living: Promise<void> = Promise.resolve();
+
+  private constructor(options: GuestRunOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Builds the machine, calls `mayRun`, and lets the guest run when that resolves. So any fault of the machine is known
+   * before anybody has been told that the guest runs here. With `loaded` the machine is already built, and the guest
+   * goes on in it.
+   */
+  static async start(options: GuestRunOptions, mayRun: () => Promise<void>, loaded?: LoadedGuest): Promise<GuestRun> {
+    const run = new GuestRun(options);
+    const qmp = loaded?.qmp ?? (await launchPaused(await options.prepare()));
+    try {
+      await mayRun();
+      await (loaded?.goOn() ?? qmp.execute("cont", {}));
+    } catch (error) {
+      loaded?.drop();
+      await endQemu(options.directory, qmp);
+      throw error;
+    }
+    run.#living = run.#live(qmp);
+    return run;
+  }
+
+  /** Builds the machine and ends it again, to throw any failure of the machine that {@link start} would throw. */
+  static async rehearse({ prepare, directory }: GuestRunOptions): Promise<void> {
+    await endQemu(directory, await launchPaused(await prepare()));
+  }
+
+  /** Finds or restarts a guest that was running when the vault's program ended. */
+  static resume(options: GuestRunOptions): GuestRun {
+    const run = new GuestRun(options);
+    run.#living = run.#live(undefined);
+    return run;
+  }
+
+  get state(): GuestRunState {
+    return { isRunning: this.#qmp?.isOpen === true, problem: this.#problem };
+  }
+
+  /**
+   * Switches all disks at one instant to these files, one for each disk, which lie over the present ones. Rejects if
+   * the switch fails.
+   */
+  async cut(paths: readonly string[], isEncrypted: boolean): Promise<void> {
+    const qmp = this.#qmp;
+    if (qmp === undefined) {
+      throw new Error("the guest does not run");
+    }
+    for (const [index, path] of paths.entries()) {
+      await qmp.execute("blockdev-add", {
+        ...encodeDiskNode(`${diskNodeOf(index)}-next`, path, isEncrypted),
+        backing: null,
+      });
+    }
+    const actions = paths.map((_, index) => {
+      const node = diskNodeOf(index);
+      return { type: "blockdev-snapshot" as const, data: { node, overlay: `${node}-next` } };
+    });
+    await qmp.execute("transaction", { actions });
+  }
+
+  /**
+   * Presses the power button, and returns false if the guest still runs after `patienceMs`. If forced, or if there is
+   * no open monitor, it ends QEMU instead.
+   */
+  async stop(isForced: boolean, patienceMs: number): Promise<boolean> {
+    if (isForced || this.#qmp?.isOpen !== true) {
+      this.#detached.abort();
+      await this.#living; // It may be starting QEMU right now.
+      await endQemu(this.#options.directory, this.#qmp);
+      return true;
+    }
+    await this.#qmp.execute("system_powerdown", {});
+    const deadlineMs = performance.now() + patienceMs;
+    while (!this.#isOff && performance.now() < deadlineMs) {
+      await sleep(STOP_MS, this.#detached.signal);
+    }
+    return this.#isOff;
+  }
+
+  /** The guest runs on without this program. */
+  async detach(): Promise<void> {
+    this.#detached.abort();
+    await this.#living;
+    this.#qmp?.close();
+  }
+
+  async #live(started: QmpClient | undefined): Promise<void> {
+    const { directory, log, onOff } = this.#options;
+    let qmp = started;
+    for (let waitMs = RESTART_MS; !this.#isDetached(); waitMs = Math.min(RESTART_MS_MAX, waitMs * 2)) {
+      const beganMs = performance.now();
+      try {
+        qmp ??= await this.#findOrLaunch();
+        this.#qmp = qmp;
+        this.#problem = undefined;
+        if (await this.#watch(qmp)) {
+          await endQemu(directory, qmp);
+          this.#isOff = true;
+          log.warn({}, "the recovered guest has switched itself off");
+          onOff();
+          return;
+        }
+        if (this.#isDetached()) {
+          return;
+        }
+        this.#problem = `QEMU has ended: ${readLastWords(directory)}`;
+      } catch (error) {
+        this.#problem = error instanceof Error ? error.message : String(error);
+      }
+      qmp = undefined;
+      // A QEMU that ran for a long time did not fail at its start, so the delay begins anew.
+      waitMs = performance.now() - beganMs > RESTART_MS_MAX * 10 ? RESTART_MS : waitMs;
+      if (!this.#isDetached()) {
+        log.error(
+          { problem: this.#problem, againInMs: waitMs },
+          "the recovered guest does not run; it is started again",
+        );
+        await sleep(waitMs, this.#detached.signal);
+      }
+    }
+  }
+
+  #isDetached(): boolean {
+    return this.#detached.signal.aborted;
+  }
+
+  async #findOrLaunch(): Promise<QmpClient> {
+    const { directory, prepare } = this.#options;
+    const isThere = await isQemuThere(directory);
+    this.#detached.signal.throwIfAborted();
+    const monitor = join(directory, MACHINE_FILES.monitor);
+    const qmp = isThere ? await connectWithRetry(monitor, { withinMs: FIND_MS }) : await launchPaused(await prepare());
+    const { status } = await qmp.execute("query-status", {});
+    if (status === "prelaunch" || status === "paused") {
+      await qmp.execute("cont", {});
+    }
+    return qmp;
+  }
+
+  /** True when the guest has switched itself off, false when its QEMU is gone or this program leaves. */
+  async #watch(qmp: QmpClient): Promise<boolean> {
+    const { promise: isOff, resolve } = Promise.withResolvers<boolean>();
+    const leave = (): void => {
+      resolve(false);
+    };
+    this.#detached.signal.addEventListener("abort", leave);
+    const forget = qmp.onEvent(({ event }) => {
+      if (event === "SHUTDOWN") {
+        resolve(true);
+      }
+    });
+    const timer = setInterval(() => {
+      this.#cutConsole();
+      void this.#wake(qmp);
+    }, LOOK_EVERY_MS);
+    try {
+      const { status } = await qmp.execute("query-status", {});
+      return (
+        status === "shutdown" || (!this.#isDetached() && (await Promise.race([isOff, qmp.closed.then(() => false)])))
+      );
+    } finally {
+      clearInterval(timer);
+      this.#detached.signal.removeEventListener("abort", leave);
+      forget();
+    }
+  }
+
+  /** QEMU stops a guest whose disk cannot be written, mostly because the volume is full. */
+  async #wake(qmp: QmpClient): Promise<void> {
+    try {
+      const { status } = await qmp.execute("query-status", {});
+      this.#problem =
+        status === "io-error" ? "the guest stands still: its disk cannot be written, make room for it" : undefined;
+      if (status === "io-error") {
+        this.#options.log.error({}, this.#problem ?? "");
+        await qmp.execute("cont", {});
+      }
+    } catch (error) {
+      this.#options.log.debug({ error }, "QEMU does not say how its guest is");
+    }
+  }
+
+  #cutConsole(): void {
+    const { consoleLog, log } = this.#options;
+    try {
+      if (statSync(consoleLog).size > CONSOLE_BYTES_MAX) {
+        truncateSync(consoleLog); // QEMU appends, and so goes on at the new end.
+      }
+    } catch (error) {
+      log.warn({ error }, "the log of a guest's console cannot be cut");
+    }
+  }
+}
+
+const launchPaused = (launch: QemuLaunch): Promise<QmpClient> =>
+  launchQemu({ ...launch, args: [...launch.args, "-S"] });

@@ -1,0 +1,224 @@
+/**
+ * QEMU's arguments for a guest whose points are here, from the description that its source has sent.
+ *
+ * A source describes sizes, buses and models, and no more: every text of it is checked, every path and program is the vault's own.
+ * Beside its hardware a machine has a channel for the guest agent, a device that tells of panics, a serial console and a display.
+ */
+import { join } from "node:path";
+import { Failure } from "../../../lib/failure.ts";
+import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
+import { KEY_ID } from "../store/layer-file.ts";
+
+export type MachineNetwork = { readonly bridge?: string | undefined; readonly tap?: string | undefined };
+
+export type MachinePlan = {
+  readonly name: string;
+  readonly machine: RecoveredMachine;
+  /** Overlays over the disks of a point, in files of their own. */
+  readonly disks: readonly { readonly id: string; readonly path: string }[];
+  /** The key of an encrypted store. */
+  readonly keyFile?: string | undefined;
+  readonly accelerator: "kvm" | "tcg";
+  /** The kernel of a guest that does not boot from its disks. */
+  readonly boot?: {
+    readonly kernel: string;
+    readonly initrd?: string | undefined;
+    readonly append?: string | undefined;
+  };
+  /** For a machine with UEFI; `variables` is this machine's own copy. */
+  readonly firmware?: { readonly code: string; readonly variables: string } | undefined;
+  /** The directory for the sockets in {@link MACHINE_FILES}. */
+  readonly directory: string;
+  readonly consoleLog: string;
+  /**
+   * An isolated guest can reach only the listener at `socket`. A real network has one entry for each NIC, and the last
+   * entry serves all further NICs.
+   */
+  readonly network:
+    | { readonly tag: "isolated"; readonly socket: string }
+    | { readonly tag: "real"; readonly networks: readonly MachineNetwork[] };
+};
+
+/** The names of the sockets in the machine's directory. */
+export const MACHINE_FILES = {
+  monitor: "qmp.sock",
+  agent: "agent.sock",
+  console: "console.sock",
+  display: "vnc.sock",
+} as const;
+
+/** A source described a machine that cannot be built. Its points are kept all the same. */
+export class MachineFailure extends Failure<{ readonly code: "BadMachine"; readonly field: string }> {}
+
+const PROCESSORS_MAX = 255;
+const MEMORY_MIB_MAX = 16 * 1024 * 1024;
+const MAC = /^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/i;
+
+/** Throws a {@link MachineFailure} that names the field. */
+export function assertMachine(
+  { processors, memoryMiB, disks, nics }: RecoveredMachine,
+  diskIds: readonly string[],
+): void {
+  const refuse = (field: string, says: string): never => {
+    throw new MachineFailure({ code: "BadMachine", field }, `machine.${field} ${says}`);
+  };
+  if (processors < 1 || processors > PROCESSORS_MAX) {
+    refuse("processors", `must be from 1 to ${PROCESSORS_MAX}, not ${processors}`);
+  }
+  if (memoryMiB < 1 || memoryMiB > MEMORY_MIB_MAX) {
+    refuse("memoryMiB", `must be from 1 to ${MEMORY_MIB_MAX}, not ${memoryMiB}`);
+  }
+  if (disks.length === 0 || new Set(disks.map(({ id }) => id)).size < disks.length) {
+    refuse("disks", "must name at least one disk, and each of them once");
+  }
+  const unknown = disks.find(({ id }) => !diskIds.includes(id));
+  if (unknown !== undefined) {
+    refuse("disks", `names ${unknown.id}, which is not sent; disks are ${diskIds.join(", ")}`);
+  }
+  const wrong = nics.find(({ mac }) => !MAC.test(mac));
+  if (wrong !== undefined) {
+    refuse("nics", `has the MAC address ${wrong.mac}, which is none`);
+  }
+}
+
+export function listMachineArguments(plan: MachinePlan): readonly string[] {
+  const { machine, accelerator, network } = plan;
+  const isTest = network.tag === "isolated";
+  return [
+    ...listSurroundings({ ...plan, isTest, hasBridge: hasBridge(plan) }),
+    ...["-accel", accelerator, "-cpu", "max"],
+    // Without graphics a BIOS speaks on the serial console, too, where a test reads.
+    ...["-machine", `${machine.chipset},usb=off${isTest ? ",graphics=off" : ""}`],
+    ...["-m", `${machine.memoryMiB}M`, "-smp", String(machine.processors), "-rtc", "base=utc"],
+    ...["-device", "pvpanic", "-serial", "chardev:console"],
+    ...["-device", "virtio-serial-pci,id=channels"],
+    ...["-device", "virtserialport,bus=channels.0,chardev=agent,name=org.qemu.guest_agent.0"],
+    ...["-vga", "std"],
+    ...(isTest ? [] : ["-device", "qemu-xhci,id=usb", "-device", "usb-tablet,bus=usb.0"]),
+    ...listDisks(plan),
+    ...(isTest ? listIsolation(network.socket) : []),
+    ...machine.nics.flatMap(({ mac, model }, index) => [
+      ...["-netdev", isTest ? `hubport,id=nic${index},hubid=0` : encodeNetwork(network.networks, index)],
+      ...["-device", `${NIC_DEVICES[model]},netdev=nic${index},mac=${mac},romfile=`],
+    ]),
+  ];
+}
+
+type Surroundings = Omit<MachinePlan, "network" | "disks" | "accelerator"> & {
+  readonly isTest: boolean;
+  readonly hasBridge: boolean;
+};
+
+/**
+ * Lists the arguments for everything but the machine itself, so none adds a device that the guest sees. The chardevs
+ * `console` and `agent` are created here, and the caller adds their devices.
+ */
+export function listSurroundings(plan: Surroundings): readonly string[] {
+  const { name, machine, boot, firmware, directory, consoleLog, keyFile, isTest } = plan;
+  const file = (which: keyof typeof MACHINE_FILES): string => escape(join(directory, MACHINE_FILES[which]));
+  return [
+    ...["-name", `guest=${escape(name)}`, "-nodefaults", "-no-user-config"],
+    // The guest comes from elsewhere, so QEMU is sandboxed. Joining a bridge needs a helper program with more rights.
+    ...["-sandbox", plan.hasBridge ? "on,obsolete=deny" : "on,obsolete=deny,elevateprivileges=deny,spawn=deny"],
+    ...["-no-shutdown", "-action", "panic=none"],
+    ...["-qmp", `unix:${file("monitor")},server=on,wait=off`],
+    ...[
+      "-chardev",
+      `socket,id=console,path=${file("console")},server=on,wait=off,logfile=${escape(consoleLog)},logappend=on`,
+    ],
+    ...["-chardev", `socket,id=agent,path=${file("agent")},server=on,wait=off`],
+    ...["-display", "none", ...(isTest ? [] : ["-vnc", `unix:${file("display")}`])],
+    ...(keyFile === undefined ? [] : ["-object", `secret,id=${KEY_ID},file=${escape(keyFile)}`]),
+    ...listFirmware(machine, firmware),
+    ...listBoot(boot),
+  ];
+}
+
+const NIC_DEVICES: Readonly<Record<RecoveredMachine["nics"][number]["model"], string>> = {
+  virtio: "virtio-net-pci",
+  e1000: "e1000",
+  e1000e: "e1000e",
+  rtl8139: "rtl8139",
+};
+
+/** In QEMU's lists of options a comma is written twice. */
+const escape = (text: string): string => text.replaceAll(",", ",,");
+
+const hasBridge = ({ network }: MachinePlan): boolean => network.tag === "real" && joinsBridge(network.networks);
+
+export const joinsBridge = (networks: readonly MachineNetwork[]): boolean =>
+  networks.some(({ bridge }) => bridge !== undefined);
+
+function listFirmware({ firmware: kind }: RecoveredMachine, firmware: MachinePlan["firmware"]): readonly string[] {
+  if (kind === "BIOS" || firmware === undefined) {
+    return [];
+  }
+  const drive = "if=pflash,format=raw";
+  return [
+    ...["-drive", `${drive},unit=0,readonly=on,file=${escape(firmware.code)}`],
+    ...["-drive", `${drive},unit=1,file=${escape(firmware.variables)}`],
+  ];
+}
+
+function listBoot(boot: MachinePlan["boot"]): readonly string[] {
+  if (boot === undefined) {
+    return [];
+  }
+  const { kernel, initrd, append } = boot;
+  return [
+    ...["-kernel", kernel],
+    ...(initrd === undefined ? [] : ["-initrd", initrd]),
+    ...(append === undefined ? [] : ["-append", append]),
+  ];
+}
+
+/** The name of a disk's block node, by its place in the machine's description. */
+export const diskNodeOf = (index: number): string => `disk${index}`;
+
+export function encodeDiskNode(
+  node: string,
+  filename: string,
+  isEncrypted: boolean,
+): { readonly "node-name": string; readonly driver: string } {
+  const encrypt = isEncrypted ? { encrypt: { format: "luks", "key-secret": KEY_ID } } : {};
+  const options = { discard: "unmap", ...encrypt, file: { driver: "file", filename } };
+  return { driver: "qcow2", "node-name": node, ...options };
+}
+
+const SATA_PORTS = 6;
+
+function listDisks({ machine, disks, keyFile }: MachinePlan): readonly string[] {
+  const controllers = new Set<string>();
+  let sataCount = 0;
+  const devices = machine.disks.flatMap(({ id, bus }, index) => {
+    const place = `drive=${diskNodeOf(index)},bootindex=${index + 1}`;
+    const filename = disks.find((disk) => disk.id === id)?.path ?? "";
+    const node = encodeDiskNode(diskNodeOf(index), filename, keyFile !== undefined);
+    let device = `virtio-blk-pci,${place}`;
+    if (bus === "scsi") {
+      controllers.add("virtio-scsi-pci,id=scsi");
+      device = `scsi-hd,bus=scsi.0,${place}`;
+    } else if (bus === "sata") {
+      const controller = `sata${Math.floor(sataCount / SATA_PORTS)}`;
+      controllers.add(`ich9-ahci,id=${controller}`);
+      device = `ide-hd,bus=${controller}.${sataCount % SATA_PORTS},${place}`;
+      sataCount += 1;
+    }
+    return ["-blockdev", JSON.stringify(node), "-device", device];
+  });
+  return [...[...controllers].flatMap((controller) => ["-device", controller]), ...devices];
+}
+
+/** Puts on one hub the guest's NICs, a network that gives addresses but leads nowhere, and the port probe. */
+const listIsolation = (socket: string): readonly string[] => [
+  ...["-netdev", "user,id=nowhere,restrict=on", "-netdev", "hubport,id=hub-nowhere,hubid=0,netdev=nowhere"],
+  ...["-netdev", `stream,id=probe,server=off,addr.type=unix,addr.path=${escape(socket)}`],
+  ...["-netdev", "hubport,id=hub-probe,hubid=0,netdev=probe"],
+];
+
+export function encodeNetwork(networks: readonly MachineNetwork[], index: number): string {
+  const { bridge, tap } = networks[index] ?? networks.at(-1) ?? {};
+  return tap === undefined
+    ? `bridge,id=nic${index},br=${bridge ?? ""}`
+    : `tap,id=nic${index},ifname=${tap},script=no,downscript=no`;
+}

@@ -1,0 +1,194 @@
+/**
+ * Puts a guest back into a QEMU from its memory, up to the moment before it runs: pages are written into a QEMU that waits, as a
+ * standby's are, and the device state is given to it as at a takeover.
+ */
+import { readFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import { PageRuns } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES, placeRamBlocks, type RamBlock } from "../../../platform/memory/ram-blocks.ts";
+import { openShim, type Shim } from "../../../platform/memory/shim.ts";
+import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
+import { type SavedMachine } from "../../core/wire/saved-memory.ts";
+import { readMachine } from "../../../platform/qemu/machine.ts";
+import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { announceGuest, isBootBlock, Standby } from "../../../platform/qemu/standby.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { MACHINE_FILES } from "./machine-arguments.ts";
+import { endQemu, launchQemu, type QemuLaunch } from "./qemu-process.ts";
+import { MemoryMisfit } from "./saved-arguments.ts";
+
+export type MemoryLoad = {
+  /** How to launch QEMU, with the arguments from saved-arguments.ts. */
+  readonly launch: QemuLaunch;
+  readonly machine: SavedMachine;
+  readonly deviceState: Buffer;
+  /** Reads pages of the guest by their offset in bytes. Resolves with "zeros" if the range holds nothing else. */
+  readonly readPages: (offset: number, bytes: number) => Promise<Buffer | "zeros">;
+  /** How long ago the guest's memory was taken. */
+  readonly ageMs: () => number;
+  readonly shimPath: string;
+  readonly log: Log;
+};
+
+export type LoadedGuest = {
+  readonly qmp: QmpClient;
+  /** Lets the guest run. Its clocks catch up afterwards, by a few minutes in each step. */
+  readonly goOn: () => Promise<void>;
+  /** Gives up the guest without running it. The caller has to end its QEMU. */
+  readonly drop: () => void;
+};
+
+const READ_BYTES = 4 * 1024 * 1024;
+/** The most that the shim makes up for at once, because a guest's timekeeping takes no larger jump. */
+const CLOCK_STEP_MS = 290_000;
+/** The pause between clock steps, so that the guest notices each one. */
+const CLOCK_REST_MS = 1_500;
+/** How long the connection stays open for the agent in the guest to read its command. */
+const AGENT_MS = 10_000;
+/** The most that clock steps make up for. A guest that is further behind has to set its clock by its own means. */
+const CLOCK_MS_MAX = 24 * 3_600_000;
+
+/** Throws a {@link MemoryMisfit} if this QEMU cannot take the guest; the QEMU is ended then. */
+export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
+  const { launch, shimPath } = load;
+  let shim: Shim | undefined;
+  try {
+    const args = [...launch.args, "-S", "-incoming", "defer"];
+    const qmp = await launchQemu({ ...launch, args, preload: shimPath });
+    const pid = Number(readFileSync(join(launch.directory, "qemu.pid"), "utf8"));
+    const open = openShim(pid);
+    shim = open;
+    await fillMemory(load, { qmp, pid, shim });
+    const standby = await Standby.prepare(qmp, join(launch.directory, "incoming.sock"));
+    putForward(shim, load.ageMs());
+    await standby.load(load.deviceState);
+    const drop = (): void => {
+      open.close();
+    };
+    return { qmp, goOn: () => goOn(load, qmp, open), drop };
+  } catch (error) {
+    shim?.close();
+    await endQemu(launch.directory);
+    throw error instanceof MemoryMisfit
+      ? error
+      : new MemoryMisfit(error instanceof Error ? error.message : String(error), error);
+  }
+}
+
+type OpenQemu = { readonly qmp: QmpClient; readonly pid: number; readonly shim: Shim };
+
+async function fillMemory({ machine, readPages }: MemoryLoad, { qmp, pid, shim }: OpenQemu): Promise<void> {
+  const found = await readMachine(qmp);
+  assertSameVersion(machine, found.qemuVersion);
+  const memory = GuestMemory.open({
+    pid,
+    blocks: placeRamBlocks(found.ramBlocks, shim.mappings),
+    shim,
+    method: "auto",
+  });
+  try {
+    const describe = (blocks: SavedMachine["ramBlocks"]): string =>
+      blocks.map(({ name, bytes }) => `${name} ${bytes}`).join(", ");
+    if (describe(memory.blocks) !== describe(machine.ramBlocks)) {
+      const says = `its memory was laid out as ${describe(machine.ramBlocks)}, and QEMU here lays out ${describe(memory.blocks)}`;
+      throw new MemoryMisfit(says);
+    }
+    for (const block of memory.blocks) {
+      for (let at = 0; at < block.bytes; at += READ_BYTES) {
+        const bytes = Math.min(READ_BYTES, block.bytes - at);
+        const pages = await readPages(block.firstPage * PAGE_BYTES + at, bytes);
+        writePages(memory, { block, at, pages: pages === "zeros" ? undefined : pages, bytes });
+      }
+    }
+  } finally {
+    memory.close();
+  }
+}
+
+/** The features of the emulated CPU models `max` and `host` differ between QEMU releases. */
+function assertSameVersion({ accelerator, qemuVersion, arguments: given }: SavedMachine, own: string): void {
+  const model = /^(model=)?(max|host)\b/.test(given.findLast(({ name }) => name === "cpu")?.value ?? "");
+  const release = (version: string): string => version.split(".").slice(0, 2).join(".");
+  if (accelerator === "tcg" && model && release(qemuVersion) !== release(own)) {
+    throw new MemoryMisfit(`its processor was emulated by QEMU ${qemuVersion}, and this computer has ${own}`);
+  }
+}
+
+type Portion = {
+  readonly block: RamBlock;
+  readonly at: number;
+  readonly bytes: number;
+  /** The content of the pages; undefined if they are all zero. */
+  readonly pages: Buffer | undefined;
+};
+
+/** In a QEMU that waits only firmware and tables may hold anything; the guest's own memory stays untouched where it has zeros. */
+function writePages(memory: GuestMemory, { block, at, bytes, pages }: Portion): void {
+  const isFresh = !isBootBlock(block);
+  if (pages === undefined && isFresh) {
+    return;
+  }
+  const data = pages ?? Buffer.alloc(bytes);
+  const runs = new PageRuns(64);
+  const first = block.firstPage + at / PAGE_BYTES;
+  let used = 0;
+  for (let from = 0; from < bytes; from += PAGE_BYTES) {
+    if (!isFresh || !isZeroPage(data, from)) {
+      data.copyWithin(used, from, from + PAGE_BYTES);
+      used += PAGE_BYTES;
+      runs.add(first + from / PAGE_BYTES, 1);
+    }
+  }
+  if (runs.length > 0) {
+    memory.write(runs, data.subarray(0, used));
+  }
+}
+
+/** Advances the guest's clocks by `ms` when it next runs, but by no more than CLOCK_STEP_MS. */
+const putForward = (shim: Shim, ms: number): void => {
+  shim.setStateTakenAt(monotonicMs() - Math.min(ms, CLOCK_STEP_MS));
+};
+
+async function goOn({ launch, ageMs, log }: MemoryLoad, qmp: QmpClient, shim: Shim): Promise<void> {
+  const behindMs = ageMs();
+  putForward(shim, behindMs);
+  await qmp.execute("cont", {});
+  announceGuest(qmp).catch((error: unknown) => {
+    log.warn({ error }, "the network was not told where the guest is now");
+  });
+  catchUp(qmp, shim, behindMs - CLOCK_STEP_MS)
+    .then(() => {
+      if (behindMs > CLOCK_STEP_MS) {
+        setGuestTime(join(launch.directory, MACHINE_FILES.agent));
+      }
+    })
+    .catch((error: unknown) => {
+      if (qmp.isOpen) {
+        log.warn({ error }, "the clock of a guest that went on from its memory is behind: set it in the guest");
+      }
+    })
+    .finally(() => {
+      shim.close();
+    });
+}
+
+async function catchUp(qmp: QmpClient, shim: Shim, behindMs: number): Promise<void> {
+  for (let leftMs = Math.min(behindMs, CLOCK_MS_MAX); leftMs > 0 && qmp.isOpen; leftMs -= CLOCK_STEP_MS) {
+    await new Promise((resolve) => setTimeout(resolve, CLOCK_REST_MS));
+    await qmp.execute("stop", {});
+    putForward(shim, leftMs);
+    await qmp.execute("cont", {});
+  }
+}
+
+/** Has the guest agent, if there is one, set the time, which removes the error that the clock steps have left. */
+function setGuestTime(agentPath: string): void {
+  const socket = connect(agentPath, () => {
+    socket.write(`{"execute":"guest-set-time","arguments":{"time":${Date.now()}000000}}\n`);
+    setTimeout(() => socket.destroy(), AGENT_MS).unref();
+  });
+  socket.on("error", () => undefined);
+}

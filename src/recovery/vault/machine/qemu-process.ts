@@ -1,0 +1,126 @@
+/**
+ * A QEMU that outlives the process that started it. It is identified by its monitor socket: a client that can connect
+ * talks to the right QEMU, and if nothing listens there, no QEMU runs.
+ *
+ * In its directory stand its sockets, `qemu.pid` and `qemu.log`, which has what it says. It is a session of its own, with an
+ * environment made for it.
+ */
+import { spawn } from "node:child_process";
+import { closeSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Failure } from "../../../lib/failure.ts";
+import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { MACHINE_FILES } from "./machine-arguments.ts";
+
+/** QEMU does not start; the message has its own last words. */
+export class QemuStartFailure extends Failure<{ readonly code: "QemuNotStarted" }> {}
+
+export type QemuLaunch = {
+  readonly binary: string;
+  readonly args: readonly string[];
+  readonly directory: string;
+  /** Where QEMU runs: an encrypted layer names the one below it without a path. */
+  readonly workDirectory: string;
+  /** Runs only on what others leave of the processors. */
+  readonly isNiced: boolean;
+  /** The shim, for a guest that goes on from its memory. */
+  readonly preload?: string | undefined;
+};
+
+const START_MS = 30_000;
+const QUIT_MS = 5_000;
+const LAST_WORDS_LENGTH = 600;
+
+const monitorOf = (directory: string): string => join(directory, MACHINE_FILES.monitor);
+const logOf = (directory: string): string => join(directory, "qemu.log");
+const pidOf = (directory: string): string => join(directory, "qemu.pid");
+
+export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
+  const { binary, args, directory, workDirectory, isNiced, preload } = launch;
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  rmSync(monitorOf(directory), { force: true });
+  const output = openSync(logOf(directory), "w", 0o600);
+  const child = spawn(isNiced ? "nice" : binary, isNiced ? ["-n", "15", binary, ...args] : args, {
+    detached: true,
+    cwd: workDirectory,
+    stdio: ["ignore", output, output],
+    env: {
+      PATH: process.env["PATH"] ?? "/usr/bin:/bin",
+      LC_ALL: "C",
+      ...(preload === undefined ? {} : { LD_PRELOAD: preload }),
+    },
+  });
+  closeSync(output);
+  child.unref();
+  const given = new AbortController();
+  const isGone = new Promise<never>((_resolve, reject) => {
+    child.once("error", (cause) => {
+      const says = `${binary} cannot be run (${cause.message}): install QEMU, or name it as qemu in the vault's configuration`;
+      reject(new QemuStartFailure({ code: "QemuNotStarted" }, says, { cause }));
+    });
+    child.once("exit", (status, signal) => {
+      const says = `QEMU ended with ${signal ?? `status ${status ?? 0}`} at its start: ${readLastWords(directory)}`;
+      reject(new QemuStartFailure({ code: "QemuNotStarted" }, says));
+    });
+  });
+  isGone.catch(() => {
+    given.abort();
+  });
+  writeFileSync(pidOf(directory), String(child.pid ?? 0), { mode: 0o600 });
+  const answers = connectWithRetry(monitorOf(directory), { withinMs: START_MS, signal: given.signal });
+  answers.catch(() => undefined);
+  return Promise.race([answers, isGone]);
+}
+
+export function readLastWords(directory: string): string {
+  try {
+    const text = readFileSync(logOf(directory), "utf8").trim();
+    return text === "" ? "it said nothing" : text.slice(-LAST_WORDS_LENGTH);
+  } catch {
+    return "it said nothing";
+  }
+}
+
+/** Whether there is a QEMU whose monitor is in this directory. */
+export function isQemuThere(directory: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(monitorOf(directory));
+    socket.once("connect", () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.once("error", () => {
+      resolve(false);
+    });
+  });
+}
+
+/** Ends QEMU and resolves when it is gone. A guest that runs in it loses its power. */
+export async function endQemu(directory: string, monitor?: QmpClient): Promise<void> {
+  const qmp = monitor ?? ((await isQemuThere(directory)) ? await findMonitor(directory) : undefined);
+  await qmp?.execute("quit", {}, { timeoutMs: QUIT_MS }).catch(() => undefined);
+  qmp?.close();
+  const deadlineMs = performance.now() + QUIT_MS;
+  for (let pid = findPid(directory); pid !== undefined; pid = findPid(directory)) {
+    if (performance.now() > deadlineMs) {
+      process.kill(pid, "SIGKILL");
+    }
+    await sleep(20);
+  }
+}
+
+/** Resolves with undefined if the monitor does not answer, as when QEMU's main loop hangs. */
+const findMonitor = (directory: string): Promise<QmpClient | undefined> =>
+  connectWithRetry(monitorOf(directory), { withinMs: QUIT_MS }).catch(() => undefined);
+
+/** Process ids are reused, so the recorded one counts only if its process has the monitor's path in its arguments. */
+function findPid(directory: string): number | undefined {
+  try {
+    const pid = Number(readFileSync(pidOf(directory), "utf8"));
+    return pid > 0 && readFileSync(`/proc/${pid}/cmdline`, "utf8").includes(monitorOf(directory)) ? pid : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,252 @@
+/**
+ * QEMU's arguments for a machine that goes on from its memory: to the guest it has to be the one that it was in, to the last device.
+ *
+ * The source says which devices those are, and nothing else. Only devices that QEMU emulates by itself are taken, no value may name a
+ * file, and what lies behind them (disks, networks, the console) is the vault's own, as for a guest that boots.
+ */
+import { Failure } from "../../../lib/failure.ts";
+import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../../lib/qemu-options.ts";
+import { type SavedArgument, type SavedMachine } from "../../core/wire/saved-memory.ts";
+import {
+  diskNodeOf,
+  encodeDiskNode,
+  encodeNetwork,
+  joinsBridge,
+  listSurroundings,
+  type MachineNetwork,
+  type MachinePlan,
+} from "./machine-arguments.ts";
+
+/** The guest cannot go on on this computer; the message says why, as the end of a sentence. */
+export class MemoryMisfit extends Failure<{ readonly code: "MemoryMisfit" }> {
+  constructor(why: string, cause?: unknown) {
+    super({ code: "MemoryMisfit" }, why, { cause });
+  }
+}
+
+export type SavedPlan = Omit<MachinePlan, "network"> & {
+  /** One network for each NIC; the last one serves all further NICs. With null the NICs are not connected. */
+  readonly networks: readonly MachineNetwork[] | null;
+  /** This computer's processor, in the form that a machine description uses. */
+  readonly processor: string;
+};
+
+/** The devices that a saved machine may have. They neither reach the host nor keep state that QEMU does not save. */
+const DEVICES = [
+  /^virtio-(blk|net|scsi|serial|balloon|rng|vga|gpu|keyboard|mouse|tablet)(-pci)?(-non-transitional|-transitional)?$/,
+  /^(virtserialport|virtconsole|isa-serial|pci-serial|scsi-(hd|cd|disk)|ide-(hd|cd))$/,
+  /^(e1000|e1000e|rtl8139|VGA|bochs-display|cirrus-vga|pvpanic|pvpanic-pci|i6300esb|vmcoreinfo|vmgenid)$/,
+  /^(ahci|ich9-ahci|lsi53c895a|megasas|pcie-root-port|pcie-pci-bridge|pci-bridge|i82801b11-bridge|ioh3420)$/,
+  /^(x3130-upstream|xio3130-downstream|qemu-xhci|nec-usb-xhci|piix3-usb-uhci|usb-ehci|ich9-usb-[a-z0-9]+)$/,
+  /^(usb-(tablet|kbd|mouse|hub)|intel-hda|ich9-intel-hda|hda-(duplex|output|micro)|AC97|intel-iommu)$/,
+];
+const NAME = /^[A-Za-z0-9][-\w.]*$/;
+/** A value may not contain a slash, so that it cannot be a path. */
+const VALUE = /^[-\w.:+ =@]*$/;
+/** These keys are dropped, because they name files or things that are made anew here. */
+const DROPPED = new Set([
+  ...["accel", "append", "dtb", "dumpdtb", "firmware", "initrd", "kernel", "pflash0", "pflash1", "vhostfd"],
+  ...["confidential-guest-support", "memory-encryption"],
+]);
+const AGENT = "org.qemu.guest_agent.0";
+
+/** Throws a {@link MemoryMisfit}. */
+export function listSavedArguments(saved: SavedMachine, plan: SavedPlan): readonly string[] {
+  assertFits(saved, plan);
+  const building = new SavedBuilding(saved, plan);
+  return [
+    ...listSurroundings({ ...plan, isTest: plan.networks === null, hasBridge: joinsBridge(plan.networks ?? []) }),
+    ...["-accel", plan.accelerator, "-global", "migration.send-configuration=off"],
+    ...saved.arguments.flatMap((argument) => building.list(argument)),
+  ];
+}
+
+function assertFits({ accelerator, processor, unknown, arguments: given }: SavedMachine, plan: SavedPlan): void {
+  const [name] = unknown;
+  if (name !== undefined) {
+    throw new MemoryMisfit(`its QEMU was started with -${name}, and nobody here knows what that changes`);
+  }
+  if (accelerator !== plan.accelerator) {
+    const names = { kvm: "KVM", tcg: "emulation" } as const;
+    throw new MemoryMisfit(`it ran with ${names[accelerator]}, and this computer uses ${names[plan.accelerator]}`);
+  }
+  if (processor !== null && processor !== plan.processor) {
+    throw new MemoryMisfit("it was given all that the processor of its host can do, and this computer has another one");
+  }
+  if (!given.some((argument) => argument.name === "nodefaults")) {
+    throw new MemoryMisfit("its QEMU was started without -nodefaults, so nobody knows all of its devices");
+  }
+}
+
+/** What stands behind a device, and the value by which the device finds it. */
+type Behind = { readonly key: "drive" | "netdev" | "chardev"; readonly id: string; readonly args: readonly string[] };
+
+class SavedBuilding {
+  readonly #saved: SavedMachine;
+  readonly #plan: SavedPlan;
+  #othersCount = 0;
+  #nicsCount = 0;
+  #hasConsole = false;
+  #hasAgent = false;
+
+  constructor(saved: SavedMachine, plan: SavedPlan) {
+    this.#saved = saved;
+    this.#plan = plan;
+  }
+
+  list({ name, value }: SavedArgument): readonly string[] {
+    switch (name) {
+      case "nodefaults":
+      case "chardev":
+      case "netdev":
+        return []; // These are created when a device asks for them.
+      case "no-acpi":
+      case "no-hpet":
+      case "usb":
+        return [`-${name}`];
+      case "machine":
+        // The machine's original name may mean another version here, so the saved type is used.
+        return ["-machine", encodeQemuValues({ ...check(parseQemuValues(value, "type")), type: this.#saved.type })];
+      case "cpu":
+        return ["-cpu", this.#encodeProcessor(value)];
+      case "global":
+        return value.startsWith("migration.")
+          ? []
+          : ["-global", encodeQemuValues(check(parseQemuValues(value, "driver")))];
+      case "serial":
+      case "parallel":
+        return [`-${name}`, parseQemuValues(value, "chardev")["chardev"] === "none" ? "none" : this.#takeConsole(name)];
+      case "object":
+        return this.#listObject(check(parseQemuValues(value, "qom-type")));
+      case "audiodev":
+        return ["-audiodev", encodeQemuValues({ driver: "none", ...check(parseQemuValues(value, "id")) })];
+      case "drive":
+        return this.#listDrive(parseQemuValues(value, "file"));
+      case "device":
+        return this.#listDevice(parseQemuValues(value, "driver"));
+      case "vga":
+        return ["-vga", check(parseQemuValues(value, "type"))["type"] ?? "std"];
+      case "m":
+      case "smp":
+      case "numa":
+      case "rtc":
+        return [`-${name}`, encodeQemuValues(check(parseQemuValues(value, "type")))];
+      default:
+        throw new MemoryMisfit(`its QEMU was started with -${name}, which is none that a vault knows`);
+    }
+  }
+
+  /** A model that has a name is the same everywhere, or QEMU does not start. */
+  #encodeProcessor(value: string): string {
+    const { model = "", ...features } = check(parseQemuValues(value, "model"));
+    const isStrict = this.#saved.accelerator === "kvm" && this.#saved.processor === null;
+    const others = encodeQemuValues({ ...features, ...(isStrict ? { enforce: "on" } : {}) });
+    return others === "" ? model : `${model},${others}`;
+  }
+
+  #takeConsole(name: string): string {
+    if (name !== "serial" || this.#hasConsole) {
+      return "null";
+    }
+    this.#hasConsole = true;
+    return "chardev:console";
+  }
+
+  #listObject({ "qom-type": type = "", id = "" }: QemuValues): readonly string[] {
+    if (type.startsWith("memory-backend-")) {
+      const block = this.#saved.ramBlocks.find((each) => each.name === id || each.name.endsWith(`/${id}`));
+      return ["-object", `memory-backend-ram,id=${id},size=${block?.bytes ?? 0}`];
+    }
+    if (type === "iothread") {
+      return ["-object", `iothread,id=${id}`];
+    }
+    return type.startsWith("rng-") ? ["-object", `rng-builtin,id=${id}`] : [];
+  }
+
+  /** Other drives make devices whose place nobody knows; the flash of a UEFI is among the surroundings. */
+  #listDrive({ if: kind = "ide" }: QemuValues): readonly string[] {
+    if (kind !== "none" && kind !== "pflash") {
+      throw new MemoryMisfit(`its QEMU was started with -drive if=${kind}, and not with a -device for that disk`);
+    }
+    return [];
+  }
+
+  #listDevice({ driver = "", ...given }: QemuValues): readonly string[] {
+    if (!DEVICES.some((known) => known.test(driver))) {
+      throw new MemoryMisfit(`it has the device ${driver.slice(0, 64)}, which a vault does not give`);
+    }
+    const values = check(given);
+    if ((values["romfile"] ?? "") !== "") {
+      throw new MemoryMisfit(`its ${driver} has a ROM of its own, which is not here`);
+    }
+    const { drive, netdev, chardev, name } = values;
+    const behind: readonly (Behind | undefined)[] = [
+      drive === undefined ? undefined : this.#makeNode(drive),
+      netdev === undefined ? undefined : this.#makeNetwork(),
+      chardev === undefined ? undefined : this.#makeLine(chardev, driver, name),
+    ];
+    const made = behind.filter((each) => each !== undefined);
+    const all = encodeQemuValues({ ...values, ...Object.fromEntries(made.map(({ key, id }) => [key, id])) });
+    return [...made.flatMap(({ args }) => args), "-device", all === "" ? driver : `${driver},${all}`];
+  }
+
+  #makeNode(drive: string): Behind {
+    const found = this.#saved.drives.find((each) => each.name === drive);
+    const place = this.#plan.machine.disks.findIndex((disk) => disk.id === found?.disk);
+    this.#othersCount += place < 0 ? 1 : 0;
+    // The disks of a running guest are cut by node names that come from their places in the description.
+    const id = place < 0 ? `other${this.#othersCount}` : diskNodeOf(place);
+    if (found === undefined) {
+      throw new MemoryMisfit(`nobody knows what its drive ${drive} is`);
+    }
+    if (found.disk === null) {
+      const node = { driver: "null-co", "node-name": id, size: found.bytes, "read-zeroes": true, "read-only": true };
+      return { key: "drive", id, args: ["-blockdev", JSON.stringify(node)] };
+    }
+    const path = this.#plan.disks.find((disk) => disk.id === found.disk)?.path;
+    if (path === undefined) {
+      throw new MemoryMisfit(`the point does not have its disk ${found.disk}`);
+    }
+    return {
+      key: "drive",
+      id,
+      args: ["-blockdev", JSON.stringify(encodeDiskNode(id, path, this.#plan.keyFile !== undefined))],
+    };
+  }
+
+  /**
+   * A virtio card goes on only where packets may have the headers that it was promised, as a tap has them. One that nobody
+   * has put into a bridge leads nowhere.
+   */
+  #makeNetwork(): Behind {
+    const index = this.#nicsCount;
+    this.#nicsCount += 1;
+    const { networks } = this.#plan;
+    const id = `nic${index}`;
+    const value = networks === null ? `tap,id=${id},script=no,downscript=no` : encodeNetwork(networks, index);
+    return { key: "netdev", id, args: ["-netdev", value] };
+  }
+
+  #makeLine(chardev: string, driver: string, port: string | undefined): Behind {
+    if (port === AGENT && !this.#hasAgent) {
+      this.#hasAgent = true;
+      return { key: "chardev", id: "agent", args: [] };
+    }
+    if (driver === "isa-serial" && !this.#hasConsole) {
+      this.#hasConsole = true;
+      return { key: "chardev", id: "console", args: [] };
+    }
+    const id = `line-${chardev}`;
+    return { key: "chardev", id, args: ["-chardev", `null,id=${id}`] };
+  }
+}
+
+/** Returns the values without the dropped keys. Throws if a name or a value has characters that are not allowed. */
+function check(values: QemuValues): QemuValues {
+  const kept = Object.entries(values).filter(([key]) => !DROPPED.has(key));
+  const wrong = kept.find(([key, value]) => !NAME.test(key) || !VALUE.test(value));
+  if (wrong !== undefined) {
+    throw new MemoryMisfit(`its QEMU was started with ${wrong.join("=").slice(0, 128)}, which a vault does not take`);
+  }
+  return Object.fromEntries(kept);
+}

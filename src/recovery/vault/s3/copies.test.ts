@@ -1,0 +1,297 @@
+/** Copies of a real store in a real S3 server with Object Lock. */
+import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import {
+  DeleteObjectCommand,
+  ListMultipartUploadsCommand,
+  ListObjectVersionsCommand,
+  ListPartsCommand,
+  PutObjectCommand,
+} from "@aws-sdk/client-s3";
+import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
+import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
+import { plainMachine } from "../../../../test/fixtures/recovery/vault-peer.ts";
+import { present } from "../../../lib/assert.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { Throttle } from "../../../platform/telemetry/throttle.ts";
+import { GuestStore } from "../store/guest-store.ts";
+import { findGuests, type FoundCopy, restoreDisk } from "./copy-reader.ts";
+import { GuestCopier } from "./guest-copier.ts";
+import { ObjectStore } from "./object-store.ts";
+
+const MIB = 2 ** 20;
+const HOUR_MS = 3_600_000;
+const diskBytes = 24 * MIB + 512;
+
+class CountingThrottle extends Throttle {
+  sentBytes = 0;
+  onPass = (): Promise<void> => Promise.resolve();
+
+  override async pass(bytes: number): Promise<void> {
+    await this.onPass();
+    this.sentBytes += bytes;
+  }
+}
+
+const runIfThere = s3ServerMissing === undefined ? describe : describe.skip;
+
+runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3ServerMissing})`}`, () => {
+  let directory: string;
+  let server: S3Server;
+
+  beforeAll(async () => {
+    directory = mkdtempSync(join(tmpdir(), "twinrun-copies-"));
+    server = await S3Server.start(directory);
+    await server.makeBucket("copies", true);
+    await server.makeBucket("plain", false);
+  }, 120_000);
+
+  afterAll(async () => {
+    await server.stop();
+    rmSync(directory, { recursive: true });
+  });
+
+  /** A guest with two disks, whose copies are made as soon as there is a point. */
+  class CopiedStore {
+    readonly uid: string;
+    readonly keyFile: string | undefined;
+    readonly contents = new Map<number, readonly Buffer[]>();
+    readonly disks = [Buffer.alloc(diskBytes), Buffer.alloc(MIB)];
+    readonly store: GuestStore;
+    readonly #folder: string;
+    /** What is ready to be sent, when that is asked for. */
+    waitingBytes = (): number => 0;
+    #nowMs = Date.now();
+
+    private constructor(uid: string, folder: string, keyFile: string | undefined, store: GuestStore) {
+      this.uid = uid;
+      this.keyFile = keyFile;
+      this.store = store;
+      this.#folder = folder;
+    }
+
+    static async open(uid: string, keyFile?: string): Promise<CopiedStore> {
+      const folder = join(directory, uid, "store");
+      mkdirSync(join(directory, uid));
+      const store = await GuestStore.open(folder, {
+        guest: uid,
+        keyFile,
+        log: silentLog,
+        disks: [
+          { id: "root", bytes: diskBytes },
+          { id: "data", bytes: MIB },
+        ],
+        // Every point but the newest goes when it is copied.
+        retention: { ...DEFAULT_RETENTION, recentMs: 0, recentMax: 2, hourlyMs: 0, dailyMs: 0 },
+      });
+      return new CopiedStore(uid, folder, keyFile, store);
+    }
+
+    async write(disk: number, offset: number, data: Buffer): Promise<void> {
+      data.copy(present(this.disks[disk], "a disk"), offset);
+      await this.store.write(disk, offset, data);
+    }
+
+    async keep(): Promise<number> {
+      this.#nowMs += 1_000;
+      const point = { id: `${this.#nowMs}`, atMs: this.#nowMs, epoch: 1, kind: "Crash", bytes: 7 } as const;
+      const { number } = await this.store.keep(point);
+      this.contents.set(
+        number,
+        this.disks.map((disk) => Buffer.from(disk)),
+      );
+      return number;
+    }
+
+    /** With a copier that knows nothing but what the one before has written down. */
+    async copy(signal = new AbortController().signal, throttle?: Throttle): Promise<void> {
+      const copier = await GuestCopier.load({
+        store: this.#folder,
+        site: "hamburg",
+        uid: this.uid,
+        useStore: (act) => act(this.store),
+        describe: () => ({ uid: this.uid, name: `shop/${this.uid}`, machine: plainMachine }),
+      });
+      this.waitingBytes = () => copier.waitingBytes;
+      const objects = await ObjectStore.open(server.configOf(), throttle);
+      const rules = { everyMs: 0, wholeEveryMs: HOUR_MS, lockedForMs: HOUR_MS };
+      const place = { objects, bucket: "copies", rules, keyFile: this.keyFile, signal };
+      for (let sentBytes: number | undefined = 0; sentBytes !== undefined;) {
+        sentBytes = await copier.step(place);
+      }
+      objects.close();
+    }
+  }
+
+  const openObjects = (): Promise<ObjectStore> => ObjectStore.open(server.configOf());
+
+  async function listCopies(uid: string): Promise<readonly FoundCopy[]> {
+    const objects = await openObjects();
+    const guests = await findGuests(objects);
+    const points = await guests.find(({ newest }) => newest.manifest.guest.uid === uid)?.listPoints();
+    objects.close();
+    return points ?? [];
+  }
+
+  async function restore(copy: FoundCopy, keyFile?: string): Promise<readonly Buffer[]> {
+    const target = mkdtempSync(join(directory, "restored-"));
+    const objects = await openObjects();
+    const images: Buffer[] = [];
+    for (const disk of copy.manifest.disks) {
+      const order = { copy, disk, directory: target, keyFile, onProgress: () => undefined };
+      images.push(readFileSync(await restoreDisk(objects, order)));
+    }
+    objects.close();
+    return images;
+  }
+
+  /** Resolves when the store has a part of an upload that is not finished. */
+  async function partArrived(uid: string): Promise<void> {
+    const place = { Bucket: "copies", Prefix: `layers/hamburg/${uid}/` };
+    for (let parts = 0; parts === 0;) {
+      const { Uploads = [] } = await server.admin.send(new ListMultipartUploadsCommand(place));
+      for (const { Key, UploadId } of Uploads) {
+        const { Parts = [] } = await server.admin.send(new ListPartsCommand({ Bucket: "copies", Key, UploadId }));
+        parts += Parts.length;
+      }
+    }
+  }
+
+  const areEqual = (some: readonly Buffer[], others: readonly Buffer[] = []): boolean =>
+    some.length === others.length && some.every((disk, index) => disk.equals(others[index] ?? Buffer.alloc(0)));
+
+  test.each([false, true])(
+    "each copied point is read back from the store alone, and by stock tools; encrypted: %s",
+    async (isEncrypted) => {
+      const keyFile = isEncrypted ? join(directory, "key") : undefined;
+      writeFileSync(join(directory, "key"), randomBytes(48).toString("base64"));
+      const guest = await CopiedStore.open(isEncrypted ? "sealed" : "plain", keyFile);
+      await guest.write(0, 0, randomBytes(3 * MIB));
+      await guest.write(0, 20 * MIB, randomBytes(4 * MIB + 512));
+      await guest.write(1, 4096, randomBytes(5120));
+      const copied = [await guest.keep()];
+      await guest.copy();
+      for (let round = 0; round < 2; round++) {
+        // Several points, of which the vault merges all but the last.
+        for (let point = 0; point < 2; point++) {
+          await guest.write(0, MIB * round + 512 * point, randomBytes(1536));
+          guest.disks[0]?.fill(0, 2 * MIB + 65_536 * round, 2 * MIB + 65_536 * round + 8192);
+          await guest.store.zero(0, 2 * MIB + 65_536 * round, 8192);
+          await guest.keep();
+        }
+        copied.push(Math.max(...guest.contents.keys()));
+        await guest.copy();
+        await guest.store.tidy();
+      }
+      const copies = await listCopies(guest.uid);
+      expect(copies.map(({ manifest }) => manifest.number)).toEqual(copied.toReversed());
+      expect(new Set(copies.map(({ chain }) => chain)).size).toBe(1);
+      for (const copy of copies) {
+        expect(areEqual(await restore(copy, keyFile), guest.contents.get(copy.manifest.number))).toBe(true);
+      }
+      await guest.store.close();
+
+      // As docs/recovery-vault.md says it.
+      const folder = mkdtempSync(join(directory, "stock-"));
+      const newest = present(copies[0], "a copy");
+      const objects = await openObjects();
+      for (const { key, versionId } of await objects.list(`layers/hamburg/${guest.uid}/${newest.chain}/`)) {
+        await writeFile(join(folder, key.slice(key.lastIndexOf("/") + 1)), await objects.read({ key, versionId }));
+      }
+      objects.close();
+      const layer = present(newest.manifest.disks[0]?.layers.at(-1)?.file, "a layer");
+      const options = `driver=qcow2,encrypt.key-secret=twinrun-vault,file.filename=${layer}`;
+      const source = isEncrypted
+        ? ["--object", `secret,id=twinrun-vault,file=${keyFile ?? ""}`, "--image-opts", options]
+        : [layer];
+      execFileSync("qemu-img", ["convert", "-O", "raw", ...source, "disk.raw"], { cwd: folder });
+      expect(readFileSync(join(folder, "disk.raw")).equals(present(guest.disks[0], "a disk"))).toBe(true);
+    },
+    300_000,
+  );
+
+  test("a copy that was broken off is gone on with, and no part that has arrived is sent again", async () => {
+    const guest = await CopiedStore.open("torn");
+    await guest.write(0, 0, randomBytes(24 * MIB));
+    const point = await guest.keep();
+    const stop = new AbortController();
+    const first = new CountingThrottle();
+    // All but the last piece: one of the two parts is whole.
+    first.onPass = async () => {
+      if (first.sentBytes >= guest.waitingBytes() - 65_536) {
+        await partArrived("torn");
+        stop.abort(new Error("the vault ends"));
+      }
+    };
+    await expect(guest.copy(stop.signal, first)).rejects.toThrow();
+    expect(await listCopies("torn")).toEqual([]);
+    const fileBytes = guest.waitingBytes();
+    const second = new CountingThrottle();
+    await guest.copy(undefined, second);
+    expect(second.sentBytes).toBeLessThan(fileBytes - 4 * MIB);
+    await guest.store.close();
+    const [copy] = await listCopies("torn");
+    expect(areEqual(await restore(present(copy, "a copy")), guest.contents.get(point))).toBe(true);
+  }, 300_000);
+
+  test("nobody takes a copy away, and what is written over it does not count", async () => {
+    const guest = await CopiedStore.open("locked");
+    await guest.write(0, 0, randomBytes(MIB));
+    const point = await guest.keep();
+    await guest.copy();
+    await guest.store.close();
+    const list = { Bucket: "copies", Prefix: "layers/hamburg/locked/" };
+    const { Versions = [] } = await server.admin.send(new ListObjectVersionsCommand(list));
+    expect(Versions.length).toBeGreaterThan(0);
+    for (const { Key, VersionId } of Versions) {
+      const removal = new DeleteObjectCommand({ Bucket: "copies", Key, VersionId });
+      await expect(server.admin.send(removal)).rejects.toMatchObject({ name: "AccessDenied" });
+      await server.admin.send(new PutObjectCommand({ Bucket: "copies", Key, Body: "nonsense" }));
+      await server.admin.send(new DeleteObjectCommand({ Bucket: "copies", Key }));
+    }
+    const copy = present((await listCopies("locked"))[0], "a copy");
+    expect(areEqual(await restore(copy), guest.contents.get(point))).toBe(true);
+    const [disk] = copy.manifest.disks;
+    const wrong = { ...present(disk, "a disk"), layers: disk?.layers.map((each) => ({ ...each, sha256: "0" })) ?? [] };
+    const damaged = { ...copy, manifest: { ...copy.manifest, disks: [wrong] } };
+    await expect(restore(damaged)).rejects.toThrow(/is not what the vault has written: its hash differs/);
+  }, 300_000);
+
+  test.each([
+    ["has no Object Lock", { bucket: "plain" }, /^the bucket plain has no Object Lock: make one/],
+    ["is missing", { bucket: "nowhere" }, /^there is no bucket nowhere at http:.*: make one with Object Lock/],
+  ])(
+    "a bucket that %s is refused with the remedy",
+    async (_, changes, says) => {
+      writeFileSync(join(directory, "admin-id"), "admin");
+      writeFileSync(join(directory, "admin-secret"), "admin-secret");
+      const admin = {
+        accessKeyIdPath: join(directory, "admin-id"),
+        secretAccessKeyPath: join(directory, "admin-secret"),
+      };
+      const objects = await ObjectStore.open(server.configOf({ ...admin, ...changes }));
+      await expect(objects.check()).rejects.toThrow(says);
+      objects.close();
+    },
+    60_000,
+  );
+
+  test("an access key that may not write there, or is wrong, is refused with the remedy", async () => {
+    const withoutRights = await ObjectStore.open(server.configOf({ bucket: "plain" }));
+    await expect(withoutRights.check()).rejects.toThrow(
+      /^the access key may not read the lock of the bucket in plain:/,
+    );
+    withoutRights.close();
+    const unknown = await ObjectStore.open(server.configOf({ secretAccessKeyPath: join(directory, "id") }));
+    await expect(unknown.check()).rejects.toThrow(/does not accept the access key: look at accessKeyIdPath/);
+    unknown.close();
+    const good = await openObjects();
+    await good.check();
+    good.close();
+  }, 60_000);
+});

@@ -1,0 +1,115 @@
+/** Why points are not copied or not read back, each with the sentence that says what to do about it. */
+import { Failure } from "../../../lib/failure.ts";
+
+export type CopyFailureDetail = {
+  readonly code:
+    /** The S3 store does not answer, or answers that it cannot. It may do so later. */
+    | "Unreachable"
+    /** The bucket is not there, or has no Object Lock. */
+    | "Bucket"
+    /** The store does not know the access key, or it may not do what is needed. */
+    | "Rights"
+    /** An upload that was begun is gone. */
+    | "UploadGone"
+    /** The store has no such point or object. */
+    | "NotFound"
+    /** What the store has is not what was written. */
+    | "Damaged"
+    /** This computer lacks a file, a program or room. */
+    | "Local";
+};
+
+export class CopyFailure extends Failure<CopyFailureDetail> {
+  constructor(code: CopyFailureDetail["code"], message: string, cause?: unknown) {
+    super({ code }, message, { cause });
+  }
+}
+
+export type StorePlace = { readonly endpoint: string; readonly bucket: string };
+
+type Answer = {
+  readonly name?: string;
+  readonly message?: string;
+  readonly code?: string;
+  readonly $metadata?: { readonly httpStatusCode?: number | undefined };
+};
+
+const NO_BUCKET = "make one with Object Lock, which most stores can only switch on when a bucket is made";
+const TLS_ERROR = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|EPROTO/;
+
+type Meaning = {
+  /** What the store calls the error. */
+  readonly names: readonly string[];
+  /** The HTTP status that has this meaning when the answer carries none of the names. */
+  readonly status?: number;
+  readonly code: CopyFailureDetail["code"];
+  readonly says: (place: StorePlace, action: string) => string;
+};
+
+/** The first entry that matches an error is used. */
+const MEANINGS: readonly Meaning[] = [
+  {
+    names: ["NoSuchBucket"],
+    code: "Bucket",
+    says: ({ endpoint, bucket }) => `there is no bucket ${bucket} at ${endpoint}: ${NO_BUCKET}`,
+  },
+  {
+    names: ["ObjectLockConfigurationNotFoundError"],
+    code: "Bucket",
+    says: ({ bucket }) => `the bucket ${bucket} has no Object Lock: ${NO_BUCKET}`,
+  },
+  {
+    names: ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"],
+    code: "Rights",
+    says: ({ endpoint }) =>
+      `${endpoint} does not accept the access key: look at accessKeyIdPath and secretAccessKeyPath`,
+  },
+  {
+    names: ["RequestTimeTooSkewed"],
+    code: "Rights",
+    says: ({ endpoint }) => `the clocks of this computer and of ${endpoint} differ too much: set them by NTP`,
+  },
+  {
+    names: ["AccessDenied"],
+    status: 403,
+    code: "Rights",
+    says: ({ bucket }, action) =>
+      `the access key may not ${action} in ${bucket}: give it the rights that docs/recovery-vault.md lists under "Copies in an S3 store"`,
+  },
+  { names: ["NoSuchUpload"], code: "UploadGone", says: () => "the store has given up an upload that was begun" },
+  {
+    names: ["NoSuchKey", "NoSuchVersion"],
+    status: 404,
+    code: "NotFound",
+    says: ({ endpoint, bucket }) => `${endpoint} has no such object in ${bucket}`,
+  },
+];
+
+/**
+ * Turns an error of the client library into a {@link CopyFailure}; one that is a CopyFailure already is returned as it
+ * is. `action` says what was tried, such as "store objects".
+ */
+export function explainStoreError(error: unknown, place: StorePlace, action: string): unknown {
+  if (error instanceof CopyFailure) {
+    return error;
+  }
+  const answer = error as Answer;
+  const status = answer.$metadata?.httpStatusCode;
+  const meaning = MEANINGS.find(
+    ({ names, status: own }) => names.includes(answer.name ?? "") || (own !== undefined && own === status),
+  );
+  return meaning === undefined
+    ? new CopyFailure("Unreachable", explainSilence(answer, place, action), error)
+    : new CopyFailure(meaning.code, meaning.says(place, action), error);
+}
+
+function explainSilence({ name, message, code = "", $metadata }: Answer, place: StorePlace, action: string): string {
+  if (TLS_ERROR.test(code)) {
+    const remedy = "name its authority's certificate in copies.caPath";
+    return `the certificate of ${place.endpoint} is not trusted (${code}): ${remedy}`;
+  }
+  const isAnswer = $metadata?.httpStatusCode !== undefined;
+  const remedy = isAnswer ? "look at the store's log" : "look at the line, the firewall and copies.endpoint";
+  const reason = [code, message].filter((text) => text !== undefined && text !== "").join(", ");
+  return `${place.endpoint} did not ${action} (${reason === "" ? (name ?? "") : reason}): ${remedy}`;
+}

@@ -1,0 +1,132 @@
+/**
+ * What the S3 store has, in version 1 of its format. Nothing of it ever changes.
+ *
+ *   points/SITE/UID/CHAIN/NNNNNNNNNN.json          {@link CopyManifest}: a point is there when, and only when, this object is
+ *   layers/SITE/UID/CHAIN/CCCC-NNNNNNNNNN.qcow2    a layer of a disk; each names the one below it as its backing file
+ *
+ * A point is in its disks' last layers. With all layers of the chain in one folder stock tools read it:
+ *
+ *   qemu-img convert -O raw LAYER disk.raw
+ *
+ * and where `isEncrypted`, with the vault's key:
+ *
+ *   qemu-img convert -O raw --object secret,id=twinrun-vault,file=KEY-FILE \
+ *     --image-opts driver=qcow2,encrypt.key-secret=twinrun-vault,file.filename=LAYER disk.raw
+ *
+ * Anyone with the vault's credentials can write other objects over these. So the first version of a manifest counts,
+ * and it names the version and the hash of each layer.
+ */
+import {
+  aBoolean,
+  aList,
+  aName,
+  anObject,
+  aNumber,
+  aText,
+  aWord,
+  MessageFailure,
+  parseJsonText,
+} from "../../../lib/message-parsers.ts";
+import { type PointKind, type RecoveredGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { aRecoveredGuest } from "../../core/wire/vault-decoder.ts";
+import { parseLayerFile } from "../store/layer-file.ts";
+import { pointFile, STORED_DISKS_MAX } from "../store/point-manifest.ts";
+import { CopyFailure } from "./copy-failure.ts";
+import { type CopiedLayer } from "./copy-plan.ts";
+
+export type CopiedDisk = {
+  readonly id: string;
+  readonly bytes: number;
+  /** The disk's layers, the lowest first. */
+  readonly layers: readonly CopiedLayer[];
+};
+
+export type CopyManifest = {
+  readonly version: 1;
+  readonly site: string;
+  readonly guest: RecoveredGuest;
+  readonly number: number;
+  readonly at: string;
+  readonly keptAt: string;
+  readonly kind: PointKind;
+  readonly copiedAt: string;
+  readonly lockedUntil: string;
+  readonly isEncrypted: boolean;
+  readonly disks: readonly CopiedDisk[];
+};
+
+/** Names the guest that copies belong to, and so their folder under both `points/` and `layers/`. */
+export type CopyOwner = { readonly site: string; readonly uid: string };
+
+const FORMAT_VERSION = 1;
+const LAYERS_MAX = 1_024;
+/** The largest manifest that is read. A manifest names every layer. */
+export const COPY_MANIFEST_BYTES_MAX = 64 * 1024 ** 2;
+
+export const POINTS_PREFIX = "points/";
+export const layerKey = ({ site, uid }: CopyOwner, chain: string, file: string): string =>
+  `layers/${site}/${uid}/${chain}/${file}`;
+export const manifestKey = ({ site, uid }: CopyOwner, chain: string, point: number): string =>
+  `${POINTS_PREFIX}${site}/${uid}/${chain}/${pointFile(point)}`;
+
+/** Undefined for an object that is no manifest. */
+export function parseManifestKey(key: string): (CopyOwner & { readonly chain: string }) | undefined {
+  const [, site, uid, chain] = /^points\/([^/]+)\/([^/]+)\/([^/]+)\/[0-9]{10}[.]json$/.exec(key) ?? [];
+  return site === undefined || uid === undefined || chain === undefined ? undefined : { site, uid, chain };
+}
+
+const aManifest = anObject<CopyManifest>({
+  version: () => FORMAT_VERSION, // The version was checked before anything else.
+  site: aName,
+  guest: aRecoveredGuest,
+  number: aNumber,
+  at: aName,
+  keptAt: aName,
+  kind: aWord<PointKind>({ Crash: true, Application: true }),
+  copiedAt: aName,
+  lockedUntil: aName,
+  isEncrypted: aBoolean,
+  disks: aList(
+    anObject<CopiedDisk>({
+      id: aName,
+      bytes: aNumber,
+      layers: aList(
+        anObject<CopiedLayer>({ file: aName, versionId: aText, bytes: aNumber, sha256: aName }),
+        LAYERS_MAX,
+      ),
+    }),
+    STORED_DISKS_MAX,
+  ),
+});
+
+export const encodeCopyManifest = (manifest: CopyManifest): Buffer =>
+  Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`, "utf8");
+
+/** Throws a {@link CopyFailure} for what no vault has written. */
+export function parseCopyManifest(bytes: Uint8Array, key: string): CopyManifest {
+  let version: unknown;
+  try {
+    const content = parseJsonText(bytes) as { readonly version?: unknown } | null;
+    version = content?.version;
+    if (version === FORMAT_VERSION) {
+      const manifest = aManifest(content, "manifest");
+      assertFiles(manifest, key);
+      return manifest;
+    }
+  } catch (error) {
+    if (!(error instanceof MessageFailure)) {
+      throw error;
+    }
+    throw new CopyFailure("Damaged", `${key} was not written by a vault, or is damaged: ${error.message}`, error);
+  }
+  const says = `${key} is of version ${JSON.stringify(version)}, and this program knows version ${FORMAT_VERSION}; use a newer one`;
+  throw new CopyFailure("Damaged", says);
+}
+
+/** Layers become files: none may lie outside of the folder that they are meant for. */
+function assertFiles({ disks }: CopyManifest, key: string): void {
+  const strange = disks.flatMap(({ layers }) => layers).find(({ file }) => parseLayerFile(file) === undefined);
+  if (strange !== undefined) {
+    throw new CopyFailure("Damaged", `${key} names ${JSON.stringify(strange.file)}, which is no layer`);
+  }
+}

@@ -1,0 +1,161 @@
+/**
+ * Reads copied points back from the S3 store alone: nothing of the vault that made them is needed but, where they are encrypted, its
+ * key. What comes is checked against the hashes of the manifest.
+ */
+import { createHash } from "node:crypto";
+import { createReadStream, createWriteStream } from "node:fs";
+import { mkdir, rename, rm, statfs } from "node:fs/promises";
+import { join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { writeSize } from "../../../lib/size.ts";
+import { isFile } from "../store/durable-files.ts";
+import { CopyFailure } from "./copy-failure.ts";
+import {
+  type CopiedDisk,
+  type CopyOwner,
+  type CopyManifest,
+  layerKey,
+  COPY_MANIFEST_BYTES_MAX,
+  parseCopyManifest,
+  parseManifestKey,
+  POINTS_PREFIX,
+} from "./copy-manifest.ts";
+import { type CopiedLayer } from "./copy-plan.ts";
+import { assertPlainLayer, convertLayers } from "./layer-image.ts";
+import { type ObjectStore, type StoredObject } from "./object-store.ts";
+import { runSideBySide } from "./concurrent-map.ts";
+
+/** A point in the store. */
+export type FoundCopy = { readonly chain: string; readonly manifest: CopyManifest };
+export type GuestCopies = {
+  readonly newest: FoundCopy;
+  readonly pointsCount: number;
+  /** Reads the manifests of all points, the youngest first. */
+  readonly listPoints: () => Promise<readonly FoundCopy[]>;
+};
+
+export type RestoreOrder = {
+  readonly copy: FoundCopy;
+  readonly disk: CopiedDisk;
+  /** The directory that receives `NAME.raw`. It also holds a folder `layers` until the restore has ended. */
+  readonly directory: string;
+  readonly keyFile: string | undefined;
+  readonly onProgress: (says: string) => void;
+};
+
+const READS_AT_A_TIME = 8;
+
+/** Lists the guests that have copies in the store, sorted by site and name. */
+export async function findGuests(objects: ObjectStore): Promise<readonly GuestCopies[]> {
+  const guests = new Map<string, Map<string, StoredObject[]>>();
+  for (const object of await objects.list(POINTS_PREFIX)) {
+    const place = parseManifestKey(object.key);
+    if (place !== undefined) {
+      const key = `${place.site}/${place.uid}`;
+      const chains = guests.get(key) ?? new Map<string, StoredObject[]>();
+      guests.set(key, chains.set(place.chain, [...(chains.get(place.chain) ?? []), object]));
+    }
+  }
+  const found: GuestCopies[] = [];
+  for (const chains of guests.values()) {
+    const all = [...chains.values()];
+    const last = all.flatMap((points) => points.sort((one, other) => (one.key < other.key ? -1 : 1)).at(-1) ?? []);
+    const [newest] = await readManifests(objects, last);
+    if (newest !== undefined) {
+      const listPoints = (): Promise<readonly FoundCopy[]> => readManifests(objects, all.flat());
+      found.push({ newest, pointsCount: all.flat().length, listPoints });
+    }
+  }
+  const nameOf = ({ newest: { manifest } }: GuestCopies): string => `${manifest.site}\n${manifest.guest.name}`;
+  return found.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
+}
+
+/** Writes the disk as a raw image, with holes where it is empty. What has arrived before a break is not read again. */
+export async function restoreDisk(objects: ObjectStore, order: RestoreOrder): Promise<string> {
+  const { copy, disk, directory, keyFile, onProgress } = order;
+  if (copy.manifest.isEncrypted && keyFile === undefined) {
+    const says =
+      "the copies are encrypted: name the file with the vault's key in encryptionKeyPath of the configuration";
+    throw new CopyFailure("Local", says);
+  }
+  const image = join(directory, `${nameDisk(copy.manifest, disk)}.raw`);
+  if (await isFile(image)) {
+    throw new CopyFailure("Local", `${image} is there already: remove it, or name another directory`);
+  }
+  const folder = join(directory, "layers");
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  await assertRoom(folder, disk.layers);
+  for (const [index, layer] of disk.layers.entries()) {
+    onProgress(`disk ${disk.id}: layer ${index + 1} of ${disk.layers.length}, ${writeSize(layer.bytes)}`);
+    const path = join(folder, layer.file);
+    if (!(await isWhole(path, layer))) {
+      await fetchLayer(objects, { copy, layer, path });
+    }
+    await assertPlainLayer(path);
+  }
+  onProgress(`disk ${disk.id}: writing ${image}`);
+  const paths = disk.layers.map(({ file }) => join(folder, file));
+  await convertLayers(paths, `${image}.new`, copy.manifest.isEncrypted ? keyFile : undefined);
+  await rename(`${image}.new`, image);
+  await rm(folder, { recursive: true });
+  return image;
+}
+
+async function readManifests(objects: ObjectStore, wanted: readonly StoredObject[]): Promise<readonly FoundCopy[]> {
+  const found: FoundCopy[] = [];
+  await runSideBySide(wanted, READS_AT_A_TIME, async (object) => {
+    const manifest = parseCopyManifest(await readSmall(objects, object), object.key);
+    found.push({ chain: parseManifestKey(object.key)?.chain ?? "", manifest });
+  });
+  return found.sort((one, other) => Date.parse(other.manifest.keptAt) - Date.parse(one.manifest.keptAt));
+}
+
+async function readSmall(objects: ObjectStore, object: StoredObject): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of await objects.read(object)) {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    if (bytes > COPY_MANIFEST_BYTES_MAX) {
+      throw new CopyFailure("Damaged", `${object.key} is too large for a manifest: no vault has written it`);
+    }
+  }
+  return Buffer.concat(chunks);
+}
+
+type Fetch = { readonly copy: FoundCopy; readonly layer: CopiedLayer; readonly path: string };
+
+async function fetchLayer(objects: ObjectStore, { copy, layer, path }: Fetch): Promise<void> {
+  const { chain, manifest } = copy;
+  const guest: CopyOwner = { site: manifest.site, uid: manifest.guest.uid };
+  const key = layerKey(guest, chain, layer.file);
+  await pipeline(await objects.read({ key, versionId: layer.versionId }), createWriteStream(path, { mode: 0o600 }));
+  if (!(await isWhole(path, layer))) {
+    const says = `${key} is not what the vault has written: its hash differs. Restore another point`;
+    throw new CopyFailure("Damaged", `${says}, best one of another chain than ${chain}`);
+  }
+}
+
+async function isWhole(path: string, { sha256 }: CopiedLayer): Promise<boolean> {
+  if (!(await isFile(path))) {
+    return false;
+  }
+  const hash = createHash("sha256");
+  for await (const chunk of createReadStream(path)) {
+    hash.update(chunk as Buffer);
+  }
+  return hash.digest("hex") === sha256;
+}
+
+async function assertRoom(folder: string, layers: readonly CopiedLayer[]): Promise<void> {
+  const { bavail, bsize } = await statfs(folder);
+  const neededBytes = layers.reduce((sum, { bytes }) => sum + bytes, 0);
+  if (neededBytes > bavail * bsize) {
+    const says = `the layers of the disk take ${writeSize(neededBytes)}, and ${folder} has room for`;
+    throw new CopyFailure("Local", `${says} ${writeSize(bavail * bsize)}: name a directory on a larger disk`);
+  }
+}
+
+/** Returns the disk's id if that is safe as a file name, and otherwise a name made of its position. */
+const nameDisk = ({ disks }: CopyManifest, disk: CopiedDisk): string =>
+  /^[A-Za-z0-9][-A-Za-z0-9._]{0,200}$/.test(disk.id) ? disk.id : `disk-${disks.indexOf(disk)}`;

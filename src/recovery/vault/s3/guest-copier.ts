@@ -1,0 +1,249 @@
+/** Copies the points of one guest into the S3 store, step by step; each step can be broken off at any moment and is done again. */
+import { randomBytes } from "node:crypto";
+import { mkdir, readdir, rm, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { present } from "../../../lib/assert.ts";
+import { type RecoveredGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { type GuestStore } from "../store/guest-store.ts";
+import { ignoreMissing } from "../store/durable-files.ts";
+import { layerFile } from "../store/layer-file.ts";
+import { NbdFailure } from "../store/nbd-client.ts";
+import { readPointManifests } from "../store/point-files.ts";
+import { type PointManifest } from "../store/point-manifest.ts";
+import { VaultStoreFailure } from "../store/vault-store-failure.ts";
+import { CopyFailure } from "./copy-failure.ts";
+import { layersFolder, type LayerOrder, makeCopyLayers } from "./copy-layer.ts";
+import { encodeCopyManifest, layerKey, manifestKey } from "./copy-manifest.ts";
+import {
+  addPart,
+  areResting,
+  beginChain,
+  type CopyChain,
+  type CopyRules,
+  type CopyStep,
+  type CopyTarget,
+  findChainDisk,
+  planCopy,
+} from "./copy-plan.ts";
+import {
+  copiesFolder,
+  type CopiedPoint,
+  type CopyRecord,
+  finishPoint,
+  newCopyRecord,
+  readCopyRecord,
+  replaceChain,
+  type StagedLayer,
+  writeCopyRecord,
+} from "./copy-record.ts";
+import { type ObjectStore } from "./object-store.ts";
+
+export type CopierOptions = {
+  /** The folder of the guest's store, which need not be open. */
+  readonly store: string;
+  readonly site: string;
+  readonly uid: string;
+  /** Describes the guest as it was when the point was made. */
+  readonly describe: (point: number) => RecoveredGuest;
+  readonly useStore: <Result>(act: (store: GuestStore) => Promise<Result>) => Promise<Result>;
+};
+
+export type CopyPlace = {
+  readonly objects: ObjectStore;
+  /** Tells one bucket from another. */
+  readonly bucket: string;
+  readonly rules: CopyRules;
+  readonly keyFile: string | undefined;
+  readonly signal: AbortSignal;
+};
+
+export class GuestCopier {
+  readonly #options: CopierOptions;
+  readonly #folder: string;
+  #record: CopyRecord;
+
+  private constructor(options: CopierOptions, record: CopyRecord) {
+    this.#options = options;
+    this.#folder = copiesFolder(options.store);
+    this.#record = record;
+  }
+
+  static async load(options: CopierOptions): Promise<GuestCopier> {
+    const record = await readCopyRecord(copiesFolder(options.store));
+    return new GuestCopier(options, record ?? newCopyRecord(""));
+  }
+
+  /** The points in the S3 store, the oldest first. */
+  get points(): readonly CopiedPoint[] {
+    return this.#record.points;
+  }
+
+  /** Bytes that are ready to be sent. */
+  get waitingBytes(): number {
+    return this.#record.staged.reduce((sum, { layer }) => sum + layer.bytes, 0);
+  }
+
+  /** Resolves with the bytes that were sent; undefined when there is nothing to do for now. */
+  async step(place: CopyPlace): Promise<number | undefined> {
+    if (this.#record.bucket !== place.bucket) {
+      await this.#keep(newCopyRecord(place.bucket));
+    }
+    const [staged] = this.#record.staged;
+    if (staged !== undefined) {
+      return this.#send(staged, place);
+    }
+    const { chains } = this.#record;
+    const nowMs = Date.now();
+    const step = areResting(chains, nowMs, place.rules)
+      ? undefined
+      : planCopy(chains, await this.#readPoints(), { nowMs, rules: place.rules });
+    if (step === undefined) {
+      return undefined;
+    }
+    await this.#carryOut(step, place);
+    return 0;
+  }
+
+  /** Returns no points for a guest that was heard of but has not sent one. */
+  async #readPoints(): Promise<readonly PointManifest[]> {
+    return (await readPointManifests(this.#options.store).catch(ignoreMissing)) ?? [];
+  }
+
+  async #carryOut(step: CopyStep, place: CopyPlace): Promise<void> {
+    if (step.tag === "begin") {
+      const id = `${new Date().toISOString().replace(/[-:]|[.].*/g, "")}-${randomBytes(6).toString("hex")}`;
+      const whole = this.#record.chains.findLast(({ copiedPoint }) => copiedPoint > 0);
+      const chains = [...(whole === undefined ? [] : [whole]), beginChain(id, Date.now(), place.rules)];
+      await this.#keep({ ...this.#record, chains });
+    } else if (step.tag === "copy") {
+      await this.#make(step, place);
+    } else {
+      await this.#finish(this.#findChain(step.chain), step.target, place);
+    }
+  }
+
+  /** Makes the layers of one point while the vault still has that point. */
+  async #make(
+    { chain: id, target, parts }: Extract<CopyStep, { tag: "copy" }>,
+    { keyFile, signal }: CopyPlace,
+  ): Promise<void> {
+    const old = this.#findChain(id);
+    const targetAtMs = old.target?.number === target.number ? old.targetAtMs : Date.now();
+    let chain: CopyChain = { ...old, target, targetAtMs };
+    const orders = parts.map((part): LayerOrder => {
+      const { layers = [] } = findChainDisk(chain, part.disk) ?? {};
+      return { part, file: layerFile(part.disk.chain, layers.length + 1), below: layers.at(-1)?.file };
+    });
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await this.#clean();
+    const made = await this.#options.useStore(async (store) => {
+      const reader = await store.openPoint(target.number);
+      try {
+        return await makeCopyLayers({ folder: this.#folder, keyFile, reader, signal }, orders);
+      } catch (error) {
+        throw explainReadError(error, target.number);
+      } finally {
+        await reader.close();
+      }
+    });
+    const staged: StagedLayer[] = [];
+    for (const [index, part] of parts.entries()) {
+      const layer = made[index];
+      if (layer === undefined) {
+        chain = addPart(chain, part, target.number, undefined);
+      } else {
+        staged.push({ chain: id, target, part, layer, uploadId: null });
+      }
+    }
+    await this.#keep({ ...replaceChain(this.#record, chain), staged });
+  }
+
+  async #send(staged: StagedLayer, { objects, signal }: CopyPlace): Promise<number> {
+    const { layer, part, target } = staged;
+    const chain = this.#findChain(staged.chain);
+    const path = join(layersFolder(this.#folder), layer.file);
+    if ((await stat(path).catch(ignoreMissing))?.size !== layer.bytes) {
+      await this.#keep({ ...this.#record, staged: [] }); // The missing or incomplete layer is made anew.
+      return 0;
+    }
+    const note = async (uploadId: string | null): Promise<void> => {
+      const [, ...others] = this.#record.staged;
+      await this.#keep({ ...this.#record, staged: [{ ...staged, uploadId }, ...others] });
+    };
+    const key = layerKey(this.#options, chain.id, layer.file);
+    const upload = { key, path, bytes: layer.bytes, lockedUntilMs: chain.lockedUntilMs };
+    let versionId: string;
+    try {
+      versionId = await objects.upload({ ...upload, uploadId: staged.uploadId, onBegun: note }, signal);
+    } catch (error) {
+      if (error instanceof CopyFailure && error.detail.code === "UploadGone") {
+        await note(null); // The upload begins anew.
+        return 0;
+      }
+      throw error;
+    }
+    const next = addPart(chain, part, target.number, { ...layer, versionId });
+    const [, ...others] = this.#record.staged;
+    await this.#keep({ ...replaceChain(this.#record, next), staged: others });
+    await rm(path, { force: true });
+    return layer.bytes;
+  }
+
+  async #finish(chain: CopyChain, target: CopyTarget, { objects, rules, keyFile }: CopyPlace): Promise<void> {
+    const { site, describe } = this.#options;
+    const nowMs = Date.now();
+    const { number, at, keptAt, kind } = target;
+    const lockedUntilMs = Math.min(nowMs + rules.lockedForMs, chain.lockedUntilMs);
+    const times = { copiedAt: new Date(nowMs).toISOString(), lockedUntil: new Date(lockedUntilMs).toISOString() };
+    const manifest = encodeCopyManifest({
+      version: 1,
+      site,
+      guest: describe(target.number),
+      number,
+      at,
+      keptAt,
+      kind,
+      isEncrypted: keyFile !== undefined,
+      ...times,
+      disks: target.disks.map((disk) => {
+        const { layers } = present(findChainDisk(chain, disk), "a disk that is copied is in its chain");
+        return { id: disk.id, bytes: disk.bytes, layers };
+      }),
+    });
+    await objects.put(manifestKey(this.#options, chain.id, number), manifest, lockedUntilMs);
+    await this.#keep(finishPoint(this.#record, { ...chain, target }, { number, at, keptAt, ...times }));
+  }
+
+  #findChain(id: string): CopyChain {
+    return present(
+      this.#record.chains.find((chain) => chain.id === id),
+      "what is copied belongs to a chain",
+    );
+  }
+
+  /** Removes what a vault that was killed has left; nothing waits to be sent. */
+  async #clean(): Promise<void> {
+    const folder = layersFolder(this.#folder);
+    const files = await readdir(folder).catch(() => []);
+    await Promise.all(files.map((file) => rm(join(folder, file), { force: true })));
+  }
+
+  async #keep(record: CopyRecord): Promise<void> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await writeCopyRecord(this.#folder, record);
+    this.#record = record;
+  }
+}
+
+/**
+ * A layer that is damaged, or a disk that is full, is no reason to open the store anew, which would interrupt those who send points:
+ * only where the storage daemon is gone the error stays as it is.
+ */
+function explainReadError(error: unknown, point: number): unknown {
+  const cause = error instanceof VaultStoreFailure ? error.cause : error;
+  if (!(cause instanceof NbdFailure) || cause.detail.errno === 0) {
+    return error;
+  }
+  const says = `no copy of point ${point} could be prepared (error ${cause.detail.errno} of the vault's disk)`;
+  return new CopyFailure("Local", `${says}: look at its room, and run \`twinrun vault verify\``, error);
+}

@@ -1,0 +1,352 @@
+/**
+ * A bucket with Object Lock in an S3 store. All of it throws a {@link CopyFailure}.
+ *
+ * Each object is written with a lock of its own, and each transfer with its hashes, so that one that arrives damaged is refused:
+ * some stores look only at MD5. The client library is loaded when it is needed: it takes half a second and 30 MB.
+ */
+import type * as Library from "@aws-sdk/client-s3";
+import { createHash } from "node:crypto";
+import { type FileHandle, open, readFile } from "node:fs/promises";
+import { Agent } from "node:https";
+import { Readable } from "node:stream";
+import { type CopiesConfig } from "../../api/vault-config.ts";
+import { present } from "../../../lib/assert.ts";
+import { type Throttle } from "../../../platform/telemetry/throttle.ts";
+import { CopyFailure, explainStoreError } from "./copy-failure.ts";
+import { runSideBySide } from "./concurrent-map.ts";
+
+export type StoredObject = { readonly key: string; readonly versionId: string };
+
+export type Upload = {
+  readonly key: string;
+  readonly path: string;
+  readonly bytes: number;
+  readonly lockedUntilMs: number;
+  /** The id of an interrupted upload of the same file, or null to begin a new one. */
+  readonly uploadId: string | null;
+  /** Called with the id of a new upload, by which it can be resumed from then on. */
+  readonly onBegun: (uploadId: string) => Promise<void>;
+};
+
+type Part = { readonly number: number; readonly offset: number; readonly bytes: number };
+type Digests = { readonly md5: string; readonly sha256: string };
+type SentPart = { readonly PartNumber: number; readonly ETag: string; readonly ChecksumSHA256: string };
+type KnownPart = Pick<Library.Part, "ETag" | "Size" | "ChecksumSHA256">;
+
+const MIB = 1024 ** 2;
+const PART_BYTES_MIN = 16 * MIB;
+/** The protocol's limit is 10,000. */
+const PARTS_MAX = 9_000;
+const PARTS_AT_A_TIME = 3;
+/** How often a part is tried. The library itself does not retry a part that is sent through the throttle. */
+const ATTEMPTS_MAX = 3;
+/** How many bytes are sent at once when a rate is set. */
+const PIECE_BYTES = 64 * 1024;
+const CONNECT_MS = 10_000;
+const SILENCE_MS = 120_000;
+/** A changed access key is taken up within this time. */
+const CREDENTIALS_MS = 60_000;
+const SILENT = { debug: ignore, info: ignore, warn: ignore, error: ignore };
+const CHECK_KEY = "layers/check";
+
+export class ObjectStore {
+  readonly #library: typeof Library;
+  readonly #client: Library.S3Client;
+  readonly #config: CopiesConfig;
+  readonly #throttle: Throttle | undefined;
+
+  private constructor(
+    library: typeof Library,
+    client: Library.S3Client,
+    { config, throttle }: { readonly config: CopiesConfig; readonly throttle: Throttle | undefined },
+  ) {
+    this.#library = library;
+    this.#client = client;
+    this.#config = config;
+    this.#throttle = throttle;
+  }
+
+  /** Asks the store nothing yet. Without a throttle it sends as fast as the line is. */
+  static async open(config: CopiesConfig, throttle?: Throttle): Promise<ObjectStore> {
+    const library = await import("@aws-sdk/client-s3").catch((error: unknown) => {
+      const says = "the package @aws-sdk/client-s3 is missing: install Twinrun with its optional packages";
+      throw new CopyFailure("Local", says, error);
+    });
+    const { caPath, endpoint, region, pathStyle } = config;
+    const ca = caPath === undefined ? undefined : await readLocal(caPath, "copies.caPath");
+    const client = new library.S3Client({
+      endpoint,
+      region,
+      forcePathStyle: pathStyle,
+      // Credentials are always given, or the library would look for some elsewhere.
+      credentials: () => readCredentials(config),
+      logger: SILENT, // Failures are reported by the caller.
+      requestChecksumCalculation: "WHEN_REQUIRED",
+      responseChecksumValidation: "WHEN_REQUIRED",
+      requestHandler: {
+        connectionTimeout: CONNECT_MS,
+        socketTimeout: SILENCE_MS,
+        httpsAgent: new Agent({ keepAlive: true, ...(ca === undefined ? {} : { ca }) }),
+      },
+    });
+    return new ObjectStore(library, client, { config, throttle });
+  }
+
+  /** Throws where the bucket is missing, has no Object Lock, or the access key may not write to it. Leaves nothing there. */
+  async check(): Promise<void> {
+    const { GetObjectLockConfigurationCommand: GetLock, AbortMultipartUploadCommand: Abort } = this.#library;
+    const lock = await this.#ask("read the lock of the bucket", () => this.#client.send(new GetLock(this.#bucket)));
+    if (lock.ObjectLockConfiguration?.ObjectLockEnabled !== "Enabled") {
+      throw new CopyFailure("Bucket", `the bucket ${this.#config.bucket} has no Object Lock: make another one with it`);
+    }
+    const UploadId = await this.#begin(CHECK_KEY, Date.now() + CREDENTIALS_MS);
+    await this.#ask("give up uploads", () =>
+      this.#client.send(new Abort({ ...this.#bucket, Key: CHECK_KEY, UploadId })),
+    );
+  }
+
+  /** Resolves with the version that the store has given it. */
+  async put(key: string, data: Buffer, lockedUntilMs: number): Promise<string> {
+    const { PutObjectCommand: Put } = this.#library;
+    const { md5, sha256 } = digest(data);
+    const sums = { ContentMD5: md5, ChecksumSHA256: sha256 };
+    const answer = await this.#ask("store objects", () =>
+      this.#client.send(new Put({ ...this.#bucket, Key: key, Body: data, ...sums, ...this.#lock(lockedUntilMs) })),
+    );
+    return answer.VersionId ?? "";
+  }
+
+  /**
+   * Uploads a file in parts, so that those that have arrived need not be sent again, and resolves with the object's
+   * version. Rejects with the signal's reason when it is aborted.
+   */
+  async upload({ key, path, bytes, lockedUntilMs, uploadId, onBegun }: Upload, signal: AbortSignal): Promise<string> {
+    const known = uploadId === null ? new Map<number, KnownPart>() : await this.#listParts(key, uploadId);
+    const id = uploadId ?? (await this.#begin(key, lockedUntilMs));
+    if (uploadId === null) {
+      await onBegun(id);
+    }
+    const file = await open(path, "r");
+    const sent: SentPart[] = [];
+    try {
+      await runSideBySide(listParts(bytes), PARTS_AT_A_TIME, async (part) => {
+        signal.throwIfAborted();
+        sent.push(await this.#sendPart(file, part, { key, id, known: known.get(part.number), signal }));
+      });
+    } finally {
+      await file.close();
+    }
+    const { CompleteMultipartUploadCommand: Complete } = this.#library;
+    const Parts = sent.sort((one, other) => one.PartNumber - other.PartNumber);
+    const answer = await this.#ask("store objects", () =>
+      this.#client.send(new Complete({ ...this.#bucket, Key: key, UploadId: id, MultipartUpload: { Parts } })),
+    );
+    return answer.VersionId ?? "";
+  }
+
+  /** Lists the first version of each object, so that later overwrites and deletions do not count. */
+  async list(prefix: string): Promise<readonly StoredObject[]> {
+    const { ListObjectVersionsCommand: List } = this.#library;
+    const versions: Library.ObjectVersion[] = [];
+    let place: Library.ListObjectVersionsCommandInput | undefined = { ...this.#bucket, Prefix: prefix };
+    while (place !== undefined) {
+      const asked = new List(place);
+      const page: Library.ListObjectVersionsCommandOutput = await this.#ask("list the versions of objects", () =>
+        this.#client.send(asked),
+      );
+      versions.push(...(page.Versions ?? []));
+      place = page.IsTruncated === true ? { ...place, ...markEnd(page) } : undefined;
+    }
+    return listFirstVersions(versions);
+  }
+
+  async read({ key, versionId }: StoredObject): Promise<AsyncIterable<Buffer>> {
+    const { GetObjectCommand: Get } = this.#library;
+    const version = versionId === "" ? {} : { VersionId: versionId };
+    const { Body } = await this.#ask("read objects", () =>
+      this.#client.send(new Get({ ...this.#bucket, Key: key, ...version })),
+    );
+    return this.#explainAll(present(Body, "an object has a body") as Readable);
+  }
+
+  close(): void {
+    this.#client.destroy();
+  }
+
+  get #bucket(): { readonly Bucket: string } {
+    return { Bucket: this.#config.bucket };
+  }
+
+  #lock(untilMs: number): { readonly ObjectLockMode: "COMPLIANCE" | "GOVERNANCE"; ObjectLockRetainUntilDate: Date } {
+    const ObjectLockMode = this.#config.mode === "Compliance" ? "COMPLIANCE" : "GOVERNANCE";
+    return { ObjectLockMode, ObjectLockRetainUntilDate: new Date(untilMs) };
+  }
+
+  async #begin(key: string, lockedUntilMs: number): Promise<string> {
+    const { CreateMultipartUploadCommand: Create } = this.#library;
+    const { UploadId } = await this.#ask("store locked objects", () =>
+      this.#client.send(
+        new Create({ ...this.#bucket, Key: key, ChecksumAlgorithm: "SHA256", ...this.#lock(lockedUntilMs) }),
+      ),
+    );
+    return present(UploadId, "an upload has an id");
+  }
+
+  async #listParts(key: string, UploadId: string): Promise<Map<number, KnownPart>> {
+    const { paginateListParts } = this.#library;
+    const known = new Map<number, KnownPart>();
+    await this.#ask("list the parts of uploads", async () => {
+      const pages = paginateListParts({ client: this.#client }, { ...this.#bucket, Key: key, UploadId });
+      for await (const { Parts = [] } of pages) {
+        for (const part of Parts) {
+          known.set(part.PartNumber ?? 0, part);
+        }
+      }
+    });
+    return known;
+  }
+
+  async #sendPart(
+    file: FileHandle,
+    { number, offset, bytes }: Part,
+    { key, id, known, signal }: PartUpload,
+  ): Promise<SentPart> {
+    const data = Buffer.allocUnsafe(bytes);
+    const { bytesRead } = await file.read(data, 0, bytes, offset);
+    if (bytesRead < bytes) {
+      throw new CopyFailure("Local", "a layer that is being sent has got shorter: look at the vault's disk");
+    }
+    const digests = digest(data);
+    const sent = { PartNumber: number, ChecksumSHA256: digests.sha256 };
+    if (known?.ETag !== undefined && isSame(known, bytes, digests)) {
+      return { ...sent, ETag: known.ETag };
+    }
+    const sums = { ContentMD5: digests.md5, ChecksumSHA256: digests.sha256 };
+    const send = (): Promise<string> => this.#sendData(data, { key, id, number, sums, signal });
+    return { ...sent, ETag: await tryAgain(send, signal) };
+  }
+
+  async #sendData(data: Buffer, { key, id, number, sums, signal }: DataUpload): Promise<string> {
+    const { UploadPartCommand: Send } = this.#library;
+    const Body = this.#throttle === undefined ? data : Readable.from(this.#pace(data, this.#throttle, signal));
+    const place = { ...this.#bucket, Key: key, UploadId: id, PartNumber: number };
+    const { ETag = "" } = await this.#ask("store objects", () =>
+      this.#client.send(new Send({ ...place, Body, ContentLength: data.length, ...sums }), { abortSignal: signal }),
+    );
+    return ETag;
+  }
+
+  async *#pace(data: Buffer, throttle: Throttle, signal: AbortSignal): AsyncGenerator<Buffer> {
+    for (let at = 0; at < data.length; at += PIECE_BYTES) {
+      const piece = data.subarray(at, at + PIECE_BYTES);
+      await throttle.pass(piece.length, signal);
+      yield piece;
+    }
+  }
+
+  async *#explainAll(chunks: Readable): AsyncGenerator<Buffer> {
+    try {
+      yield* chunks as AsyncIterable<Buffer>;
+    } catch (error) {
+      throw explainStoreError(error, this.#config, "send all of an object");
+    }
+  }
+
+  async #ask<Result>(action: string, ask: () => Promise<Result>): Promise<Result> {
+    try {
+      return await ask();
+    } catch (error) {
+      throw explainStoreError(error, this.#config, action);
+    }
+  }
+}
+
+type PartUpload = {
+  readonly key: string;
+  readonly id: string;
+  readonly known: KnownPart | undefined;
+  readonly signal: AbortSignal;
+};
+
+type DataUpload = {
+  readonly key: string;
+  readonly id: string;
+  readonly number: number;
+  readonly sums: { readonly ContentMD5: string; readonly ChecksumSHA256: string };
+  readonly signal: AbortSignal;
+};
+
+async function tryAgain<Result>(send: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await send();
+    } catch (error) {
+      const mayPass = error instanceof CopyFailure && error.detail.code === "Unreachable" && !signal.aborted;
+      if (!mayPass || attempt === ATTEMPTS_MAX) {
+        throw error;
+      }
+    }
+  }
+}
+
+/** Some stores tell one of the hashes of a part that has arrived, some the other. */
+const isSame = ({ ETag, Size, ChecksumSHA256 }: KnownPart, bytes: number, { md5, sha256 }: Digests): boolean =>
+  Size === bytes && (ChecksumSHA256 === sha256 || ETag === `"${Buffer.from(md5, "base64").toString("hex")}"`);
+
+const markEnd = ({
+  NextKeyMarker: KeyMarker,
+  NextVersionIdMarker: VersionIdMarker,
+}: Library.ListObjectVersionsCommandOutput): Pick<
+  Library.ListObjectVersionsCommandInput,
+  "KeyMarker" | "VersionIdMarker"
+> => ({ KeyMarker, VersionIdMarker });
+
+function listFirstVersions(versions: readonly Library.ObjectVersion[]): readonly StoredObject[] {
+  const first = new Map<string, { readonly versionId: string; readonly atMs: number }>();
+  for (const { Key: key = "", VersionId: versionId = "", LastModified } of versions) {
+    const atMs = LastModified?.getTime() ?? 0;
+    // The store lists the versions of a key newest first, so with equal times the later entry is the older one.
+    if (atMs <= (first.get(key)?.atMs ?? Infinity)) {
+      first.set(key, { versionId, atMs });
+    }
+  }
+  return [...first].map(([key, { versionId }]) => ({ key, versionId }));
+}
+
+function ignore(): void {
+  return undefined;
+}
+
+function digest(data: Buffer): Digests {
+  const hash = (algorithm: string): string => createHash(algorithm).update(data).digest("base64");
+  return { md5: hash("md5"), sha256: hash("sha256") };
+}
+
+function listParts(bytes: number): readonly Part[] {
+  const partBytes = Math.max(PART_BYTES_MIN, Math.ceil(bytes / PARTS_MAX / MIB) * MIB);
+  return Array.from({ length: Math.max(1, Math.ceil(bytes / partBytes)) }, (_, index) => {
+    const offset = index * partBytes;
+    return { number: index + 1, offset, bytes: Math.min(partBytes, bytes - offset) };
+  });
+}
+
+async function readCredentials({
+  accessKeyIdPath,
+  secretAccessKeyPath,
+}: CopiesConfig): Promise<{ accessKeyId: string; secretAccessKey: string; expiration: Date }> {
+  return {
+    accessKeyId: (await readLocal(accessKeyIdPath, "copies.accessKeyIdPath")).trim(),
+    secretAccessKey: (await readLocal(secretAccessKeyPath, "copies.secretAccessKeyPath")).trim(),
+    expiration: new Date(Date.now() + CREDENTIALS_MS),
+  };
+}
+
+async function readLocal(path: string, field: string): Promise<string> {
+  const text = await readFile(path, "utf8").catch((error: unknown) => {
+    throw new CopyFailure("Local", `the file of ${field} cannot be read: ${String(error)}`, error);
+  });
+  if (text.trim() === "") {
+    throw new CopyFailure("Local", `${path} of ${field} is empty`);
+  }
+  return text;
+}

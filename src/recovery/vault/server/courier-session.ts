@@ -1,0 +1,376 @@
+/**
+ * The vault's half of the talk with a courier (recovery/core/wire/vault-wire.ts): what it sends becomes the guest's next point,
+ * and the point is whole only when its counts fit. All of it throws a {@link VaultRefusal}, or a VaultStoreFailure.
+ */
+import { promisify } from "node:util";
+import { zstdDecompress } from "node:zlib";
+import { isReturnId } from "../../../api/recovery-return.ts";
+import { type Supersession, type VaultOutlook } from "../../../replication/core/journal/recovery-order.ts";
+import {
+  encodeHashes,
+  encodeVaultMessage,
+  type FromVault,
+  HASHES_PER_FRAME_MAX,
+  SECTOR_BYTES,
+  type ToVault,
+  type VaultFrame,
+  type VaultFrameParts,
+} from "../../core/wire/vault-wire.ts";
+import { type ClusterReturn } from "../guests/guest-record.ts";
+import { type StoreHandle } from "../guests/open-store.ts";
+import { summaryOf } from "../store/stored-point.ts";
+import { splitZeros } from "../store/open-disk.ts";
+import { GUEST_DISK_BYTES_MAX } from "../store/store-record.ts";
+import { type Hello, type PointSink, type ActiveCourier } from "../guests/point-sink.ts";
+import { type VaultGuest } from "../guests/vault-guest.ts";
+import { VaultRefusal } from "../guests/vault-refusal.ts";
+
+/** What this talk needs of the vault. */
+export interface CourierHost {
+  /** Finds the guest, or creates it within its site's limit. Throws a {@link VaultRefusal}. */
+  admit(site: string, hello: Hello): Promise<VaultGuest>;
+  /** The guest that this site's cluster returns under this uid, or has once wanted to. */
+  findReturning(site: string, uid: string): { readonly guest: VaultGuest; readonly back: ClusterReturn } | undefined;
+  /** Whether this site may send the memory of its guests. */
+  takesMemory(site: string): boolean;
+  /** How many more bytes this site may keep here; practically unlimited if it has no quota. */
+  roomOf(site: string): number;
+  /** Returns the vault's outlook for the guest. `freeBytes` is the free space on the vault's disk. */
+  outlookOf(guest: VaultGuest, freeBytes: number): VaultOutlook;
+  noteReceived(guest: VaultGuest, bytes: number): void;
+}
+
+type PointEnd = Extract<ToVault, { readonly tag: "pointEnd" }>;
+type HashesWanted = Extract<ToVault, { readonly tag: "hashesWanted" }>;
+type Blocks = Extract<VaultFrame, { readonly tag: "blocks" }>;
+type Zeros = Extract<VaultFrame, { readonly tag: "zeros" }>;
+
+/** The most points that a list on the wire may have. */
+const POINTS_MAX = 64;
+const HASHES_AT_A_TIME = 4_096;
+const decompress = promisify(zstdDecompress);
+
+export class CourierSession {
+  readonly guest: VaultGuest;
+  /** What the courier calls the guest. */
+  readonly #uid: string;
+  /** The store that this courier fills: disks or memory. */
+  readonly #shelf: PointSink;
+  readonly #host: CourierHost;
+  readonly #loan: StoreHandle;
+  readonly #send: (parts: VaultFrameParts) => void;
+  #framesCount = 0;
+  #bytes = 0;
+  /** The size on the disks of the blocks since the last point. The next field counts those that did not compress. */
+  #changedBytes = 0;
+  #incompressibleBytes = 0;
+  /** Bytes written since the size of the store was last measured. */
+  #unmeasuredBytes = 0;
+
+  private constructor(host: CourierHost, { guest, uid, shelf, loan, send }: TalkParts) {
+    this.#uid = uid;
+    this.#host = host;
+    this.guest = guest;
+    this.#shelf = shelf;
+    this.#loan = loan;
+    this.#send = send;
+  }
+
+  /** Returns undefined if the source is superseded, after telling it so. */
+  static async begin(host: CourierHost, greeting: Greeting): Promise<CourierSession | undefined> {
+    const { courier, isOfMemory, send } = greeting;
+    const { guest, hello } = await admitSender(host, greeting);
+    const { uid } = hello.guest;
+    const supersession = guest.findSupersession(uid);
+    if (supersession !== null) {
+      guest.noteHeard();
+      send(encodeSuperseded(supersession));
+      return undefined;
+    }
+    const shelf = isOfMemory ? memoryOf(host, guest) : guest;
+    let loan: StoreHandle | undefined;
+    try {
+      const isOther = await shelf.seat(courier, hello);
+      loan = await shelf.store.borrow();
+      await (isOfMemory ? loan.store.setDisks(hello.disks) : guest.setDisks(loan.store, hello.disks));
+      await loan.store.begin(isOther);
+      await shelf.noteSender(hello);
+      const { freeBytes } = await loan.store.room();
+      const room = Math.min(freeBytes, host.roomOf(guest.record.site));
+      send(encodeVaultMessage(welcomeTo(guest, loan.store, room, host.outlookOf(guest, freeBytes))));
+      const elsewhere = isOfMemory ? null : guest.findOtherSite(uid);
+      if (elsewhere !== null) {
+        send(encodeVaultMessage({ tag: "site", elsewhere }));
+      }
+      return new CourierSession(host, { guest, uid, shelf, loan, send });
+    } catch (error) {
+      shelf.unseat(courier);
+      loan?.giveBack(error);
+      throw error;
+    }
+  }
+
+  async take(frame: VaultFrame): Promise<void> {
+    this.guest.noteHeard();
+    switch (frame.tag) {
+      case "blocks":
+        this.#count(12 + 12 * frame.runs.length + frame.data.byteLength);
+        return this.#writeBlocks(frame);
+      case "zeros":
+        this.#count(8 + 16 * frame.runs.length);
+        return this.#writeZeros(frame);
+      case "hashes":
+        throw new VaultRefusal("BadRequest", "a vault gives hashes and takes none");
+      case "message":
+        return this.#answer(frame.message);
+    }
+  }
+
+  /** The last message for a courier whose guest runs elsewhere by now; undefined if it does not. */
+  encodeFarewell(): VaultFrameParts | undefined {
+    const supersession = this.guest.findSupersession(this.#uid);
+    return supersession === null ? undefined : encodeSuperseded(supersession);
+  }
+
+  /** `failure` is the error that ended the connection, if any. */
+  end(courier: ActiveCourier, failure?: unknown): void {
+    this.#shelf.unseat(courier);
+    this.#loan.giveBack(failure);
+  }
+
+  #count(bytes: number): void {
+    this.#framesCount += 1;
+    this.#bytes += bytes;
+    this.#host.noteReceived(this.guest, bytes);
+  }
+
+  /** Enforces the site's quota. Overwritten blocks take no more room, so the store is measured before a refusal. */
+  async #checkRoom(bytes: number): Promise<void> {
+    const { site } = this.guest.record;
+    this.#unmeasuredBytes += bytes;
+    if (this.#unmeasuredBytes < this.#host.roomOf(site)) {
+      return;
+    }
+    this.#unmeasuredBytes = 0;
+    if (await this.#hasRoom()) {
+      return;
+    }
+    await this.#loan.store.makeRoom();
+    if (!(await this.#hasRoom())) {
+      const says = `the points of site ${site} take all the room that this vault gives it; more is given by sites.${site}.gibMax`;
+      throw new VaultRefusal("StorageFull", says);
+    }
+  }
+
+  async #hasRoom(): Promise<boolean> {
+    this.#shelf.usedBytes = (await this.#loan.store.room()).usedBytes;
+    return this.#host.roomOf(this.guest.record.site) > 0;
+  }
+
+  async #writeBlocks({ disk, runs, isCompressed, rawBytes, data }: Blocks): Promise<void> {
+    await this.#checkRoom(rawBytes);
+    this.#changedBytes += rawBytes;
+    this.#incompressibleBytes += isCompressed ? 0 : rawBytes;
+    const raw = isCompressed
+      ? await unpack(data, rawBytes)
+      : Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+    let at = 0;
+    for (const { offset, bytes } of runs) {
+      await this.#loan.store.write(disk, offset, raw.subarray(at, at + bytes));
+      at += bytes;
+    }
+  }
+
+  async #writeZeros({ disk, runs }: Zeros): Promise<void> {
+    for (const run of runs) {
+      for (const { offset, bytes, tableBytes } of splitZeros(run)) {
+        await this.#checkRoom(tableBytes);
+        await this.#loan.store.zero(disk, offset, bytes);
+      }
+    }
+  }
+
+  async #answer(message: ToVault | FromVault): Promise<void> {
+    if (message.tag === "hashesWanted") {
+      return this.#sendHashes(message);
+    }
+    if (message.tag === "pointEnd") {
+      return this.#keep(message);
+    }
+    if (message.tag === "memoryOf" && this.#shelf === this.guest.memory) {
+      this.guest.memory.expect(message.point);
+      return;
+    }
+    throw new VaultRefusal("BadRequest", `a courier that was welcomed sends no ${message.tag}`);
+  }
+
+  async #sendHashes({ disk, firstGranule, count }: HashesWanted): Promise<void> {
+    // The answer waits in memory until the courier reads it.
+    if (count > HASHES_PER_FRAME_MAX) {
+      throw new VaultRefusal("BadRequest", `${count} hashes at a time; ask for ${HASHES_PER_FRAME_MAX} at most`);
+    }
+    for (let done = 0; done < count; done += HASHES_AT_A_TIME) {
+      const first = firstGranule + done;
+      const hashes = await this.#loan.store.hashes(disk, first, Math.min(HASHES_AT_A_TIME, count - done));
+      this.#send(encodeHashes(disk, first, hashes));
+    }
+  }
+
+  async #keep({ id, atMs, epoch, kind, group, frames, bytes, lastOf }: PointEnd): Promise<void> {
+    if (frames !== this.#framesCount || bytes !== this.#bytes) {
+      const says =
+        `the point ends after ${frames} frames and ${bytes} bytes, but ${this.#framesCount} and ${this.#bytes} have arrived; ` +
+        "all since the last point has to come again";
+      throw new VaultRefusal("NotWhole", says);
+    }
+    if (!isTime(atMs)) {
+      throw new VaultRefusal("BadRequest", `atMs is ${atMs}, which is no time`);
+    }
+    const [changedBytes, incompressibleBytes] = [this.#changedBytes, this.#incompressibleBytes];
+    this.#changedBytes = 0;
+    this.#incompressibleBytes = 0;
+    this.#framesCount = 0;
+    this.#bytes = 0;
+    this.#unmeasuredBytes = 0;
+    const { store } = this.#loan;
+    const kept = await this.#shelf.keep(
+      store,
+      { id, atMs, epoch, kind, group, bytes },
+      { lastOf, incompressibleBytes },
+    );
+    const { freeBytes } = await store.room();
+    const { number, at } = kept;
+    const says = this.#shelf === this.guest ? "a recovery point is kept" : "the memory of a recovery point is kept";
+    this.guest.log.info({ point: number, at, bytes, changedBytes, kind }, says);
+    const message: FromVault = {
+      tag: "pointKept",
+      id,
+      points: store.points.slice(0, POINTS_MAX).map(summaryOf),
+      freeBytes: Math.min(freeBytes, this.#host.roomOf(this.guest.record.site)),
+      outlook: this.#host.outlookOf(this.guest, freeBytes),
+      nowMs: Date.now(),
+    };
+    this.#send(encodeVaultMessage(message));
+  }
+}
+
+export type Greeting = {
+  /** The site's name in its certificate. */
+  readonly site: string;
+  readonly hello: Hello;
+  readonly courier: ActiveCourier;
+  /** Whether the courier sends the guest's memory rather than its disks. */
+  readonly isOfMemory: boolean;
+  readonly send: (parts: VaultFrameParts) => void;
+};
+
+type TalkParts = {
+  readonly guest: VaultGuest;
+  readonly uid: string;
+  readonly shelf: PointSink;
+  readonly loan: StoreHandle;
+  readonly send: (parts: VaultFrameParts) => void;
+};
+
+const encodeSuperseded = ({ generation, by, reason, at, isPlanned }: Supersession): VaultFrameParts =>
+  encodeVaultMessage({ tag: "superseded", generation, by, reason, at, isPlanned });
+
+/** The hello of a cluster that returns a guest gets the ids that the disks have in the points. */
+async function admitSender(
+  host: CourierHost,
+  { site, hello, isOfMemory }: Greeting,
+): Promise<{ readonly guest: VaultGuest; readonly hello: Hello }> {
+  assertHello(hello);
+  const returning = host.findReturning(site, hello.guest.uid);
+  if (returning === undefined) {
+    // Welcomed as a new guest, it would go on in its cluster although its site may have it by now.
+    if (isReturnId(hello.guest.uid)) {
+      throw new VaultRefusal("NotAllowed", `this vault knows no return of ${hello.guest.name} by site ${site}`);
+    }
+    return { guest: await host.admit(site, hello), hello };
+  }
+  const { guest, back } = returning;
+  if (back.end === "CalledOff" || isOfMemory) {
+    const says = isOfMemory ? "a guest returns without its memory" : `the return of ${guest.name} was called off`;
+    throw new VaultRefusal("NotAllowed", says);
+  }
+  const disks = hello.disks.map(({ id, bytes }) => ({
+    id: back.disks.find(({ sentAs }) => sentAs === id)?.id ?? id,
+    bytes,
+  }));
+  // Nodes of both sites may have the same name and term.
+  const translated = { ...hello, disks, node: `${back.uid}/${hello.node}` };
+  assertHello(translated);
+  return { guest, hello: translated };
+}
+
+function welcomeTo(
+  { record }: VaultGuest,
+  { points, basePoint }: StoreHandle["store"],
+  freeBytes: number,
+  outlook: VaultOutlook,
+): FromVault {
+  return {
+    tag: "welcome",
+    points: points.slice(0, POINTS_MAX).map(summaryOf),
+    newestPoint: basePoint?.id ?? null,
+    generation: record.generation,
+    freeBytes,
+    outlook,
+    nowMs: Date.now(),
+  };
+}
+
+/** The store for the guest's memory. Throws if the site may not send memory, or there is no point yet. */
+function memoryOf(host: CourierHost, { name, points, memory, record: { site } }: VaultGuest): PointSink {
+  if (!host.takesMemory(site)) {
+    const says = `site ${site} may not send the memory of its guests: set sites.${site}.memory in the vault's configuration`;
+    throw new VaultRefusal("NotAllowed", says);
+  }
+  if (points.length === 0) {
+    throw new VaultRefusal("NotFound", `there is no point yet to which the memory of ${name} could belong`);
+  }
+  return memory;
+}
+
+/** A uid is the name of a folder. */
+const UID = /^[A-Za-z0-9][-\w.]{0,127}$/;
+/** The most that a site can be configured with. With more, the vault would never say that a guest's points are late. */
+const OBJECTIVE_SECONDS_MAX = 86_400;
+const YEAR_10000_MS = 253_402_300_800_000;
+const isTime = (ms: number): boolean => ms < YEAR_10000_MS;
+
+function assertHello({ guest, disks, objectiveSeconds, nowMs }: Hello): void {
+  const refuse = (says: string): never => {
+    throw new VaultRefusal("BadRequest", says);
+  };
+  if (!UID.test(guest.uid)) {
+    refuse(
+      `guest.uid must begin with a letter or digit and have 1 to 128 of a-z, 0-9, "-", "_" and ".", not ${guest.uid}`,
+    );
+  }
+  const isWhole = disks.every(({ bytes }) => bytes > 0 && bytes % SECTOR_BYTES === 0);
+  if (disks.length === 0 || new Set(disks.map(({ id }) => id)).size < disks.length || !isWhole) {
+    refuse(`disks must have at least one, each with an id of its own and a multiple of ${SECTOR_BYTES} bytes`);
+  }
+  const allBytes = disks.reduce((sum, { bytes }) => sum + bytes, 0);
+  if (allBytes > GUEST_DISK_BYTES_MAX) {
+    refuse(`disks have ${allBytes} bytes together, and a vault takes ${GUEST_DISK_BYTES_MAX} of a guest at most`);
+  }
+  if (objectiveSeconds === 0 || objectiveSeconds > OBJECTIVE_SECONDS_MAX) {
+    refuse(`objectiveSeconds must be from 1 to ${OBJECTIVE_SECONDS_MAX}, not ${objectiveSeconds}`);
+  }
+  if (!isTime(nowMs)) {
+    refuse(`nowMs is ${nowMs}, which is no time`);
+  }
+}
+
+async function unpack(data: Uint8Array, rawBytes: number): Promise<Buffer> {
+  const raw = await decompress(data, { maxOutputLength: rawBytes }).catch((error: unknown) => {
+    throw new VaultRefusal("BadRequest", "compressed blocks are damaged, or longer than they say", error);
+  });
+  if (raw.byteLength !== rawBytes) {
+    throw new VaultRefusal("BadRequest", `compressed blocks have ${raw.byteLength} bytes and not ${rawBytes}`);
+  }
+  return raw;
+}

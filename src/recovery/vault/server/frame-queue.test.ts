@@ -1,0 +1,36 @@
+import { expect, test } from "@jest/globals";
+import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { type VaultFrame } from "../../core/wire/vault-wire.ts";
+import { FrameQueue } from "./frame-queue.ts";
+
+test("while too much waits nothing is read, and every frame has its turn", async () => {
+  const said: string[] = [];
+  const connection = {
+    onFrame: ((): void => undefined) as (frame: VaultFrame) => void,
+    pause: () => said.push("pause"),
+    resume: () => said.push("resume"),
+  };
+  const finish: (() => void)[] = [];
+  const turns = new FrameQueue(connection as unknown as FrameConnection<VaultFrame>, (frame) => {
+    said.push(frame.tag === "blocks" ? `block ${frame.disk}` : frame.tag);
+    return new Promise((resolve) => {
+      finish.push(resolve);
+    });
+  });
+  for (const disk of [1, 2, 3]) {
+    const data = new Uint8Array(4 * 1024 * 1024);
+    connection.onFrame({ tag: "blocks", disk, runs: [], isCompressed: false, rawBytes: 0, data });
+  }
+  expect(said).toEqual(["block 1", "pause"]);
+  for (const disk of [2, 3]) {
+    finish.shift()?.();
+    await new Promise(setImmediate);
+    expect(said).toContain(`block ${disk}`);
+  }
+  expect(said).toEqual(["block 1", "pause", "block 2", "resume", "block 3"]);
+  const ended = turns.end();
+  connection.onFrame({ tag: "zeros", disk: 0, runs: [] });
+  finish.shift()?.();
+  await ended;
+  expect(said).not.toContain("zeros");
+});

@@ -1,0 +1,61 @@
+/**
+ * Takes the frames of a connection one after another, each when the one before is done. While too much waits nothing more is
+ * read, and so in the end the peer stops sending.
+ */
+import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { type VaultFrame } from "../../core/wire/vault-wire.ts";
+
+const WAITING_BYTES_MAX = 8 * 1024 * 1024;
+/** The size that is counted for a frame without blocks, such as a list of runs or a message. */
+const SMALL_FRAME_BYTES = 4 * 1024;
+
+export class FrameQueue {
+  readonly #connection: FrameConnection<VaultFrame>;
+  readonly #take: (frame: VaultFrame) => Promise<void>;
+  readonly #waiting: VaultFrame[] = [];
+  #waitingBytes = 0;
+  #running: Promise<void> | undefined;
+  #isOver = false;
+
+  /** `take` does not reject. */
+  constructor(connection: FrameConnection<VaultFrame>, take: (frame: VaultFrame) => Promise<void>) {
+    this.#connection = connection;
+    this.#take = take;
+    connection.onFrame = (frame) => {
+      this.#add(frame);
+    };
+  }
+
+  /** Discards pending and later frames but keeps reading: the peer may not read our answer until it has sent them. */
+  async end(): Promise<void> {
+    this.#isOver = true;
+    this.#waiting.length = 0;
+    this.#connection.resume();
+    await this.#running;
+  }
+
+  #add(frame: VaultFrame): void {
+    if (this.#isOver) {
+      return;
+    }
+    this.#waiting.push(frame);
+    this.#waitingBytes += weigh(frame);
+    if (this.#waitingBytes > WAITING_BYTES_MAX) {
+      this.#connection.pause();
+    }
+    this.#running ??= this.#run();
+  }
+
+  async #run(): Promise<void> {
+    for (let frame = this.#waiting.shift(); frame !== undefined; frame = this.#waiting.shift()) {
+      await this.#take(frame);
+      this.#waitingBytes -= weigh(frame);
+      if (this.#waitingBytes <= WAITING_BYTES_MAX / 2) {
+        this.#connection.resume();
+      }
+    }
+    this.#running = undefined;
+  }
+}
+
+const weigh = (frame: VaultFrame): number => (frame.tag === "blocks" ? frame.data.byteLength : SMALL_FRAME_BYTES);

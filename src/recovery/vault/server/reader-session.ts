@@ -1,0 +1,196 @@
+/** The vault's half of the talk with a reader that recovers guests elsewhere (recovery/core/wire/vault-wire.ts). */
+import {
+  encodeVaultMessage,
+  type FromVault,
+  type ToVault,
+  VAULT_PAYLOAD_BYTES_MAX,
+  type VaultFrameParts,
+} from "../../core/wire/vault-wire.ts";
+import { streamPart } from "../guests/point-stream.ts";
+import { streamDifference, streamHashes } from "./return-session.ts";
+import { type PointReader } from "../store/guest-store.ts";
+import { describeKeptGuest } from "../guests/guest-summary.ts";
+import { type VaultGuest } from "../guests/vault-guest.ts";
+import { VaultRefusal } from "../guests/vault-refusal.ts";
+import {
+  type ClusterTest,
+  type KeptGuest,
+  type ReturnProgress,
+  type ReturnWanted,
+} from "../../../replication/core/journal/recovery-order.ts";
+
+/** What a reader may see and do. */
+export interface ReaderHost {
+  /** Lists the guests of the reader's own site, or all guests for an operator. */
+  listGuests(): readonly VaultGuest[];
+  /**
+   * Whether the reader may see the guest's machine and its list of points, or with `point` read that one. An operator always may; a
+   * site only while the guest returns to it, and only the point that it is offered.
+   */
+  mayRead(guest: VaultGuest, point?: number): boolean;
+  /** Only for an operator; throws a {@link VaultRefusal} otherwise. Resolves with the guest's new generation. */
+  startElsewhere(guest: VaultGuest, wanted: StartWanted): Promise<number>;
+  /** Keeps a point from retention for a while. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  pin(guest: VaultGuest, point: number): Promise<void>;
+  /** Records a test that a cluster has made. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  noteTest(guest: VaultGuest, test: ClusterTest): Promise<void>;
+  /** Reports that the disks at the guest's site hold that point. Throws a {@link VaultRefusal} for other readers. */
+  takeBack(guest: VaultGuest, point: number): Promise<void>;
+  /** Goes on with a return from a cluster, or calls it off. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  followReturn(guest: VaultGuest, wanted: ReturnWanted | ReturnCalledOff): Promise<ReturnProgress>;
+  /** The guest that the reader's cluster returns under this uid. The reader may ask where it is, and nothing else. */
+  findReturning(uid: string): VaultGuest | undefined;
+}
+
+export type StartWanted = Extract<ToVault, { readonly tag: "startWanted" }>;
+type ReturnCalledOff = Extract<ToVault, { readonly tag: "returnCalledOff" }>;
+type SiteWanted = Extract<ToVault, { readonly tag: "siteWanted" }>;
+type ReadWanted = Extract<ToVault, { readonly tag: "readWanted" }>;
+type OpenPoint = {
+  readonly guest: string;
+  readonly point: number;
+  readonly reader: PointReader;
+  readonly giveBack: () => void;
+};
+
+/** The most points and guests that a list on the wire may have. */
+const POINTS_MAX = 64;
+const GUESTS_MAX = 1_024;
+
+export class ReaderSession {
+  readonly #host: ReaderHost;
+  /** Resolves when there is room for more. */
+  readonly #send: (parts: VaultFrameParts) => Promise<void>;
+  /** The point that was read last, which is kept open from one part to the next. */
+  #open: OpenPoint | undefined;
+
+  constructor(host: ReaderHost, send: (parts: VaultFrameParts) => Promise<void>) {
+    this.#host = host;
+    this.#send = send;
+  }
+
+  async answer(message: ToVault | FromVault): Promise<void> {
+    if (message.tag === "guestsWanted") {
+      return this.#send(encodeVaultMessage({ tag: "guests", guests: this.#listGuests(message.name) }));
+    }
+    if (message.tag === "readWanted") {
+      return this.#read(message);
+    }
+    if (message.tag === "startWanted") {
+      const generation = await this.#host.startElsewhere(this.#find(message.guest), message);
+      return this.#send(encodeVaultMessage({ tag: "started", generation }));
+    }
+    if (message.tag === "pinWanted") {
+      await this.#host.pin(this.#find(message.guest), message.point);
+      return this.#send(encodeVaultMessage({ tag: "pinned" }));
+    }
+    if (message.tag === "tested") {
+      await this.#host.noteTest(this.#find(message.guest), message);
+      return this.#send(encodeVaultMessage({ tag: "testNoted" }));
+    }
+    if (message.tag === "returnWanted" || message.tag === "returnCalledOff") {
+      const progress = await this.#host.followReturn(this.#find(message.guest), message);
+      return this.#send(encodeVaultMessage({ tag: "returnProgress", ...progress }));
+    }
+    return this.#answerSite(message);
+  }
+
+  /** Answers a site whose guest is elsewhere or is returning. A cluster asks for differences as well. */
+  async #answerSite(message: ToVault | FromVault): Promise<void> {
+    if (message.tag === "siteWanted") {
+      return this.#tellSite(message);
+    }
+    if (message.tag === "returned") {
+      const guest = this.#find(message.guest);
+      await this.#host.takeBack(guest, message.point);
+      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: guest.findOtherSite() }));
+    }
+    if (message.tag === "differenceWanted" || message.tag === "pointHashesWanted") {
+      const { reader } = await this.#openPoint(message.guest, message.point);
+      const frames =
+        message.tag === "differenceWanted" ? streamDifference(reader, message) : streamHashes(reader, message);
+      return this.#sendAll(this.#find(message.guest), frames);
+    }
+    throw new VaultRefusal("BadRequest", `a reader sends no ${message.tag}`);
+  }
+
+  async #tellSite({ guest: uid, takesBack }: SiteWanted): Promise<void> {
+    const returning = this.#host.findReturning(uid);
+    if (returning !== undefined) {
+      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: returning.findOtherSite(uid) }));
+    }
+    const guest = this.#find(uid);
+    const elsewhere = guest.findOtherSite();
+    if (elsewhere !== null) {
+      guest.noteHeard();
+    }
+    if (takesBack) {
+      guest.takesBackAtMs = Date.now();
+    }
+    return this.#send(encodeVaultMessage({ tag: "site", elsewhere }));
+  }
+
+  async #sendAll(guest: VaultGuest, frames: AsyncIterable<VaultFrameParts>): Promise<void> {
+    for await (const parts of frames) {
+      guest.readBytes += parts.reduce((sum, part) => sum + part.byteLength, 0);
+      await this.#send(parts);
+    }
+  }
+
+  async end(): Promise<void> {
+    const open = this.#open;
+    this.#open = undefined;
+    await open?.reader.close().catch(() => undefined);
+    open?.giveBack();
+  }
+
+  #find(uid: string): VaultGuest {
+    const guest = this.#host.listGuests().find(({ record }) => record.guest.uid === uid);
+    if (guest === undefined) {
+      throw new VaultRefusal("NotFound", `there is no guest with the uid ${uid}, or it is none of yours`);
+    }
+    return guest;
+  }
+
+  /** A message has a greatest length, so a long list has fewer points of each guest: ask for one by its name to get them all. */
+  #listGuests(name: string | null): readonly KeptGuest[] {
+    const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
+    const guests = readable.filter((guest) => name === null || guest.name === name);
+    for (let pointsMax = POINTS_MAX; ; pointsMax = Math.floor(pointsMax / 2)) {
+      const list = guests.slice(0, GUESTS_MAX).map((guest) => describeKeptGuest(guest, pointsMax, name !== null));
+      if (pointsMax === 0 || Buffer.byteLength(JSON.stringify(list)) < VAULT_PAYLOAD_BYTES_MAX.message - 64) {
+        return list;
+      }
+    }
+  }
+
+  async #read({ guest, point, disk, offset, bytes }: ReadWanted): Promise<void> {
+    const { reader } = await this.#openPoint(guest, point);
+    for await (const parts of streamPart(reader, disk, { offset, bytes })) {
+      await this.#send(parts);
+    }
+    await this.#send(encodeVaultMessage({ tag: "readEnd" }));
+  }
+
+  async #openPoint(uid: string, point: number): Promise<OpenPoint> {
+    const guest = this.#find(uid);
+    if (!this.#host.mayRead(guest, point)) {
+      throw new VaultRefusal(
+        "NotAllowed",
+        `a site reads only the point with which a guest returns to it: ${guest.name} does not return to point ${point}`,
+      );
+    }
+    if (this.#open?.guest === uid && this.#open.point === point) {
+      return this.#open;
+    }
+    await this.end();
+    const { store, giveBack } = await guest.store.borrow();
+    try {
+      this.#open = { guest: uid, point, reader: await store.openPoint(point), giveBack };
+      return this.#open;
+    } catch (error) {
+      giveBack(error);
+      throw error;
+    }
+  }
+}

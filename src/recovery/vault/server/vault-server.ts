@@ -1,0 +1,233 @@
+/**
+ * The port of a vault. Sites send points and read their own, operators read all; see recovery/core/wire/vault-wire.ts.
+ *
+ * A source can add and nothing else: there is no message with which it deletes, shortens or overwrites a point, and the
+ * name in its certificate selects the only folder that it can reach. A refused peer is told why, and gets a moment to
+ * read it.
+ */
+import { type TLSSocket } from "node:tls";
+import { FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { encodePeerUri } from "../../../platform/net/peer-identity.ts";
+import { ProblemLog } from "../../../platform/net/problem-log.ts";
+import { SecureListener } from "../../../platform/net/secure-listener.ts";
+import { type TlsCredentials } from "../../../platform/net/tls.ts";
+import { type Endpoint } from "../../../lib/endpoint.ts";
+import { type Whereabouts } from "../../../replication/core/journal/recovery-order.ts";
+import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
+import {
+  encodeVaultMessage,
+  VAULT_MEMORY_PROTOCOL,
+  VAULT_PROTOCOLS,
+  type VaultFrame,
+  type VaultFrameParts,
+} from "../../core/wire/vault-wire.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type CourierHost, CourierSession } from "./courier-session.ts";
+import { FrameQueue } from "./frame-queue.ts";
+import { type ReaderHost, ReaderSession } from "./reader-session.ts";
+import { type ActiveCourier } from "../guests/point-sink.ts";
+import { toRefusal, VaultRefusal } from "../guests/vault-refusal.ts";
+
+export interface VaultHost extends CourierHost {
+  /** Throws a {@link VaultRefusal} for a peer with a valid certificate that the configuration does not name. */
+  readerOf(peer: FrameConnection<unknown>["peer"]): ReaderHost;
+  noteRefused(refusal: VaultRefusal): void;
+}
+
+export type VaultServerOptions = {
+  readonly listen: Endpoint;
+  readonly credentials: TlsCredentials;
+  readonly host: VaultHost;
+  readonly log: Log;
+};
+
+const FIRST_WORD_MS = 30_000;
+const KEEP_ALIVE_MS = 30_000;
+const READ_REFUSAL_MS = 2_000;
+const MESSAGE_LENGTH_MAX = 4_096;
+
+export class VaultServer {
+  readonly #listener: SecureListener;
+  readonly #talks: Set<PeerTalk>;
+
+  private constructor(listener: SecureListener, talks: Set<PeerTalk>) {
+    this.#listener = listener;
+    this.#talks = talks;
+  }
+
+  static async open({ listen, credentials, host, log }: VaultServerOptions): Promise<VaultServer> {
+    const talks = new Set<PeerTalk>();
+    const problems = new ProblemLog(log);
+    const listener = await SecureListener.open({
+      hosts: [listen.host],
+      port: listen.port,
+      credentials,
+      expected: { service: "site" },
+      alsoServices: ["operator"],
+      protocols: [...VAULT_PROTOCOLS, VAULT_MEMORY_PROTOCOL],
+      onSocket: (socket: TLSSocket, peer) => {
+        // A peer that lost its power says nothing, and a courier may be silent for long.
+        socket.setKeepAlive(true, KEEP_ALIVE_MS);
+        const connection = new FrameConnection({ socket, peer, decoder: new VaultDecoder("courier") });
+        const isOfMemory = socket.alpnProtocol === VAULT_MEMORY_PROTOCOL;
+        const talk = new PeerTalk(connection, { host, isOfMemory, log: log.child({ peer: encodePeerUri(peer) }) });
+        talks.add(talk);
+        connection.onClosed = (reason) => {
+          talks.delete(talk);
+          void talk.end();
+          if (reason.tag === "failed" && reason.failure.detail.code !== "ConnectionLost") {
+            problems.write(reason.failure, { peer: encodePeerUri(peer) });
+          }
+        };
+      },
+      onProblem: (failure, remote) => {
+        problems.write(failure, { remote });
+      },
+    });
+    log.info({ hosts: listener.hosts, port: listener.port }, "vault listens");
+    return new VaultServer(listener, talks);
+  }
+
+  get port(): number {
+    return this.#listener.port;
+  }
+
+  /** Ends every connection; sources connect again. */
+  async disconnect(): Promise<void> {
+    await Promise.all(
+      [...this.#talks].map((talk) => {
+        talk.close();
+        return talk.end();
+      }),
+    );
+  }
+
+  async close(): Promise<void> {
+    const closing = this.#listener.close();
+    await this.disconnect();
+    await closing;
+  }
+}
+
+/** One connection. What its first message is decides whether it is a courier's or a reader's. */
+class PeerTalk implements ActiveCourier {
+  readonly #connection: FrameConnection<VaultFrame>;
+  readonly #host: VaultHost;
+  readonly #isOfMemory: boolean;
+  readonly #log: Log;
+  readonly #turns: FrameQueue;
+  readonly #silence: NodeJS.Timeout;
+  #courier: CourierSession | undefined;
+  #reader: ReaderSession | undefined;
+  #failure: unknown;
+  #ending: Promise<void> | undefined;
+
+  constructor(
+    connection: FrameConnection<VaultFrame>,
+    { host, isOfMemory, log }: { readonly host: VaultHost; readonly isOfMemory: boolean; readonly log: Log },
+  ) {
+    this.#connection = connection;
+    this.#host = host;
+    this.#isOfMemory = isOfMemory;
+    this.#log = log;
+    this.#turns = new FrameQueue(connection, (frame) => this.#take(frame));
+    this.#silence = setTimeout(() => {
+      connection.close();
+    }, FIRST_WORD_MS);
+  }
+
+  async leave(refusal: VaultRefusal): Promise<void> {
+    this.#refuse(refusal);
+    await this.end();
+  }
+
+  supersede(): void {
+    const farewell = this.#courier?.encodeFarewell();
+    if (farewell !== undefined) {
+      this.#sayLast(farewell);
+    }
+  }
+
+  tellSite(elsewhere: Whereabouts | null): void {
+    this.#connection.send(encodeVaultMessage({ tag: "site", elsewhere }));
+  }
+
+  close(): void {
+    this.#connection.close();
+  }
+
+  /** Resolves when nothing of this peer is written any more. */
+  end(): Promise<void> {
+    clearTimeout(this.#silence);
+    this.#ending ??= this.#turns.end().then(async () => {
+      this.#courier?.end(this, this.#failure);
+      await this.#reader?.end();
+    });
+    return this.#ending;
+  }
+
+  async #take(frame: VaultFrame): Promise<void> {
+    clearTimeout(this.#silence);
+    try {
+      await this.#answer(frame);
+    } catch (error) {
+      const refusal = toRefusal(error);
+      if (refusal === undefined) {
+        throw error; // A bug.
+      }
+      this.#failure = error;
+      this.#refuse(refusal);
+    }
+  }
+
+  async #answer(frame: VaultFrame): Promise<void> {
+    if (this.#courier !== undefined) {
+      return this.#courier.take(frame);
+    }
+    if (frame.tag !== "message") {
+      throw new VaultRefusal("BadRequest", "a courier says hello before it sends anything");
+    }
+    if (frame.message.tag === "hello") {
+      return this.#greet(frame.message);
+    }
+    this.#reader ??= new ReaderSession(this.#host.readerOf(this.#connection.peer), async (parts) => {
+      this.#connection.send(parts);
+      await this.#connection.drained();
+    });
+    return this.#reader.answer(frame.message);
+  }
+
+  async #greet(hello: Parameters<VaultHost["admit"]>[1]): Promise<void> {
+    const { service, name } = this.#connection.peer;
+    if (service !== "site" || this.#reader !== undefined) {
+      throw new VaultRefusal(
+        "NotAllowed",
+        "only a source sends points, over a connection of its own, with the certificate of its site",
+      );
+    }
+    const send = (parts: VaultFrameParts): void => {
+      this.#connection.send(parts);
+    };
+    const greeting = { site: name, hello, courier: this, isOfMemory: this.#isOfMemory, send };
+    this.#courier = await CourierSession.begin(this.#host, greeting);
+    if (this.#courier === undefined) {
+      this.#sayLast([]);
+    }
+  }
+
+  #refuse(refusal: VaultRefusal): void {
+    const { code } = refusal.detail;
+    this.#host.noteRefused(refusal);
+    this.#log.warn({ code, guest: this.#courier?.guest.name }, refusal.message);
+    this.#sayLast(encodeVaultMessage({ tag: "refused", code, message: refusal.message.slice(0, MESSAGE_LENGTH_MAX) }));
+  }
+
+  /** Sends a last message. The peer closes when it has read it; otherwise this side closes after a moment. */
+  #sayLast(parts: VaultFrameParts): void {
+    this.#connection.send(parts);
+    void this.end();
+    setTimeout(() => {
+      this.#connection.close();
+    }, READ_REFUSAL_MS).unref();
+  }
+}

@@ -1,0 +1,297 @@
+/**
+ * Merges the points that retention does not keep, in the background, and leaves alone those that are being read.
+ *
+ * A reader's point needs all layers from its own down, so nothing up to it is merged meanwhile. For the same reason a
+ * new reader cancels the merge under way, which may take hours; it is done again later.
+ */
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { firstWithin } from "../../../platform/telemetry/sleep.ts";
+import { joinChecksums, removeChecksums } from "./checksums.ts";
+import { isFile } from "./durable-files.ts";
+import { EarlyHashing } from "./early-hashing.ts";
+import { type FreeSpace } from "./free-space.ts";
+import { type LayerDrop, type LayerMerge } from "./layer-chains.ts";
+import { measureMerge } from "./merge-space.ts";
+import { type PointFiles } from "./point-files.ts";
+import { moveLayers, type PointManifest } from "./point-manifest.ts";
+import { listExpired, listSettled, type Retention } from "./retention.ts";
+import { type PassStep } from "./storage-daemon.ts";
+import { type StoreLayers } from "./store-layers.ts";
+
+/** How often a cancel is repeated, because a merge that is just starting misses the first one. */
+const ASK_AGAIN_MS = 100;
+
+export type HousekeepingParts = {
+  readonly directory: string;
+  readonly layers: StoreLayers;
+  readonly points: PointFiles;
+  readonly room: FreeSpace;
+  readonly retention: Retention;
+  /** Whether the point with this id stays, whatever retention says. */
+  readonly isNeeded: (id: string) => boolean;
+  readonly log: Log;
+  readonly passStep: PassStep;
+};
+
+export class Housekeeping {
+  readonly #parts: HousekeepingParts;
+  /** The number of readers of each point. */
+  readonly #holds = new Map<number, number>();
+  readonly #hashing: EarlyHashing;
+  #running: Promise<void> | undefined;
+  /** The number of callers that wait for the merge under way to end. */
+  #interrupts = 0;
+  #isOver = false;
+  /** The merge under way leaves points up to this one as they are; 0 if that is not known. */
+  #untouchedNumber = 0;
+
+  constructor(parts: HousekeepingParts) {
+    this.#parts = parts;
+    this.#hashing = new EarlyHashing({
+      ...parts,
+      hold: (point) => {
+        this.#count(point, 1);
+        return () => {
+          this.#count(point, -1);
+        };
+      },
+      whenHashed: () => {
+        this.start();
+      },
+    });
+  }
+
+  /** Starts merging in the background. What fails is tried again after the next point. */
+  start(): void {
+    this.run().catch((error: unknown) => {
+      this.#parts.log.warn({ error }, "points were not merged");
+    });
+  }
+
+  /**
+   * Merges the expired points. Their ages are normally measured against the newest point. When the volume is full, pass
+   * the vault's current run time as `fullAtMs`, and they are measured against that.
+   */
+  async run(fullAtMs?: number): Promise<void> {
+    while (this.#running !== undefined) {
+      await this.#running.catch(() => undefined);
+    }
+    this.#running = this.#tidy(fullAtMs)
+      .catch((error: unknown) => {
+        if (this.#mayGoOn) {
+          throw error; // Else it was told to end.
+        }
+      })
+      .finally(() => {
+        this.#running = undefined;
+      });
+    await this.#running;
+  }
+
+  /**
+   * Keeps the point and all below it from being merged until the returned function is called. Throws if there is no
+   * such point.
+   */
+  async hold(point: number): Promise<() => void> {
+    const { points } = this.#parts;
+    this.#count(point, 1);
+    try {
+      if (point > this.#untouchedNumber) {
+        await this.#interrupt();
+      }
+      points.find(point);
+    } catch (error) {
+      this.#count(point, -1);
+      throw error;
+    }
+    this.start();
+    return () => {
+      this.#count(point, -1);
+    };
+  }
+
+  async end(): Promise<void> {
+    this.#isOver = true;
+    await this.#interrupt();
+    await this.#hashing.stop();
+  }
+
+  async #interrupt(): Promise<void> {
+    this.#interrupts += 1;
+    for (let running = this.#running; running !== undefined; running = this.#running) {
+      await this.#parts.layers.cancelMerge();
+      await firstWithin(ASK_AGAIN_MS, [running.catch(() => undefined)]);
+    }
+    this.#interrupts -= 1;
+  }
+
+  get #mayGoOn(): boolean {
+    return this.#interrupts === 0 && !this.#isOver;
+  }
+
+  #count(point: number, change: 1 | -1): void {
+    const holds = (this.#holds.get(point) ?? 0) + change;
+    if (holds === 0) {
+      this.#holds.delete(point);
+    } else {
+      this.#holds.set(point, holds);
+    }
+  }
+
+  async #tidy(fullAtMs: number | undefined): Promise<void> {
+    const { points, retention, isNeeded, log } = this.#parts;
+    const isFull = fullAtMs !== undefined;
+    if (isFull) {
+      await this.#hashing.stop(); // It holds a point that may have to go now.
+    }
+    await this.#forgetOverlays();
+    await this.#mergeAll();
+    const nowMs = fullAtMs ?? points.all.at(-1)?.ranMs ?? 0;
+    const all = points.all.map((point) => (isNeeded(point.id) ? { ...point, lockedForMs: Infinity } : point));
+    const tooLarge: number[] = [];
+    for (const row of listExpired(all, retention, { nowMs, inUseNumber: this.#inUseNumber, isFull })) {
+      tooLarge.push(...(await this.#expire(row)));
+    }
+    if (tooLarge.length > 0) {
+      log.warn({ points: tooLarge }, "the volume has too little room to merge points that are not needed any more");
+    }
+    if (!isFull && this.#mayGoOn) {
+      await this.#hashing.startNext(listSettled(points.all, retention));
+    }
+  }
+
+  /**
+   * Merges a row of points into the next one. If there is no room for that, they are tried one by one, so that one large layer
+   * does not keep all others. Returns the points for which there is no room.
+   */
+  async #expire(row: readonly number[]): Promise<readonly number[]> {
+    const { points, directory, passStep } = this.#parts;
+    const going = points.all.filter(({ number }) => row.includes(number));
+    const isFree = (): boolean => this.#mayGoOn && Math.min(...row) > this.#inUseNumber;
+    const fits = isFree() && (await this.#fitsWithout(going));
+    if (!isFree()) {
+      return [];
+    }
+    if (!fits) {
+      return row.length === 1 ? row : this.#expireEach(row);
+    }
+    await this.#joinChecksums(going);
+    await points.remove(row);
+    await removeChecksums(directory, going);
+    await passStep("pointsExpired");
+    await this.#mergeAll();
+    return [];
+  }
+
+  async #expireEach(row: readonly number[]): Promise<readonly number[]> {
+    const tooLarge: number[] = [];
+    for (const number of row) {
+      tooLarge.push(...(await this.#expire([number])));
+    }
+    return tooLarge;
+  }
+
+  /** Whether there is room for each merge that follows when these points go. They are done one after the other. */
+  async #fitsWithout(going: readonly PointManifest[]): Promise<boolean> {
+    const files = new Set(going.flatMap(({ disks }) => disks.map(({ layer }) => layer)));
+    for (const plan of this.#plan((number) => going.some((point) => point.number === number))) {
+      const isTheirs = plan.tag === "merge" && [plan.base, ...plan.merged].some((file) => files.has(file));
+      if (isTheirs && !(await this.#fits(plan))) {
+        return false;
+      }
+    }
+    return true;
+  }
+
+  async #joinChecksums(going: readonly PointManifest[]): Promise<void> {
+    const { directory, points } = this.#parts;
+    const into = points.all[points.all.findLastIndex((point) => going.includes(point)) + 1];
+    if (into !== undefined) {
+      await joinChecksums(directory, going, into);
+    }
+  }
+
+  async #mergeAll(): Promise<void> {
+    while (this.#mayGoOn) {
+      const plan = await this.#findFitting();
+      if (plan === undefined) {
+        return;
+      }
+      if (plan.tag === "drop") {
+        await this.#parts.layers.drop(plan);
+      } else {
+        await this.#merge(plan);
+      }
+    }
+  }
+
+  async #findFitting(): Promise<LayerMerge | LayerDrop | undefined> {
+    for (const plan of this.#plan(() => false)) {
+      if (plan.tag === "drop" || (await this.#fits(plan))) {
+        return plan;
+      }
+    }
+    return undefined;
+  }
+
+  async #merge(plan: LayerMerge): Promise<void> {
+    const { layers, points, passStep } = this.#parts;
+    const layerBelow = plan.below ?? "";
+    this.#untouchedNumber =
+      points.all.find(({ disks }) => disks.some(({ layer }) => layer === layerBelow))?.number ?? 0;
+    try {
+      await layers.merge(plan);
+    } finally {
+      this.#untouchedNumber = 0;
+    }
+    const moved = new Map([[plan.top, plan.base]]);
+    for (const { number, disks } of points.all) {
+      if (disks.some(({ layer }) => layer === plan.top)) {
+        await points.change(number, (point) => moveLayers(point, moved));
+      }
+    }
+    await passStep("pointMoved");
+    await layers.removeMerged(plan.merged);
+    await passStep("layersRemoved");
+  }
+
+  #plan(isGoing: (point: number) => boolean): readonly (LayerMerge | LayerDrop)[] {
+    const { layers, points } = this.#parts;
+    const layersOf = (isMeant: (number: number) => boolean): ReadonlySet<string> =>
+      new Set(
+        points.all.filter(({ number }) => isMeant(number)).flatMap(({ disks }) => disks.map(({ layer }) => layer)),
+      );
+    const inUseNumber = this.#inUseNumber;
+    return layers.plan(
+      layersOf((number) => !isGoing(number)),
+      layersOf((number) => number <= inUseNumber),
+    );
+  }
+
+  /** Whether there is room for a merge, which copies what the merged layers hold before they are removed. */
+  async #fits(plan: LayerMerge): Promise<boolean> {
+    const { layers, room } = this.#parts;
+    const { freeBytes, reserveBytes } = await room.measure();
+    const roomBytes = freeBytes + reserveBytes;
+    return (await layers.storedBytes(plan.merged)) <= roomBytes || (await measureMerge(layers, plan)) <= roomBytes;
+  }
+
+  /** The youngest point that somebody reads; 0: none. */
+  get #inUseNumber(): number {
+    const withOverlays = this.#parts.points.all.filter(({ overlays }) => overlays.length > 0);
+    return Math.max(0, ...this.#holds.keys(), ...withOverlays.map(({ number }) => number));
+  }
+
+  /** Forgets overlays whose files are gone: the code that ran a guest on a point removes them when it is done. */
+  async #forgetOverlays(): Promise<void> {
+    for (const { number, overlays } of this.#parts.points.all) {
+      const isThere = await Promise.all(overlays.map(isFile));
+      if (isThere.includes(false)) {
+        await this.#parts.points.change(number, (point) => ({
+          ...point,
+          overlays: point.overlays.filter((path) => isThere[overlays.indexOf(path)] !== false),
+        }));
+      }
+    }
+  }
+}

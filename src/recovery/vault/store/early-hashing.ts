@@ -1,0 +1,72 @@
+/**
+ * Records the hashes of points in the background, one point at a time. The first verification may be days away, and would take
+ * damage from before it for good data.
+ *
+ * Only hourly and daily points are hashed: finding what a layer holds goes through the tables of the whole disk, which is too dear
+ * for every point, and the others are merged into these anyway.
+ */
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { listChecksumFiles } from "./checksums.ts";
+import { isFile } from "./durable-files.ts";
+import { type PointManifest } from "./point-manifest.ts";
+import { type StoreLayers } from "./store-layers.ts";
+import { recordHashes } from "./verification.ts";
+
+export type EarlyHashingParts = {
+  readonly directory: string;
+  readonly layers: StoreLayers;
+  readonly log: Log;
+  /** Keeps the point from being merged until the returned function is called. */
+  readonly hold: (point: number) => () => void;
+  readonly whenHashed: () => void;
+};
+
+export class EarlyHashing {
+  readonly #parts: EarlyHashingParts;
+  /** Points that could not be hashed. They are left to the next verification, which reports what is wrong with them. */
+  readonly #failed = new Set<number>();
+  #running: { readonly over: AbortController; readonly ended: Promise<void> } | undefined;
+
+  constructor(parts: EarlyHashingParts) {
+    this.#parts = parts;
+  }
+
+  /** Starts on the first of these points that lacks hashes, unless one is under way. No merge may run until it resolves. */
+  async startNext(points: readonly PointManifest[]): Promise<void> {
+    if (this.#running !== undefined) {
+      return;
+    }
+    for (const point of points.filter(({ number }) => !this.#failed.has(number))) {
+      if ((await Promise.all(listChecksumFiles(this.#parts.directory, point).map(isFile))).includes(false)) {
+        const over = new AbortController();
+        this.#running = { over, ended: this.#hash(point, over.signal) };
+        return;
+      }
+    }
+  }
+
+  /** Gives up the point under way, and resolves when it is no longer held. */
+  async stop(): Promise<void> {
+    const running = this.#running;
+    running?.over.abort();
+    await running?.ended;
+  }
+
+  async #hash(point: PointManifest, signal: AbortSignal): Promise<void> {
+    const { directory, layers, log, hold, whenHashed } = this.#parts;
+    const release = hold(point.number);
+    await recordHashes(directory, point, { openLayer: (layer) => layers.export(layer), signal }).catch(
+      (error: unknown) => {
+        if (!signal.aborted) {
+          this.#failed.add(point.number);
+          log.warn({ error, point: point.number }, "the hashes of a point were not recorded");
+        }
+      },
+    );
+    release();
+    this.#running = undefined;
+    if (!signal.aborted) {
+      whenHashed();
+    }
+  }
+}

@@ -1,0 +1,601 @@
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { execFileSync } from "node:child_process";
+import { createHash, randomBytes } from "node:crypto";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { GuestStore, type StoreOptions } from "./guest-store.ts";
+import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
+
+const MIB = 2 ** 20;
+const MINUTE_MS = 60_000;
+const YEAR_MS = 365 * 24 * 60 * MINUTE_MS;
+
+let directory: string;
+let folder: string;
+let store: GuestStore;
+let uptimeMs: number;
+let wallMs: number;
+let disks: Buffer[];
+/** What the disks held at each point. */
+const kept = new Map<number, Buffer[]>();
+
+const optionsOf = (changes: Partial<StoreOptions> = {}): StoreOptions => ({
+  guest: "guest",
+  disks: [
+    { id: "root", bytes: 4 * MIB },
+    { id: "data", bytes: MIB + 512 },
+  ],
+  retention: { ...DEFAULT_RETENTION, recentMs: 4 * MINUTE_MS, recentMax: 3, hourlyMs: 0, dailyMs: 0 },
+  time: { wallMs: () => wallMs, uptimeMs: () => uptimeMs, bootId: "boot" },
+  log: silentLog,
+  ...changes,
+});
+
+async function openStore(changes?: Partial<StoreOptions>): Promise<void> {
+  store = await GuestStore.open(folder, optionsOf(changes));
+}
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-store-"));
+  folder = join(directory, "store");
+  uptimeMs = 0;
+  wallMs = Date.parse("2026-01-01T00:00:00Z");
+  disks = [Buffer.alloc(4 * MIB), Buffer.alloc(MIB + 512)];
+  kept.clear();
+});
+
+afterEach(async () => {
+  await store.close();
+  rmSync(directory, { recursive: true });
+});
+
+async function write(disk: number, offset: number, data: Buffer): Promise<void> {
+  data.copy(disks[disk] ?? data, offset);
+  await store.write(disk, offset, data);
+}
+
+/** A minute later. */
+async function keep(): Promise<number> {
+  uptimeMs += MINUTE_MS;
+  wallMs += MINUTE_MS;
+  const point = { id: `at ${uptimeMs}`, atMs: wallMs, epoch: 1, kind: "Crash", bytes: 7 } as const;
+  const contents = disks.map((disk) => Buffer.from(disk));
+  const { number } = await store.keep(point);
+  kept.set(number, contents);
+  return number;
+}
+
+async function keepMany(count: number): Promise<void> {
+  for (let index = 0; index < count; index++) {
+    await write(0, (index % 8) * 128 * 1024, randomBytes(4096));
+    await keep();
+  }
+}
+
+async function read(number: number): Promise<Buffer[]> {
+  const reader = await store.openPoint(number);
+  const contents: Buffer[] = [];
+  for (const [disk, { bytes }] of reader.disks.entries()) {
+    const data = await reader.read(disk, 0, bytes);
+    contents.push(data === "zeros" ? Buffer.alloc(bytes) : data);
+  }
+  await reader.close();
+  return contents;
+}
+
+const areEqual = (some: readonly Buffer[] | undefined, others: readonly Buffer[]): boolean =>
+  some?.length === others.length && some.every((disk, index) => disk.equals(others[index] ?? Buffer.alloc(0)));
+
+const numbers = (): readonly number[] => store.points.map(({ number }) => number);
+
+/** Numbers of points that are not as they were when they were kept. */
+async function listChanged(): Promise<number[]> {
+  await store.tidy(); // It does so by itself, at any time.
+  const changed: number[] = [];
+  for (const number of numbers()) {
+    if (!areEqual(kept.get(number), await read(number))) {
+      changed.push(number);
+    }
+  }
+  return changed;
+}
+
+async function refusalOf(attempt: Promise<unknown>): Promise<unknown> {
+  const error = await attempt.then(
+    () => new Error("it was done"),
+    (cause: unknown) => cause as Error,
+  );
+  return `${error.name}: ${error.message}`;
+}
+
+function editRecord(old: string, by: string): void {
+  const path = join(folder, "store.json");
+  writeFileSync(path, readFileSync(path, "utf8").replace(old, by));
+}
+
+/** Changes some letters of a text in the layer that holds it. */
+function damage(text: string): void {
+  for (const file of readdirSync(join(folder, "layers"))) {
+    const bytes = readFileSync(join(folder, "layers", file));
+    if (bytes.includes(text + text)) {
+      bytes.write(text.toUpperCase(), bytes.indexOf(text + text));
+      writeFileSync(join(folder, "layers", file), bytes);
+    }
+  }
+}
+
+async function waitForHashes(point: number): Promise<void> {
+  const path = join(folder, "checksums", `0002-${String(point).padStart(10, "0")}`);
+  for (const endMs = Date.now() + 10_000; !existsSync(path) && Date.now() < endMs;) {
+    await sleep(10);
+  }
+}
+
+async function onVolume(mebibytes: number, act: () => Promise<void>): Promise<void> {
+  mkdirSync(folder);
+  execFileSync("mount", ["-t", "tmpfs", "-o", `size=${mebibytes}m`, "tmpfs", folder]);
+  try {
+    await act();
+    await store.close();
+  } finally {
+    execFileSync("umount", ["--lazy", folder]);
+  }
+}
+
+/** Fills the volume with another file, but for so many bytes. */
+async function leaveFree(bytes: number): Promise<void> {
+  writeFileSync(join(folder, "other"), Buffer.alloc((await store.room()).freeBytes - bytes));
+}
+
+describe("a store", () => {
+  test("keeps what was written before a point, the last write of each place, and nothing later", async () => {
+    await openStore();
+    const first = randomBytes(512 * 1024);
+    await write(0, 0, first);
+    await write(0, 4096, randomBytes(1024));
+    await write(0, 3584, randomBytes(2048));
+    await write(1, MIB, randomBytes(512));
+    disks[0]?.fill(0, 65536, 65536 + 1536);
+    await store.zero(0, 65536, 1536);
+    const point = keep();
+    await store.write(0, 0, randomBytes(8192));
+    expect(areEqual(kept.get(await point), await read(1))).toBe(true);
+    const out = join(directory, "out.raw");
+    const layer = join(folder, "layers", "0001-0000000001.qcow2");
+    execFileSync("qemu-img", ["convert", "-U", "-O", "raw", layer, out]);
+    expect(readFileSync(out).equals(kept.get(1)?.[0] ?? first)).toBe(true);
+    await store.close();
+    expect(await GuestStore.readPoints(folder)).toEqual([
+      {
+        number: 1,
+        id: "at 60000",
+        epoch: 1,
+        kind: "Crash",
+        bytes: 7,
+        at: "2026-01-01T00:01:00.000Z",
+        keptAt: "2026-01-01T00:01:00.000Z",
+        disks: optionsOf().disks,
+      },
+    ]);
+    await openStore();
+    expect(areEqual(kept.get(1), await read(1))).toBe(true);
+  });
+
+  test("drops what another courier has sent since the newest point, and nothing of the same one", async () => {
+    await openStore();
+    await write(0, 0, randomBytes(65536));
+    await store.begin(true); // No point yet: hashes will tell what is lacking.
+    await keep();
+    await write(1, 0, randomBytes(65536));
+    await store.begin(false);
+    await keep();
+    await store.write(0, 0, randomBytes(4096));
+    await store.write(1, MIB, randomBytes(512));
+    await store.begin(true);
+    await write(0, 512, randomBytes(512));
+    await keep();
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("says the hashes of what it has now", async () => {
+    await openStore();
+    await write(1, 65536, randomBytes(65536));
+    await write(1, MIB, Buffer.alloc(512, 1));
+    await write(1, 0, Buffer.alloc(4096));
+    const hashes = await store.hashes(1, 0, 100);
+    const hashOf = (from: number, to: number): Buffer =>
+      createHash("sha256")
+        .update(disks[1]?.subarray(from, to) ?? "")
+        .digest()
+        .subarray(0, 16);
+    expect(hashes.length).toBe(17 * 16);
+    expect(hashes.subarray(16, 32)).toEqual(hashOf(65536, 131072));
+    expect(hashes.subarray(-16)).toEqual(hashOf(MIB, MIB + 512));
+    expect([...hashes.subarray(0, 16), ...hashes.subarray(32, 16 * 16)].every((byte) => byte === 0)).toBe(true);
+  });
+
+  test("merges what retention does not keep, whatever a clock says, and leaves what somebody reads", async () => {
+    await openStore({ retention: { ...optionsOf().retention, dailyMs: 10 * 24 * 60 * MINUTE_MS } });
+    await keepMany(6);
+    wallMs += 10 * YEAR_MS;
+    await keepMany(2);
+    const reader = await store.openPoint(8); // The newest: older ones may go at any moment.
+    await keepMany(12);
+    await store.tidy();
+    expect(numbers()).toEqual(expect.arrayContaining([20, 8, 1]));
+    expect(numbers().length).toBeLessThan(15);
+    expect(store.points.at(-1)?.lockedUntil).toBe("2026-01-11T00:01:00.000Z");
+    expect(await listChanged()).toEqual([]);
+    await reader.close();
+    await keepMany(6);
+    await store.tidy();
+    expect(numbers()).not.toContain(8);
+    expect(numbers()).toContain(1);
+    expect(readdirSync(join(folder, "layers")).length).toBeLessThan(2 * 10);
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("gives files to boot from, and holds the point until they are gone", async () => {
+    await openStore();
+    await keepMany(3);
+    const files = await store.makeOverlays(2, join(directory, "test"));
+    expect(files.map(({ id }) => id)).toEqual(["root", "data"]);
+    execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 0 1M", files[0]?.path ?? ""]);
+    await keepMany(8);
+    await store.close();
+    await openStore();
+    await store.tidy();
+    expect(numbers()).toContain(2);
+    expect(await listChanged()).toEqual([]);
+    execFileSync("qemu-img", ["check", "-q", files[0]?.path ?? ""]);
+    rmSync(join(directory, "test"), { recursive: true });
+    await keepMany(3);
+    await store.tidy();
+    expect(numbers()).not.toContain(2);
+  });
+
+  test("makes a point of what a guest wrote over an earlier one, and says where disks differ", async () => {
+    await openStore();
+    await write(1, 0, randomBytes(65536));
+    await keepMany(1);
+    const [first] = store.points;
+    await write(0, MIB, randomBytes(65536));
+    await write(1, 512, randomBytes(512));
+    await keepMany(2);
+    await store.write(0, 2 * MIB, randomBytes(512)); // Of a point that never came.
+    const [root, data] = await store.makeOverlays(1, join(directory, "run"));
+    const overlays = [root, data].flatMap((file) => file ?? []);
+    const writes = ["-c", "write -P 7 3M 64k", "-c", "discard 0 64k"];
+    execFileSync("qemu-io", ["-f", "qcow2", "-d", "unmap", ...writes, root?.path ?? ""]);
+    disks = (kept.get(1) ?? []).map((disk) => Buffer.from(disk));
+    disks[0]?.fill(7, 3 * MIB, 3 * MIB + 65536).fill(0, 0, 65536);
+    const contents = disks.map((disk) => Buffer.from(disk));
+    const { number } = await store.keepOverlays(
+      { base: 1, files: [overlays] },
+      { id: "back", atMs: wallMs, epoch: 0, kind: "Crash" },
+    );
+    kept.set(number, contents);
+    expect(await listChanged()).toEqual([]);
+    const reader = await store.openPoint(number);
+    const changed = await reader.listChangedSince(1, ["no such point", store.points[1]?.id ?? ""]);
+    expect(changed).toEqual([{ offset: 0, bytes: 2048 }]); // As finely as layers are divided.
+    expect(
+      (await reader.listChangedSince(0, [first?.id ?? ""]))?.reduce((sum, { bytes }) => sum + bytes, 0),
+    ).toBeLessThan(MIB);
+    expect(await reader.listChangedSince(0, ["no such point"])).toBeUndefined();
+    expect(await reader.hashes(1, 1, 1)).toEqual(await store.hashes(1, 1, 1));
+    await reader.close();
+    // A whole copy has just begun, so there is nothing below the new point.
+    await store.setDisks(store.disks, true);
+    expect(store.basePoint).toBeUndefined();
+    const whole = await store.keepOverlays(
+      { base: 1, files: [overlays] },
+      { id: "whole", atMs: wallMs, epoch: 0, kind: "Crash" },
+    );
+    kept.set(whole.number, contents);
+    expect(await listChanged()).toEqual([]);
+    const others = store.keepOverlays(
+      { base: 1, files: [overlays.slice(1)] },
+      { id: "x", atMs: wallMs, epoch: 0, kind: "Crash" },
+    );
+    expect(await refusalOf(others)).toMatch(/^StoreOptions: disk root is another one/);
+  });
+
+  test("follows disks that are enlarged, added, removed or made anew", async () => {
+    await openStore();
+    await write(0, 4 * MIB - 512, randomBytes(512));
+    await keepMany(2);
+    expect(await store.setDisks(optionsOf().disks ?? [])).toEqual([]);
+    const [root = Buffer.alloc(0), data = Buffer.alloc(0)] = disks;
+    disks = [Buffer.concat([root, Buffer.alloc(4 * MIB)]), Buffer.alloc(2 * MIB), data];
+    expect(
+      await store.setDisks([
+        { id: "root", bytes: 8 * MIB },
+        { id: "more", bytes: 2 * MIB },
+        { id: "data", bytes: MIB + 512 },
+      ]),
+    ).toEqual(["more"]);
+    await write(0, 7 * MIB, randomBytes(MIB));
+    await write(1, 0, randomBytes(4096));
+    await keepMany(2);
+    expect(await listChanged()).toEqual([]);
+    disks = [Buffer.alloc(MIB)];
+    expect(await store.setDisks([{ id: "root", bytes: MIB }])).toEqual(["root"]);
+    await keepMany(9);
+    await store.tidy();
+    expect(Math.min(...numbers())).toBeGreaterThan(4);
+    expect(await listChanged()).toEqual([]);
+    await store.close();
+    await openStore();
+    expect(store.disks).toEqual([{ id: "root", bytes: MIB }]);
+    expect(await listChanged()).toEqual([]);
+    expect(readdirSync(join(folder, "layers")).filter((file) => file.startsWith("0002"))).toEqual([]);
+  });
+
+  test("finds damage on its disk, and the points that show it", async () => {
+    await openStore();
+    await write(0, 0, Buffer.alloc(65536, "first"));
+    await keep();
+    await write(0, MIB, Buffer.alloc(65536, "second"));
+    await keep();
+    await write(0, 0, Buffer.alloc(65536, "third"));
+    await keep();
+    expect((await store.verify(() => undefined)).badPoints).toEqual([]);
+    await store.close();
+    const layer = join(folder, "layers", "0001-0000000001.qcow2");
+    const bytes = readFileSync(layer);
+    bytes.write("FIRST", bytes.indexOf("firstfirst"));
+    writeFileSync(layer, bytes);
+    await openStore();
+    const problem = "disk root: the 64 KiB at 0 are not what was kept";
+    expect((await store.verify(() => undefined)).badPoints).toEqual([
+      { number: 1, problem },
+      { number: 2, problem },
+    ]);
+  });
+
+  test("finds damage to hourly and daily points from before its first verification", async () => {
+    await openStore({ retention: { ...optionsOf().retention, hourlyMs: 24 * 60 * MINUTE_MS } });
+    await write(0, 0, Buffer.alloc(65536, "first"));
+    await waitForHashes(await keep());
+    await write(0, MIB, Buffer.alloc(65536, "passing")); // Its point is merged into the next hourly one.
+    await keep();
+    uptimeMs += 60 * MINUTE_MS;
+    await write(0, 0, randomBytes(65536));
+    const hourly = await keep();
+    uptimeMs += 5 * MINUTE_MS;
+    const newest = await keep();
+    await waitForHashes(hourly);
+    await store.close();
+    damage("first");
+    damage("passing");
+    await openStore();
+    const problem = `disk root: the 64 KiB at ${MIB} are not what was kept`;
+    expect((await store.verify(() => undefined)).badPoints).toEqual([
+      { number: 1, problem: "disk root: the 64 KiB at 0 are not what was kept" },
+      { number: hourly, problem },
+      { number: newest, problem },
+    ]);
+  });
+
+  test("does not take a disk that has grown for a damaged one", async () => {
+    await openStore();
+    await write(1, MIB, randomBytes(512));
+    await keep();
+    await store.setDisks([
+      { id: "root", bytes: 4 * MIB },
+      { id: "data", bytes: 2 * MIB },
+    ]);
+    uptimeMs += 2 * MINUTE_MS;
+    await keep();
+    await store.verify(() => undefined);
+    uptimeMs += MINUTE_MS;
+    await keep();
+    await store.tidy();
+    expect(numbers()).toEqual([3, 2]);
+    expect((await store.verify(() => undefined)).badPoints).toEqual([]);
+  });
+
+  test("keeps its disks and points when it cannot have other disks", async () => {
+    await openStore();
+    await keepMany(1);
+    const root = { id: "root", bytes: 8 * MIB };
+    expect(await refusalOf(store.setDisks([{ id: "root", bytes: 2 ** 52 }]))).toMatch(/^StoreOptions: .*at most/);
+    const blocker = join(folder, "layers", "0003-0000000002.qcow2");
+    mkdirSync(blocker);
+    expect(await refusalOf(store.setDisks([root, { id: "more", bytes: MIB }]))).toMatch(/^StoreBroken/);
+    await store.close();
+    rmSync(blocker, { recursive: true });
+    await openStore();
+    expect(store.disks).toEqual(optionsOf().disks);
+    await keepMany(1);
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("opens although its record names sizes that no layer can have", async () => {
+    await openStore();
+    await keepMany(1);
+    await store.close();
+    editRecord(`"bytes": ${4 * MIB}`, `"bytes": ${2 ** 52}`);
+    editRecord('"disks": [', `"disks": [{ "id": "more", "bytes": ${2 ** 52}, "chain": 7 },`);
+    await openStore();
+    expect(await listChanged()).toEqual([]);
+    expect(await store.setDisks(optionsOf().disks ?? [])).toEqual([]);
+    await keepMany(1);
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("keeps the points of a guest that has had 10,000 disks", async () => {
+    await openStore();
+    await store.close();
+    editRecord('"nextChain": 3', '"nextChain": 9999');
+    await openStore();
+    await store.setDisks(store.disks, true);
+    await write(1, 0, randomBytes(4096));
+    await keepMany(7);
+    await store.tidy();
+    await store.close();
+    await openStore();
+    expect(numbers()).not.toContain(1);
+    expect(store.basePoint?.number).toBe(7);
+    expect(await listChanged()).toEqual([]);
+  });
+
+  test("encrypts with a key file, which stock tools take as well", async () => {
+    const keyFile = join(directory, "key");
+    writeFileSync(keyFile, randomBytes(48).toString("base64"));
+    await openStore({ keyFile });
+    await write(0, 0, Buffer.alloc(65536, "plain text"));
+    await keepMany(9);
+    await store.tidy();
+    expect(await listChanged()).toEqual([]);
+    const number = numbers()[0] ?? 0;
+    const files = readdirSync(join(folder, "layers"));
+    expect(files.filter((file) => readFileSync(join(folder, "layers", file)).includes("plain text"))).toEqual([]);
+    const manifest = readFileSync(join(folder, "points", `${String(number).padStart(10, "0")}.json`), "utf8");
+    const { layer } =
+      (JSON.parse(manifest) as { readonly disks: readonly { readonly layer: string }[] }).disks[0] ?? {};
+    const image = `driver=qcow2,encrypt.key-secret=twinrun-vault,file.filename=${layer ?? ""}`;
+    const secret = `secret,id=twinrun-vault,file=${keyFile}`;
+    const out = join(directory, "out.raw");
+    const args = ["convert", "-U", "-O", "raw", "--object", secret, "--image-opts", image, out];
+    execFileSync("qemu-img", args, { cwd: join(folder, "layers") });
+    expect(readFileSync(out).equals(kept.get(number)?.[0] ?? Buffer.alloc(0))).toBe(true);
+    await store.close();
+
+    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toMatch(/^StoreKey: .* give the key file/);
+    writeFileSync(keyFile, randomBytes(48).toString("base64"));
+    expect(await refusalOf(GuestStore.open(folder, optionsOf({ keyFile })))).toMatch(/^StoreKey: .* not the one/);
+    writeFileSync(keyFile, "short");
+    expect(await refusalOf(GuestStore.open(folder, optionsOf({ keyFile })))).toMatch(/^StoreKey: .*32 characters/);
+  }, 180_000);
+
+  test("refuses what it cannot do, and says what to do instead", async () => {
+    expect(await refusalOf(GuestStore.open(folder, optionsOf({ disks: undefined })))).toMatch(/name the guest's disks/);
+    await openStore();
+    await keep();
+    expect(await refusalOf(store.write(0, 100, Buffer.alloc(512)))).toMatch(/^BadRange: disk root .* multiples of 512/);
+    expect(await refusalOf(store.write(1, MIB, Buffer.alloc(1024)))).toMatch(/^BadRange/);
+    expect(await refusalOf(store.openPoint(7))).toMatch(/^NoSuchPoint/);
+    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toMatch(/^StoreInUse: .*stop that vault/);
+    await store.close();
+    expect(await refusalOf(GuestStore.open(folder, optionsOf({ guest: "other" })))).toMatch(
+      /^StoreOptions: .*of other/,
+    );
+    const point = join(folder, "points", "0000000001.json");
+    const text = readFileSync(point, "utf8");
+    writeFileSync(point, text.replace('"version": 1', '"version": 2'));
+    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toMatch(/^StoreUnreadable: .*version 2.*newer one/);
+    writeFileSync(point, text.slice(0, 100));
+    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toMatch(
+      /^StoreUnreadable: .*is damaged; put it back/,
+    );
+    writeFileSync(point, text);
+    await openStore();
+    expect(await listChanged()).toEqual([]);
+  });
+});
+
+test("a full volume costs no point, and takes new ones as soon as it has room", async () => {
+  mkdirSync(folder);
+  execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m", "tmpfs", folder]);
+  try {
+    await openStore({ reserveBytes: 6 * MIB });
+    await write(0, 0, randomBytes(4 * MIB));
+    await keep();
+    writeFileSync(join(folder, "other"), Buffer.alloc(11 * MIB));
+    const before = disks.map((disk) => Buffer.from(disk));
+    const refusal = await refusalOf(
+      (async () => {
+        for (;;) {
+          await write(0, 0, randomBytes(4 * MIB));
+          await keep();
+        }
+      })(),
+    );
+    expect(refusal).toMatch(/^StoreFull: .*enlarge the volume/);
+    expect(await refusalOf(store.write(0, 0, Buffer.alloc(512)))).toBe(refusal);
+    expect((await store.room()).freeBytes).toBe(0);
+    expect(await listChanged()).toEqual([]);
+    expect(areEqual(kept.get(1), before)).toBe(true);
+    rmSync(join(folder, "other"));
+    await store.begin();
+    await write(0, 0, randomBytes(4 * MIB));
+    await keep();
+    expect(await listChanged()).toEqual([]);
+    expect(statSync(join(folder, "store.json")).size).toBeGreaterThan(0);
+    await store.close();
+  } finally {
+    execFileSync("umount", ["--lazy", folder]);
+  }
+});
+
+test("opens after a loss of power that left an open layer with the size of the empty one that it is a copy of", () =>
+  onVolume(24, async () => {
+    await openStore({ reserveBytes: 0 });
+    await keepMany(1);
+    await store.close();
+    const path = join(folder, "layers", "0001-0000000002.qcow2");
+    const layer = readFileSync(path);
+    readFileSync(join(folder, "empty.qcow2")).copy(layer, 0, 0, 32);
+    writeFileSync(path, layer);
+    await openStore({ reserveBytes: 0 });
+    await keepMany(1);
+    expect(numbers()).toEqual([2, 1]);
+    expect(await listChanged()).toEqual([]);
+  }));
+
+describe("a nearly full volume", () => {
+  const options = { reserveBytes: 0, retention: { ...optionsOf().retention, recentMax: 10 } };
+
+  /** Keeps a point with 3 MiB of new data, and two small ones. Then lets all expire, with one MiB of room. */
+  async function expireLargePoint(): Promise<void> {
+    await write(0, MIB, randomBytes(3 * MIB));
+    await keep();
+    await keepMany(2);
+    await store.tidy();
+    await leaveFree(MIB);
+    uptimeMs += 60 * MINUTE_MS;
+    await store.makeRoom();
+  }
+
+  test("merges what fits, also behind points that do not", () =>
+    onVolume(24, async () => {
+      await openStore(options);
+      await store.zero(0, 0, 4 * MIB); // The layer has all of the disk then, but no room for any of it.
+      await keep();
+      await expireLargePoint();
+      expect(numbers()).toEqual([4, 3, 1]);
+      expect(readdirSync(join(folder, "layers"))).toHaveLength(2 * 4);
+      expect(await listChanged()).toEqual([]);
+    }));
+
+  test("merges a large layer that overwrites the one below", () =>
+    onVolume(24, async () => {
+      await openStore(options);
+      await write(0, MIB, randomBytes(3 * MIB));
+      await keep();
+      await expireLargePoint();
+      expect(numbers()).toEqual([4, 3]);
+      expect((await store.room()).freeBytes).toBeGreaterThan(3 * MIB);
+      expect(await listChanged()).toEqual([]);
+    }));
+
+  test("refuses zeros before their tables use the room that merging needs", () =>
+    onVolume(128, async () => {
+      await openStore({ reserveBytes: 126 * MIB, disks: [{ id: "root", bytes: 2 ** 40 }] });
+      expect(await refusalOf(store.zero(0, 0, 2 ** 40))).toMatch(/^StoreFull: .*that merging needs/);
+    }));
+});

@@ -1,0 +1,582 @@
+/**
+ * The recovery points of one guest in a vault, and what is to become the next one.
+ *
+ * How to use it:
+ * - One open GuestStore a guest. It runs a qemu-storage-daemon of its own, so close it when nobody needs it; `readPoints` lists the
+ *   points of a store that is not open.
+ * - A courier that connects: `setDisks` with the disks of its hello (nothing happens where they are the same), then `begin`. Tell
+ *   it `basePoint` as the newest point; without one it compares hashes.
+ * - Writes are carried out in the order of the calls. The data must not change after the call. `write` and `zero` resolve when there
+ *   is room for more, so a write that fails is told by a later call: at the latest by `keep`, which never keeps a point then.
+ * - After a failure `begin` starts anew, except after StoreBroken: then close the store and open it again.
+ * - A guest on overlays of an encrypted store is started in the folder `layers` of the store, with
+ *   `-object secret,id=twinrun-vault,file=KEY-FILE` and `encrypt.key-secret=twinrun-vault` for each overlay.
+ * - `disk` is the place in `disks`; of a PointReader, in that point's own `disks`.
+ * - Send {@link summaryOf} a point, not the point: the wire takes no unknown fields.
+ */
+import { mkdir } from "node:fs/promises";
+import { resolve } from "node:path";
+import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { copyParts, joinParts, listChangedParts } from "./changed-parts.ts";
+import { openChecksums } from "./checksums.ts";
+import { FreeSpace, growthPerDay } from "./free-space.ts";
+import { isFile } from "./durable-files.ts";
+import { Housekeeping } from "./compaction.ts";
+import { type StoredPoint, type NewPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
+import { parseLayerFile } from "./layer-file.ts";
+import { type DiskPart, NBD_REQUEST_BYTES_MAX, NbdFailure } from "./nbd-client.ts";
+import { checkRange, hashDiskGranules, type OpenDisk, splitZeros } from "./open-disk.ts";
+import { PointFiles, readPointManifests } from "./point-files.ts";
+import { moveLayers, type PointManifest, type StoreRecord, toKeptPoint } from "./point-manifest.ts";
+import { checkRetention, decideTier, type Retention } from "./retention.ts";
+import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
+import { type PassStep, StorageDaemon } from "./storage-daemon.ts";
+import { findLayers, type LayerExport, StoreLayers, throwFirst, type WriteHold } from "./store-layers.ts";
+import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
+import { verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
+import { VaultStoreFailure } from "./vault-store-failure.ts";
+
+export type StoreOptions = {
+  /** The guest's uid. A store of another guest is refused. */
+  readonly guest: string;
+  /** The disks of a new store. An existing store keeps its own. */
+  readonly disks?: readonly StoredDisk[] | undefined;
+  readonly retention: Retention;
+  /** A file with a secret of 32 characters or more. An existing store accepts only the key that it was made with. */
+  readonly keyFile?: string | undefined;
+  /**
+   * The room that is left free for merging; new points are refused rather than use it. By default it is a twentieth of
+   * the volume, 2 GiB at most.
+   */
+  readonly reserveBytes?: number | undefined;
+  readonly time?: StoreTime | undefined;
+  /** Whether the point with this id stays, whatever retention says. */
+  readonly isNeeded?: ((id: string) => boolean) | undefined;
+  readonly log: Log;
+  readonly passStep?: PassStep | undefined;
+};
+
+export type StoreRoom = {
+  /** The room for new points, without the reserve that merging needs. */
+  readonly freeBytes: number;
+  /** What this guest's points take. */
+  readonly usedBytes: number;
+  /**
+   * How much `usedBytes` grows each day; null while the store is too young to know. Add these up over the guests of one
+   * volume.
+   */
+  readonly growthBytesPerDay: number | null;
+};
+
+export type PointReader = {
+  readonly disks: readonly StoredDisk[];
+  /** Reads 32 MiB at most. Resolves with "zeros" if the whole range is a hole. */
+  read(disk: number, offset: number, bytes: number): Promise<Buffer | "zeros">;
+  /** See {@link GuestStore.hashes}. */
+  hashes(disk: number, firstGranule: number, count: number): Promise<Buffer>;
+  /** Lists, in order, the parts that may differ from the point `since`, or from an empty disk if that is null. */
+  listChanged(disk: number, part: DiskPart, since: number | null): Promise<readonly DiskPart[]>;
+  /**
+   * Lists the changed parts of the whole disk since the newest of these points that is still kept. Points are given by
+   * id or number. Resolves with undefined if none of them is kept.
+   */
+  listChangedSince(disk: number, points: readonly string[]): Promise<readonly DiskPart[] | undefined>;
+  close(): Promise<void>;
+};
+
+export type PointOverlay = {
+  /** The disk's id. */
+  readonly id: string;
+  readonly path: string;
+  readonly format: "qcow2";
+};
+
+export type DiskFile = Pick<PointOverlay, "id" | "path">;
+/** What a guest has written over the point `base`: a file of each disk, and files over those, the lowest first. */
+export type WrittenOverlays = {
+  readonly base: number;
+  readonly files: readonly (readonly DiskFile[])[];
+  /** The id of a point that already holds all but the last set of files; undefined if there is none. */
+  readonly keptAs?: string | undefined;
+};
+
+export class GuestStore {
+  readonly #directory: string;
+  readonly #options: StoreOptions;
+  readonly #time: StoreTime;
+  readonly #room: FreeSpace;
+  readonly #layers: StoreLayers;
+  readonly #points: PointFiles;
+  #record: StoreRecord;
+  readonly #housekeeping: Housekeeping;
+  /** Why nothing more is taken until {@link begin}. */
+  #refusal: VaultStoreFailure | undefined;
+  #lastChange: Promise<unknown> = Promise.resolve();
+  #closed: Promise<void> | undefined;
+
+  private constructor(parts: StoreParts, options: StoreOptions) {
+    this.#directory = parts.directory;
+    this.#layers = parts.layers;
+    this.#points = parts.points;
+    this.#record = parts.record;
+    this.#options = options;
+    this.#time = options.time ?? systemTime();
+    this.#room = new FreeSpace(parts.directory, options.reserveBytes);
+    const { retention, log, passStep = passNothing, isNeeded = () => false } = options;
+    this.#housekeeping = new Housekeeping({ ...parts, room: this.#room, retention, isNeeded, log, passStep });
+  }
+
+  /**
+   * Opens what is there after any kill or loss of power, or makes it anew. Throws a {@link VaultStoreFailure} that names
+   * the remedy.
+   */
+  static async open(directory: string, options: StoreOptions): Promise<GuestStore> {
+    checkRetention(options.retention);
+    const { record: written, keyFile } = await provideStoreRecord(directory, options).catch(rethrow);
+    const daemon = await StorageDaemon.start(directory, keyFile);
+    try {
+      const points = await PointFiles.open(directory);
+      const found = await findLayers(directory, written.disks, points.all);
+      const record = await withPossibleSizes(directory, written, found.chains);
+      for (const { number, disks } of points.all) {
+        if (disks.some(({ layer }) => found.moved.has(layer))) {
+          await points.change(number, (point) => moveLayers(point, found.moved));
+        }
+      }
+      await openChecksums(directory, points.all);
+      const { log, passStep = passNothing } = options;
+      const layers = new StoreLayers({ directory, keyFile, log, passStep }, daemon);
+      await layers.open(found, record.disks, points.all.at(-1)?.number ?? 0);
+      return new GuestStore({ directory, layers, points, record }, options);
+    } catch (error) {
+      await daemon.stop();
+      throw toStoreFailure(error);
+    }
+  }
+
+  /** The points of a store that need not be open, the youngest first. */
+  static async readPoints(directory: string): Promise<readonly StoredPoint[]> {
+    return (await readPointManifests(directory)).map(toKeptPoint).reverse();
+  }
+
+  /** The points, the youngest first. */
+  get points(): readonly StoredPoint[] {
+    return this.#points.all.map(toKeptPoint).reverse();
+  }
+
+  /** The point that new writes are laid over: the newest one. Undefined without one, or if a disk has begun empty since. */
+  get basePoint(): StoredPoint | undefined {
+    const newest = this.#points.all.at(-1);
+    const chains = newest?.disks.map(({ layer }) => parseLayerFile(layer)?.chain) ?? [];
+    return newest !== undefined && this.#record.disks.every(({ chain }) => chains.includes(chain))
+      ? toKeptPoint(newest)
+      : undefined;
+  }
+
+  get disks(): readonly StoredDisk[] {
+    return this.#record.disks.map(({ id, bytes }) => ({ id, bytes }));
+  }
+
+  /**
+   * Prepares for a courier that starts to send what the newest point lacks: failures of earlier writes are forgotten.
+   * `isOther` means that another courier sent before, so what was written since that point is dropped. Without a point
+   * it stays, because then both sides' hashes are compared.
+   */
+  begin(isOther = false): Promise<void> {
+    return this.#inTurn(async () => {
+      for (const { writes } of this.#layers.disks) {
+        (await writes.barrier())();
+        writes.forget();
+      }
+      if (isOther && this.#points.all.length > 0) {
+        await this.#layers.dropWritten();
+      }
+      this.#refusal = undefined;
+    });
+  }
+
+  /** Resolves when there is room for more. */
+  async write(disk: number, offset: number, data: Buffer): Promise<void> {
+    const open = this.#openDisk(disk);
+    open.write(offset, data);
+    if (!this.#room.take(data.length)) {
+      await this.#checkRoom();
+    }
+    await open.writes.room();
+  }
+
+  /** Resolves when there is room for more. */
+  async zero(disk: number, offset: number, bytes: number): Promise<void> {
+    const open = this.#openDisk(disk);
+    checkRange(open, offset, bytes);
+    for (const part of splitZeros({ offset, bytes })) {
+      this.#openDisk(disk).zero(part.offset, part.bytes);
+      if (!this.#room.take(part.tableBytes)) {
+        await this.#checkRoom();
+      }
+      await open.writes.room();
+    }
+  }
+
+  /** Hashes what the disk holds now: 16 bytes for each granule of 64 KiB (see vault-wire.ts). Holes are not read. */
+  async hashes(disk: number, firstGranule: number, count: number): Promise<Buffer> {
+    const open = this.#openDisk(disk);
+    return open.hash(firstGranule, count).catch(rethrow);
+  }
+
+  /** Makes a point and resolves when it is whole and durable. Writes requested meanwhile belong to the next point. */
+  async keep(point: NewPoint): Promise<StoredPoint> {
+    this.#throwRefusal();
+    const hold = this.#layers.holdWrites();
+    return this.#inTurn(() => this.#keep(point, hold)).finally(hold.release);
+  }
+
+  async noteTest(point: number, result: PointTest): Promise<void> {
+    await this.#points.change(point, (manifest) => ({ ...manifest, test: result })).catch(rethrow);
+  }
+
+  /**
+   * A disk was enlarged, added or removed at the source. Returns the ids of disks that begin empty: new ones, and those that
+   * shrank, or all of them with `isRenewed`. Points keep the disks that they have.
+   */
+  setDisks(disks: readonly StoredDisk[], isRenewed = false): Promise<readonly string[]> {
+    return this.#inTurn(async () => {
+      const record = withStoredDisks(isRenewed ? { ...this.#record, disks: [] } : this.#record, disks);
+      const old = this.#record;
+      if (JSON.stringify(record.disks) !== JSON.stringify(old.disks)) {
+        await this.#changeDisks(record);
+      }
+      return record.disks.filter(({ chain }) => chain >= old.nextChain).map(({ id }) => id);
+    });
+  }
+
+  /**
+   * The record follows the layers, so it never names disks that cannot be had. After a failure or a kill in between, the next
+   * opening brings the layers back to the old record.
+   */
+  async #changeDisks(record: StoreRecord): Promise<void> {
+    try {
+      await this.#layers.setDisks(record.disks);
+      await writeStoreRecord(this.#directory, record);
+    } catch (error) {
+      const says = `the disks were not changed: ${String(error)}; look at the store's volume, then open the store again`;
+      this.#refusal = new VaultStoreFailure("StoreBroken", says, error);
+      throw this.#refusal;
+    }
+    this.#record = record;
+  }
+
+  /** Holds the point against retention until it is closed. */
+  async openPoint(point: number): Promise<PointReader> {
+    const release = await this.#housekeeping.hold(point).catch(rethrow);
+    const { disks } = this.#points.find(point);
+    const exports: LayerExport[] = [];
+    const close = async (): Promise<void> => {
+      for (const { end } of exports.splice(0)) {
+        await end();
+      }
+      release();
+    };
+    try {
+      for (const { layer } of disks) {
+        exports.push(await this.#layers.export(layer));
+      }
+    } catch (error) {
+      await close().catch(() => undefined);
+      throw toStoreFailure(error);
+    }
+    const find = (index: number): LayerExport & { readonly disk: PointManifest["disks"][number] } => {
+      const disk = disks[index];
+      const open = exports[index];
+      if (disk === undefined || open === undefined) {
+        throw new VaultStoreFailure("NoSuchPoint", `point ${point} has no disk ${index}, or its reader is closed`);
+      }
+      return { ...open, disk };
+    };
+    return {
+      disks: disks.map(({ id, bytes }) => ({ id, bytes })),
+      hashes: async (index, firstGranule, count) => {
+        const { disk, client } = find(index);
+        return hashDiskGranules(disk, client, firstGranule, count).catch(rethrow);
+      },
+      listChanged: async (index, part, since) => {
+        const { disk, client } = find(index);
+        const below = since === null ? undefined : findLayer(this.#points.find(since), disk);
+        const layersCount = below === undefined ? Infinity : this.#layers.countBetween(below, disk.layer);
+        return client.listAllocated(part, layersCount ?? Infinity).catch(rethrow);
+      },
+      listChangedSince: async (index, since) => {
+        const { disk } = find(index);
+        const isNamed = ({ number, id }: PointManifest): boolean =>
+          since.includes(id) || since.includes(String(number));
+        const base = this.#points.all.findLast((each) => each.number <= point && isNamed(each));
+        const from = base?.disks.find(({ id }) => id === disk.id)?.layer;
+        return from === undefined ? undefined : listChangedParts(this.#layers, from, disk.layer).catch(rethrow);
+      },
+      read: async (index, offset, bytes) => {
+        const { disk, client } = find(index);
+        checkRange(disk, offset, bytes);
+        if (bytes > NBD_REQUEST_BYTES_MAX) {
+          throw new VaultStoreFailure("BadRange", `${bytes} bytes at a time; ask for ${NBD_REQUEST_BYTES_MAX} at most`);
+        }
+        return client.read(offset, bytes).catch(rethrow);
+      },
+      close,
+    };
+  }
+
+  /**
+   * Makes overlay files to boot from, so the point stays as it is. Retention keeps it for as long as the files exist.
+   */
+  async makeOverlays(point: number, directory: string): Promise<readonly PointOverlay[]> {
+    const release = await this.#housekeeping.hold(point).catch(rethrow);
+    try {
+      await mkdir(directory, { recursive: true, mode: 0o700 });
+      const overlays: PointOverlay[] = [];
+      for (const [index, disk] of this.#points.find(point).disks.entries()) {
+        const path = resolve(directory, `disk-${index}.qcow2`);
+        if (await isFile(path)) {
+          throw new VaultStoreFailure("StoreOptions", `${path} is there already; remove it, or name another folder`);
+        }
+        await this.#layers.makeOverlay(path, disk);
+        overlays.push({ id: disk.id, path, format: "qcow2" });
+      }
+      const paths = overlays.map(({ path }) => path);
+      await this.#points.change(point, (old) => ({ ...old, overlays: [...old.overlays, ...paths] }));
+      return overlays;
+    } catch (error) {
+      throw toStoreFailure(error);
+    } finally {
+      release();
+    }
+  }
+
+  /** Makes new files over those of {@link makeOverlays}, for a guest that is to stop writing to the old ones. */
+  async followOverlays(overlays: readonly DiskFile[]): Promise<readonly DiskFile[]> {
+    const followers = overlays.map(({ id, path }) => ({ id, path: path.replace(/[.]qcow2$/, "+.qcow2"), below: path }));
+    for (const { path, below } of followers) {
+      await this.#layers.makeFollower(path, below).catch(rethrow);
+    }
+    return followers.map(({ id, path }) => ({ id, path }));
+  }
+
+  /**
+   * Makes a point of what a guest has written over an earlier one, in files that nobody writes to any more. What a courier has sent
+   * since the newest point is dropped.
+   */
+  async keepOverlays(written: WrittenOverlays, point: Omit<NewPoint, "bytes">): Promise<StoredPoint> {
+    const newest = this.#points.all.at(-1);
+    const release = await this.#housekeeping.hold(newest?.number ?? written.base).catch(rethrow);
+    try {
+      await this.begin(true);
+      let bytes = 0;
+      for (const disk of this.#layers.disks) {
+        bytes += await this.#copyOverlays(disk, this.#findOverlays(disk, written));
+      }
+      return await this.keep({ ...point, bytes });
+    } catch (error) {
+      throw toStoreFailure(error);
+    } finally {
+      release();
+    }
+  }
+
+  #findOverlays({ id, bytes }: OpenDisk, { base, files, keptAs }: WrittenOverlays): FoundOverlays {
+    const below = this.#points.find(base).disks.find((disk) => disk.id === id);
+    const paths = files.flatMap((disks) => disks.find((disk) => disk.id === id)?.path ?? []);
+    if (below?.bytes !== bytes || paths.length < files.length) {
+      const says = `disk ${id} is another one by now than the guest has here; export the disks instead`;
+      throw new VaultStoreFailure("StoreOptions", says);
+    }
+    const newest = this.#points.all.at(-1);
+    const top = newest?.disks.find((disk) => disk.id === id)?.layer ?? below.layer;
+    return { paths, below: below.layer, top, isKept: keptAs !== undefined && newest?.id === keptAs };
+  }
+
+  async #copyOverlays(disk: OpenDisk, { paths, below, top, isKept }: FoundOverlays): Promise<number> {
+    const all = { offset: 0, bytes: disk.bytes };
+    const since = isKept ? [] : await listChangedParts(this.#layers, below, top);
+    const isEmpty = parseLayerFile(top)?.chain !== disk.chain;
+    const parts = isEmpty || since === undefined ? [all] : [...since];
+    for (let count = isKept ? paths.length : 1; count <= paths.length; count += 1) {
+      const { client, end } = await this.#layers.exportOverlays(paths.slice(0, count), below);
+      parts.push(...(await client.listAllocated(all).finally(end)));
+    }
+    const { client, end } = await this.#layers.exportOverlays(paths, below);
+    return copyParts(client, disk, joinParts(parts)).finally(end);
+  }
+
+  /** Merges what retention does not keep; called by itself after keep(), beside writes. */
+  async tidy(): Promise<void> {
+    await this.#housekeeping.run().catch(rethrow);
+  }
+
+  /**
+   * Merges all that has expired by now. Otherwise points age only when newer ones come, for which there may be no room.
+   */
+  async makeRoom(): Promise<void> {
+    await this.#housekeeping.run(readRunTime(this.#time, this.#points.all.at(-1)).ranMs).catch(rethrow);
+  }
+
+  async room(): Promise<StoreRoom> {
+    const { freeBytes } = await this.#room.measure();
+    const usedBytes = await this.#layers.storedBytes();
+    return { freeBytes: Math.max(0, freeBytes), usedBytes, growthBytesPerDay: growthPerDay(this.#points.all) };
+  }
+
+  /** Reads everything, and says which points are bad. Nothing that is there now is merged meanwhile. */
+  async verify(onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
+    const newest = this.#points.all.at(-1);
+    if (newest === undefined) {
+      return { readBytes: 0, badPoints: [] };
+    }
+    const release = await this.#housekeeping.hold(newest.number);
+    try {
+      const points = this.#points.all.filter(({ number }) => number <= newest.number);
+      const openLayer = (layer: string): Promise<LayerExport> => this.#layers.export(layer);
+      return await verifyPoints(this.#directory, points, { openLayer, onProgress });
+    } catch (error) {
+      throw toStoreFailure(error);
+    } finally {
+      release();
+    }
+  }
+
+  /** What was written since the newest point is still there when the store is opened again. */
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    await this.#lastChange;
+    await Promise.all(this.#layers.disks.map(({ writes }) => writes.barrier()));
+    this.#refusal ??= new VaultStoreFailure("StoreBroken", "the store is closed; open it again");
+    await this.#housekeeping.end();
+    await this.#layers.close();
+  }
+
+  async #keep(point: NewPoint, hold: WriteHold): Promise<StoredPoint> {
+    await this.#checkRoom();
+    const number = this.#layers.nextNumber;
+    const disks = await this.#layers.cut(hold);
+    const all = this.#points.all;
+    const ran = readRunTime(this.#time, all.at(-1));
+    const manifest: PointManifest = {
+      version: 1,
+      number,
+      id: point.id,
+      at: new Date(point.atMs).toISOString(),
+      keptAt: new Date(this.#time.wallMs()).toISOString(),
+      epoch: point.epoch,
+      kind: point.kind,
+      ...(point.group === undefined ? {} : { group: point.group }),
+      bytes: point.bytes,
+      disks,
+      storedBytes: await this.#layers.storedBytes(),
+      ...ran,
+      ...decideTier(all, { ...point, ...ran, at: new Date(point.atMs).toISOString() }, this.#options.retention),
+      overlays: [],
+    };
+    await this.#points.add(manifest).catch((error: unknown) => {
+      // Its layers are cut already: only opening the store anew makes them the next point's again.
+      const says = `point ${manifest.number} was not written: ${String(error)}; look at the store's volume`;
+      throw new VaultStoreFailure("StoreBroken", says, error);
+    });
+    await this.#options.passStep?.("pointKept");
+    this.#housekeeping.start();
+    return toKeptPoint(manifest);
+  }
+
+  #openDisk(disk: number): OpenDisk {
+    this.#throwRefusal();
+    const open = this.#layers.disks[disk];
+    if (open === undefined) {
+      throw new VaultStoreFailure("BadRange", `there is no disk ${disk}; the guest has ${this.#layers.disks.length}`);
+    }
+    return open;
+  }
+
+  #throwRefusal(): void {
+    if (this.#refusal !== undefined) {
+      throw this.#refusal;
+    }
+    try {
+      throwFirst(this.#layers.disks);
+    } catch (error) {
+      throw toStoreFailure(error);
+    }
+  }
+
+  #inTurn<Result>(change: () => Promise<Result>): Promise<Result> {
+    const done = this.#lastChange.then(change).catch(rethrow);
+    this.#lastChange = done.catch(() => undefined);
+    return done;
+  }
+
+  /** Throws StoreFull when even merging makes no room. */
+  async #checkRoom(): Promise<void> {
+    if ((await this.#room.measure()).freeBytes > 0) {
+      return;
+    }
+    await this.makeRoom();
+    const { freeBytes, reserveBytes } = await this.#room.measure();
+    if (freeBytes <= 0) {
+      const locked = this.points.flatMap(({ lockedUntil }) => lockedUntil ?? []).sort()[0];
+      this.#refusal = new VaultStoreFailure(
+        "StoreFull",
+        `the volume of ${this.#directory} has no room but the ${reserveBytes} bytes that merging needs, and what is kept is ` +
+          `${locked === undefined ? "needed" : `locked, the first point until ${locked}`}; enlarge the volume, or keep points for a shorter time`,
+      );
+      throw this.#refusal;
+    }
+  }
+}
+
+/** Files over the layer `below`; `top` is that of the newest point, which has all but the last file if `isKept`. */
+type FoundOverlays = {
+  readonly paths: readonly string[];
+  readonly below: string;
+  readonly top: string;
+  readonly isKept: boolean;
+};
+type StoreParts = {
+  readonly directory: string;
+  readonly layers: StoreLayers;
+  readonly points: PointFiles;
+  readonly record: StoreRecord;
+};
+
+/** The layer that the same disk has at another point. */
+function findLayer({ number, disks }: PointManifest, { id, layer }: PointManifest["disks"][number]): string {
+  const found = disks.find((disk) => parseLayerFile(disk.layer)?.chain === parseLayerFile(layer)?.chain);
+  if (found === undefined) {
+    throw new VaultStoreFailure("NoSuchPoint", `point ${number} has no disk ${id}`);
+  }
+  return found.layer;
+}
+
+const passNothing: PassStep = () => Promise.resolve();
+const NO_SPACE = 28;
+
+function rethrow(error: unknown): never {
+  throw toStoreFailure(error);
+}
+
+/** Turns errors of the disk or the daemon into a VaultStoreFailure. Bugs pass through. */
+function toStoreFailure(error: unknown): unknown {
+  const errorCode = (error as NodeJS.ErrnoException).code;
+  if (errorCode === "ENOSPC" || (error instanceof NbdFailure && error.detail.errno === NO_SPACE)) {
+    return new VaultStoreFailure(
+      "StoreFull",
+      "the vault's volume is full; enlarge it, or keep points for a shorter time",
+      error,
+    );
+  }
+  if (error instanceof NbdFailure || error instanceof QmpFailure || errorCode !== undefined) {
+    const problem = `the store failed: ${(error as Error).message}`;
+    return new VaultStoreFailure("StoreBroken", `${problem}; look at its volume, then open the store again`, error);
+  }
+  return error;
+}

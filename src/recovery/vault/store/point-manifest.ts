@@ -1,0 +1,156 @@
+/**
+ * What a store writes of itself, in version 1 of its format:
+ *
+ *   store.json               {@link StoreRecord}: whose it is, and the disks that are written to now
+ *   points/NNNNNNNNNN.json   {@link PointManifest}: a point is whole when, and only when, this file is there
+ *   layers/CCCC-NNNNNNNNNN.qcow2   what changed of a disk up to a point, over the layer that is its backing file
+ *   checksums/CCCC-NNNNNNNNNN      see checksums.ts
+ *   empty.qcow2              what a new layer is a copy of; see layer-file.ts
+ *   daemon.sock, nbd.sock    of the storage daemon, while the store is open
+ *
+ * CCCC counts the disks that the guest ever had, in four digits or more. A point is read through its layer and all those below.
+ * Stock tools open it as well, also while the store is open (-U). `layer` stands in the point's manifest:
+ *
+ *   qemu-img convert -U -O raw layers/LAYER disk.raw
+ *   qemu-nbd --read-only -f qcow2 layers/LAYER
+ *
+ * and of an encrypted store in the folder `layers`:
+ *
+ *   qemu-img convert -U -O raw --object secret,id=twinrun-vault,file=KEY-FILE \
+ *     --image-opts driver=qcow2,encrypt.key-secret=twinrun-vault,file.filename=LAYER disk.raw
+ */
+import {
+  aBoolean,
+  aList,
+  aName,
+  anObject,
+  aNumber,
+  aTextOf,
+  aWord,
+  optional,
+  type Parse,
+  parseJsonText,
+} from "../../../lib/message-parsers.ts";
+import { type PointKind } from "../../../replication/core/journal/recovery-order.ts";
+import { aPointGroup } from "../../core/wire/vault-decoder.ts";
+import { type StoredPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
+import { type AgedPoint, type PointTier } from "./retention.ts";
+import { VaultStoreFailure } from "./vault-store-failure.ts";
+
+const FORMAT_VERSION = 1;
+/** The wire numbers disks with one byte. */
+export const STORED_DISKS_MAX = 256;
+const TEXT_LENGTH_MAX = 4096;
+/** Limits the overlays of one point: those of tests that run at the same time, and leftovers of earlier tests. */
+const OVERLAYS_MAX = 4096;
+
+export type StoreRecord = {
+  readonly version: 1;
+  readonly guest: string;
+  readonly isEncrypted: boolean;
+  readonly disks: readonly CurrentDisk[];
+  /** The number that the next new disk gets. */
+  readonly nextChain: number;
+};
+export type CurrentDisk = StoredDisk & { readonly chain: number };
+
+export type PointManifest = AgedPoint & {
+  readonly version: 1;
+  readonly id: string;
+  readonly at: string;
+  readonly keptAt: string;
+  readonly epoch: number;
+  readonly kind: PointKind;
+  readonly bytes: number;
+  readonly disks: readonly (StoredDisk & { readonly layer: string })[];
+  /** The size of the whole store when this point was kept. */
+  readonly storedBytes: number;
+  /**
+   * With `uptimeMs`, the time at which the point was kept, by the clock that `ranMs` is counted with; see run-time.ts.
+   */
+  readonly bootId: string;
+  readonly uptimeMs: number;
+  readonly test?: PointTest | undefined;
+  /** Files over this point that somebody runs a guest on. */
+  readonly overlays: readonly string[];
+};
+
+const aLongText = aTextOf(TEXT_LENGTH_MAX);
+const aVersion: Parse<1> = () => FORMAT_VERSION; // The version was checked before anything else.
+
+const aRecord = anObject<StoreRecord>({
+  version: aVersion,
+  guest: aName,
+  isEncrypted: aBoolean,
+  disks: aList(anObject<CurrentDisk>({ id: aName, bytes: aNumber, chain: aNumber }), STORED_DISKS_MAX),
+  nextChain: aNumber,
+});
+const aManifest = anObject<PointManifest>({
+  version: aVersion,
+  number: aNumber,
+  id: aName,
+  at: aName,
+  keptAt: aName,
+  epoch: aNumber,
+  kind: aWord<PointKind>({ Crash: true, Application: true }),
+  group: optional(aPointGroup),
+  bytes: aNumber,
+  disks: aList(anObject<PointManifest["disks"][number]>({ id: aName, bytes: aNumber, layer: aName }), STORED_DISKS_MAX),
+  storedBytes: aNumber,
+  ranMs: aNumber,
+  bootId: aName,
+  uptimeMs: aNumber,
+  tier: aWord<PointTier>({ daily: true, hourly: true, spaced: true, passing: true }),
+  lockedForMs: aNumber,
+  test: optional(
+    anObject<PointTest>({ at: aName, passed: aBoolean, isUnknown: optional(aBoolean), message: aLongText }),
+  ),
+  overlays: aList(aLongText, OVERLAYS_MAX),
+});
+
+export const parseStoreRecord = (bytes: Uint8Array, path: string): StoreRecord => parseFile(aRecord, bytes, path);
+export const parsePointManifest = (bytes: Uint8Array, path: string): PointManifest => parseFile(aManifest, bytes, path);
+export const encodeStoreFile = (content: StoreRecord | PointManifest): string =>
+  `${JSON.stringify(content, undefined, 2)}\n`;
+
+export const pointFile = (number: number): string => `${String(number).padStart(10, "0")}.json`;
+
+export function toKeptPoint(manifest: PointManifest): StoredPoint {
+  const { number, id, at, keptAt, epoch, kind, group, bytes, lockedForMs, test } = manifest;
+  return {
+    number,
+    id,
+    at,
+    keptAt,
+    epoch,
+    kind,
+    bytes,
+    ...(group === undefined ? {} : { group }),
+    disks: manifest.disks.map((disk) => ({ id: disk.id, bytes: disk.bytes })),
+    ...(lockedForMs === 0 ? {} : { lockedUntil: new Date(Date.parse(keptAt) + lockedForMs).toISOString() }),
+    ...(test === undefined ? {} : { test }),
+  };
+}
+
+/** The same point after a merge has put what some of its layers held into others. */
+export function moveLayers(point: PointManifest, moved: ReadonlyMap<string, string>): PointManifest {
+  return { ...point, disks: point.disks.map((disk) => ({ ...disk, layer: moved.get(disk.layer) ?? disk.layer })) };
+}
+
+function parseFile<Content>(parse: Parse<Content>, bytes: Uint8Array, path: string): Content {
+  let version: unknown;
+  try {
+    const content = parseJsonText(bytes) as { readonly version?: unknown } | null;
+    version = content?.version;
+    if (version === FORMAT_VERSION) {
+      return parse(content, "file");
+    }
+  } catch (error) {
+    const remedy = "put it back from a copy of the store, or remove it if its point may go";
+    throw new VaultStoreFailure("StoreUnreadable", `${path} is damaged; ${remedy}`, error);
+  }
+  throw new VaultStoreFailure(
+    "StoreUnreadable",
+    `${path} is of version ${JSON.stringify(version)}, and this vault knows version ${FORMAT_VERSION}; run the version of Twinrun that wrote it, or a newer one`,
+  );
+}

@@ -1,0 +1,163 @@
+import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
+import { describe, expect, test } from "@jest/globals";
+import { Random } from "../../../lib/random.ts";
+import { type AgedPoint, checkRetention, decideTier, listExpired, type Retention } from "./retention.ts";
+
+const random = new Random(3);
+const SECOND_MS = 1_000;
+const MINUTE_MS = 60 * SECOND_MS;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+
+type Life = {
+  readonly everyMs: number;
+  readonly forMs: number;
+  /** The first point after each hour shows frozen file systems. */
+  readonly isFrozenHourly?: boolean;
+  readonly retention?: Partial<Retention>;
+};
+
+/** Keeps a point every so often; what is there at the end, and the most there ever were after a merge. */
+function live({ everyMs, forMs, isFrozenHourly = false, retention: changes }: Life): {
+  points: AgedPoint[];
+  pointsMax: number;
+} {
+  const retention = { ...DEFAULT_RETENTION, ...changes };
+  let points: AgedPoint[] = [];
+  let pointsMax = 0;
+  let frozenAtMs = isFrozenHourly ? -HOUR_MS + MINUTE_MS : Infinity;
+  for (let number = 1, ranMs = 0; ranMs <= forMs; number++) {
+    const kind = ranMs - frozenAtMs >= HOUR_MS ? "Application" : "Crash";
+    frozenAtMs = kind === "Application" ? ranMs : frozenAtMs;
+    const point = { ranMs, kind, at: new Date(ranMs).toISOString() } as const;
+    points.push({ number, ...point, ...decideTier(points, point, retention) });
+    const gone = new Set(listExpired(points, retention, { nowMs: ranMs, inUseNumber: 0, isFull: false }).flat());
+    for (const point of points) {
+      if (gone.has(point.number) && ranMs - point.ranMs < point.lockedForMs) {
+        throw new Error(`point ${point.number} was locked`);
+      }
+    }
+    if (gone.size > 0) {
+      points = points.filter((point) => !gone.has(point.number));
+    }
+    pointsMax = Math.max(pointsMax, points.length);
+    ranMs += everyMs + (number % 7) * (everyMs / 100); // No courier is punctual.
+  }
+  return { points, pointsMax };
+}
+
+/** The longest time between two neighbours that are not older than that, the present being one of them. */
+function longestGap(points: readonly AgedPoint[], { fromMs, toMs }: { fromMs: number; toMs: number }): number {
+  const nowMs = points.at(-1)?.ranMs ?? 0;
+  const ages = points.map(({ ranMs }) => nowMs - ranMs).filter((ageMs) => ageMs >= fromMs && ageMs <= toMs);
+  return Math.max(...[toMs, ...ages].map((ageMs, index, all) => ageMs - (all[index + 1] ?? fromMs)));
+}
+
+describe("the schedule of retention", () => {
+  test.each([
+    ["5 seconds, for 3 days", 5 * SECOND_MS, 3 * DAY_MS],
+    ["15 seconds, for 12 days", 15 * SECOND_MS, 12 * DAY_MS],
+    ["a minute, for 60 days", MINUTE_MS, 60 * DAY_MS],
+    ["5 minutes, for 2 years", 5 * MINUTE_MS, 730 * DAY_MS],
+    ["6 hours, for 10 years", 6 * HOUR_MS, 3650 * DAY_MS],
+  ])("holds for a point every %s", (_, everyMs, forMs) => {
+    const { points, pointsMax } = live({ everyMs, forMs });
+    const late = everyMs * 1.07;
+    expect(pointsMax).toBeLessThanOrEqual(64);
+    expect(longestGap(points, { fromMs: 0, toMs: 29 * MINUTE_MS })).toBeLessThanOrEqual(
+      Math.max(late, 64 * SECOND_MS + late),
+    );
+    expect(longestGap(points, { fromMs: 0, toMs: 23 * HOUR_MS })).toBeLessThanOrEqual(HOUR_MS + 2 * late);
+    const days = Math.min(9, forMs / DAY_MS - 1);
+    expect(longestGap(points, { fromMs: 0, toMs: days * DAY_MS })).toBeLessThanOrEqual(DAY_MS + 2 * late);
+  });
+
+  test("hourly and daily points are those with frozen file systems, where there are any", () => {
+    const { points, pointsMax } = live({ everyMs: MINUTE_MS, forMs: 30 * DAY_MS, isFrozenHourly: true });
+    const nowMs = points.at(-1)?.ranMs ?? 0;
+    const steps = points.filter(({ ranMs }) => nowMs - ranMs > 31 * MINUTE_MS);
+    expect(new Set(steps.map(({ kind }) => kind))).toEqual(new Set(["Application"]));
+    expect(steps.length).toBeGreaterThan(30);
+    expect(pointsMax).toBeLessThanOrEqual(64);
+    expect(longestGap(points, { fromMs: 0, toMs: 23 * HOUR_MS })).toBeLessThanOrEqual(HOUR_MS + 3 * MINUTE_MS);
+  });
+
+  test("guests of a group keep hourly and daily points of the same instants, also if one came later", () => {
+    const group = { name: "shop/db", size: 2 };
+    const [first, later]: [AgedPoint[], AgedPoint[]] = [[], []];
+    const keep = (points: AgedPoint[], atMs: number, ranMs: number): void => {
+      const point = { ranMs, kind: "Crash", group, at: new Date(atMs).toISOString() } as const;
+      points.push({ number: points.length, ...point, ...decideTier(points, point, DEFAULT_RETENTION) });
+    };
+    for (let atMs = 0; atMs < 5 * DAY_MS; atMs += 50 * SECOND_MS) {
+      keep(first, atMs, atMs + random.between(0, 9_000)); // Each is on its way for a while.
+      if (atMs > 100 * MINUTE_MS) {
+        keep(later, atMs, atMs - 100 * MINUTE_MS + random.between(0, 9_000));
+      }
+    }
+    const listSteps = (points: readonly AgedPoint[]): readonly string[] =>
+      points.filter(({ tier, at }) => ["hourly", "daily"].includes(tier) && at > "1970-01-01T03").map(({ at }) => at);
+    expect(listSteps(first).length).toBeGreaterThan(110);
+    expect(listSteps(later)).toEqual(listSteps(first));
+  });
+
+  test.each<[string, (ranMs: number) => number]>([
+    ["was a month ahead at a daily point", (ranMs) => (ranMs < HOUR_MS ? ranMs + 30 * DAY_MS : ranMs)],
+    ["stands still", () => 0],
+  ])("a group keeps hourly and daily points although its clock %s", (_, readClock) => {
+    const group = { name: "shop/db", size: 2 };
+    const points: AgedPoint[] = [];
+    for (let ranMs = 0; ranMs < 4 * DAY_MS; ranMs += 5 * MINUTE_MS) {
+      const point = { ranMs, kind: "Crash", group, at: new Date(readClock(ranMs)).toISOString() } as const;
+      points.push({ number: points.length, ...point, ...decideTier(points, point, DEFAULT_RETENTION) });
+    }
+    const gapOf = (...tiers: readonly string[]): number =>
+      Math.max(
+        ...points
+          .filter(({ tier }) => tiers.includes(tier))
+          .map(({ ranMs }, index, all) => (all[index + 1]?.ranMs ?? 4 * DAY_MS) - ranMs),
+      );
+    expect(gapOf("hourly", "daily")).toBeLessThanOrEqual(75 * MINUTE_MS);
+    expect(gapOf("daily")).toBeLessThanOrEqual(30 * HOUR_MS);
+  });
+
+  test("every point of the last half hour is there while they are few", () => {
+    const { points } = live({ everyMs: 70 * SECOND_MS, forMs: 5 * DAY_MS });
+    const nowMs = points.at(-1)?.ranMs ?? 0;
+    const recent = points.filter(({ ranMs }) => nowMs - ranMs < 30 * MINUTE_MS).map(({ number }) => number);
+    const last = recent.at(-1) ?? 0;
+    expect(recent).toEqual(Array.from({ length: recent.length }, (_, index) => last - recent.length + 1 + index));
+    expect(recent.length).toBeGreaterThan(23);
+  });
+
+  test("a shorter schedule does not shorten what is locked already", () => {
+    const { points } = live({ everyMs: 10 * MINUTE_MS, forMs: 9 * DAY_MS });
+    const nowMs = points.at(-1)?.ranMs ?? 0;
+    const shorter = { ...DEFAULT_RETENTION, hourlyMs: 0, dailyMs: 0, lockedForMs: 0 };
+    const gone = new Set(listExpired(points, shorter, { nowMs, inUseNumber: 0, isFull: false }).flat());
+    const locked = points.filter(({ lockedForMs }) => lockedForMs > 0);
+    expect(locked.length).toBeGreaterThan(30);
+    expect(locked.filter(({ number }) => gone.has(number))).toEqual([]);
+  });
+
+  test("what somebody reads stays, with all that is older", () => {
+    const points = live({ everyMs: 10 * MINUTE_MS, forMs: 3 * DAY_MS }).points;
+    const later = { nowMs: 400 * DAY_MS, inUseNumber: 0, isFull: true };
+    const numbers = points.map(({ number }) => number);
+    expect(listExpired(points, DEFAULT_RETENTION, later).flat()).toEqual(numbers.slice(0, -2));
+    const held = numbers[10] ?? 0;
+    expect(listExpired(points, DEFAULT_RETENTION, { ...later, inUseNumber: held }).flat()).toEqual(
+      numbers.slice(11, -2),
+    );
+  });
+});
+
+test("a schedule that cannot be met is refused, with the field", () => {
+  expect(() => {
+    checkRetention({ ...DEFAULT_RETENTION, dailyMs: 30 * DAY_MS });
+  }).toThrow(/84 points.*layersMax is 64/);
+  expect(() => {
+    checkRetention({ ...DEFAULT_RETENTION, recentMax: Number.NaN });
+  }).toThrow(/recentMax is NaN/);
+  checkRetention(DEFAULT_RETENTION);
+});

@@ -1,0 +1,199 @@
+/**
+ * Which recovery points a vault keeps, and for how long.
+ *
+ * A point gets its tier when it is made, and keeps it: the first one in a day is the daily one, whatever comes later. So it is
+ * known at once how long it is locked, and no later point, request or change of the configuration makes that shorter.
+ *
+ * A guest whose file systems are frozen for a point an hour gets its hourly and daily points from those: the others wait a while for
+ * the next one of them. The guests of a group keep hourly and daily points of the same instants.
+ *
+ * Time is what the vault's computer has run, and not what a clock says: one that is set wrong costs no point, and a vault that
+ * was off for a month has lost none. Nor does a point grow old while no newer one comes, unless the volume is full.
+ */
+import { type PointGroup, type PointKind } from "../../../replication/core/journal/recovery-order.ts";
+import { VaultStoreFailure } from "./vault-store-failure.ts";
+
+export type Retention = {
+  /** Every point younger than this is kept, up to `recentMax` of them, evenly spread. */
+  readonly recentMs: number;
+  readonly recentMax: number;
+  /** One point an hour is kept for this long. */
+  readonly hourlyMs: number;
+  /** One point a day is kept for this long. */
+  readonly dailyMs: number;
+  /** Hourly and daily points are locked against merging for this long, or for `hourlyMs` or `dailyMs` if shorter. */
+  readonly lockedForMs: number;
+  /** The most layers of a disk, because reading gets slow with more. A schedule that asks for more is refused. */
+  readonly layersMax: number;
+};
+
+/** A `passing` point lies between two points of the other tiers. */
+export type PointTier = "daily" | "hourly" | "spaced" | "passing";
+
+export type AgedPoint = {
+  readonly number: number;
+  readonly kind: PointKind;
+  readonly group?: PointGroup | undefined;
+  /** The instant that the point shows, by the source's clock; ISO 8601. */
+  readonly at: string;
+  /** How long the vault's computer had run when it was kept, since the store was made. */
+  readonly ranMs: number;
+  readonly tier: PointTier;
+  /** How long the point is locked after it was kept; 0 if it is not locked. */
+  readonly lockedForMs: number;
+};
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+/** How early a frozen point may count as due: it may take more or less time to arrive than the one an hour before. */
+const EARLY_MS = 5 * MINUTE_MS;
+const STEP_MS = { daily: DAY_MS, hourly: HOUR_MS } as const;
+/** How long the choice of an hourly or daily point waits for a frozen one, or one of the whole group. */
+const WAIT_FOR_BETTER_MS = { daily: HOUR_MS, hourly: 20 * MINUTE_MS } as const;
+/** After so many hours or days a group's next point is due by the vault's run time. The quarter is for points that travel long. */
+const OVERDUE_STEPS = 1.25;
+/**
+ * How many expired points may wait to be merged together. That costs less than merging them one by one, but more would
+ * slow down reading.
+ */
+const PASSING_MAX = 16;
+
+/** Throws a {@link VaultStoreFailure} that names the field. */
+export function checkRetention(retention: Retention): void {
+  for (const [field, value] of Object.entries(retention)) {
+    if (!Number.isSafeInteger(value) || value < 0) {
+      throw badOption(`retention.${field} is ${value}; give a whole number that is not negative`);
+    }
+  }
+  if (retention.recentMax < 2) {
+    throw badOption(`retention.recentMax is ${retention.recentMax}; give 2 or more`);
+  }
+  const points = retention.recentMax + Math.ceil(retention.hourlyMs / HOUR_MS) + Math.ceil(retention.dailyMs / DAY_MS);
+  if (points > retention.layersMax) {
+    throw badOption(
+      `retention asks for ${points} points, and retention.layersMax is ${retention.layersMax}; keep hourly or daily points for a shorter time`,
+    );
+  }
+}
+
+/** The tier and lock of a new point; `points` are those before it, the oldest first. */
+export function decideTier(
+  points: readonly AgedPoint[],
+  point: MadePoint,
+  retention: Retention,
+): Pick<AgedPoint, "tier" | "lockedForMs"> {
+  const { dailyMs, hourlyMs, lockedForMs } = retention;
+  const daily = points.findLast(({ tier }) => tier === "daily");
+  const hourly = points.findLast(({ tier }) => tier === "daily" || tier === "hourly");
+  const isFirstFrozen = point.kind === "Application" && hourly?.kind === "Crash";
+  if (dailyMs > 0 && isDue("daily", point, daily, hourly)) {
+    return { tier: "daily", lockedForMs: Math.min(dailyMs, lockedForMs) };
+  }
+  if (hourlyMs > 0 && (isFirstFrozen || isDue("hourly", point, hourly, hourly))) {
+    return { tier: "hourly", lockedForMs: Math.min(hourlyMs, lockedForMs) };
+  }
+  const spacingMs = retention.recentMs / (retention.recentMax - 1);
+  const spaced = points.findLast(({ tier }) => tier !== "passing");
+  return { tier: sinceMs(point, spaced) >= spacingMs ? "spaced" : "passing", lockedForMs: 0 };
+}
+
+type Step = "daily" | "hourly";
+type MadePoint = Pick<AgedPoint, "ranMs" | "kind" | "group" | "at">;
+
+const sinceMs = ({ ranMs }: MadePoint, before: MadePoint | undefined): number => ranMs - (before?.ranMs ?? -Infinity);
+
+/** Whether the next daily or hourly point is due, and this point is to be it. */
+function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model: MadePoint | undefined): boolean {
+  const isWorse = worthOf(point) < worthOf(model);
+  const waitMs = isWorse ? WAIT_FOR_BETTER_MS[step] : 0;
+  if (point.group === undefined || last === undefined) {
+    const earlyMs = point.kind === "Application" && !isWorse ? EARLY_MS : 0;
+    return sinceMs(point, last) >= STEP_MS[step] + waitMs - earlyMs;
+  }
+  // All guests of a group have to keep the same instants, so they go by the one clock that they share, their source's.
+  // That clock alone makes nothing due: half a step must also have passed in the vault's run time.
+  // Nor does it hold anything up for long, when it stands still or was ahead at the last point.
+  const passedSteps = sinceMs(point, last) / STEP_MS[step];
+  const isOverdue = passedSteps >= OVERDUE_STEPS + waitMs / STEP_MS[step];
+  const countSteps = (at: string, lessMs: number): number => Math.floor((Date.parse(at) - lessMs) / STEP_MS[step]);
+  return isOverdue || (countSteps(point.at, waitMs) > countSteps(last.at, 0) && passedSteps >= 1 / 2);
+}
+
+/** The hourly and daily points are to be as good as the last one: frozen, and of one instant with others. */
+const worthOf = (point: MadePoint | undefined): number =>
+  (point?.kind === "Application" ? 2 : 0) + (point?.group === undefined ? 0 : 1);
+
+/**
+ * Rows of points that are to go: each row is merged into the next younger point, which stays and is never the youngest.
+ *
+ * `points` are all there are, the oldest first; `nowMs` is the age of the vault as `ranMs` counts it. Up to the point
+ * `inUseNumber` somebody reads, and nothing may change. A row below the youngest point waits until a point that stays comes
+ * after it, or until it is long; where the volume `isFull` it does not.
+ */
+export function listExpired(
+  points: readonly AgedPoint[],
+  retention: Retention,
+  { nowMs, inUseNumber, isFull }: { readonly nowMs: number; readonly inUseNumber: number; readonly isFull: boolean },
+): readonly (readonly number[])[] {
+  const older = points.slice(0, -1);
+  const isKept = ({ ranMs, tier, lockedForMs }: AgedPoint): boolean => {
+    const ageMs = nowMs - ranMs;
+    return (
+      ageMs < lockedForMs ||
+      (tier === "daily" && ageMs < retention.dailyMs) ||
+      ((tier === "daily" || tier === "hourly") && ageMs < retention.hourlyMs)
+    );
+  };
+  const isRecent = ({ ranMs }: AgedPoint): boolean => nowMs - ranMs < retention.recentMs;
+  const spare = older.filter((point) => isRecent(point) && !isKept(point));
+  const tooMany = points.filter(isRecent).length - retention.recentMax;
+  const thinned = new Set(
+    [...spare.filter(({ tier }) => tier === "passing"), ...spare.filter(({ tier }) => tier !== "passing")].slice(
+      0,
+      Math.max(0, tooMany),
+    ),
+  );
+  const isExpired = (point: AgedPoint): boolean =>
+    point.number > inUseNumber && !isKept(point) && (thinned.has(point) || !isRecent(point));
+  const firstWaiting = older.findLastIndex((point) => !isExpired(point)) + 1;
+  const waiting = older.slice(firstWaiting);
+  const isLong = isFull || waiting.length > PASSING_MAX || points.length > retention.layersMax;
+  // The last one of a long row stays, for the others to be merged into.
+  const settled = isLong ? older.slice(0, -1) : older.slice(0, firstWaiting);
+  return listRows(settled, isExpired);
+}
+
+/**
+ * The hourly and daily points into which no recent ones will be merged any more, the oldest first. Their layers stay as they are
+ * for long.
+ */
+export function listSettled<Point extends AgedPoint>(
+  points: readonly Point[],
+  { recentMs }: Retention,
+): readonly Point[] {
+  const isLasting = ({ tier }: AgedPoint): boolean => tier === "daily" || tier === "hourly";
+  const nowMs = points.at(-1)?.ranMs ?? 0;
+  return points.filter(
+    (point, index) => isLasting(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLasting)),
+  );
+}
+
+function listRows(
+  points: readonly AgedPoint[],
+  isExpired: (point: AgedPoint) => boolean,
+): readonly (readonly number[])[] {
+  const rows: number[][] = [[]];
+  for (const point of points) {
+    if (isExpired(point)) {
+      rows.at(-1)?.push(point.number);
+    } else {
+      rows.push([]);
+    }
+  }
+  return rows.filter((row) => row.length > 0);
+}
+
+function badOption(problem: string): VaultStoreFailure {
+  return new VaultStoreFailure("StoreOptions", problem);
+}

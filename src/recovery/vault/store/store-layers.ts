@@ -1,0 +1,409 @@
+/** The layers of all disks of a guest, as the storage daemon has them open. */
+import { readdir, stat } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { present } from "../../../lib/assert.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
+import { ignoreMissing, removeDurably, syncPath } from "./durable-files.ts";
+import { type ArrangedLayers, arrangeLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
+import { layerFile, LayerMaker, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
+import { type NbdClient, type NbdView } from "./nbd-client.ts";
+import { OpenDisk } from "./open-disk.ts";
+import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
+import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
+import { VaultStoreFailure } from "./vault-store-failure.ts";
+
+const STAT_BLOCK_BYTES = 512;
+
+type Row = { readonly chain: number; sealed: readonly string[]; open: string | undefined };
+export type LayerExport = { readonly client: NbdClient; readonly end: () => Promise<void> };
+export type WriteHold = { readonly reached: Promise<unknown>; readonly release: () => void };
+export type LayersOptions = {
+  readonly directory: string;
+  readonly keyFile: string | undefined;
+  readonly log: Log;
+  readonly passStep: PassStep;
+};
+
+/** Works out which layers in the folder belong to which disk, without changing anything. */
+export async function findLayers(
+  directory: string,
+  disks: readonly CurrentDisk[],
+  points: readonly PointManifest[],
+): Promise<ArrangedLayers> {
+  const folder = join(directory, "layers");
+  const files = (await readdir(folder)).filter((file) => parseLayerFile(file) !== undefined);
+  const headers = await Promise.all(files.map((file) => readLayerHeader(join(folder, file))));
+  const layers = new Map(
+    files.flatMap((file, index) => {
+      const header = headers[index];
+      return header === undefined ? [] : [[file, header.backing] as const];
+    }),
+  );
+  const broken = files.filter((file) => !layers.has(file));
+  const arranged = arrangeLayers({
+    layers,
+    points: points.map((point) => point.disks.map(({ layer }) => layer)),
+    currentChains: disks.map(({ chain }) => chain),
+  });
+  return { ...arranged, garbage: [...arranged.garbage, ...broken] };
+}
+
+export class StoreLayers {
+  readonly #options: LayersOptions;
+  readonly #daemon: StorageDaemon;
+  readonly #maker: LayerMaker;
+  readonly #rows = new Map<number, Row>();
+  #disks: readonly OpenDisk[] = [];
+  /** The number of the next point. Open layers are named by this number or an earlier one. */
+  #nextNumber = 1;
+  #nextExport = 1;
+
+  constructor(options: LayersOptions, daemon: StorageDaemon) {
+    this.#options = options;
+    this.#daemon = daemon;
+    this.#maker = new LayerMaker(options.directory, options.keyFile);
+  }
+
+  get disks(): readonly OpenDisk[] {
+    return this.#disks;
+  }
+
+  get nextNumber(): number {
+    return this.#nextNumber;
+  }
+
+  /** Removes what nothing needs, and opens the others. */
+  async open({ chains, garbage }: ArrangedLayers, disks: readonly CurrentDisk[], newestPoint: number): Promise<void> {
+    await this.#removeFiles(garbage);
+    const files = chains.flatMap(({ sealed, open }) => [...sealed, ...(open === undefined ? [] : [open])]);
+    const numbers = files.map((file) => parseLayerFile(file)?.number ?? 0);
+    this.#nextNumber = Math.max(newestPoint + 1, ...numbers);
+    for (const { chain, sealed, open } of chains) {
+      // The daemon carries them out in their order.
+      await Promise.all(
+        sealed.map((file, index) => this.#openLayer(file, { backing: sealed[index - 1] ?? null, isWritable: false })),
+      );
+      this.#rows.set(chain, { chain, sealed, open });
+    }
+    this.#disks = await inOrder(disks, (disk) => this.#openDisk(disk));
+  }
+
+  /** Makes all writes from now on wait until the returned hold is released. */
+  holdWrites(): WriteHold {
+    const barriers = this.#disks.map(({ writes }) => writes.barrier());
+    return {
+      reached: Promise.all(barriers),
+      release: () => {
+        for (const barrier of barriers) {
+          void barrier.then((goOn) => {
+            goOn();
+          });
+        }
+      },
+    };
+  }
+
+  /** What was written before the hold belongs to the point, and what comes later to the next one. */
+  async cut(hold: WriteHold): Promise<PointManifest["disks"]> {
+    const disks = this.#disks;
+    const cuts = disks.map(({ chain }) => {
+      const row = this.#row(chain);
+      return {
+        row,
+        open: present(row.open, "a disk that is written to has an open layer"),
+        next: this.#nextFile(chain),
+      };
+    });
+    try {
+      for (const [index, { open, next }] of cuts.entries()) {
+        await this.#makeLayer(next, present(disks[index], "a cut for each disk").bytes, open);
+        await this.#openLayer(next, { backing: null, isWritable: true });
+      }
+      await this.#options.passStep("layersMade");
+      await hold.reached;
+      throwFirst(disks);
+      await Promise.all(disks.map(({ client }) => client.flush()));
+      await this.#daemon.cut(cuts);
+    } catch (error) {
+      await this.#takeBack(cuts.map(({ next }) => next));
+      throw error;
+    }
+    hold.release();
+    for (const { row, open, next } of cuts) {
+      row.sealed = [...row.sealed, open];
+      row.open = next;
+    }
+    this.#nextNumber += 1;
+    await syncPath(join(this.#options.directory, "layers"));
+    await this.#options.passStep("cut");
+    return disks.map(({ id, bytes }, index) => ({
+      id,
+      bytes,
+      layer: present(cuts[index], "a cut for each disk").open,
+    }));
+  }
+
+  /** Changes the open disks to `disks`. Unchanged disks stay open. */
+  async setDisks(disks: readonly CurrentDisk[]): Promise<void> {
+    const isSame = (disk: OpenDisk): boolean =>
+      disks.some(({ chain, bytes }) => chain === disk.chain && bytes === disk.bytes);
+    for (const disk of this.#disks.filter((each) => !isSame(each))) {
+      (await disk.writes.barrier())();
+      await this.#daemon.endExport(exportName(disk.chain), disk.client);
+      if (!disks.some(({ chain }) => chain === disk.chain)) {
+        await this.#dropOpen(disk.chain);
+      }
+    }
+    const same = this.#disks.filter(isSame);
+    this.#disks = await inOrder(disks, async (disk) => {
+      const open = same.find(({ chain }) => chain === disk.chain);
+      if (open !== undefined) {
+        return open;
+      }
+      const row = this.#rows.get(disk.chain);
+      return row?.open === undefined ? this.#openDisk(disk) : this.#exportDisk(disk, row.open);
+    });
+  }
+
+  /** Drops what was written since the newest point. */
+  async dropWritten(): Promise<void> {
+    this.#disks = await inOrder(this.#disks, async (disk) => {
+      await this.#daemon.endExport(exportName(disk.chain), disk.client);
+      await this.#dropOpen(disk.chain);
+      return this.#openDisk(disk);
+    });
+  }
+
+  /** Plans all merges and drops that are due. Each is outdated once another is done. `inUse` are the layers that are being read. */
+  plan(needed: ReadonlySet<string>, inUse: ReadonlySet<string>): readonly (LayerMerge | LayerDrop)[] {
+    const plans: (LayerMerge | LayerDrop)[] = [];
+    for (const row of this.#rows.values()) {
+      let plan = planMerge(row, { needed, floor: row.sealed.findLast((file) => inUse.has(file)) });
+      while (plan !== undefined) {
+        plans.push(plan);
+        plan = plan.tag === "merge" ? planMerge(row, { needed, floor: plan.top }) : undefined;
+      }
+    }
+    return plans;
+  }
+
+  /** Afterwards `base` has the point of `top`, and the merged layers are still there as files. */
+  async merge(plan: LayerMerge): Promise<void> {
+    await this.#daemon.merge(plan, this.#options.passStep);
+    this.#forget(plan.merged);
+  }
+
+  async drop({ files }: LayerDrop): Promise<void> {
+    for (const file of files.toReversed()) {
+      await this.#daemon.closeLayer(file);
+    }
+    this.#forget(files);
+    await this.#removeFiles(files);
+  }
+
+  async removeMerged(files: readonly string[]): Promise<void> {
+    await this.#removeFiles(files);
+  }
+
+  cancelMerge(): Promise<void> {
+    return this.#daemon.cancelMerge();
+  }
+
+  /** Exports the layer, with all below it, for reading. */
+  async export(layer: string, view?: NbdView): Promise<LayerExport> {
+    const name = `read-${this.#nextExport++}`;
+    const client = await this.#daemon.exportLayer(layer, name, false, view);
+    return { client, end: () => this.#daemon.endExport(name, client) };
+  }
+
+  /** Exports files that lie over a layer, given the lowest first, for reading. Nobody may write to them meanwhile. */
+  async exportOverlays(paths: readonly string[], layer: string): Promise<LayerExport> {
+    const opened: string[] = [];
+    const close = async (): Promise<void> => {
+      for (const file of opened.splice(0).reverse()) {
+        await this.#daemon.closeLayer(file);
+      }
+    };
+    try {
+      for (const path of paths) {
+        const file = `overlay-${this.#nextExport++}`;
+        await this.#openLayer(file, { path, backing: opened.at(-1) ?? layer, isWritable: false });
+        opened.push(file);
+      }
+      const { client, end } = await this.export(opened.at(-1) ?? layer);
+      return { client, end: () => end().then(close) };
+    } catch (error) {
+      await close();
+      throw error;
+    }
+  }
+
+  /** How many layers changed a disk after `from`, up to `to`; undefined where one does not lie above the other. */
+  countBetween(from: string, to: string): number | undefined {
+    for (const { sealed } of this.#rows.values()) {
+      const [first, last] = [sealed.indexOf(from), sealed.indexOf(to)];
+      if (first >= 0 && last >= first) {
+        return last - first;
+      }
+    }
+    return undefined;
+  }
+
+  /** Makes a new file over a layer, for a guest to write to. It names the layer by its absolute path. */
+  async makeOverlay(path: string, { layer, bytes }: { readonly layer: string; readonly bytes: number }): Promise<void> {
+    const below = resolve(this.#options.directory, "layers", layer);
+    await this.#maker.make(path, { bytes, backing: nameBacking(below, this.#isEncrypted) });
+  }
+
+  /** Makes a new file over an overlay. */
+  async makeFollower(path: string, below: string): Promise<void> {
+    const bytes = (await readLayerHeader(below))?.bytes ?? 0;
+    await this.#maker.make(path, { bytes, backing: nameBacking(below, this.#isEncrypted) });
+  }
+
+  /** The room that these layers take on the volume; by default that of all layers. */
+  async storedBytes(files?: readonly string[]): Promise<number> {
+    const folder = join(this.#options.directory, "layers");
+    const found = await Promise.all(
+      (files ?? (await readdir(folder))).map((file) => stat(join(folder, file)).catch(ignoreMissing)),
+    );
+    return found.reduce((sum, file) => sum + (file?.blocks ?? 0) * STAT_BLOCK_BYTES, 0);
+  }
+
+  async close(): Promise<void> {
+    await this.#daemon.stop();
+  }
+
+  get #isEncrypted(): boolean {
+    return this.#options.keyFile !== undefined;
+  }
+
+  #row(chain: number): Row {
+    return present(this.#rows.get(chain), "a disk has its row of layers");
+  }
+
+  #nextFile = (chain: number): string => layerFile(chain, this.#nextNumber + 1);
+
+  async #openDisk(disk: CurrentDisk): Promise<OpenDisk> {
+    const row = this.#rows.get(disk.chain) ?? { chain: disk.chain, sealed: [], open: undefined };
+    this.#rows.set(disk.chain, row);
+    const backing = row.sealed.at(-1) ?? null;
+    const isOpen = row.open !== undefined && (await this.#tryOpen(row.open, backing, disk));
+    if (row.open === undefined || !isOpen) {
+      row.open = layerFile(disk.chain, this.#nextNumber);
+      await this.#makeLayer(row.open, disk.bytes, backing);
+      await this.#openLayer(row.open, { backing, isWritable: true });
+    }
+    return this.#exportDisk(disk, row.open);
+  }
+
+  /**
+   * Returns false if a kill or a loss of power has damaged the open layer. It holds no point, and its data is sent again.
+   *
+   * A layer larger than its disk was caught while it was made or enlarged. It is not shrunk, because QEMU would write tables for
+   * all that it cuts off: 512 MiB of them for the 2 TiB that a new layer begins with.
+   */
+  async #tryOpen(file: string, backing: string | null, disk: CurrentDisk): Promise<boolean> {
+    const header = await readLayerHeader(join(this.#options.directory, "layers", file));
+    if ((header?.bytes ?? 0) > disk.bytes) {
+      this.#options.log.warn({ layer: file }, "an unfinished point is larger than its disk and is thrown away");
+      await this.#removeFiles([file]);
+      return false;
+    }
+    try {
+      await this.#openLayer(file, { backing, isWritable: true });
+      return true;
+    } catch (error) {
+      if (error instanceof VaultStoreFailure && error.detail.code === "StoreUnreadable") {
+        this.#options.log.warn({ error, layer: file }, "an unfinished point is damaged and is thrown away");
+        return false;
+      }
+      throw error;
+    }
+  }
+
+  async #exportDisk(disk: CurrentDisk, open: string): Promise<OpenDisk> {
+    const header = await readLayerHeader(join(this.#options.directory, "layers", open));
+    if (header?.bytes !== disk.bytes) {
+      await this.#daemon.resizeLayer(open, disk.bytes);
+    }
+    return new OpenDisk(disk, await this.#daemon.exportLayer(open, exportName(disk.chain), true));
+  }
+
+  async #dropOpen(chain: number): Promise<void> {
+    const row = this.#row(chain);
+    const open = present(row.open, "a disk that is written to has an open layer");
+    await this.#daemon.closeLayer(open);
+    await this.#removeFiles([open]);
+    row.open = undefined;
+    if (row.sealed.length === 0) {
+      this.#rows.delete(chain);
+    }
+  }
+
+  async #makeLayer(file: string, bytes: number, below: string | null): Promise<void> {
+    const backing = below === null ? null : nameBacking(below, this.#isEncrypted);
+    await this.#maker.make(join(this.#options.directory, "layers", file), { bytes, backing });
+  }
+
+  async #openLayer(file: string, opening: LayerOpening): Promise<void> {
+    try {
+      await this.#daemon.openLayer(file, opening);
+    } catch (error) {
+      throw error instanceof QmpFailure && error.detail.code === "QmpRejected"
+        ? sayRefusal(file, error.detail.description, error)
+        : error;
+    }
+  }
+
+  async #takeBack(files: readonly string[]): Promise<void> {
+    for (const file of files) {
+      await this.#daemon.closeLayer(file).catch(() => undefined); // It may not have been opened yet.
+    }
+    await this.#removeFiles(files).catch(() => undefined); // The next start removes them.
+  }
+
+  #forget(files: readonly string[]): void {
+    for (const [chain, row] of this.#rows) {
+      row.sealed = row.sealed.filter((file) => !files.includes(file));
+      if (row.sealed.length === 0 && row.open === undefined) {
+        this.#rows.delete(chain);
+      }
+    }
+  }
+
+  async #removeFiles(files: readonly string[]): Promise<void> {
+    await removeDurably(files.map((file) => join(this.#options.directory, "layers", file)));
+  }
+}
+
+const exportName = (chain: number): string => `disk-${chain}`;
+
+async function inOrder<From, To>(list: readonly From[], make: (each: From) => Promise<To>): Promise<readonly To[]> {
+  const made: To[] = [];
+  for (const each of list) {
+    made.push(await make(each));
+  }
+  return made;
+}
+
+export function throwFirst(disks: readonly OpenDisk[]): void {
+  for (const { writes } of disks) {
+    if (writes.failure !== undefined) {
+      throw writes.failure as Error;
+    }
+  }
+}
+
+function sayRefusal(file: string, description: string, cause: Error): VaultStoreFailure {
+  if (/password|key-secret|secret/i.test(description)) {
+    return new VaultStoreFailure("StoreKey", "the key file is not the one that this store was made with", cause);
+  }
+  if (/failed to get .*lock/i.test(description)) {
+    const remedy = "stop the vault or the guest that uses it";
+    return new VaultStoreFailure("StoreInUse", `layers/${file} is open in another process; ${remedy}`, cause);
+  }
+  const remedy = "put it back from a copy of the store, or move the store's folder away";
+  return new VaultStoreFailure("StoreUnreadable", `layers/${file} cannot be opened: ${description}; ${remedy}`, cause);
+}

@@ -1,0 +1,129 @@
+/** The figures of a vault, for Prometheus. Those of guests are read when somebody asks. */
+import { type VaultConfig } from "../api/vault-config.ts";
+import { type Counter, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
+import { judgeFreshness } from "./guests/age-watch.ts";
+import { objectiveSecondsOf } from "./guests/machine-plan.ts";
+import { sumDays } from "./guests/objective-days.ts";
+import { type GuestCopyState } from "./guests/vault-copies.ts";
+import { type VaultGuest } from "./guests/vault-guest.ts";
+
+export class VaultMetrics {
+  readonly receivedBytes: Counter;
+  readonly refusals: Counter;
+  readonly copiedBytes: Counter;
+  readonly #config: () => VaultConfig;
+  readonly #listGuests: () => readonly VaultGuest[];
+  readonly #copyOf: (guest: VaultGuest) => GuestCopyState | null;
+  readonly #registry = new MetricsRegistry();
+
+  constructor(
+    config: () => VaultConfig,
+    listGuests: () => readonly VaultGuest[],
+    copyOf: (guest: VaultGuest) => GuestCopyState | null,
+  ) {
+    this.#config = config;
+    this.#listGuests = listGuests;
+    this.#copyOf = copyOf;
+    this.receivedBytes = this.#registry.counter({
+      name: "twinrun_vault_received_bytes_total",
+      help: "What sources have sent for recovery points, as it came over the line.",
+      labelNames: ["site"],
+    });
+    this.refusals = this.#registry.counter({
+      name: "twinrun_vault_refusals_total",
+      help: "Requests of sources and readers that were refused, by reason.",
+      labelNames: ["code"],
+    });
+    this.copiedBytes = this.#registry.counter({
+      name: "twinrun_vault_copied_bytes_total",
+      help: "Layers of recovery points that have arrived in the S3 store.",
+      labelNames: ["site"],
+    });
+  }
+
+  write(): string {
+    const guests = new MetricsRegistry();
+    const gauge = gaugesOf(guests);
+    const age = gauge(
+      "twinrun_vault_guest_point_age_seconds",
+      "Since the instant that the newest recovery point shows.",
+    );
+    const objective = gauge("twinrun_vault_guest_objective_seconds", "How old the newest recovery point may be.");
+    const late = gauge("twinrun_vault_guest_late", "1 while the newest recovery point is older than its objective.");
+    const outside = gauge(
+      "twinrun_vault_guest_outside_objective_seconds",
+      "Seconds with a point older than the objective; the last 400 days.",
+    );
+    const points = gauge("twinrun_vault_guest_points", "Recovery points that are kept.");
+    const used = gauge("twinrun_vault_guest_used_bytes", "What the recovery points take on the vault's disk.");
+    const skew = gauge(
+      "twinrun_vault_guest_source_ahead_seconds",
+      "How far the source's clock is ahead of the vault's.",
+    );
+    const tested = gauge(
+      "twinrun_vault_guest_test_passed",
+      "1 if the guest started from a point when that was tested last, else 0.",
+    );
+    const testedAt = gauge(
+      "twinrun_vault_guest_test_timestamp_seconds",
+      "When a point was tested last, seconds since 1970.",
+    );
+    const copyAge = gauge(
+      "twinrun_vault_guest_copy_age_seconds",
+      "Since the instant that the newest point in the S3 store shows.",
+    );
+    const copyLate = gauge(
+      "twinrun_vault_guest_copy_late",
+      "1 while a point has waited to be copied for more than twice as long as configured.",
+    );
+    const nowMs = Date.now();
+    for (const guest of this.#listGuests()) {
+      const copy = this.#copyOf(guest);
+      if (copy !== null) {
+        copyLate(guest, copy.isLate ? 1 : 0);
+      }
+      if (copy !== null && copy.newest !== null) {
+        copyAge(guest, (nowMs - Date.parse(copy.newest.at)) / 1_000);
+      }
+      const { record, history } = guest;
+      age(guest, guest.ageMs(nowMs) / 1_000);
+      objective(guest, objectiveSecondsOf(this.#config(), guest));
+      late(guest, judgeFreshness(this.#config(), guest, nowMs) === "Late" ? 1 : 0);
+      outside(guest, sumDays(history.days, "").outsideSeconds);
+      points(guest, guest.points.length);
+      used(guest, guest.usedBytes + guest.memory.usedBytes);
+      skew(guest, record.sourceAheadMs / 1_000);
+      if (history.lastTest !== undefined) {
+        tested(guest, history.lastTest.result === "Passed" ? 1 : 0);
+        testedAt(guest, Date.parse(history.lastTest.at) / 1_000);
+      }
+    }
+    return this.#registry.write() + guests.write() + writeWarnings(this.#listGuests());
+  }
+}
+
+function gaugesOf(
+  registry: MetricsRegistry,
+): (name: string, help: string) => (guest: VaultGuest, value: number) => void {
+  return (name, help) => {
+    const family = registry.gauge({ name, help, labelNames: ["site", "guest"] });
+    return ({ record, name: guest }, value) => {
+      family.set(value, { site: record.site, guest });
+    };
+  };
+}
+
+function writeWarnings(guests: readonly VaultGuest[]): string {
+  const registry = new MetricsRegistry();
+  const gauge = gaugesOf(registry);
+  const damaged = gauge("twinrun_vault_guest_damaged_points", "Kept points that the last verification found damaged.");
+  const unusual = gauge(
+    "twinrun_vault_guest_unusual_change",
+    "1 for a day after the guest wrote far more incompressible data than usual.",
+  );
+  for (const guest of guests) {
+    damaged(guest, guest.damagedPoints.length);
+    unusual(guest, guest.unusualChange === undefined ? 0 : 1);
+  }
+  return registry.write();
+}

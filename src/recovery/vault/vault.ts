@@ -1,0 +1,329 @@
+/**
+ * A vault: the guests whose recovery points it keeps, each in the folder of its site, and who may do what with them.
+ *
+ *   DIRECTORY/SITE/UID/guest.json     what is known of the guest, see guest-record.ts
+ *   DIRECTORY/SITE/UID/store/         its points, see recovery/vault/store/point-manifest.ts
+ *   DIRECTORY/SITE/UID/memory/        the guest's memory of some of them, see memory-store.ts
+ *   DIRECTORY/SITE/UID/runs/TIME/     disks and console of a guest that was started here
+ *   DIRECTORY/SITE/UID/tests/...      see guest-history.ts
+ */
+import { mkdir, readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { type VaultConfig } from "../api/vault-config.ts";
+import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
+import { type VaultOutlook } from "../../replication/core/journal/recovery-order.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { AgeWatch } from "./guests/age-watch.ts";
+import { findClusterReturn, findOpenReturn } from "./guests/cluster-return-record.ts";
+import { ClusterReturns } from "./guests/cluster-returns.ts";
+import { GuestChecks } from "./guests/scrubber.ts";
+import { GuestStarts } from "./guests/guest-starts.ts";
+import { GuestTests } from "./guests/guest-tests.ts";
+import { PlannedMoves } from "./guests/planned-moves.ts";
+import { type ReaderHost } from "./server/reader-session.ts";
+import { type StoreOptions } from "./store/guest-store.ts";
+import { type Hello } from "./guests/point-sink.ts";
+import { VaultGuest, type VaultGuestOptions } from "./guests/vault-guest.ts";
+import { VaultCopies } from "./guests/vault-copies.ts";
+import { VaultMetrics } from "./vault-metrics.ts";
+import { VaultRefusal } from "./guests/vault-refusal.ts";
+import { type VaultHost } from "./server/vault-server.ts";
+
+const GIB = 1024 ** 3;
+const WARNED_DAYS = 7;
+const TEST_MESSAGE_LENGTH_MAX = 1_024;
+const BY_LENGTH_MAX = 256;
+
+export class Vault implements VaultHost {
+  readonly tests: GuestTests;
+  readonly checks: GuestChecks;
+  readonly starts: GuestStarts;
+  readonly copies: VaultCopies;
+  readonly moves: PlannedMoves;
+  readonly metrics: VaultMetrics;
+  readonly #log: Log;
+  readonly #ages: AgeWatch;
+  readonly #returns = new ClusterReturns();
+  readonly #guests = new Map<string, VaultGuest>();
+  readonly #creating = new Map<string, Promise<VaultGuest>>();
+  /** Why a folder's guest is not served. */
+  readonly #unreadable = new Map<string, string>();
+  #config: VaultConfig;
+
+  private constructor(config: VaultConfig, log: Log) {
+    const [getConfig, listGuests] = [() => this.#config, () => this.guests];
+    this.#config = config;
+    this.#log = log;
+    this.tests = new GuestTests({ config: getConfig, listGuests, log });
+    this.checks = new GuestChecks(getConfig, listGuests);
+    this.starts = new GuestStarts(getConfig, log);
+    this.moves = new PlannedMoves(this.starts, log);
+    this.copies = new VaultCopies({
+      config: getConfig,
+      listGuests,
+      log,
+      onSent: ({ record }, bytes) => {
+        this.metrics.copiedBytes.add(bytes, { site: record.site });
+      },
+    });
+    this.metrics = new VaultMetrics(getConfig, listGuests, (guest) => this.copies.stateOf(guest));
+    this.#ages = new AgeWatch(getConfig, listGuests, log);
+  }
+
+  /** A guest whose files cannot be read is left alone, and the others are served. */
+  static async open(config: VaultConfig, log: Log): Promise<Vault> {
+    const vault = new Vault(config, log);
+    await mkdir(config.directory, { recursive: true, mode: 0o700 });
+    for (const site of await listFolders(config.directory)) {
+      for (const uid of await listFolders(join(config.directory, site))) {
+        await vault.#load(`${site}/${uid}`);
+      }
+    }
+    await vault.tests.clean();
+    vault.starts.resume(vault.guests);
+    vault.copies.start();
+    return vault;
+  }
+
+  get config(): VaultConfig {
+    return this.#config;
+  }
+
+  /** Takes effect at once, except for options of stores that are already open. */
+  set config(config: VaultConfig) {
+    this.#config = config;
+    this.copies.takeUpRate();
+  }
+
+  /** All guests, sorted by site and name. */
+  get guests(): readonly VaultGuest[] {
+    const key = ({ record, name }: VaultGuest): string => `${record.site}\n${name}`;
+    return [...this.#guests.values()].sort((one, other) => (key(one) < key(other) ? -1 : 1));
+  }
+
+  /** What could not be read when the vault was started, for people. */
+  get problems(): readonly string[] {
+    return [...this.#unreadable.values()];
+  }
+
+  async admit(site: string, hello: Hello): Promise<VaultGuest> {
+    const { uid, name } = hello.guest;
+    const limits = this.#config.sites[site];
+    if (limits === undefined) {
+      throw new VaultRefusal(
+        "NotAllowed",
+        `site ${site} may not send: name it under sites in the vault's configuration`,
+      );
+    }
+    const key = `${site}/${uid}`;
+    const problem = this.#unreadable.get(key);
+    if (problem !== undefined) {
+      throw new VaultRefusal("StorageFailed", problem);
+    }
+    const known = this.#guests.get(key) ?? (await this.#creating.get(key));
+    if (known !== undefined) {
+      if (known.name !== name) {
+        throw new VaultRefusal(
+          "BadRequest",
+          `guest ${uid} is called ${known.name} here, and not ${name}: a uid is never used anew`,
+        );
+      }
+      return known;
+    }
+    this.#assertNew(site, uid, limits.guestsMax);
+    const creating = VaultGuest.create(this.#optionsOf(key), site, hello);
+    this.#creating.set(key, creating);
+    try {
+      const guest = await creating;
+      this.#guests.set(key, guest);
+      guest.log.info({ uid }, "a new guest");
+      return guest;
+    } finally {
+      this.#creating.delete(key);
+    }
+  }
+
+  findReturning(site: string, uid: string): ReturnType<VaultHost["findReturning"]> {
+    for (const guest of this.#guests.values()) {
+      const back = findClusterReturn(guest.record, uid);
+      if (back?.site === site) {
+        return { guest, back };
+      }
+    }
+    return undefined;
+  }
+
+  /** A site that an operator has named for a return need not be in the configuration. */
+  #isKnownSite(name: string): boolean {
+    const returns = ({ record }: VaultGuest): boolean =>
+      record.clusterReturns?.some(({ site }) => site === name) === true;
+    return this.#config.sites[name] !== undefined || [...this.#guests.values()].some(returns);
+  }
+
+  takesMemory(site: string): boolean {
+    return this.#config.sites[site]?.memory === true;
+  }
+
+  roomOf(site: string): number {
+    const { gibMax } = this.#config.sites[site] ?? {};
+    const used = [...this.#guests.values()].filter(({ record }) => record.site === site);
+    return gibMax === undefined
+      ? Number.MAX_SAFE_INTEGER
+      : Math.max(0, gibMax * GIB - used.reduce((sum, guest) => sum + guest.usedBytes + guest.memory.usedBytes, 0));
+  }
+
+  outlookOf({ record: { site }, history: { lastTest } }: VaultGuest, freeBytes: number): VaultOutlook {
+    const all = [...this.#guests.values()];
+    const ofSite = all.filter(({ record }) => record.site === site);
+    const days = Math.min(countDaysLeft(freeBytes, all), countDaysLeft(this.roomOf(site), ofSite));
+    return {
+      fullInDays: days < WARNED_DAYS ? days : undefined,
+      lastTest: lastTest && {
+        at: lastTest.at,
+        passed: lastTest.result === "Passed",
+        ...(lastTest.result === "Unknown" ? { isUnknown: true } : {}),
+        message: lastTest.message.slice(0, TEST_MESSAGE_LENGTH_MAX),
+      },
+    };
+  }
+
+  noteReceived({ record }: VaultGuest, bytes: number): void {
+    this.metrics.receivedBytes.add(bytes, { site: record.site });
+  }
+
+  noteRefused({ detail }: VaultRefusal): void {
+    this.metrics.refusals.add(1, { code: detail.code });
+  }
+
+  readerOf({ service, name }: PeerIdentity): ReaderHost {
+    const isOperator = service === "operator";
+    if (isOperator ? !this.#config.operators.includes(name) : !this.#isKnownSite(name)) {
+      const field = isOperator ? "operators" : "sites";
+      throw new VaultRefusal(
+        "NotAllowed",
+        `${service} ${name} may not read: name it under ${field} in the vault's configuration`,
+      );
+    }
+    const assertOperator = (does: string): void => {
+      if (!isOperator) {
+        throw new VaultRefusal("NotAllowed", `only an operator of the vault's own site ${does}`);
+      }
+    };
+    return {
+      listGuests: () =>
+        this.guests.filter(({ record }) => isOperator || (record.site === name && name in this.#config.sites)),
+      mayRead: ({ record: { start } }, point) =>
+        isOperator || (start?.returning !== undefined && (point === undefined || point === start.returning.number)),
+      findReturning: (uid) => (isOperator ? undefined : this.findReturning(name, uid)?.guest),
+      followReturn: async (guest, wanted) => {
+        assertOperator("returns guests from a cluster");
+        return wanted.tag === "returnCalledOff"
+          ? this.#returns.callOff(guest, wanted.uid, wanted.unlessOvertaken)
+          : this.#returns.advance(guest, { ...wanted, by: `${wanted.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
+      },
+      startElsewhere: async (guest, { by: asker, reason, isPlanned = false }) => {
+        assertOperator("starts guests elsewhere");
+        const by = `${asker} (operator ${name})`.slice(0, BY_LENGTH_MAX);
+        return isPlanned ? this.moves.moveElsewhere(guest, by, reason) : this.#startElsewhere(guest, by, reason);
+      },
+      pin: async (guest, point) => {
+        assertOperator("has points pinned");
+        return guest.pin(point);
+      },
+      noteTest: async (guest, test) => {
+        assertOperator("reports tests");
+        return this.tests.noteOfCluster(guest, test);
+      },
+      takeBack: async (guest, point) => {
+        if (isOperator) {
+          throw new VaultRefusal("NotAllowed", "only the site of a guest takes it back");
+        }
+        return (findOpenReturn(guest.record) === undefined ? this.moves : this.#returns).takeBack(guest, point);
+      },
+    };
+  }
+
+  /** Each store is reopened on its next use, with the current configuration. */
+  async closeStores(): Promise<void> {
+    await Promise.all([...this.#guests.values()].map((guest) => guest.closeStores()));
+  }
+
+  /** The points stay as they are, and guests that were started here run on. */
+  async close(): Promise<void> {
+    this.#ages.close();
+    await this.copies.close();
+    this.moves.close();
+    await this.#returns.close();
+    await this.tests.close();
+    await this.checks.close();
+    await this.starts.close();
+    await Promise.all([...this.#guests.values()].map((guest) => guest.close()));
+  }
+
+  async #startElsewhere(guest: VaultGuest, by: string, reason: string): Promise<number> {
+    if (this.starts.stateOf(guest) !== undefined) {
+      throw new VaultRefusal("NotAllowed", `${guest.name} runs on the vault's own computer: stop it there first`);
+    }
+    const kept = await this.starts.keepStopped(guest);
+    const generation = await guest.supersede({ by, reason, run: null });
+    if (kept !== undefined) {
+      await rm(kept.directory, { recursive: true, force: true });
+    }
+    const at = new Date().toISOString();
+    await guest.history.add({ tag: "started", at, by, reason, generation, point: null });
+    guest.log.warn({ by, reason, generation }, "the guest is started elsewhere; its source is superseded");
+    return generation;
+  }
+
+  #assertNew(site: string, uid: string, guestsMax: number): void {
+    const all = [...this.#guests.values()].map(({ record }) => record);
+    if (all.some(({ guest }) => guest.uid === uid)) {
+      throw new VaultRefusal("NotAllowed", `another site has a guest with the uid ${uid}`);
+    }
+    const coming = [...this.#creating.keys()].filter((key) => key.startsWith(`${site}/`));
+    if (all.filter((record) => record.site === site).length + coming.length >= guestsMax) {
+      const says = `site ${site} has ${guestsMax} guests here, and may have no more: raise sites.${site}.guestsMax in the vault's configuration`;
+      throw new VaultRefusal("NotAllowed", says);
+    }
+  }
+
+  async #load(key: string): Promise<void> {
+    try {
+      this.#guests.set(key, await VaultGuest.load(this.#optionsOf(key)));
+    } catch (error) {
+      const says = `the guest in ${join(this.#config.directory, key)} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
+      this.#unreadable.set(key, says);
+      this.#log.error({ error }, says);
+    }
+  }
+
+  #optionsOf(key: string): VaultGuestOptions {
+    return { directory: join(this.#config.directory, key), storeOptions: () => this.#storeOptions(), log: this.#log };
+  }
+
+  #storeOptions(): Omit<StoreOptions, "guest" | "log"> {
+    const { retention, lockedFor, encryptionKeyPath } = this.#config;
+    return {
+      retention: {
+        recentMs: retention.recent,
+        recentMax: retention.recentMax,
+        hourlyMs: retention.hourly,
+        dailyMs: retention.daily,
+        lockedForMs: lockedFor,
+        layersMax: 64,
+      },
+      keyFile: encryptionKeyPath,
+    };
+  }
+}
+
+/** Whole days until the points of these guests have filled `bytes`. */
+function countDaysLeft(bytes: number, guests: readonly VaultGuest[]): number {
+  const growth = guests.reduce((sum, guest) => sum + (guest.growthBytesPerDay ?? 0), 0);
+  return growth > 0 ? Math.floor(bytes / growth) : Infinity;
+}
+
+async function listFolders(directory: string): Promise<readonly string[]> {
+  const entries = await readdir(directory, { withFileTypes: true });
+  return entries.filter((entry) => entry.isDirectory() && !entry.name.startsWith(".")).map(({ name }) => name);
+}

@@ -1,0 +1,175 @@
+/**
+ * Copies the granules of a disk that the standby lacks, while the guest goes on writing to it.
+ *
+ * The order that keeps newer data from being overwritten by older: a mirrored write enters the stream the moment QEMU
+ * sends it, and QEMU writes the local image first. A granule is taken from the map, read, and enters the stream only
+ * if no mirrored write has touched it since it was taken; else what was read is thrown away and the granule is marked
+ * again. So in the stream, whose order the standby keeps, data read here never follows a write it does not contain.
+ *
+ * Holes of a sparse image are not read: they go out as one zero record a run, and so does what is read and is zero.
+ */
+import { type FileHandle } from "node:fs/promises";
+import { allocateAligned } from "../../../platform/memory/block-device.ts";
+import { type DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
+
+/** Where the copied data goes: the replication stream. */
+export interface CopyStream {
+  sendDisk(disk: number, offset: number, data: Buffer): void;
+  sendDiskZero(disk: number, offset: number, bytes: number): void;
+  /** Returns a promise to wait for while nothing more may be copied; undefined while there is room. */
+  room(): Promise<void> | undefined;
+}
+
+/** Where the first data of [from, to) lies; undefined when all of it is zero. */
+export type FindData = (fd: number, from: number, to: number) => number | undefined;
+
+const RUN_BYTES_MAX = 1024 * 1024;
+const ZEROS = Buffer.alloc(RUN_BYTES_MAX);
+const READS_AT_ONCE = 3;
+/** Limits a run of holes to 1 GiB, because the granules of a run are gone through in one turn. */
+const HOLE_GRANULES_MAX = 16 * 1024;
+
+/** The granules [start, end), taken from the map and not yet in the stream, and those that the guest wrote to meanwhile. */
+type TakenRun = { readonly start: number; readonly end: number; readonly touched: Set<number> };
+
+export class DiskCopy {
+  readonly #disk: number;
+  readonly #file: FileHandle;
+  readonly #map: DirtyMap;
+  readonly #stream: CopyStream;
+  readonly #findData: FindData;
+  readonly #taken = new Set<TakenRun>();
+  #stopped = false;
+  /** Bytes of the disk dealt with so far, zero runs included. */
+  copiedBytes = 0;
+
+  constructor(options: {
+    readonly disk: number;
+    readonly file: FileHandle;
+    readonly map: DirtyMap;
+    readonly stream: CopyStream;
+    readonly findData: FindData;
+  }) {
+    this.#disk = options.disk;
+    this.#file = options.file;
+    this.#map = options.map;
+    this.#stream = options.stream;
+    this.#findData = options.findData;
+  }
+
+  /** Notes that a mirrored write of the guest enters the stream now, so data read there before is stale. */
+  touch(offset: number, bytes: number): void {
+    if (bytes <= 0) {
+      return;
+    }
+    const [first, behind] = [Math.floor(offset / GRANULE_BYTES), Math.ceil((offset + bytes) / GRANULE_BYTES)];
+    for (const { start, end, touched } of this.#taken) {
+      for (let granule = Math.max(first, start); granule < Math.min(behind, end); granule += 1) {
+        touched.add(granule);
+      }
+    }
+  }
+
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  /** Resolves when the map is empty or the copy was stopped. */
+  async run(): Promise<void> {
+    await Promise.all(Array.from({ length: READS_AT_ONCE }, () => this.#copyRuns()));
+    if (!this.#stopped && this.#map.dirtyCount > 0) {
+      await this.run(); // Touched granules were marked again after the other readers had gone.
+    }
+  }
+
+  async #copyRuns(): Promise<void> {
+    let cursor = 0;
+    while (!this.#stopped) {
+      const room = this.#stream.room();
+      if (room !== undefined) {
+        await room;
+        continue;
+      }
+      let start = this.#map.next(cursor);
+      if (start < 0) {
+        start = this.#map.next(0);
+      }
+      if (start < 0) {
+        return;
+      }
+      cursor = await this.#copyRun(start);
+    }
+  }
+
+  /** Copies the run that begins at `start`, and returns the granule after it. */
+  async #copyRun(start: number): Promise<number> {
+    const run = this.#take(start);
+    const offset = start * GRANULE_BYTES;
+    const bytes = Math.min(run.end * GRANULE_BYTES, this.#map.diskBytes) - offset;
+    if (this.#findData(this.#file.fd, offset, offset + bytes) === undefined) {
+      this.#give(run, undefined);
+      await new Promise((resolve) => setImmediate(resolve)); // A thin disk may be nothing but holes.
+      return run.end;
+    }
+    const data = allocateAligned(bytes);
+    let filled = 0;
+    while (filled < bytes) {
+      const { bytesRead } = await this.#file.read(data, filled, bytes - filled, offset + filled);
+      if (bytesRead === 0) {
+        data.fill(0, filled); // The image is shorter than its rounded size.
+        break;
+      }
+      filled += bytesRead;
+    }
+    // Block devices report no holes, so zeros are found by comparing.
+    this.#give(run, data.equals(ZEROS.subarray(0, bytes)) ? undefined : data);
+    return run.end;
+  }
+
+  /** Takes a run of dirty granules that is all data or all hole as far as its first granule tells. */
+  #take(start: number): TakenRun {
+    const limit = Math.min(this.#map.granuleCount, start + this.#runGranulesMax(start));
+    let end = start;
+    while (end < limit && this.#map.has(end)) {
+      this.#map.clear(end);
+      end += 1;
+    }
+    const run = { start, end, touched: new Set<number>() };
+    this.#taken.add(run);
+    return run;
+  }
+
+  /** A long hole may be told in one record; data is read in smaller pieces. */
+  #runGranulesMax(start: number): number {
+    const offset = start * GRANULE_BYTES;
+    const data = this.#findData(this.#file.fd, offset, this.#map.diskBytes);
+    const hole = data === undefined ? this.#map.granuleCount - start : Math.floor((data - offset) / GRANULE_BYTES);
+    return hole > 0 ? Math.min(hole, HOLE_GRANULES_MAX) : RUN_BYTES_MAX / GRANULE_BYTES;
+  }
+
+  #give(run: TakenRun, data: Buffer | undefined): void {
+    this.#taken.delete(run);
+    let from = run.start;
+    for (const granule of [...run.touched].sort((one, other) => one - other)) {
+      this.#send(run.start, from, granule, data);
+      this.#map.mark(granule * GRANULE_BYTES, 1);
+      from = granule + 1;
+    }
+    this.#send(run.start, from, run.end, data);
+  }
+
+  #send(start: number, from: number, to: number, data: Buffer | undefined): void {
+    if (to <= from || this.#stopped) {
+      return;
+    }
+    const offset = from * GRANULE_BYTES;
+    const bytes = Math.min(to * GRANULE_BYTES, this.#map.diskBytes) - offset;
+    if (data === undefined) {
+      this.#stream.sendDiskZero(this.#disk, offset, bytes);
+    } else {
+      const at = (from - start) * GRANULE_BYTES;
+      this.#stream.sendDisk(this.#disk, offset, data.subarray(at, at + bytes));
+    }
+    this.copiedBytes += bytes;
+  }
+}

@@ -1,0 +1,111 @@
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type DiskFaults } from "./disk-faults.ts";
+import { DiskStop } from "./disk-stop.ts";
+
+beforeEach(() => {
+  jest.useFakeTimers();
+});
+
+afterEach(() => {
+  jest.useRealTimers();
+});
+
+type Execute = (command: string) => Promise<unknown>;
+
+const pauseBy = (execute: Execute): { begin(): Promise<void>; end(): Promise<void> } => ({
+  begin: () => execute("stop").then(() => undefined),
+  end: () => execute("cont").then(() => undefined),
+});
+
+/** A guest that stands still on its disk, and what it takes to let it go on. */
+function createStopped(mayRun = (): boolean => true): {
+  disk: "fails" | "hangs" | "works";
+  status: string;
+  answersMonitor: boolean;
+  told: string[];
+} {
+  const world = { disk: "fails" as "fails" | "hangs" | "works", status: "io-error", answersMonitor: true, told: [] };
+  const told: string[] = world.told;
+  let answered = 100;
+  const faults = { restMs: 0, isIncomplete: false, heal: () => told.push("healed") } as unknown as DiskFaults;
+  const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
+  const complete = (): Promise<void> => Promise.resolve();
+  const stop = new DiskStop({ faults, log, mayRun, complete, onEnded: () => told.push("goes on") });
+  const execute = (command: string): Promise<unknown> => {
+    if (!world.answersMonitor) {
+      return Promise.reject(new Error("no answer"));
+    }
+    if (command === "cont") {
+      told.push("cont");
+      world.status = world.disk === "fails" ? "io-error" : "running";
+    }
+    return Promise.resolve({ status: world.status, running: world.status === "running" });
+  };
+  const readAnswered = (): Promise<ReadonlyMap<string, number>> => {
+    answered += world.disk === "works" && world.status === "running" ? 1 : 0;
+    return Promise.resolve(new Map([["disk0", answered]]));
+  };
+  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readAnswered }, "disk0");
+  return world;
+}
+
+test("a guest that has to stand still by the time QEMU has answered is not let go on", async () => {
+  let askedCount = 0;
+  const world = createStopped(() => (askedCount += 1) === 1);
+  await jest.advanceTimersByTimeAsync(5_000);
+  expect(world.told).toEqual([]);
+});
+
+test("a guest is let go on again and again until its disk answers", async () => {
+  const world = createStopped();
+  await jest.advanceTimersByTimeAsync(5_000);
+  expect(world.told).toEqual(["cont", "cont"]);
+  world.disk = "works";
+  await jest.advanceTimersByTimeAsync(6_000);
+  expect(world.told).toEqual(["cont", "cont", "cont", "healed", "goes on"]);
+});
+
+test("a guest that runs while its disk has answered nothing does not have it back", async () => {
+  const world = createStopped();
+  world.disk = "hangs";
+  await jest.advanceTimersByTimeAsync(60_000);
+  expect(world.told).toEqual(["cont"]);
+  world.disk = "works";
+  await jest.advanceTimersByTimeAsync(6_000);
+  expect(world.told).toEqual(["cont", "healed", "goes on"]);
+});
+
+test("nothing is said while QEMU does not answer, and it is asked again", async () => {
+  const world = createStopped();
+  world.disk = "works";
+  world.answersMonitor = false;
+  await jest.advanceTimersByTimeAsync(60_000);
+  expect(world.told).toEqual([]);
+  world.answersMonitor = true;
+  await jest.advanceTimersByTimeAsync(6_000);
+  expect(world.told).toEqual(["cont", "healed", "goes on"]);
+});
+
+test("a guest whose disk lacks writes stands still until they are there", async () => {
+  const told: string[] = [];
+  const faults = { restMs: 0, isIncomplete: true, heal: () => told.push("healed") } as unknown as DiskFaults;
+  const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
+  let isFull = true;
+  const complete = (): Promise<void> => {
+    told.push(isFull ? "full" : "complete");
+    return isFull ? Promise.reject(new Error("ENOSPC")) : Promise.resolve();
+  };
+  const stop = new DiskStop({ faults, log, mayRun: () => true, complete, onEnded: () => told.push("goes on") });
+  let running = true; // It was not stopped when it should have been.
+  const execute = (command: string): Promise<unknown> => {
+    running = command === "cont" || (running && command !== "stop");
+    told.push(...(command === "query-status" ? [] : [command]));
+    return Promise.resolve({ running, status: running ? "running" : "paused" });
+  };
+  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readAnswered: () => Promise.resolve(new Map()) }, undefined);
+  await jest.advanceTimersByTimeAsync(900);
+  isFull = false;
+  await jest.advanceTimersByTimeAsync(4_000);
+  expect(told).toEqual(["stop", "full", "stop", "complete", "cont", "healed", "goes on"]);
+});

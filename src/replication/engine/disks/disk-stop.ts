@@ -1,0 +1,126 @@
+/**
+ * Retries a guest that QEMU stopped because a disk failed (werror=stop, rerror=stop), when no standby could take over.
+ * The guest has seen nothing of the error, because QEMU repeats the request when the guest is resumed. It is resumed
+ * again and again, with growing pauses, until the disk works.
+ *
+ * A QEMU that goes through the page cache remembers a flush that failed for as long as it lives: it never gets past that.
+ */
+import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type DiskFaults } from "./disk-faults.ts";
+
+/** The parts of a guest that are needed to watch and resume it. */
+export type StoppableGuest = {
+  readonly qmp: Pick<QmpClient, "execute">;
+  readonly pause: { begin(): Promise<void>; end(): Promise<void> };
+  /** How many requests each of its disks has answered. */
+  readonly readAnswered: () => Promise<ReadonlyMap<string, number>>;
+};
+
+/** A disk works again if it has answered, and the resumed guest has run this long without another stop. */
+const SETTLED_MS = 2_000;
+const RETRY_MS_MIN = 500;
+
+export class DiskStop {
+  readonly #faults: DiskFaults;
+  readonly #log: Log;
+  readonly #mayRun: () => boolean;
+  readonly #complete: () => Promise<void>;
+  readonly #onEnded: () => void;
+  #timer: NodeJS.Timeout | undefined;
+  /** The disks with failed requests. Each must answer a request before the stop is over. */
+  readonly #failed = new Set<string>();
+  /** How many requests each disk had answered while the guest stood still. */
+  #answeredBefore: ReadonlyMap<string, number> | undefined;
+
+  constructor(options: {
+    readonly faults: DiskFaults;
+    readonly log: Log;
+    /** Whether nothing else keeps the guest from running. */
+    readonly mayRun: () => boolean;
+    /** Gives the disks what a takeover left to be written, the guest standing still; rejects while they refuse. */
+    readonly complete: () => Promise<void>;
+    readonly onEnded: () => void;
+  }) {
+    this.#faults = options.faults;
+    this.#log = options.log;
+    this.#mayRun = options.mayRun;
+    this.#complete = options.complete;
+    this.#onEnded = options.onEnded;
+  }
+
+  get isStopped(): boolean {
+    return this.#timer !== undefined;
+  }
+
+  /**
+   * Begins the retries after the guest was stopped, for the first time or again, and the fault was noted. `disk` is the
+   * disk on which QEMU stopped it; undefined if the engine did, because a disk lacks writes from a takeover.
+   */
+  begin(guest: StoppableGuest, disk: string | undefined): void {
+    if (disk !== undefined) {
+      this.#failed.add(disk);
+    }
+    this.#answeredBefore = undefined;
+    this.#tryLater(guest);
+  }
+
+  /** Ends the retries, because the guest runs again, is gone, or goes on elsewhere. */
+  end(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#failed.clear();
+  }
+
+  #tryLater(guest: StoppableGuest): void {
+    clearTimeout(this.#timer);
+    const timer = setTimeout(
+      () => {
+        void this.#tryNow(guest, timer);
+      },
+      Math.max(RETRY_MS_MIN, this.#faults.restMs),
+    );
+    this.#timer = timer;
+  }
+
+  async #tryNow(guest: StoppableGuest, timer: NodeJS.Timeout): Promise<void> {
+    let works = false;
+    try {
+      works = this.#mayRun() && (await this.#letGoOn(guest));
+    } catch (error) {
+      this.#log.warn({ error }, "the guest was not let go on after its disk failed");
+    }
+    if (this.#timer !== timer) {
+      return; // It has stopped again meanwhile, or is gone.
+    }
+    if (!works) {
+      this.#tryLater(guest);
+      return;
+    }
+    this.end();
+    this.#faults.heal();
+    this.#log.info({}, "the guest's disk works again");
+    this.#onEnded();
+  }
+
+  /** Returns whether the guest runs now and its disks have answered. A disk that hangs is silent, and QEMU may be, too. */
+  async #letGoOn({ qmp, pause, readAnswered }: StoppableGuest): Promise<boolean> {
+    if (this.#faults.isIncomplete) {
+      await pause.begin();
+      await this.#complete();
+    }
+    this.#answeredBefore ??= await readAnswered();
+    const before = this.#answeredBefore;
+    const { status } = await qmp.execute("query-status", {});
+    if (!this.#mayRun()) {
+      return false; // The waits above can take seconds.
+    }
+    if (status === "io-error" || (status === "paused" && this.#faults.isIncomplete)) {
+      await pause.end();
+    }
+    await new Promise((resolve) => setTimeout(resolve, SETTLED_MS));
+    const { running } = await qmp.execute("query-status", {});
+    const answered = await readAnswered();
+    return running && [...this.#failed].every((disk) => (answered.get(disk) ?? 0) > (before.get(disk) ?? 0));
+  }
+}

@@ -1,0 +1,70 @@
+/** Where the disks that an assignment names are: in QEMU, and as a file or block device that this process can open. */
+import { findDisk, parseFilename } from "../../../lib/qemu-disks.ts";
+import { type DiskAssignment } from "../../core/assignment.ts";
+import { type MachineDisk } from "../../../platform/qemu/machine.ts";
+
+export type PlacedDisk = {
+  /** The name by which both engines know the disk. */
+  readonly id: string;
+  /** What QEMU's block commands take for it; may differ between the sides. */
+  readonly device: string;
+  /** This process's name for the disk. In a pod it has to be pinned for each use (platform/linux/pinned-path.ts). */
+  readonly path: string;
+  /** The guest only reads the disk, so its content is copied once and not mirrored. */
+  readonly isReadOnly: boolean;
+  /** The disk has no fixed size: the standby's disk takes the size of the primary's. */
+  readonly isElastic: boolean;
+  /** The size that QEMU reported when the engine attached; undefined on a plain host. */
+  readonly bytesInQemu: number | undefined;
+};
+
+export type DiskPlacing = {
+  readonly disks: readonly PlacedDisk[];
+  /** Says, for people, why each of the other disks could not be placed. */
+  readonly missing: readonly string[];
+};
+
+/**
+ * Finds the assigned disks in QEMU. `files.own` turns a path of QEMU's into one that this process can open.
+ *
+ * An image file in a pod has whatever length KubeVirt gave it: an existing file is enlarged to nine tenths of its
+ * claim, a new one is as long as the claim. So the files of the two sides differ in length, and either may be the
+ * longer one.
+ */
+export function placeDisks(
+  wanted: readonly DiskAssignment[],
+  machine: { readonly disks: readonly MachineDisk[] },
+  files: { own(path: string): string; isFile(ownPath: string): boolean },
+): DiskPlacing {
+  const disks: PlacedDisk[] = [];
+  const missing: string[] = [];
+  for (const disk of wanted) {
+    if ("path" in disk) {
+      const common = { isReadOnly: false, isElastic: false, bytesInQemu: undefined };
+      disks.push({ id: disk.id, device: disk.id, path: disk.path, ...common });
+      continue;
+    }
+    const { id, device, isOfPod = false } = disk;
+    const found = findDisk(machine.disks, device);
+    const path = found === undefined ? undefined : parseFilename(found.path);
+    if (found === undefined || path === undefined) {
+      missing.push(
+        found === undefined
+          ? `disk ${id} is not in QEMU (no device ${device} with a medium): name the disks that the guest has`
+          : `disk ${id} is no file and no block device (${found.path}): give the guest a raw volume`,
+      );
+      continue;
+    }
+    const { isReadOnly, bytes } = found;
+    const ownPath = files.own(path);
+    disks.push({
+      id,
+      device: found.node,
+      path: ownPath,
+      isReadOnly,
+      isElastic: isOfPod || files.isFile(ownPath),
+      bytesInQemu: bytes,
+    });
+  }
+  return { disks, missing };
+}

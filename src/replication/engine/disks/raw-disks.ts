@@ -1,0 +1,131 @@
+/**
+ * Converts to raw the disks that the engine has to copy and that are not raw: the qcow2 images in which KubeVirt keeps
+ * disks that live in the pod.
+ *
+ * The raw image, PATH.twinrun, is a sparse file beside the original, with the same owner. On a primary it gets the
+ * disk's content before the guest runs (that could not be done safely later); on a standby it gets it from the primary.
+ * A disk that an earlier engine of this QEMU has converted is left alone; a conversion during which an engine died is
+ * done anew.
+ */
+import { constants } from "node:fs";
+import { open, stat, statfs, unlink } from "node:fs/promises";
+import { basename, dirname } from "node:path";
+import { hasErrorCode, messageOf } from "../../../lib/failure.ts";
+import { findDisk, parseFilename } from "../../../lib/qemu-disks.ts";
+import { pinEntry, pinFile } from "../../../platform/linux/pinned-path.ts";
+import { type DiskAssignment } from "../../core/assignment.ts";
+import { type Machine, type MachineDisk } from "../../../platform/qemu/machine.ts";
+import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../../platform/qemu/raw-node.ts";
+
+/** How far the copy of a disk is. */
+export type RawProgress = (id: string, percent: number) => void;
+
+export type RawDisks = {
+  /** Whether a disk is another file now than QEMU said before. */
+  readonly isChanged: boolean;
+  /** Says, for people, why each disk that is still not raw could not be converted. */
+  readonly failed: readonly string[];
+};
+
+type Context = {
+  readonly qmp: QmpClient;
+  readonly machine: Machine;
+  readonly files: { own(path: string): string };
+  readonly onProgress: RawProgress;
+};
+
+type Found = { readonly id: string; readonly index: number; readonly device: string; readonly disk: MachineDisk };
+
+const SUFFIX = ".twinrun";
+
+/** Converts one disk after the other. A failure is returned, not thrown: the guest still runs, unprotected. */
+export async function makeDisksRaw(wanted: readonly DiskAssignment[], context: Context): Promise<RawDisks> {
+  const found = wanted.flatMap((assigned, index) => listFound(assigned, index, context.machine));
+  const failed: string[] = [];
+  for (const each of found) {
+    try {
+      await makeRaw(each, context);
+    } catch (error) {
+      const reason = messageOf(error);
+      failed.push(`disk ${each.id} lives in the pod and was not made raw: ${reason}${await readRoom(each, context)}`);
+    }
+  }
+  return { isChanged: found.length > failed.length, failed };
+}
+
+function listFound(assigned: DiskAssignment, index: number, machine: Machine): readonly Found[] {
+  if (!("device" in assigned) || assigned.isOfPod !== true) {
+    return [];
+  }
+  const disk = findDisk(machine.disks, assigned.device);
+  return disk?.driver === "qcow2" && !disk.isReadOnly
+    ? [{ id: assigned.id, device: assigned.device, index, disk }]
+    : [];
+}
+
+async function makeRaw({ id, index, device, disk }: Found, context: Context): Promise<void> {
+  const { qmp, machine, files, onProgress } = context;
+  const path = `${pathOf(disk)}${SUFFIX}`;
+  if (machine.runState === "running" || machine.runState === "suspended") {
+    throw new Error("its guest runs already; stop and start the guest");
+  }
+  await removeRawNode(qmp, index);
+  // A link in the image's place is replaced, not followed.
+  const ownPath = `${files.own(dirname(path))}/${basename(path)}`;
+  await createLike(files.own(pathOf(disk)), ownPath, disk.bytes);
+  try {
+    await addRawNode(qmp, { index, path, isDirect: disk.isDirect });
+    if (machine.runState === "inmigrate") {
+      await swapRawNode(qmp, { index, device });
+      return;
+    }
+    onProgress(id, 0);
+    await copyToRawNode(qmp, { index, node: disk.node }, (percent) => {
+      onProgress(id, percent);
+    });
+  } catch (error) {
+    await removeRawNode(qmp, index).catch(() => undefined);
+    await pinEntry(ownPath).useUntilSettled(removeImage);
+    throw error;
+  }
+}
+
+const pathOf = ({ path }: MachineDisk): string => parseFilename(path) ?? path;
+
+/** Unlike `removeEntry` it leaves the event loop free, because a large file takes long to remove. */
+async function removeImage(entry: string): Promise<void> {
+  await unlink(entry).catch((error: unknown) => {
+    if (!hasErrorCode(error, "ENOENT")) {
+      throw error;
+    }
+  });
+}
+
+async function createLike(model: string, path: string, bytes: number): Promise<void> {
+  const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDWR } = constants;
+  const { uid, gid } = await pinFile(model).useUntilSettled((pinned) => stat(pinned));
+  const file = await pinEntry(path).useUntilSettled(async (entry) => {
+    await removeImage(entry);
+    return open(entry, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW, 0o640);
+  });
+  try {
+    await file.truncate(bytes);
+    await file.chown(uid, gid);
+  } finally {
+    await file.close();
+  }
+}
+
+/** Describes the disk's size and the free space for an error message; empty if they cannot be read. */
+async function readRoom({ disk }: Found, { files }: Context): Promise<string> {
+  try {
+    const { bavail, bsize } = await pinFile(files.own(dirname(pathOf(disk)))).useUntilSettled((pinned) =>
+      statfs(pinned),
+    );
+    const [size, room] = [disk.bytes, bavail * bsize].map((bytes) => Math.round(bytes / 2 ** 20));
+    return `; it holds up to ${size} MiB, the pod's storage has room for ${room}: free some on the node, or use a volume (PVC)`;
+  } catch {
+    return "";
+  }
+}

@@ -1,0 +1,298 @@
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
+import { applyHole } from "../../../platform/memory/sparse-file.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { StandbyDisk } from "./standby-disk.ts";
+
+const BYTES = 8 << 20;
+let directory: string;
+let file: string;
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-standby-"));
+  file = join(directory, "disk.raw");
+  writeFileSync(file, Buffer.alloc(BYTES, 7));
+});
+
+afterEach(() => {
+  rmSync(directory, { recursive: true });
+});
+
+test("a file takes the size that it is told", async () => {
+  const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
+  disk.resize(BYTES / 2);
+  expect([disk.bytes, statSync(file).size]).toEqual([BYTES / 2, BYTES / 2]);
+  disk.resize(2 * BYTES);
+  disk.write(2 * BYTES - 4, Buffer.from("tail"));
+  await disk.settle();
+  await disk.close();
+  const content = readFileSync(file);
+  expect(content.subarray(BYTES / 2, 2 * BYTES - 4).every((byte) => byte === 0)).toBe(true);
+  expect(content.subarray(-4).toString()).toBe("tail");
+});
+
+test.each(Array.from({ length: 16 }, (_, index) => index))(
+  "a write that is given just as the one before is done, %i turns later, is written too",
+  async (turns) => {
+    const disk = await StandbyDisk.open({ id: "disk", path: file }, () => {
+      let later = Promise.resolve();
+      for (let turn = 0; turn < turns; turn += 1) {
+        later = later.then(() => undefined);
+      }
+      void later.then(() => {
+        disk.write(0, Buffer.from("late"));
+      });
+    });
+    disk.zero(4096, 4096);
+    await new Promise((resolve) => setImmediate(resolve));
+    await disk.settle();
+    expect(readFileSync(file).subarray(0, 4).toString()).toBe("late");
+    await disk.close();
+  },
+);
+
+test("a disk that fails says so once, by its name, and nothing is written after that", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, () => {
+    throw new Error("EIO: i/o error");
+  });
+  const failures: string[] = [];
+  disk.onFailed = ({ message }) => failures.push(message);
+  disk.zero(0, 4096);
+  disk.write(4096, Buffer.alloc(4096, 9));
+  await expect(disk.settle()).rejects.toMatchObject({ detail: { code: "StandbyDiskFailed", disk: "disk0" } });
+  await expect(disk.sync()).rejects.toThrow(/^disk disk0: writing .*disk.raw failed: EIO.*; free or replace/);
+  expect(failures).toHaveLength(1);
+  await disk.close();
+  expect(readFileSync(file).every((byte) => byte === 7)).toBe(true);
+});
+
+test("a request that does not come back is a failure as well", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const failures: string[] = [];
+  disk.onFailed = ({ message }) => failures.push(message);
+  disk.write(0, Buffer.alloc(4096, 9));
+  disk.checkStall(monotonicMs() + 4_000);
+  expect(failures).toEqual([]);
+  disk.checkStall(monotonicMs() + 6_000);
+  expect(failures).toEqual([expect.stringContaining("no answer within 5000 ms")]);
+  await disk.close();
+});
+
+/** Whose writes are made durable only when the test says so. */
+async function openLazily(): Promise<{ readonly disk: StandbyDisk; readonly syncs: (() => void)[] }> {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const syncs: (() => void)[] = [];
+  disk.file.datasync = () => new Promise<void>((resolve) => syncs.push(resolve));
+  return { disk, syncs };
+}
+
+test("a disk that is slower than the links has not failed: it may take its time to sync", async () => {
+  const { disk, syncs } = await openLazily();
+  const failures: string[] = [];
+  disk.onFailed = ({ message }) => failures.push(message);
+  disk.write(0, Buffer.alloc(4096, 9));
+  await disk.settle();
+  const synced = disk.sync();
+  await new Promise((resolve) => setImmediate(resolve));
+  disk.checkStall(monotonicMs() + 25_000);
+  expect(failures).toEqual([]);
+  disk.checkStall(monotonicMs() + 31_000);
+  expect(failures).toEqual([expect.stringContaining("no answer within 30000 ms")]);
+  syncs[0]?.();
+  await expect(synced).rejects.toThrow(/no answer/);
+  await disk.close();
+});
+
+test("what is not durable waits, and is made so as it comes: there is never much of it", async () => {
+  const { disk, syncs } = await openLazily();
+  const chunk = Buffer.alloc(4 << 20, 9);
+  const write = async (): Promise<void> => {
+    disk.write(0, chunk);
+    await disk.settle();
+  };
+  await write();
+  await write();
+  await write();
+  expect([syncs.length, disk.waitingBytes]).toEqual([0, 12 << 20]);
+  await write();
+  await write();
+  expect([syncs.length, disk.waitingBytes]).toEqual([1, 20 << 20]);
+  const room = disk.catchUp();
+  syncs[0]?.();
+  await room;
+  expect(disk.waitingBytes).toBe(4 << 20);
+  await disk.close();
+});
+
+test("of a slow disk less waits: a sender is held back for moments, not for seconds", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const write = async (mib: number): Promise<void> => {
+    disk.write(0, Buffer.alloc(mib << 20, 9));
+    await disk.settle();
+  };
+  await write(10);
+  expect(disk.isBehind).toBe(false);
+  disk.file.datasync = () => new Promise((resolve) => setTimeout(resolve, 600));
+  await disk.sync();
+  await write(10);
+  expect(disk.isBehind).toBe(true);
+  await disk.close();
+});
+
+test("what a disk did not take while it hung is written when it answers again, in its order", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const writev = disk.file.writev.bind(disk.file);
+  const hang = Promise.withResolvers<undefined>();
+  const answered = Promise.withResolvers<undefined>();
+  disk.file.writev = async (buffers, position) => {
+    await hang.promise;
+    const written = await writev(buffers, position);
+    setImmediate(() => {
+      answered.resolve(undefined);
+    });
+    return written;
+  };
+  disk.write(0, Buffer.from("first"));
+  disk.write(8192, Buffer.from("second"));
+  disk.write(0, Buffer.from("third"));
+  const settled = disk.settle();
+  disk.checkStall(monotonicMs() + 6_000);
+  await expect(settled).rejects.toThrow(/no answer/);
+  await expect(disk.retry()).rejects.toThrow(/no answer/);
+  hang.resolve(undefined);
+  await answered.promise;
+  await disk.retry();
+  const content = readFileSync(file);
+  expect([content.toString("latin1", 0, 5), content.toString("latin1", 8192, 8198)]).toEqual(["third", "second"]);
+  await disk.close();
+});
+
+test("what could not be made durable is written once more: the kernel may have dropped it", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const datasync = disk.file.datasync.bind(disk.file);
+  disk.file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
+  disk.write(0, Buffer.from("kept"));
+  await expect(disk.sync()).rejects.toThrow(/EIO/);
+  writeFileSync(file, Buffer.alloc(BYTES, 7), { flag: "r+" });
+  disk.file.datasync = datasync;
+  await disk.retry();
+  await disk.sync();
+  expect([readFileSync(file).toString("latin1", 0, 4), disk.waitingBytes]).toEqual(["kept", 0]);
+  await disk.close();
+});
+
+test("a sync that waited for one that failed does not pass for its success", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const datasync = disk.file.datasync.bind(disk.file);
+  const begun = Promise.withResolvers<undefined>();
+  disk.file.datasync = async () => {
+    begun.resolve(undefined);
+    disk.file.datasync = datasync; // The kernel reports a lost write once.
+    await new Promise((resolve) => setImmediate(resolve));
+    throw new Error("EIO: i/o error");
+  };
+  disk.write(0, Buffer.from("kept"));
+  await disk.settle();
+  const first = disk.sync();
+  await begun.promise;
+  await Promise.allSettled([first, disk.sync()]);
+  writeFileSync(file, Buffer.alloc(BYTES, 7), { flag: "r+" });
+  await disk.retry();
+  expect(readFileSync(file).toString("latin1", 0, 4)).toBe("kept");
+  await disk.close();
+});
+
+test("where a guest has written since, what could not be made durable is not written again", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const datasync = disk.file.datasync.bind(disk.file);
+  disk.file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
+  disk.write(4000, Buffer.alloc(10_000, "a"));
+  await expect(disk.sync()).rejects.toThrow(/EIO/);
+  await disk.file.write(Buffer.alloc(4096, "b"), 0, 4096, 8192);
+  disk.file.datasync = datasync;
+  const written: number[][] = [];
+  const writev = disk.file.writev.bind(disk.file);
+  disk.file.writev = (buffers, position) => {
+    written.push([position ?? 0, buffers.reduce((sum, { byteLength }) => sum + byteLength, 0)]);
+    return writev(buffers, position);
+  };
+  await disk.retryUsed();
+  await disk.sync();
+  expect(written).toEqual([
+    [4000, 4192],
+    [12288, 1712],
+  ]);
+  expect(disk.waitingBytes).toBe(0);
+  await disk.close();
+});
+
+/** A thin volume without room: the device takes writes, and the kernel cannot write them back. */
+test("a volume that was full and has room again holds everything that the kernel had dropped", async () => {
+  const pool = join(directory, "pool");
+  mkdirSync(pool);
+  execFileSync("mount", ["-t", "tmpfs", "-o", "size=2m", "none", pool]);
+  const thin = join(pool, "thin.raw");
+  writeFileSync(thin, "");
+  truncateSync(thin, BYTES);
+  const device = execFileSync("losetup", ["--find", "--show", thin], { encoding: "utf8" }).trim();
+  try {
+    const disk = await StandbyDisk.open({ id: "disk0", path: device }, applyHole);
+    disk.write(0, Buffer.alloc(BYTES, "w"));
+    await disk.settle();
+    await expect(disk.sync()).rejects.toThrow(/free or replace/);
+    execFileSync("mount", ["-o", "remount,size=64m", pool]);
+    await disk.retryUsed();
+    await disk.sync();
+    await disk.close();
+    const { file: reading } = await openForReading(device);
+    const read = allocateAligned(BYTES);
+    await reading.read(read, 0, BYTES, 0);
+    await reading.close();
+    expect(read.equals(Buffer.alloc(BYTES, "w"))).toBe(true);
+  } finally {
+    execFileSync("losetup", ["--detach", device]);
+    execFileSync("umount", [pool]);
+  }
+});
+
+describe("a block device", () => {
+  let device = "";
+
+  beforeEach(() => {
+    device = execFileSync("losetup", ["--find", "--show", "--direct-io=on", file], { encoding: "utf8" }).trim();
+  });
+
+  afterEach(() => {
+    execFileSync("losetup", ["--detach", device]);
+  });
+
+  test("is written, zeroed and read, whatever the page cache had of it", async () => {
+    readFileSync(device); // All of it is in the page cache now.
+    const disk = await StandbyDisk.open({ id: "disk", path: device }, applyHole);
+    expect([disk.bytes, disk.isDevice]).toEqual([BYTES, true]);
+    disk.write(4096, Buffer.from("written"));
+    disk.zero(1 << 20, 2 << 20);
+    disk.zero(5_000_000, 100); // Less than a sector.
+    disk.zero(BYTES - 512, 512);
+    await disk.settle();
+
+    // QEMU would find it now, and so does who reads past the page cache.
+    const { file: reading, bytes, isDevice } = await openForReading(device);
+    expect([bytes, isDevice]).toEqual([BYTES, true]);
+    const read = allocateAligned(BYTES);
+    await reading.read(read, 0, BYTES, 0);
+    await reading.close();
+    const expected = Buffer.alloc(BYTES, 7);
+    expected.write("written", 4096);
+    expected.fill(0, 1 << 20, 3 << 20);
+    expected.fill(0, 5_000_000, 5_000_100);
+    expected.fill(0, BYTES - 512);
+    expect(read.equals(expected)).toBe(true);
+    await disk.sync();
+    await disk.close();
+  });
+});

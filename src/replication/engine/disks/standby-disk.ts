@@ -1,0 +1,440 @@
+/**
+ * The standby's copy of one disk: writes are applied strictly in the order they were given.
+ *
+ * The image is written underneath a QEMU that waits in `-incoming defer`; its block node is inactive until the takeover
+ * (not locked, caches invalid), so nobody else touches the file. Neighbouring writes are joined into one system call.
+ *
+ * A block device is written through the page cache as well. QEMU, which goes past it, still finds what was written: the kernel
+ * writes back what it has of a place before it lets a direct read or write get there.
+ *
+ * A kernel that cannot write data back drops it, and reports that once. So every write is kept here until it is known
+ * to be durable, and can be repeated after the disk has failed for a while. The caller must keep that backlog small by
+ * watching `isBehind`.
+ */
+import { ftruncateSync } from "node:fs";
+import { type FileHandle } from "node:fs/promises";
+import { setImmediate } from "node:timers/promises";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { Failure } from "../../../lib/failure.ts";
+import { type OpenedDisk, openForWriting, tryZeroRange } from "../../../platform/memory/block-device.ts";
+import { sayDiskFault } from "./disk-faults.ts";
+import { type PlacedDisk } from "./placed-disks.ts";
+
+export type StandbyDiskFailureDetail = {
+  readonly code: "StandbyDiskFailed";
+  readonly disk: string;
+  readonly path: string;
+  readonly errno: string;
+};
+export class StandbyDiskFailure extends Failure<StandbyDiskFailureDetail> {}
+
+type Write = {
+  readonly offset: number;
+  readonly data: Buffer | undefined;
+  readonly bytes: number;
+  /** If set, nothing is written: this is called when its turn comes, and later writes wait for it. */
+  readonly look?: () => Promise<void>;
+};
+
+/** Frees a run of a file so that it reads as zero. */
+export type PunchHole = (fd: number, offset: number, bytes: number) => void;
+
+const JOIN_WRITES_MAX = 256;
+/** The unit in which the kernel's page cache keeps or drops data. */
+const PAGE_BYTES = 4096;
+/** Limits one call that zeroes a range, because a device may be slow at it and the call blocks this process. */
+const ZERO_BYTES_MAX = 32 * 1024 * 1024;
+const ZEROS = Buffer.alloc(1024 * 1024);
+
+/** A request that takes longer counts as failed: it would not return before the guest's clients give up. */
+const STALL_MS = 5_000;
+/**
+ * The backlog is limited to what the disk makes durable in this time, because no epoch is acknowledged while the sender
+ * waits.
+ */
+const WAITING_MS = 300;
+const WAITING_BYTES = { min: 8 * 1024 * 1024, first: 32 * 1024 * 1024, max: 64 * 1024 * 1024 };
+/** The time that fewer bytes take says nothing about the disk's pace. */
+const PACE_BYTES_MIN = 1024 * 1024;
+/** The time limit of a sync, which waits for the whole backlog and for other writers to the same device. */
+const SYNC_STALL_MS = 30_000;
+/**
+ * A sync counts as one request for each this many bytes, so that a disk does not seem slow because it is given much.
+ */
+const SYNC_REQUEST_BYTES = 256 * 1024;
+
+/** Requests that have ended, and how long they took together. */
+export type DiskSample = { readonly count: number; readonly totalMs: number };
+
+export class StandbyDisk {
+  readonly id: string;
+  readonly path: string;
+  readonly file: FileHandle;
+  #bytes: number;
+  readonly #punchHole: PunchHole;
+  readonly isDevice: boolean;
+  /** False once the device has refused to write zeros by itself. */
+  #deviceZeros = true;
+  /** The writes that were given and are not written yet. */
+  #queue: Write[] = [];
+  /** The writes that are written but not known to be durable. */
+  #unsynced: Write[] = [];
+  #unsyncedBytes = 0;
+  #waitingBytes = 0;
+  #waitingBytesMax = WAITING_BYTES.first;
+  #running: Promise<void> | undefined;
+  #syncing: Promise<void> | undefined;
+  /** Called when the queue is empty or the disk has failed. */
+  #whenQuiet: (() => void)[] = [];
+  #totals: DiskSample = { count: 0, totalMs: 0 };
+  #sampled = this.#totals;
+  /** The time limit of each request under way, keyed by its deadline. */
+  readonly #limitsMs = new Map<number, number>();
+  failure: StandbyDiskFailure | undefined;
+  /** Called at the first request that fails: nothing after it is written either. */
+  onFailed: (failure: StandbyDiskFailure) => void = () => undefined;
+
+  private constructor({ id, path }: Pick<PlacedDisk, "id" | "path">, opened: OpenedDisk, punchHole: PunchHole) {
+    this.id = id;
+    this.path = path;
+    this.file = opened.file;
+    this.#bytes = opened.bytes;
+    this.isDevice = opened.isDevice;
+    this.#punchHole = punchHole;
+  }
+
+  static async open(place: Pick<PlacedDisk, "id" | "path">, punchHole: PunchHole): Promise<StandbyDisk> {
+    return new StandbyDisk(place, await openForWriting(place.path), punchHole);
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Gives a file the size of the primary's disk. Call it before the first write of a session. */
+  resize(bytes: number): void {
+    if (bytes !== this.#bytes) {
+      ftruncateSync(this.file.fd, bytes);
+      this.#bytes = bytes;
+    }
+  }
+
+  /** Bytes given that are not known to be durable. */
+  get waitingBytes(): number {
+    return this.#waitingBytes;
+  }
+
+  write(offset: number, data: Buffer): void {
+    this.#add({ offset, data, bytes: data.length });
+  }
+
+  zero(offset: number, bytes: number): void {
+    this.#add({ offset, data: undefined, bytes });
+  }
+
+  /** Calls `read` after all earlier writes are in the file, and before any later one is. */
+  look<Found>(read: () => Promise<Found>): Promise<Found> {
+    return new Promise((resolve, reject) => {
+      if (this.failure !== undefined) {
+        reject(this.failure);
+      }
+      const look = (): Promise<void> => read().then(resolve, reject);
+      this.#add({ offset: 0, data: undefined, bytes: 0, look });
+    });
+  }
+
+  /** Resolves when everything given so far is in the file; throws the first failure there was. */
+  async settle(): Promise<void> {
+    while (this.#running !== undefined && this.failure === undefined) {
+      await new Promise<void>((resolve) => this.#whenQuiet.push(resolve));
+    }
+    this.#throwFailure();
+  }
+
+  /**
+   * Like `settle`, but also waits for a sync under way. Then this process may end, and the next one is told of whatever
+   * the kernel cannot write back.
+   */
+  async rest(): Promise<void> {
+    await this.settle();
+    await this.#syncing;
+    this.#throwFailure();
+  }
+
+  /**
+   * Like `settle`, but first repeats, in their order, the writes that a failure may have lost. Call it only while
+   * nothing else writes to the disk. Nothing is repeated while a request is still under way: completing late, it would
+   * undo later writes.
+   */
+  async retry(): Promise<void> {
+    if (this.failure !== undefined && this.#running === undefined && this.#syncing === undefined) {
+      this.failure = undefined;
+      this.#queue = [...this.#unsynced, ...this.#queue];
+      this.#unsynced = [];
+      this.#unsyncedBytes = 0;
+      this.#running = this.#queue.length === 0 ? undefined : this.#drain();
+    }
+    await this.settle();
+  }
+
+  /**
+   * Like `retry`, for a disk on which a guest has run since and now stands still. A page that no longer reads as it was
+   * written is skipped, because the guest has overwritten it: after a failed write-back the kernel marks a page clean,
+   * but keeps its content.
+   */
+  async retryUsed(): Promise<void> {
+    if (this.failure !== undefined && this.#running === undefined && this.#syncing === undefined) {
+      const written = this.#unsynced;
+      this.#unsynced = await this.#listUntouched(written);
+      this.#waitingBytes += sumBytes(this.#unsynced) - sumBytes(written);
+    }
+    await this.retry();
+  }
+
+  /** Zeros are left out: they are never in the kernel's cache alone. */
+  async #listUntouched(writes: readonly Write[]): Promise<Write[]> {
+    const untouched: Write[] = [];
+    for (const { offset, data } of writes) {
+      const found = Buffer.alloc(data?.length ?? 0);
+      await this.file.read(found, 0, found.length, offset);
+      for (let at = 0; data !== undefined && at < data.length;) {
+        const end = Math.min(data.length, at + PAGE_BYTES - ((offset + at) % PAGE_BYTES));
+        const page = data.subarray(at, end);
+        if (page.equals(found.subarray(at, end))) {
+          untouched.push({ offset: offset + at, data: page, bytes: page.length });
+        }
+        at = end;
+      }
+    }
+    return untouched;
+  }
+
+  /** Makes what was written durable; cheap when nothing was. */
+  async sync(): Promise<void> {
+    await this.settle();
+    await this.#syncing; // It may have begun before the last write.
+    await this.#beginSync();
+    this.#throwFailure();
+  }
+
+  /** Too much waits for the disk. */
+  get isBehind(): boolean {
+    return this.#waitingBytes >= this.#waitingBytesMax;
+  }
+
+  /** Resolves when the backlog is below half of its limit. */
+  async catchUp(): Promise<void> {
+    while (this.#waitingBytes >= this.#waitingBytesMax / 2) {
+      await (this.#syncing ?? this.sync());
+      this.#throwFailure();
+    }
+  }
+
+  /** To be called when reading it failed: what it holds cannot be known. */
+  readFailed(cause: unknown): StandbyDiskFailure {
+    return this.#fail("reading", cause);
+  }
+
+  /** How long requests took since the last call. */
+  takeSample(): DiskSample {
+    const before = this.#sampled;
+    this.#sampled = this.#totals;
+    return { count: this.#totals.count - before.count, totalMs: this.#totals.totalMs - before.totalMs };
+  }
+
+  /** How long requests took since the disk was opened. */
+  get totals(): DiskSample {
+    return this.#totals;
+  }
+
+  /** To be called now and then: a request that does not come back is a failure as well. */
+  checkStall(nowMs: number): void {
+    const late = [...this.#limitsMs].find(([untilMs]) => nowMs > untilMs);
+    if (late !== undefined && this.failure === undefined) {
+      this.#fail("writing", new Error(`no answer within ${late[1]} ms`));
+    }
+  }
+
+  #throwFailure(): void {
+    if (this.failure !== undefined) {
+      throw this.failure;
+    }
+  }
+
+  /** After a failure a sync would succeed without the writes that the kernel has dropped, and they would be forgotten. */
+  async #beginSync(): Promise<void> {
+    if (this.failure === undefined && this.#unsynced.length > 0) {
+      this.#syncing ??= this.#syncWritten();
+      await this.#syncing;
+    }
+  }
+
+  async #syncWritten(): Promise<void> {
+    const count = this.#unsynced.length;
+    const bytes = this.#unsyncedBytes;
+    const size = { limitMs: SYNC_STALL_MS, requests: Math.ceil(bytes / SYNC_REQUEST_BYTES) };
+    this.#unsyncedBytes = 0;
+    const startedAtMs = monotonicMs();
+    try {
+      await this.#measure(() => this.file.datasync(), size);
+      this.#notePace(bytes, monotonicMs() - startedAtMs);
+      this.#waitingBytes -= sumBytes(this.#unsynced.splice(0, count));
+    } catch (cause) {
+      this.#fail("writing", cause);
+    } finally {
+      this.#syncing = undefined;
+    }
+  }
+
+  #notePace(bytes: number, ms: number): void {
+    if (bytes >= PACE_BYTES_MIN) {
+      const { min, max } = WAITING_BYTES;
+      this.#waitingBytesMax = Math.min(max, Math.max(min, (bytes / Math.max(ms, 1)) * WAITING_MS));
+    }
+  }
+
+  async #measure<T>(request: () => Promise<T>, { limitMs = STALL_MS, requests = 1 } = {}): Promise<T> {
+    const startedAtMs = monotonicMs();
+    this.#limitsMs.set(startedAtMs + limitMs, limitMs);
+    try {
+      return await request();
+    } finally {
+      this.#limitsMs.delete(startedAtMs + limitMs);
+      const { count, totalMs } = this.#totals;
+      this.#totals = { count: count + Math.max(1, requests), totalMs: totalMs + monotonicMs() - startedAtMs };
+    }
+  }
+
+  #fail(operation: "reading" | "writing", cause: unknown): StandbyDiskFailure {
+    if (this.failure === undefined) {
+      const { code: errno = "unknown", message } = cause as NodeJS.ErrnoException;
+      const remedy = "free or replace the standby's volume, then it is synchronised anew";
+      const says = sayDiskFault(this.id, `${operation} ${this.path} failed: ${message}; ${remedy}`);
+      const detail = { code: "StandbyDiskFailed", disk: this.id, path: this.path, errno } as const;
+      this.failure = new StandbyDiskFailure(detail, says, { cause });
+      this.#tellQuiet();
+      this.onFailed(this.failure);
+    }
+    return this.failure;
+  }
+
+  #tellQuiet(): void {
+    this.#whenQuiet.splice(0).forEach((tell) => {
+      tell();
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#queue = [];
+    await this.#running?.catch(() => undefined);
+    // Closing may report a failed write; a caller that needs to know calls sync.
+    await this.file.close().catch(() => undefined);
+  }
+
+  #add(write: Write): void {
+    if (this.failure !== undefined) {
+      return;
+    }
+    this.#queue.push(write);
+    this.#waitingBytes += write.data?.length ?? 0;
+    this.#running ??= this.#drain();
+  }
+
+  /** Writes the queue. It ends in the same turn in which the queue is empty, so that a later write starts it again. */
+  async #drain(): Promise<void> {
+    try {
+      for (let batch = this.#listBatch(); batch[0] !== undefined; batch = this.#listBatch()) {
+        const [first] = batch;
+        await this.#measure(() => this.#apply(first, batch));
+        this.#queue.splice(0, batch.length);
+        this.#noteWritten(batch);
+      }
+    } catch (cause) {
+      this.#fail("writing", cause);
+    } finally {
+      this.#running = undefined;
+      this.#tellQuiet();
+    }
+  }
+
+  #noteWritten(batch: readonly Write[]): void {
+    if (batch[0]?.look !== undefined) {
+      return;
+    }
+    this.#unsynced.push(...batch);
+    this.#unsyncedBytes += sumBytes(batch);
+    if (this.#unsyncedBytes >= this.#waitingBytesMax / 2) {
+      void this.#beginSync();
+    }
+  }
+
+  async #apply(first: Write, batch: readonly Write[]): Promise<void> {
+    if (first.look !== undefined) {
+      await first.look();
+      return;
+    }
+    if (first.data === undefined) {
+      if (this.isDevice) {
+        await this.#zeroDevice(first);
+      } else {
+        this.#punchHole(this.file.fd, first.offset, first.bytes);
+      }
+      return;
+    }
+    const parts = batch.map(({ data }) => data ?? Buffer.alloc(0));
+    const total = parts.reduce((sum, part) => sum + part.length, 0);
+    const { bytesWritten } = await this.file.writev(parts, first.offset);
+    if (bytesWritten < total) {
+      // A short write of a regular file means that the volume is full; the next one says so.
+      const rest = Buffer.concat(parts).subarray(bytesWritten);
+      await writeAll(this.file, rest, first.offset + bytesWritten);
+    }
+  }
+
+  /** Writes the zeros itself if necessary: not every device can zero a range, and none can zero part of a sector. */
+  async #zeroDevice({ offset, bytes }: Write): Promise<void> {
+    for (let done = 0; done < bytes;) {
+      const length = Math.min(this.#deviceZeros ? ZERO_BYTES_MAX : ZEROS.length, bytes - done);
+      if (this.#deviceZeros && tryZeroRange(this.file.fd, offset + done, length)) {
+        await setImmediate();
+      } else if (length <= ZEROS.length) {
+        await writeAll(this.file, ZEROS.subarray(0, length), offset + done);
+      } else {
+        this.#deviceZeros = false;
+        continue;
+      }
+      done += length;
+    }
+  }
+
+  /** What is written next: a zero run alone, or data that is contiguous; nothing once the disk has failed. */
+  #listBatch(): Write[] {
+    const [first] = this.#queue;
+    if (first === undefined || this.failure !== undefined) {
+      return [];
+    }
+    let count = 1;
+    if (first.data !== undefined) {
+      let end = first.offset + first.bytes;
+      for (
+        let next = this.#queue[count];
+        next?.data !== undefined && next.offset === end && count < JOIN_WRITES_MAX;
+        next = this.#queue[count]
+      ) {
+        end += next.bytes;
+        count += 1;
+      }
+    }
+    return this.#queue.slice(0, count);
+  }
+}
+
+const sumBytes = (writes: readonly Write[]): number => writes.reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
+
+async function writeAll(file: FileHandle, data: Buffer, offset: number): Promise<void> {
+  let written = 0;
+  while (written < data.length) {
+    const { bytesWritten } = await file.write(data, written, data.length - written, offset + written);
+    written += bytesWritten;
+  }
+}

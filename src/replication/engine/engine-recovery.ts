@@ -1,0 +1,222 @@
+/**
+ * Connects this engine to the guest's recovery points. It tells recovery/ which disks there are, which role this side
+ * has in its pair, and what the guest wrote while no engine saw it.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type EngineConfig, type RecoverySourceReport } from "../core/assignment.ts";
+import { encodeGuestFreeze, type FrameParts } from "../core/frames.ts";
+import { type FreezeRequest } from "../core/journal/freeze.ts";
+import { FREEZE_REVISION, RECOVERY_REVISION } from "../core/revision.ts";
+import { type Side } from "../core/side-state.ts";
+import { UnseenWrites } from "../../platform/qemu/unseen-writes.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { QemuFiles } from "./disks/qemu-files.ts";
+import { FreezeRelay } from "./freeze-relay.ts";
+import { type AttachedGuest } from "./guest/attached-guest.ts";
+import { type Guest } from "./guest/guest.ts";
+import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
+import { type GroupCutsOptions } from "./journal/group-cuts.ts";
+import { type LookBack, RecoverySource } from "./journal/recovery-source.ts";
+import { type Links } from "./session/links.ts";
+
+export type EngineRecoveryOptions = {
+  readonly config: Pick<EngineConfig, "guest" | "runDirectory">;
+  readonly log: Log;
+  readonly attached: AttachedGuest;
+  readonly links: Pick<Links, "connection">;
+  readonly side: () => Side;
+  readonly isOver: () => boolean;
+  readonly onDutyChanged: () => void;
+  /** Has the agent freeze or thaw the guest that runs here. */
+  readonly onFreezeWished: (wish: FreezeRequest) => void;
+  readonly group: GroupCutsOptions;
+  /** The planned move for which the guest stands still here; undefined while there is none. */
+  readonly movedFor: () => string | undefined;
+};
+
+const MIRRORS_RETRY_MS = 1_000;
+/** How long QEMU, or the program that started it, may need to end after the guest has shut down. */
+const GUEST_END_MS = 3_000;
+/** How often QEMU's record of writes is renewed, so the next engine finds the writes of one or two such periods. */
+const UNSEEN_MS = 60_000;
+
+/** Returns a name for the guest's QEMU process that no later QEMU will have. */
+const nameWriter = ({ found }: Guest): string => `${found.pid}/${found.startTime}`;
+
+/** Whether the guest certainly goes on from the disks here. */
+function maySendPoints({ state }: Side): boolean {
+  switch (state.tag) {
+    case "alone":
+    case "protected":
+      return true;
+    case "syncing":
+    case "declaring":
+      return !state.held;
+    case "holding":
+      return state.link !== null;
+    default:
+      return false;
+  }
+}
+
+export class EngineRecovery {
+  readonly source: RecoverySource;
+  readonly freeze: FreezeRelay;
+  readonly #options: EngineRecoveryOptions;
+  readonly #renewing: NodeJS.Timeout;
+  #isWanted = false;
+
+  constructor(options: EngineRecoveryOptions) {
+    const { config, log, side, onDutyChanged, movedFor } = options;
+    this.#options = options;
+    this.freeze = new FreezeRelay({
+      isPrimary: () => roleOf(side()) === "primary",
+      tellPeer: (word) => this.#tellPeer(encodeGuestFreeze(word), FREEZE_REVISION),
+      tellAgent: options.onFreezeWished,
+      source: () => this.source,
+    });
+    this.source = new RecoverySource({
+      guest: config.guest,
+      runDirectory: config.runDirectory,
+      log,
+      term: () => side().record?.term ?? 0,
+      tellPeer: (parts) => this.#tellPeer(parts, RECOVERY_REVISION),
+      askFreeze: (wish) => this.freeze.ask(wish),
+      group: options.group,
+      onDutyChanged,
+      movedFor,
+    });
+    this.#renewing = setInterval(() => {
+      if (options.attached.primaryDisks !== undefined) {
+        this.#askQemu("renew");
+      }
+    }, UNSEEN_MS).unref();
+  }
+
+  /** False when there is no other side, or one that does not know the frame. */
+  #tellPeer(parts: FrameParts, revision: number): boolean {
+    const { links, side } = this.#options;
+    const connection = links.connection(linkOf(side()) ?? "");
+    const isUnderstood = connection !== undefined && connection.revision >= revision;
+    if (isUnderstood) {
+      connection.send(parts);
+    }
+    return isUnderstood;
+  }
+
+  get report(): RecoverySourceReport | undefined {
+    return this.source.report;
+  }
+
+  /** Without an order, no recovery points are made of this guest. */
+  follow(order: EngineConfig["recovery"]): void {
+    const unseen = this.#unseenWrites;
+    this.#isWanted = order !== undefined;
+    this.source.follow(order);
+    if (order === undefined) {
+      unseen?.end().catch((error: unknown) => {
+        this.#options.log.warn({ error }, "QEMU goes on noting the guest's writes, for nobody");
+      });
+    } else if (unseen === undefined) {
+      this.noteUnseenWrites();
+    }
+  }
+
+  /** To be called after each event of the machine. */
+  followSide(before: Side): void {
+    const side = this.#options.side();
+    const { guest } = this.#options.attached;
+    const as = roleOf(side);
+    const link = linkOf(side);
+    if (as === "primary" || as === "standby") {
+      this.source.setSide({ as, session: sessionOf(side), maySend: maySendPoints(side) });
+    }
+    if (stateName(side) === "activating" && stateName(before) !== "activating" && guest !== undefined) {
+      this.source.expectGuest(nameWriter(guest));
+    }
+    if (link !== linkOf(before)) {
+      this.freeze.whenPeerLost();
+    }
+    if (link !== null && link !== linkOf(before)) {
+      this.source.tellAgain();
+    }
+  }
+
+  /** The guest runs on the disks that were opened just now, or is about to. */
+  watchWrites(): void {
+    const { guest, primaryDisks } = this.#options.attached;
+    if (guest === undefined || primaryDisks === undefined) {
+      return;
+    }
+    primaryDisks.watcher = this.source;
+    const writer = nameWriter(guest);
+    const disks = {
+      disks: primaryDisks.sizes.map((size, index) => ({ ...size, path: guest.disks[index]?.path ?? "" })),
+      writer,
+      writerBefore: guest.hasRun ? writer : null,
+      settle: () => Promise.resolve(),
+    };
+    this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#lookBack : undefined);
+  }
+
+  /** Suspends recovery points until the mirrors run again and the writes that went unseen are marked. */
+  whenMirrorLost(): void {
+    void this.source.lookBack(this.#lookBack);
+  }
+
+  readonly #lookBack: LookBack = async (note) => {
+    const { attached, isOver } = this.#options;
+    for (let isReady = false; !isReady && !isOver();) {
+      isReady = await attached.whenReady().then(
+        () => true,
+        () => sleep(MIRRORS_RETRY_MS, false),
+      );
+    }
+    return (await this.#unseenWrites?.take(note)) ?? false;
+  };
+
+  /** Undefined if there is no QEMU, or no recovery points are made of this guest. */
+  get #unseenWrites(): UnseenWrites | undefined {
+    const { guest, primaryDisks, standbyDisks } = this.#options.attached;
+    if (guest === undefined || !this.#isWanted) {
+      return undefined;
+    }
+    const sizes = primaryDisks?.sizes ?? standbyDisks;
+    const disks = guest.disks.map(({ device }, index) => ({ node: device, bytes: sizes[index]?.bytes ?? 0 }));
+    return new UnseenWrites(guest.qmp, new QemuFiles(guest.found).shared("unseen.sock"), disks);
+  }
+
+  /** Has QEMU track the guest's disk writes, for the time in which no engine sees them. What it has noted so far stays. */
+  noteUnseenWrites(): void {
+    this.#askQemu("note");
+  }
+
+  /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */
+  #askQemu(to: "note" | "renew"): void {
+    if (this.#options.attached.primaryDisks !== undefined && this.source.isBlind) {
+      return; // What was noted has still to be read.
+    }
+    this.#unseenWrites?.[to]().catch((error: unknown) => {
+      const says = "QEMU does not note the guest's writes: after a takeover its disks are compared with the vault";
+      this.#options.log.warn({ error }, says);
+    });
+  }
+
+  /** Notes that the guest has switched itself off, so that the next engine need not assume unseen writes. */
+  async seeGuestOut(): Promise<void> {
+    const { primaryDisks } = this.#options.attached;
+    if (primaryDisks !== undefined && this.#isWanted) {
+      const isSeen = await Promise.race([primaryDisks.whenLeft(), sleep(GUEST_END_MS, false)]);
+      if (isSeen) {
+        this.source.noteStill(true);
+      }
+    }
+    void this.close();
+  }
+
+  /** Resolves when nothing is written any more. Callers need not wait for that. */
+  async close(): Promise<void> {
+    clearInterval(this.#renewing);
+    await this.source.close();
+  }
+}

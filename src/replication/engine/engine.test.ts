@@ -1,0 +1,99 @@
+/** How an engine leaves a guest that runs on. QEMU, the quorum and the links are played. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { issueShared } from "../../../test/fixtures/replication/agent-host.ts";
+import { buildAssignment } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { record } from "../../../test/fixtures/replication/protocol-side.ts";
+import { QuorumSeats, type SeatConnection } from "../quorum/client/quorum-seats.ts";
+import { TlsCredentials } from "../../platform/net/tls.ts";
+import { type FoundGuest } from "../core/assignment.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { Engine } from "./engine.ts";
+import { AttachedGuest } from "./guest/attached-guest.ts";
+import { Links } from "./session/links.ts";
+
+let directory: string;
+let engine: Engine;
+let quorum: { reachable: boolean };
+/** What the engine has done towards its end, in order. */
+let steps: string[];
+
+function playQuorum(): void {
+  const alone = { ...record, peerState: "Stale" } as const;
+  const preferred = {
+    reachable: true,
+    read: () => Promise.resolve({ tag: "read", record: alone }),
+    ask: () => Promise.resolve({ tag: "granted", record: { ...alone, version: alone.version + 1 } }),
+    close: () => undefined,
+  };
+  quorum = preferred;
+  const options = { preferred: preferred as unknown as SeatConnection, alternate: undefined, node: "a", nonce: "n" };
+  jest.spyOn(QuorumSeats, "open").mockReturnValue(new QuorumSeats(options));
+}
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-engine-"));
+  const tls = await issueShared("a");
+  const credentials = await TlsCredentials.open(tls);
+  jest.useFakeTimers();
+  steps = [];
+  playQuorum();
+  jest.spyOn(Links.prototype, "open").mockReturnValue();
+  jest.spyOn(Links.prototype, "close").mockImplementation(() => void steps.push("links end"));
+  jest.spyOn(AttachedGuest.prototype, "attach").mockResolvedValue("running");
+  jest.spyOn(AttachedGuest.prototype, "letBe").mockImplementation(async () => {
+    await new Promise((resolve) => setTimeout(resolve, 2_000));
+    steps.push("QEMU is tidy");
+  });
+  const assignment = buildAssignment({ mode: "HighAvailability", peerNode: "b", firstPrimary: "a" });
+  engine = new Engine({
+    config: { ...assignment, node: "a", quorum: [], tls, runDirectory: directory, traceFile: "" },
+    found: {} as FoundGuest,
+    credentials,
+    nonce: "n",
+    log: silentLog,
+    sendToAgent: (message) => {
+      if (message.tag === "exiting") {
+        steps.push(message.reason);
+      }
+    },
+    exit: () => undefined,
+  });
+  await engine.start();
+  await jest.advanceTimersByTimeAsync(5_000);
+  expect(engine.report().state).toBe("alone");
+});
+
+afterEach(() => {
+  jest.useRealTimers();
+  jest.restoreAllMocks();
+  rmSync(directory, { recursive: true });
+});
+
+const orders = ["keepGuest", "release"] as const;
+
+test.each(orders)(
+  "after %s the links end at once, so that the standby is not the last to announce the guest",
+  async (tag) => {
+    engine.takeAgentMessage({ tag });
+    await jest.advanceTimersByTimeAsync(0);
+    expect(steps).toEqual(["links end"]);
+    await jest.advanceTimersByTimeAsync(2_000);
+    expect(steps.slice(1, 3)).toEqual(["QEMU is tidy", "released"]);
+  },
+);
+
+test.each(orders)(
+  "%s waits for the quorum, and is carried out when that is back, though nothing else happens",
+  async (tag) => {
+    quorum.reachable = false;
+    engine.takeAgentMessage({ tag });
+    await jest.advanceTimersByTimeAsync(5_000);
+    expect(steps).toEqual([]);
+    quorum.reachable = true;
+    await jest.advanceTimersByTimeAsync(5_000);
+    expect(steps).toContain("released");
+  },
+);

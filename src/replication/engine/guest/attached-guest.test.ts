@@ -1,0 +1,165 @@
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { present } from "../../../lib/assert.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type Guest } from "./guest.ts";
+import { AttachedGuest, type AttachedGuestOptions } from "./attached-guest.ts";
+import { Problems } from "./problems.ts";
+import { type StandbyDisk } from "../disks/standby-disk.ts";
+
+let directory: string;
+let path: string;
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-attached-"));
+  path = join(directory, "disk.raw");
+  writeFileSync(path, Buffer.alloc(1 << 20));
+});
+
+afterEach(() => {
+  rmSync(directory, { recursive: true });
+});
+
+function createAttached(): AttachedGuest {
+  const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
+  const ignore = (): void => undefined;
+  const listeners = { onDeath: ignore, onEvent: ignore, onRuns: ignore, onMirrorLost: ignore };
+  const config = { runDirectory: directory } as unknown as AttachedGuestOptions["config"];
+  return new AttachedGuest({ config, log, problems: new Problems(log), ...listeners, leaseMs: () => 300 });
+}
+
+const place = { id: "disk0", device: "disk0", isReadOnly: false, isElastic: false, bytesInQemu: undefined };
+
+const waiting = { isIncoming: true, isWaiting: true, pageCount: 0 };
+
+/** Returns the disk of a QEMU that waits. */
+async function attachStandby(attached: AttachedGuest): Promise<StandbyDisk> {
+  await attached.take({ isIncoming: true, pageCount: 0, disks: [{ ...place, path }] } as unknown as Guest);
+  return present(attached.standbyDisks[0], "a disk");
+}
+
+test("what a QEMU that waits holds is told to the next engine: once, and of no other QEMU", async () => {
+  const holding = { session: "2.n.1", epoch: 8 };
+  const attachTo = async (startTime: string): Promise<AttachedGuest> => {
+    const attached = createAttached();
+    const found = { pid: process.pid, startTime };
+    await attached.take({ ...waiting, found, disks: [{ ...place, path }] } as unknown as Guest);
+    return attached;
+  };
+  const before = await attachTo("100");
+  before.standbyDisks[0]?.write(0, Buffer.from("held"));
+  await before.keepHolding(holding);
+  expect(readFileSync(path, "latin1").slice(0, 4)).toBe("held");
+  const after = await attachTo("100");
+  expect([await after.takeHolding(), await after.takeHolding()]).toEqual([holding, null]);
+  await before.keepHolding(holding);
+  const other = await attachTo("200");
+  expect(await other.takeHolding()).toBeNull();
+  await Promise.all([before, after, other].map((each) => each.letGo()));
+});
+
+test("nothing is told of disks that may lack something: the last engine's writes failed, or fail only now", async () => {
+  const holding = { session: "2.n.1", epoch: 8 };
+  const attached = createAttached();
+  const found = { pid: process.pid, startTime: "100" };
+  await attached.take({ ...waiting, found, disks: [{ ...place, path }] } as unknown as Guest);
+  const [disk] = attached.standbyDisks;
+  await attached.keepHolding(holding);
+  present(disk, "a disk").file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
+  expect(await attached.takeHolding()).toBeNull();
+  present(disk, "a disk").file.writev = () => Promise.reject(new Error("EIO: i/o error"));
+  disk?.write(0, Buffer.from("lost"));
+  await expect(attached.keepHolding(holding)).rejects.toThrow(/EIO/);
+  expect(await attached.takeHolding()).toBeNull();
+  await attached.letGo();
+});
+
+test("no session begins before what a takeover left is durable, however often that has to be tried", async () => {
+  const attached = createAttached();
+  const disk = await attachStandby(attached);
+  const datasync = disk.file.datasync.bind(disk.file);
+  disk.file.datasync = () => Promise.reject(new Error("ENOSPC: no space left on device"));
+  disk.write(0, Buffer.from("acknowledged"));
+  await expect(attached.makeDurable({ isRetry: false })).rejects.toThrow(/ENOSPC/);
+  let isReady = false;
+  const ready = attached.whenReady().then(() => {
+    isReady = true;
+  });
+  await expect(attached.makeDurable({ isRetry: true })).rejects.toThrow(/ENOSPC/);
+  expect(isReady).toBe(false);
+  disk.file.datasync = datasync;
+  await attached.makeDurable({ isRetry: true });
+  await ready;
+  expect(attached.standbyDisks).toEqual([]);
+});
+
+test("mirrors that a busy disk kept from starting are started anew for the next session", async () => {
+  const attached = createAttached();
+  let starts = 0;
+  const execute = (command: string): Promise<unknown> => {
+    starts += command === "blockdev-mirror" ? 1 : 0;
+    return command === "blockdev-mirror" && starts < 3
+      ? Promise.reject(new Error("the disk is busy"))
+      : Promise.resolve(command.startsWith("query") ? [] : {});
+  };
+  const batch = (requests: readonly { readonly command: string }[]): Promise<unknown> =>
+    Promise.all(
+      requests.map(({ command }) =>
+        execute(command).then(
+          (value) => ({ tag: "done", value }),
+          (failure: unknown) => ({ tag: "failed", failure }),
+        ),
+      ),
+    );
+  const listeners = new Set<(event: unknown) => void>();
+  const onEvent = (listener: (event: unknown) => void): (() => void) => {
+    listeners.add(listener);
+    return () => listeners.delete(listener);
+  };
+  const socket = join(directory, "mirror.sock");
+  const guest = {
+    qmp: {
+      isOpen: true,
+      version: { major: 10 },
+      closed: new Promise(() => undefined),
+      execute,
+      batch,
+      onEvent,
+      yank: () => Promise.resolve(),
+    },
+    disks: [{ ...place, path }],
+    isIncoming: true,
+    pageCount: 0,
+    mirrorSocket: { own: socket, inQemu: socket },
+    openCheckpointer: () => Promise.resolve(),
+  } as unknown as Guest;
+  await attached.take(guest);
+  await attached.becomePrimary();
+  await expect(attached.whenReady()).rejects.toThrow(/busy/);
+  await expect(attached.whenReady()).rejects.toThrow(/busy/);
+  const ready = attached.whenReady();
+  while (starts < 3) {
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  listeners.forEach((tell) => {
+    tell({ event: "BLOCK_JOB_READY", data: { device: "twinrun-mirror-0" } });
+  });
+  await ready;
+  await attached.letGo();
+});
+
+test("a takeover waits for a disk that did not take all that was acknowledged, and gets what it lacked", async () => {
+  const attached = createAttached();
+  const disk = await attachStandby(attached);
+  const writev = disk.file.writev.bind(disk.file);
+  disk.file.writev = () => Promise.reject(new Error("EIO: i/o error"));
+  disk.write(0, Buffer.from("acknowledged"));
+  expect(await attached.completeDisks(false)).toBe(false);
+  expect(await attached.completeDisks(false)).toBe(false);
+  disk.file.writev = writev;
+  expect(await attached.completeDisks(true)).toBe(true);
+  expect(readFileSync(path).toString("latin1", 0, 12)).toBe("acknowledged");
+  await attached.letGo();
+});

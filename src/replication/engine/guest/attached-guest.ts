@@ -1,0 +1,332 @@
+/**
+ * The QEMU that this engine is attached to, if any, and its disks: those of a guest that runs, with a mirror each, or those that a
+ * standby writes into. It neither decides when QEMU is started nor what runs in it.
+ */
+import { type EngineConfig, type FoundGuest } from "../../core/assignment.ts";
+import { type Holding, type MachineLayout } from "../../core/messages.ts";
+import { type FoundGuestState } from "../../core/side-state.ts";
+import { present } from "../../../lib/assert.ts";
+import { PageSet } from "../../../platform/memory/page-runs.ts";
+import { applyHole } from "../../../platform/memory/sparse-file.ts";
+import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import { type Activation, type ResizedNode, tellSizes } from "../../../platform/qemu/standby.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { Guest, type ReceivedState } from "./guest.ts";
+import { takeHolding, writeHolding } from "./holding-file.ts";
+import { hasOpen } from "../disks/open-files.ts";
+import { type PlacedDisk } from "../disks/placed-disks.ts";
+import { PrimaryDisks } from "../disks/primary-disks.ts";
+import { type Problems } from "./problems.ts";
+import { StandbyDisk } from "../disks/standby-disk.ts";
+
+export type AttachedGuestOptions = {
+  readonly config: EngineConfig;
+  readonly log: Log;
+  readonly problems: Problems;
+  readonly onDeath: (why: string) => void;
+  readonly onEvent: (event: GuestEvent) => void;
+  /** The guest runs on these disks from now on. */
+  readonly onRuns: () => void;
+  /** Writes go by unseen; the mirrors are being started anew. */
+  readonly onMirrorLost: () => void;
+  /** How long a write may wait for an engine that dies. */
+  readonly leaseMs: () => number;
+};
+
+/** Cleaning up that takes longer is left to the next engine that attaches to this QEMU. */
+const LET_BE_MS = 3_000;
+
+export class AttachedGuest {
+  readonly #options: AttachedGuestOptions;
+  #guest: Guest | undefined;
+  #primaryDisks: PrimaryDisks | undefined;
+  #standbyDisks: readonly StandbyDisk[] = [];
+  #lacking: PageSet | undefined;
+  /** Resolves when every write is mirrored; no session begins before that. */
+  #mirrorsReady: Promise<void> = Promise.resolve();
+  #durable: Promise<void> = Promise.resolve();
+  #tellDurable = (): void => undefined;
+  #isOver = false;
+
+  constructor(options: AttachedGuestOptions) {
+    this.#options = options;
+  }
+
+  get guest(): Guest | undefined {
+    return this.#guest;
+  }
+
+  /** The disks of a guest that runs, with their mirrors. */
+  get primaryDisks(): PrimaryDisks | undefined {
+    return this.#primaryDisks;
+  }
+
+  /** The disks of a QEMU that waits. After a takeover they are listed until all that they were given is durable. */
+  get standbyDisks(): readonly StandbyDisk[] {
+    return this.#standbyDisks;
+  }
+
+  /** Pages that the standby lacks since the last session. */
+  get lacking(): PageSet | undefined {
+    return this.#lacking;
+  }
+
+  /** Resolves when all that a takeover left to be written is on the disks, or QEMU is let go. */
+  get durable(): Promise<void> {
+    return this.#durable;
+  }
+
+  /** Whether there is a QEMU that a guest can be brought to life in. */
+  get isWaiting(): boolean {
+    return this.#guest?.isWaiting === true;
+  }
+
+  /** A QEMU is as good as new if it has waited ever since its start, and its disks are still the same files. */
+  get isAsNew(): boolean {
+    const guest = this.#guest;
+    return (
+      guest?.isWaiting === true &&
+      this.#standbyDisks.every((disk, index) => isAsStarted(guest, disk, guest.disks[index]))
+    );
+  }
+
+  /** Tells the next engine what a QEMU that waits and its disks hold. Rejects when a disk has not taken all of it. */
+  async keepHolding(holding: Holding): Promise<void> {
+    const guest = this.#guest;
+    if (guest?.isWaiting === true) {
+      await Promise.all(this.#standbyDisks.map((disk) => disk.rest()));
+      writeHolding(this.#options.config.runDirectory, guest.found, holding);
+    }
+  }
+
+  /**
+   * Returns what the previous engine left in a waiting QEMU; null if that is unknown. The note can be taken only once.
+   * Rejects if it cannot be removed, because the next engine would then believe it.
+   */
+  async takeHolding(): Promise<Holding | null> {
+    const { config, log } = this.#options;
+    const holding = this.#guest === undefined ? null : takeHolding(config.runDirectory, this.#guest.found);
+    try {
+      // What that engine wrote last may be in the kernel's cache alone, and fail only now.
+      await Promise.all((holding === null ? [] : this.#standbyDisks).map(({ file }) => file.datasync()));
+      return holding;
+    } catch (error) {
+      log.warn({ error }, "the disks may lack what was written last: everything is copied anew");
+      return null;
+    }
+  }
+
+  async attach(found: FoundGuest): Promise<FoundGuestState> {
+    const { config, log, problems, onDeath, onEvent } = this.#options;
+    const onMakingRaw = (id: string, percent: number): void => {
+      problems.set("guest", `disk ${id} is being made raw, ${percent}%`);
+    };
+    const guest = await Guest.attach(found, config, { onDeath, onEvent, onMakingRaw }, log);
+    problems.delete("guest");
+    return this.take(guest);
+  }
+
+  /** Makes `guest` the one that this engine is attached to, and opens its disks. */
+  async take(guest: Guest): Promise<FoundGuestState> {
+    this.#guest = guest;
+    this.#lacking = new PageSet(guest.pageCount);
+    if (guest.isIncoming) {
+      this.#standbyDisks = await Promise.all(guest.disks.map((place) => StandbyDisk.open(place, applyHole)));
+      return "incoming";
+    }
+    if (guest.obstacles.length === 0) {
+      await this.#openPrimaryDisks(guest);
+      await this.#mirrorsReady;
+    }
+    return guest.hasRun ? "running" : "none";
+  }
+
+  /**
+   * Before a takeover, writes all acknowledged data that the disks still lack, including writes that failed before.
+   * Returns false if a disk still fails. `isDurable` also syncs them, because a guest that boots may lose power at
+   * once.
+   */
+  async completeDisks(isDurable: boolean): Promise<boolean> {
+    const complete = async (disk: StandbyDisk): Promise<void> => {
+      await disk.retry();
+      if (isDurable) {
+        await disk.sync();
+      }
+    };
+    await Promise.allSettled(this.#standbyDisks.map(complete));
+    return this.#standbyDisks.every(({ failure }) => failure === undefined);
+  }
+
+  /**
+   * Syncs the disks after a takeover, because writes that the guest was told are done may be only in the kernel's
+   * cache. Rejects if that fails; then the guest has to stand still, and a call with `isRetry` repeats the writes that
+   * the disks may lack.
+   */
+  async makeDurable({ isRetry }: { readonly isRetry: boolean }): Promise<void> {
+    const disks = this.#standbyDisks;
+    if (!isRetry) {
+      this.#durable = new Promise((resolve) => {
+        this.#tellDurable = resolve;
+      });
+    }
+    await Promise.all(
+      disks.map(async (disk) => {
+        await (isRetry ? disk.retryUsed() : undefined);
+        await disk.sync();
+      }),
+    );
+    this.#standbyDisks = [];
+    this.#tellDurable();
+    await Promise.all(disks.map((disk) => disk.close()));
+  }
+
+  /** Resolves when a copy may begin: every write is mirrored, and all that a takeover left is on the disks. */
+  async whenReady(): Promise<void> {
+    await this.#durable;
+    let awaited: Promise<void> | undefined;
+    while (awaited !== this.#mirrorsReady) {
+      awaited = this.#mirrorsReady;
+      await awaited.catch((error: unknown) => {
+        this.#whenNotMirrored(awaited, error);
+      });
+    }
+  }
+
+  /** A disk may have been too busy to be mirrored in time, so the mirrors are started anew for the next caller. */
+  #whenNotMirrored(awaited: Promise<void> | undefined, error: unknown): void {
+    const guest = this.#guest;
+    const primaryDisks = this.#primaryDisks;
+    if (awaited === this.#mirrorsReady) {
+      if (guest !== undefined && primaryDisks !== undefined && !this.#isOver) {
+        this.#startMirrors(primaryDisks, guest);
+      }
+      throw error;
+    }
+  }
+
+  /** Stops discarding incoming packets, because they are for the guest that this QEMU is about to run. */
+  keepInput(): void {
+    this.#guest?.keepInput();
+  }
+
+  /** Lets the guest run in the QEMU that waits, once its disks are complete. */
+  activate(received: ReceivedState): Promise<Activation> {
+    return present(this.#guest, "a QEMU").activate(received);
+  }
+
+  /** Lets the guest know of disks that have another size than its devices saw when QEMU was started. */
+  tellSizes(): void {
+    if (this.#guest !== undefined) {
+      tellSizes(this.#guest.qmp, listResized(this.#guest, this.#standbyDisks)).catch((error: unknown) => {
+        this.#options.log.warn({ error }, "a disk's device was not told its size");
+      });
+    }
+  }
+
+  /** Opens what a primary needs to protect its guest. Call it once the QEMU that waited runs the guest. */
+  async becomePrimary(): Promise<void> {
+    const guest = present(this.#guest, "a QEMU");
+    await guest.openCheckpointer();
+    await this.#openPrimaryDisks(guest);
+  }
+
+  layout(): MachineLayout | null {
+    const sizes =
+      this.#primaryDisks?.sizes ??
+      this.#standbyDisks.map(({ bytes }, index) => {
+        const { id = "", isElastic = false } = this.#guest?.disks[index] ?? {};
+        return { id, bytes: isElastic ? null : bytes };
+      });
+    return this.#guest?.layout(sizes) ?? null;
+  }
+
+  /** Frames name a disk by its place in the primary's list, and this side's list may have another order. */
+  listInPeersOrder(peerDisks: MachineLayout["disks"]): StandbyDisk[] {
+    const places = this.#guest?.disks ?? [];
+    return peerDisks.flatMap(({ id, bytes }) => {
+      const index = places.findIndex((disk) => disk.id === id);
+      const disk = this.#standbyDisks[index];
+      if (disk !== undefined && bytes !== null && places[index]?.isElastic === true) {
+        disk.resize(bytes);
+      }
+      return disk === undefined ? [] : [disk];
+    });
+  }
+
+  /** Ends the mirrors and a checkpoint under way, and gives memory and monitor back; the guest goes on as if none of it had been. */
+  async letBe(): Promise<void> {
+    const guest = this.#guest;
+    const disks = this.#primaryDisks;
+    const tidied = (async (): Promise<void> => {
+      await this.#mirrorsReady.catch(() => undefined);
+      await disks?.stopMirrors();
+      await guest?.close();
+    })().catch((error: unknown) => {
+      this.#options.log.warn({ error }, "QEMU keeps something of this engine");
+    });
+    await Promise.race([tidied, new Promise((resolve) => setTimeout(resolve, LET_BE_MS))]);
+  }
+
+  /** Closes the disks and leaves QEMU as it is. */
+  async letGo(): Promise<void> {
+    this.#guest = undefined;
+    await this.#primaryDisks?.close();
+    this.#primaryDisks = undefined;
+    await Promise.all(this.#standbyDisks.map((disk) => disk.close()));
+    this.#standbyDisks = [];
+    this.#tellDurable();
+  }
+
+  /** Notes that the engine ends, so that lost mirrors are no longer restarted. */
+  end(): void {
+    this.#isOver = true;
+  }
+
+  async #openPrimaryDisks(guest: Guest): Promise<void> {
+    const { log, problems, onRuns, onMirrorLost, leaseMs } = this.#options;
+    const disks = await PrimaryDisks.open(guest.disks, Math.ceil(leaseMs() / 1000));
+    disks.onMirrorLost = (device, reason) => {
+      log.warn({ device, reason }, "a disk is not mirrored any more");
+      if (this.#guest === guest && guest.qmp.isOpen && !this.#isOver) {
+        problems.set(`mirror ${device}`, reason);
+        onMirrorLost();
+        this.#startMirrors(disks, guest);
+      }
+    };
+    this.#primaryDisks = disks;
+    onRuns();
+    this.#mirrorsReady = Promise.resolve();
+    this.#startMirrors(disks, guest);
+  }
+
+  /** Starts the mirrors, replacing any that exist. */
+  #startMirrors(disks: PrimaryDisks, guest: Guest): void {
+    const { problems } = this.#options;
+    const before = this.#mirrorsReady.catch(() => undefined);
+    this.#mirrorsReady = before.then(async () => {
+      await disks.startMirrors(guest.qmp, guest.mirrorSocket);
+      guest.disks.forEach(({ id }) => problems.delete(`mirror ${id}`));
+    });
+    this.#mirrorsReady.catch(() => undefined);
+  }
+}
+
+const SECTOR_BYTES = 512;
+
+/**
+ * Whether QEMU still has this very file open, with its present size. Only a new QEMU sees that a file was enlarged; an
+ * elastic disk is exempt, because the guest is told its size after a takeover.
+ */
+function isAsStarted({ found, machine }: Guest, { file, bytes }: StandbyDisk, place: PlacedDisk | undefined): boolean {
+  const inQemu = machine.disks.find(({ device, node }) => place?.device === device || place?.device === node);
+  const isSize = inQemu === undefined || inQemu.bytes === Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
+  return hasOpen(found.pid, file.fd) && (isSize || place?.isElastic === true);
+}
+
+function listResized(guest: Guest, standbyDisks: readonly StandbyDisk[]): readonly ResizedNode[] {
+  return guest.disks.flatMap(({ device, bytesInQemu, isElastic, isReadOnly }, index) => {
+    const bytes = standbyDisks[index]?.bytes;
+    const isTold = !isElastic || isReadOnly || bytes === undefined || bytes === bytesInQemu;
+    return isTold ? [] : [{ node: device, bytes }];
+  });
+}

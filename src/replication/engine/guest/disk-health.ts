@@ -1,0 +1,178 @@
+/**
+ * What is known of the health of this side's disks: which have failed (disk-faults.ts), whether the guest stands still on one
+ * (disk-stop.ts), and which answer slowly (disk-watch.ts).
+ */
+import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type DiskFault, DiskFaults, type NewDiskFault, sayDiskFault } from "../disks/disk-faults.ts";
+import { DiskStop } from "../disks/disk-stop.ts";
+import { DiskWatch } from "../disks/disk-watch.ts";
+import { type FaultReporter } from "./fault-reporter.ts";
+import { type Guest } from "./guest.ts";
+import { type StandbyDisk } from "../disks/standby-disk.ts";
+import { hasSameEnd, listAwaitedFiles } from "../disks/stuck-requests.ts";
+
+export type DiskHealthOptions = {
+  readonly runDirectory: string;
+  readonly log: Log;
+  readonly teller: FaultReporter;
+  /** Whether nothing but its disk keeps this side's guest from running. */
+  readonly mayRun: () => boolean;
+  /** Gives the disks what a takeover left to be written, the guest standing still; rejects while they refuse. */
+  readonly complete: () => Promise<void>;
+  /** Called when a disk has failed, or when all faults are healed. */
+  readonly onChanged: () => void;
+  /** The guest goes on after it stood still. */
+  readonly onGoesOn: () => void;
+};
+
+/** The totals of a disk, with its id in the assignment. */
+export type GuestRequests = RequestTotals & { readonly id: string };
+
+const INCOMPLETE =
+  "the guest does not run, for its disks here lack writes that it was told are done: kubectl twinrun failover " +
+  "--force-owner lets a person decide which node's disks it goes on from";
+
+/** A disk as QEMU names it. */
+type QemuDisk = Parameters<Guest["findDisk"]>[0];
+
+/** Returns the disk's id in the assignment, or QEMU's name for a disk that is not in it. */
+const nameDisk = (guest: Guest, disk: QemuDisk): string => guest.findDisk(disk)?.id ?? (disk.device || disk.node) ?? "";
+
+export class DiskHealth {
+  readonly #options: DiskHealthOptions;
+  readonly #faults: DiskFaults;
+  readonly #stop: DiskStop;
+  readonly #watch = this.#openWatch();
+  #areTakenAsTheyAre = false;
+
+  constructor(options: DiskHealthOptions) {
+    const { runDirectory, log, mayRun, complete, onGoesOn } = options;
+    this.#options = options;
+    this.#faults = new DiskFaults(runDirectory, log);
+    this.#stop = new DiskStop({ faults: this.#faults, log, mayRun, complete, onEnded: onGoesOn });
+  }
+
+  /** Disks that have failed and were not healed since. */
+  listFailed(): readonly DiskFault[] {
+    return this.#faults.list();
+  }
+
+  /** Describes, for people, each disk that is slow now. */
+  listSlow(): readonly string[] {
+    return this.#watch.listSlow();
+  }
+
+  /** How much longer the disks are to be left alone. */
+  get restMs(): number {
+    return this.#faults.restMs;
+  }
+
+  /** Whether the guest stands still on a disk that has failed. */
+  get isStopped(): boolean {
+    return this.#stop.isStopped;
+  }
+
+  /** Why no guest may run on these disks, with the remedy; undefined when one may. */
+  get obstacle(): string | undefined {
+    return this.#faults.isIncomplete ? INCOMPLETE : undefined;
+  }
+
+  /** A person has decided that the guest may run from these disks, whatever writes they lack. */
+  takeAsTheyAre(): void {
+    this.#areTakenAsTheyAre = true;
+    this.heal();
+  }
+
+  note(id: string, fault: NewDiskFault): void {
+    const { message, isFull } = fault;
+    this.#faults.note(id, fault);
+    this.#options.teller.tell({ component: `disk/${id}`, code: isFull ? "DiskFull" : "DiskFailed", message });
+    this.#options.log.error({ disk: id }, message);
+    this.#options.onChanged();
+  }
+
+  /** Records each failed standby disk as incomplete, because it did not take all of its writes. */
+  noteStandbyDisks(disks: readonly StandbyDisk[]): void {
+    for (const { id, failure } of this.#areTakenAsTheyAre ? [] : disks) {
+      if (failure !== undefined) {
+        const { message, detail } = failure;
+        this.note(id, { message, isFull: detail.errno === "ENOSPC", isIncomplete: true });
+      }
+    }
+  }
+
+  /** Records a disk failure that QEMU has reported, and returns the message for people. */
+  noteFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>, guest: Guest | undefined): string {
+    const { id, path } = guest?.findDisk(event) ?? { id: event.device, path: event.device };
+    const what = event.noSpace ? "is full: enlarge the volume or free some" : "is to be mended or replaced";
+    const message = sayDiskFault(id, `${event.operation} failed: ${event.reason}; ${path} ${what}`);
+    this.note(id, { message, isFull: event.noSpace });
+    return message;
+  }
+
+  /** Records the disk on which QEMU hangs as failed, and returns the message for people; undefined if none is found. */
+  noteStuck(guest: Guest | undefined): string | undefined {
+    const awaited = guest === undefined ? [] : listAwaitedFiles(guest.found.pid);
+    const disk = guest?.disks.find(({ path }) => awaited.some((file) => hasSameEnd(path, file)));
+    if (disk === undefined) {
+      return undefined;
+    }
+    const message = sayDiskFault(disk.id, `a request is not answered; ${disk.path} is to be mended or replaced`);
+    this.note(disk.id, { message, isFull: false });
+    return message;
+  }
+
+  /** Notes that every disk works again. */
+  heal(): void {
+    this.#faults.heal();
+    this.#options.onChanged();
+  }
+
+  /**
+   * Retries a stopped guest that no standby could take over, until its disk works. `disk` is the one on which QEMU
+   * stopped it, if QEMU did.
+   */
+  beginStop(guest: Guest, disk: QemuDisk | undefined): void {
+    const readAnswered = async (): Promise<ReadonlyMap<string, number>> => {
+      const totals = await readRequestTotals(guest.qmp);
+      return new Map(totals.map((each) => [nameDisk(guest, each), each.answeredCount]));
+    };
+    this.#stop.begin({ qmp: guest.qmp, pause: guest.pause, readAnswered }, disk && nameDisk(guest, disk));
+  }
+
+  /** Ends the retries, because the guest is gone or goes on elsewhere. */
+  endStop(): void {
+    this.#stop.end();
+  }
+
+  /** Forgets the disks' usual pace, because a standby's writes are of another kind than a guest's. */
+  forgetPace(): void {
+    this.#watch.forget();
+  }
+
+  /** Samples how long requests took since the last call. `requests` are those of a guest that runs on this side's disks. */
+  look(standbyDisks: readonly StandbyDisk[], requests: readonly GuestRequests[]): void {
+    this.#faults.keep();
+    for (const disk of standbyDisks) {
+      this.#watch.note(disk.id, disk.takeSample());
+    }
+    for (const { id, count, totalMs } of requests) {
+      this.#watch.noteTotals(id, { count, totalMs });
+    }
+  }
+
+  #openWatch(): DiskWatch {
+    const watch = new DiskWatch();
+    watch.onChanged = (id, isSlow) => {
+      const slow = { component: `disk/${id}`, code: "DiskSlow" } as const;
+      if (isSlow) {
+        this.#options.teller.tell({ ...slow, message: "requests take far longer than is usual for this disk" });
+      } else {
+        this.#options.teller.tellRepaired(slow);
+      }
+    };
+    return watch;
+  }
+}

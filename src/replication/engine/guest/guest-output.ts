@@ -1,0 +1,58 @@
+/** Operates the gate for the guest's outgoing packets as the protocol machine orders. */
+import { type Performers } from "../../core/side-state.ts";
+import { type OutputMode } from "../../core/assignment.ts";
+
+/** What is needed of an OutputGate (platform/memory/output-gate.ts). */
+export type Gate = {
+  readonly mode: OutputMode;
+  setMode(mode: OutputMode): void;
+  openAndRelease(): void;
+  permitUntil(untilMs: number): void;
+  discard(): void;
+};
+
+export class GuestOutput {
+  readonly #gate: () => Gate | undefined;
+  readonly #leaseMs: () => number;
+  /** A time after which the peer was certainly there. */
+  #heardSinceMs = -Infinity;
+
+  /** `gate` returns the current guest's gate, and `leaseMs` the length of an output lease under the current timing. */
+  constructor(gate: () => Gate | undefined, leaseMs: () => number) {
+    this.#gate = gate;
+    this.#leaseMs = leaseMs;
+  }
+
+  readonly performers: Pick<Performers, "openOutput" | "holdOutput" | "leaseOutput" | "discardOutput"> = {
+    openOutput: () => this.#gate()?.openAndRelease(),
+    holdOutput: () => {
+      this.hold();
+    },
+    leaseOutput: () => this.#gate()?.permitUntil(this.#leasedUntilMs),
+    discardOutput: () => {
+      const gate = this.#gate();
+      gate?.setMode("closed");
+      gate?.discard();
+    },
+  };
+
+  hold(): void {
+    const gate = this.#gate();
+    if (gate !== undefined && gate.mode !== "closed") {
+      gate.setMode("held");
+    }
+  }
+
+  /** The peer has echoed what was sent at `sinceMs`. */
+  renewLease(sinceMs: number): void {
+    this.#heardSinceMs = Math.max(this.#heardSinceMs, sinceMs);
+    const gate = this.#gate();
+    if (gate?.mode === "leased") {
+      gate.permitUntil(this.#leasedUntilMs);
+    }
+  }
+
+  get #leasedUntilMs(): number {
+    return this.#heardSinceMs + this.#leaseMs();
+  }
+}

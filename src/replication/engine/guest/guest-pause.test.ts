@@ -1,0 +1,156 @@
+/** Against a fake monitor; with a real QEMU, its shim and two monitors in test/contract/guest-pause.test.ts. */
+import { beforeEach, expect, test } from "@jest/globals";
+import { type GuestEvent, watchGuest } from "../../../platform/qemu/guest-events.ts";
+import { type QmpClient, type QmpEvent, type QmpOutcome } from "../../../platform/qemu/qmp-client.ts";
+import { type QmpRequest, type RunState } from "../../../platform/qemu/qmp-commands.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { GuestPause, type PauseMark } from "./guest-pause.ts";
+
+/** As much of QEMU as stops and goes on; every monitor hears of it before anybody is answered. */
+class FakeMonitor {
+  status: RunState = "running";
+  readonly told: string[] = [];
+  readonly #listeners = new Set<(event: QmpEvent) => void>();
+
+  readonly onEvent = (listener: (event: QmpEvent) => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  };
+
+  /** Whoever says it. */
+  run(command: string): void {
+    if (command === "stop" && this.status === "running") {
+      this.status = "paused";
+      this.tell("STOP");
+    } else if (command === "cont" && this.status !== "running") {
+      this.status = "running";
+      this.tell("RESUME");
+    }
+  }
+
+  tell(event: string): void {
+    this.#listeners.forEach((listener) => {
+      listener({ event, data: {}, atMs: 0 });
+    });
+  }
+
+  readonly execute = async (command: string): Promise<unknown> => {
+    await Promise.resolve();
+    this.told.push(...(command === "query-status" ? [] : [command]));
+    this.run(command);
+    return { status: this.status, running: this.status === "running" };
+  };
+
+  readonly batch = async (requests: readonly QmpRequest[]): Promise<readonly QmpOutcome[]> => {
+    const outcomes: QmpOutcome[] = [];
+    for (const { command } of requests) {
+      outcomes.push({ tag: "done", value: await this.execute(command) });
+    }
+    return outcomes;
+  };
+}
+
+let monitor: FakeMonitor;
+let mark: PauseMark & { mayRun: boolean | undefined };
+
+beforeEach(() => {
+  monitor = new FakeMonitor();
+  mark = {
+    mayRun: undefined,
+    setMayRun: (may) => {
+      mark.mayRun = may;
+    },
+  };
+});
+
+/** What an engine that has just attached makes of it. */
+function attach(): GuestPause {
+  const qmp = monitor as unknown as QmpClient;
+  const pause = new GuestPause(qmp, monitor.status, { mark, log: silentLog });
+  watchGuest(qmp, (event: GuestEvent) => {
+    void pause.take(event);
+  });
+  return pause;
+}
+
+const settle = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 5));
+
+test("whoever lets it go on while it has to stand still, it is stopped again", async () => {
+  const pause = attach();
+  await pause.begin();
+  expect([monitor.status, mark.mayRun]).toEqual(["paused", false]);
+  monitor.run("cont");
+  await settle();
+  expect(monitor.status).toBe("paused");
+  await pause.end();
+  await settle();
+  expect([monitor.status, mark.mayRun]).toEqual(["running", true]);
+});
+
+test("a guest that slept, and is woken while it has to stand still, is stopped", async () => {
+  monitor.status = "suspended";
+  const pause = attach();
+  expect(pause.guestState).toBe("Asleep");
+  await pause.begin();
+  monitor.status = "running";
+  monitor.tell("WAKEUP");
+  await settle();
+  expect(monitor.status).toBe("paused");
+  expect(pause.guestState).toBeUndefined();
+});
+
+test("what a person paused is his to let go on, whatever engines do meanwhile", async () => {
+  const pause = attach();
+  monitor.run("stop");
+  await settle();
+  expect(pause.guestState).toBe("Paused");
+  await pause.begin();
+  await pause.end();
+  const next = attach();
+  await next.end();
+  expect([monitor.status, next.guestState]).toEqual(["paused", "Paused"]);
+  monitor.run("cont");
+  await settle();
+  expect([monitor.status, next.guestState]).toEqual(["running", undefined]);
+});
+
+test.each([
+  ["stopped it and died", false],
+  ["is of an older release, or there was none", undefined],
+])("a guest that stands still is let go on where the engine before %s", async (_, mayRun) => {
+  monitor.status = "paused";
+  mark.mayRun = mayRun;
+  await attach().end();
+  expect(monitor.status).toBe("running");
+});
+
+test.each(["inmigrate", "prelaunch"] as const)(
+  "a guest is started where the engine before loaded its state (%s), and died",
+  async (waiting) => {
+    monitor.status = waiting;
+    attach();
+    monitor.status = "paused";
+    const next = attach();
+    expect(next.guestState).toBeUndefined();
+    await next.end();
+    await settle();
+    expect([monitor.status, mark.mayRun]).toEqual(["running", true]);
+  },
+);
+
+test("one that QEMU stopped because its disk failed is no person's pause", async () => {
+  const pause = attach();
+  monitor.status = "io-error";
+  monitor.tell("STOP");
+  await settle();
+  expect(pause.guestState).toBeUndefined();
+  await pause.end();
+  expect(monitor.status).toBe("running");
+});
+
+test("a guest that the engine before left stopped in the middle of a stop of its own is let go on", async () => {
+  monitor.status = "paused";
+  const left = { ...mark, mayRun: true, wasStopping: true };
+  await new GuestPause(monitor as unknown as QmpClient, "paused", { mark: left, log: silentLog }).end();
+  expect(monitor.status).toBe("running");
+});

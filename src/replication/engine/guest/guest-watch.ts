@@ -1,0 +1,311 @@
+/**
+ * Watches what happens to the guest that runs here: its QEMU dies, it crashes, it shuts down or somebody presses its
+ * power button, one of its disks fails, its devices change. Decides whether the cause lies in the guest, which then
+ * ends, or in this side, so that the guest goes on at the other side.
+ */
+import { type SideEvent, type Side } from "../../core/side-state.ts";
+import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type DiskHealth } from "./disk-health.ts";
+import { type FaultReporter } from "./fault-reporter.ts";
+import { type Guest } from "./guest.ts";
+import { type Problems } from "./problems.ts";
+import { type StandbyDisk } from "../disks/standby-disk.ts";
+import { isTakingOver, mayGoOnElsewhere, stateName } from "./side-predicates.ts";
+
+export type GuestWatchOptions = {
+  readonly log: Log;
+  readonly problems: Problems;
+  readonly teller: FaultReporter;
+  readonly disks: DiskHealth;
+  readonly guest: () => Guest | undefined;
+  readonly side: () => Side;
+  /** Whether the engine has ended, so that events are ignored. */
+  readonly isOver: () => boolean;
+  readonly post: (event: SideEvent) => void;
+  /** Ends this engine, because only another one can go on with the guest. */
+  readonly leaveToNext: (message: string) => void;
+  readonly onTrouble: () => void;
+};
+
+/** A guest that shuts down later than this after its power button was pressed does so for another reason. */
+const SHUT_DOWN_MS_MAX = 300_000;
+/** The actions of a watchdog that end a guest. `shutdown` only presses the power button, which a guest may ignore and live on. */
+const WATCHDOG_ENDS_WITHIN_MS: Readonly<Record<string, number>> = { poweroff: Infinity, shutdown: SHUT_DOWN_MS_MAX };
+
+export class GuestWatch {
+  readonly #options: GuestWatchOptions;
+  readonly #log: Log;
+  /**
+   * The guest that was asked to end or is known to be ending, so that the end of its QEMU is not reported as a fault.
+   */
+  #ending: Guest | undefined;
+  /** Until when the end of QEMU counts as the end of a crash that a panic device or a watchdog has reported. */
+  #crashedUntilMs = -Infinity;
+  /** When the power button was pressed in HighAvailability, where the guest then shuts down and boots at the other side. */
+  #buttonPressedAtMs = -Infinity;
+  /** The last change of devices that was reported, so that each change is reported once. */
+  #toldChange: string | undefined;
+
+  constructor(options: GuestWatchOptions) {
+    this.#options = options;
+    this.#log = options.log;
+  }
+
+  get #guest(): Guest | undefined {
+    return this.#options.guest();
+  }
+
+  get #side(): Side {
+    return this.#options.side();
+  }
+
+  get #isOver(): boolean {
+    return this.#options.isOver();
+  }
+
+  /** Another QEMU is watched from now on. */
+  begin(): void {
+    this.#crashedUntilMs = -Infinity;
+    this.#buttonPressedAtMs = -Infinity;
+  }
+
+  /** The guest is about to be killed, on purpose. */
+  expectEnd(): void {
+    this.#ending = this.#guest;
+  }
+
+  /** Handles a QEMU that has ended or no longer answers. */
+  noteQemuLost(why: string): void {
+    if (this.#hasCrashed && !this.#isOver) {
+      this.#log.warn({ why }, "the guest has crashed, and its QEMU is gone");
+      this.#options.post({ tag: "guestShutDown" });
+      return;
+    }
+    if (this.#guest !== undefined && this.#guest !== this.#ending && !this.#isOver) {
+      this.#options.teller.tell({ component: "qemu", code: "QemuDied", message: why });
+    }
+    this.giveUp(why);
+  }
+
+  /**
+   * Handles a live QEMU that does not stop its guest when told to. A disk may hang, because a stop waits for all disk
+   * requests.
+   */
+  noteUnanswered(why: string): void {
+    const stuck = this.#options.disks.noteStuck(this.#guest);
+    if (stuck === undefined) {
+      this.noteQemuLost(why);
+    } else {
+      this.giveUp(`${stuck} (${why})`);
+    }
+  }
+
+  /** Kills this QEMU. The guest goes on at the other side if that is possible, and is started anew otherwise. */
+  giveUp(why: string): void {
+    const guest = this.#guest;
+    if (guest === undefined || this.#isOver) {
+      return;
+    }
+    this.#ending = guest;
+    this.#log.warn({ why }, "the guest's QEMU is gone");
+    guest.process.sendSignal("SIGKILL");
+    this.#options.post({ tag: "guestDied" });
+  }
+
+  /** Stops or resumes the guest. Returns false if there is none or QEMU refuses, which is only logged. */
+  async pause(verb: "begin" | "end"): Promise<boolean> {
+    try {
+      await this.#guest?.pause[verb]();
+      return this.#guest !== undefined;
+    } catch (error) {
+      this.#log.warn({ error, pause: verb }, "QEMU refused");
+      return false;
+    }
+  }
+
+  /** Stops the guest until its disks have taken the writes that it was told are done. */
+  async stopForDisks(disks: readonly StandbyDisk[], why: string): Promise<void> {
+    const guest = this.#guest;
+    const stopped = this.pause("begin");
+    this.#options.disks.noteStandbyDisks(disks);
+    this.#sayStopped(why);
+    await stopped;
+    if (guest !== undefined) {
+      this.#options.disks.beginStop(guest, undefined);
+      this.#options.onTrouble();
+    }
+  }
+
+  #sayStopped(why: string): void {
+    this.#options.problems.set("guest", `the guest stands still and goes on by itself once its disk works: ${why}`);
+  }
+
+  /** Handles an event that QEMU reports about the guest. */
+  take(event: GuestEvent): void {
+    this.#guest?.pause.take(event).catch((error: unknown) => {
+      this.#log.warn({ error, event: event.tag }, "nobody knows whether the guest stands still");
+    });
+    switch (event.tag) {
+      case "devicesChanged":
+        void this.lookAtDevices();
+        return;
+      case "panicked":
+        this.#whenCrashed("its kernel has panicked", event.action === "run" ? 0 : Infinity);
+        return;
+      case "watchdogFired":
+        this.#whenCrashed("its watchdog has fired", WATCHDOG_ENDS_WITHIN_MS[event.action] ?? 0);
+        return;
+      case "reset":
+        this.#crashedUntilMs = -Infinity;
+        this.#buttonPressedAtMs = -Infinity;
+        this.#log.info(event, "the guest starts anew");
+        return;
+      case "shutDown":
+        this.#whenShutDown(event);
+        return;
+      case "powerButtonPressed":
+        this.#whenPowerButtonPressed();
+        return;
+      case "diskFailed":
+        this.#whenDiskFailed(event);
+        return;
+      default:
+        this.#log.info(event, "the guest reports");
+    }
+  }
+
+  #whenShutDown({ byGuest, reason }: Extract<GuestEvent, { tag: "shutDown" }>): void {
+    this.#ending = this.#guest;
+    const isProtected = stateName(this.#side) === "protected";
+    if (isProtected && byGuest && this.isShuttingDown) {
+      this.giveUp("it has shut down as its power button asked, and boots at the other side");
+    } else if (byGuest || this.#hasCrashed) {
+      this.#options.post({ tag: "guestShutDown" });
+    } else if (isProtected) {
+      // Somebody ends QEMU in order. Its mirrors would end first, and look like a standby that is lost: the quorum would
+      // let this side run alone a moment before it is gone, and nobody could go on.
+      this.giveUp(`it was told to end: ${reason}`);
+    }
+  }
+
+  /**
+   * Whether the power button was pressed in HighAvailability, so the guest shuts down here and boots at the other side.
+   */
+  get isShuttingDown(): boolean {
+    return monotonicMs() - this.#buttonPressedAtMs < SHUT_DOWN_MS_MAX;
+  }
+
+  /**
+   * A crashed guest is not taken over: it would be in the same state at the other side, and change sides for ever.
+   * QEMU's configuration decides what follows (`-action panic=`, libvirt's on_crash, a watchdog's action). If QEMU
+   * ends, the guest has ended as if it had switched itself off; if it is left stopped, it stays so; a reset is treated
+   * like any other.
+   */
+  #whenCrashed(what: string, endsWithinMs: number): void {
+    this.#crashedUntilMs = monotonicMs() + endsWithinMs;
+    this.#log.warn({ isEnding: endsWithinMs > 0 }, `the guest has crashed: ${what}`);
+  }
+
+  get #hasCrashed(): boolean {
+    return monotonicMs() < this.#crashedUntilMs;
+  }
+
+  /**
+   * A guest that was stopped has not seen the error. Where a standby is in sync, whose disk works, it goes on there from the last
+   * epoch; in a hand-over it does so anyway. Else it stands still until the disk works.
+   */
+  #whenDiskFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>): void {
+    const guest = this.#guest;
+    const message = this.#options.disks.noteFailed(event, guest);
+    if (!event.stopped || guest === undefined) {
+      return;
+    }
+    if (stateName(this.#side) === "protected") {
+      this.giveUp(message);
+    } else if (stateName(this.#side) !== "handingOver") {
+      this.#sayStopped(message);
+      this.#options.disks.beginStop(guest, event);
+    }
+    this.#options.onTrouble();
+  }
+
+  /**
+   * KubeVirt presses the power button when a pod is to end: its node shuts down in order, or somebody deletes the
+   * instance. The guest must outlive that side, so the standby goes on from an epoch before the button was pressed.
+   * Clients do not see the guest begin to shut down here, because its output is held.
+   *
+   * KubeVirt would first ask the agent in the guest, if there is one; the shim refuses that (Guest.setButtonOnly).
+   *
+   * In HighAvailability the other side has no memory to go on from: the guest shuts down here, so that nothing it has not written yet
+   * is lost, and boots there.
+   *
+   * No shipped epoch contains the press: QEMU reports it before it answers the next checkpoint, which is then not
+   * shipped, and every checkpoint that was answered earlier was captured before the press.
+   */
+  #whenPowerButtonPressed(): void {
+    if (this.#hasCrashed) {
+      return; // The guest's watchdog has pressed the button.
+    }
+    const { state } = this.#side;
+    if (state.tag === "protected" && state.mode === "HighAvailability") {
+      this.#buttonPressedAtMs = monotonicMs();
+      this.#log.info({}, "the guest's power button is pressed: it shuts down, and boots at the other side");
+    } else if (mayGoOnElsewhere(this.#side)) {
+      this.giveUp("somebody asked it to shut down, by its power button");
+    } else {
+      this.#log.warn({}, "the guest's power button is pressed, and no standby could go on: it shuts down");
+    }
+  }
+
+  /** Checks that the guest still has the devices that it had when the engine attached, and reacts if it does not. */
+  async keepsDevices(guest: Guest): Promise<boolean> {
+    const change = await guest.findDeviceChange();
+    if (change !== undefined && this.#guest === guest && !this.#isOver) {
+      this.#whenDevicesChanged(change);
+    }
+    return change === undefined;
+  }
+
+  /**
+   * Somebody has plugged or unplugged a device, bypassing every check that refuses it. The other side cannot load the
+   * state of such a machine, so the guest goes on there from the last epoch with the old devices. Without a standby the
+   * next engine accepts the changed machine, and refuses a standby until it has the same devices.
+   *
+   * In HighAvailability no state is loaded: the other side boots, without that device.
+   */
+  #whenDevicesChanged(change: string): void {
+    const message = `${change} while the guest runs; its other side has other devices`;
+    const { state } = this.#side;
+    if (this.#toldChange !== message) {
+      this.#toldChange = message;
+      this.#options.teller.tell({ component: "devices", code: "DevicesChanged", message });
+      this.#log.error({}, message);
+    }
+    if ("mode" in state && state.mode === "HighAvailability") {
+      return;
+    }
+    if (mayGoOnElsewhere(this.#side)) {
+      this.giveUp(message);
+    } else {
+      this.#options.leaveToNext(message);
+    }
+  }
+
+  /**
+   * Looks for changes of devices that checkpoints do not show: in a guest without checkpoints, or of a device without
+   * state.
+   */
+  async lookAtDevices(): Promise<void> {
+    const guest = this.#guest;
+    if (guest === undefined || guest.obstacles.length > 0 || isTakingOver(this.#side)) {
+      return;
+    }
+    try {
+      await this.keepsDevices(guest);
+    } catch (error) {
+      this.#log.debug({ error }, "QEMU does not tell which devices it has");
+    }
+  }
+}

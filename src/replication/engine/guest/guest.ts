@@ -1,0 +1,394 @@
+/**
+ * One QEMU as its engine holds it: monitor, memory, output gate, process. Opened when the agent has found or started it.
+ */
+import { closeSync, openSync, readSync } from "node:fs";
+import { assert, present } from "../../../lib/assert.ts";
+import {
+  type DiskAssignment,
+  type EngineConfig,
+  type FoundGuest,
+  hasRunGuest,
+  type TrackerMethod,
+} from "../../core/assignment.ts";
+import { type MachineLayout } from "../../core/messages.ts";
+import { GuestMemory, type GuestMemoryOptions } from "../../../platform/memory/guest-memory.ts";
+import { enlargePipe } from "../../../platform/memory/libc.ts";
+import { placeRamBlocks } from "../../../platform/memory/ram-blocks.ts";
+import {
+  applyNice,
+  findThread,
+  type GuestProcess,
+  listThreads,
+  openGuestProcess,
+} from "../../../platform/memory/guest-process.ts";
+import { type OutputGate } from "../../../platform/memory/output-gate.ts";
+import { findVhostDevice, type Shim, ShimFailure, openShim, usesKvm } from "../../../platform/memory/shim.ts";
+import { StandbyTaps } from "../../../platform/memory/standby-taps.ts";
+import { Checkpointer } from "../../../platform/qemu/device-state.ts";
+import { releaseWriter } from "../../../platform/qemu/blocking-pipe.ts";
+import { type GuestEvent, watchGuest } from "../../../platform/qemu/guest-events.ts";
+import {
+  countModels,
+  describeDeviceChange,
+  listObstacles,
+  type Machine,
+  readDevices,
+  readMachine,
+} from "../../../platform/qemu/machine.ts";
+import { parseFilterIndex, removeLeftoverMirrors } from "../../../platform/qemu/mirror.ts";
+import { tellOwnStops } from "../../../platform/qemu/own-stops.ts";
+import { QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { type Activation, announceGuest, Standby } from "../../../platform/qemu/standby.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { GuestPause } from "./guest-pause.ts";
+import { type PlacedDisk, placeDisks } from "../disks/placed-disks.ts";
+import { QemuFiles, type SharedPath } from "../disks/qemu-files.ts";
+import { makeDisksRaw, type RawProgress } from "../disks/raw-disks.ts";
+
+type QemuListener = {
+  readonly onDeath: (why: string) => void;
+  readonly onEvent: (event: GuestEvent) => void;
+  readonly onMakingRaw: RawProgress;
+};
+
+/** QEMU's main loop carries every stop, save and packet: it goes before the work of the virtual CPUs. */
+const MAIN_LOOP_NICE = -10;
+
+const CLOCK_PROBLEMS = {
+  kept: undefined,
+  unknown:
+    "the guest's clock loses the time of every checkpoint, for QEMU was started with the shim of an older release: restart the guest",
+  loses:
+    "the guest's clock loses the time of every checkpoint, for this build of QEMU does not let it be set: take one with modules",
+} as const;
+
+/** What a QEMU that waits goes on from. */
+export type ReceivedState = {
+  /** Undefined where the guest can only be booted from its disks. */
+  readonly deviceState: Buffer | undefined;
+  /** When, on this host's clock, the guest was as `deviceState` has it. */
+  readonly stateTakenAtMs: number;
+  readonly isBootOnly: boolean;
+};
+
+/** What the shim gives access to. */
+type ShimAccess = { readonly shim: Shim; readonly memory: GuestMemory };
+
+export class Guest {
+  readonly found: FoundGuest;
+  readonly qmp: QmpClient;
+  readonly machine: Machine;
+  readonly process: GuestProcess;
+  /** Whether the guest may run. */
+  readonly pause: GuestPause;
+  /** Why this guest cannot be protected, each with the remedy; empty when it can. It runs all the same. */
+  readonly obstacles: readonly string[];
+  /** The disks that are copied: all of the guest's disks, unless there is an obstacle. */
+  readonly disks: readonly PlacedDisk[];
+  /** The socket on which the disk mirrors of this QEMU are served. */
+  readonly mirrorSocket: SharedPath;
+  /** The file in which a waiting QEMU saves the state that a boot begins from. */
+  readonly bootState: SharedPath;
+  /** A running or stopped guest has a checkpointer; a standby gets one when it is activated. */
+  checkpointer: Checkpointer | undefined;
+  /** Set only for a QEMU that waits for its state. */
+  #standby: Standby | undefined;
+  readonly #access: ShimAccess | ShimFailure;
+  /** Set only for a QEMU that waits for its state. */
+  #taps: StandbyTaps | undefined;
+  #closed = false;
+  /** The thread of each virtual CPU, by its id in this process's pid namespace. */
+  readonly vcpuThreads: number[] = [];
+  /** The stat files of the threads that run virtual CPUs. */
+  #cpuFds: number[] = [];
+  readonly #stat = Buffer.alloc(64);
+  readonly #fifo: SharedPath;
+  #unwatch: () => void = () => undefined;
+
+  private constructor(
+    parts: Pick<Guest, "found" | "qmp" | "machine" | "process" | "pause"> & {
+      readonly access: ShimAccess | ShimFailure;
+      readonly notRaw: readonly string[];
+    },
+    files: QemuFiles,
+    wantedDisks: readonly DiskAssignment[],
+  ) {
+    this.found = parts.found;
+    this.qmp = parts.qmp;
+    this.#access = parts.access;
+    this.machine = parts.machine;
+    this.process = parts.process;
+    this.pause = parts.pause;
+    this.#fifo = files.shared("state.fifo");
+    this.mirrorSocket = files.shared("mirror.sock");
+    this.bootState = files.shared("boot.state");
+    const { disks, missing } = placeDisks(wantedDisks, this.machine, files);
+    this.disks = disks;
+    const general = listObstacles(this.machine, { hasShim: true }).map(({ message }) => message);
+    const others = [...parts.notRaw, ...general, ...listVhost(parts.found.pid), ...missing];
+    this.obstacles = this.#access instanceof ShimFailure ? [this.#access.message, ...others] : others;
+  }
+
+  static async attach(found: FoundGuest, config: EngineConfig, listener: QemuListener, log: Log): Promise<Guest> {
+    const process = openGuestProcess(found.pid, found.startTime);
+    const files = new QemuFiles(found);
+    releaseWriter(files.shared("state.fifo").own);
+    const qmp = await QmpClient.connect(found.qmpPath, {
+      connectTimeoutMs: 10_000,
+    });
+    const shim = findShim(found.pid);
+    if (!(shim instanceof ShimFailure) && shim.gate.mode === "leased") {
+      shim.gate.setMode("held"); // Without its mirrors the guest is told of writes that the standby lacks.
+    }
+    // Before looking at the disks: under a mirror a raw disk looks like one that is none.
+    if (!(shim instanceof ShimFailure)) {
+      tellOwnStops(qmp, (isUnderWay) => {
+        shim.setOwnStop(isUnderWay);
+      });
+    }
+    const left = await removeLeftoverMirrors(qmp);
+    const before = await readMachine(qmp);
+    const { onMakingRaw } = listener;
+    const raw = await makeDisksRaw(config.disks, { qmp, machine: before, files, onProgress: onMakingRaw });
+    const machine = raw.isChanged ? await readMachine(qmp) : before;
+    const options = { method: config.tracker, log };
+    const access = shim instanceof ShimFailure ? shim : { shim, memory: openMemory(found.pid, machine, shim, options) };
+    const mark = shim instanceof ShimFailure ? undefined : shim;
+    const pause = new GuestPause(qmp, machine.runState, { mark, log });
+    const guest = new Guest({ found, qmp, access, machine, process, pause, notRaw: raw.failed }, files, config.disks);
+    log.debug({ pid: found.pid, machine: machine.type, leftoverMirrors: left }, "attached to QEMU");
+    guest.#watch(listener);
+    for (const cpu of await qmp.execute("query-cpus-fast", {})) {
+      const tid = present(findThread(found.pid, cpu["thread-id"]), "the thread of a virtual CPU");
+      guest.vcpuThreads.push(tid);
+      guest.#cpuFds.push(openSync(`/proc/${found.pid}/task/${tid}/stat`, "r"));
+    }
+    guest.#raisePriority(log);
+    if (guest.obstacles.length > 0) {
+      return guest;
+    }
+    if (machine.runState === "inmigrate") {
+      const toOwn = (path: string): string => files.own(path);
+      guest.#standby = await Standby.prepare(qmp, files.shared("incoming.sock").inQemu, toOwn);
+      guest.#taps = StandbyTaps.open(found.pid);
+    } else {
+      await guest.openCheckpointer();
+    }
+    return guest;
+  }
+
+  /** Only a guest without obstacles has a shim. */
+  get shim(): Shim {
+    return present(this.#parts?.shim, "the shim");
+  }
+
+  /** The memory is available only if the guest has no obstacles. */
+  get memory(): GuestMemory {
+    return present(this.#parts?.memory, "the guest's memory");
+  }
+
+  /**
+   * Sets whether the shim keeps KubeVirt from asking the agent in the guest to shut down, which leaves it only the
+   * power button.
+   */
+  setButtonOnly(on: boolean): void {
+    this.#parts?.shim.setButtonOnly(on);
+  }
+
+  /** Undefined without the shim: then what the guest sends leaves at once. */
+  get gate(): OutputGate | undefined {
+    return this.#parts?.shim.gate;
+  }
+
+  /** Says why the running guest's clocks lose the time of each checkpoint, and what to do; undefined if they do not. */
+  get clockProblem(): string | undefined {
+    const clock = this.#parts?.shim.clock;
+    return clock === undefined || this.isWaiting ? undefined : CLOCK_PROBLEMS[clock];
+  }
+
+  get pageCount(): number {
+    return this.#parts?.memory.pageCount ?? 0;
+  }
+
+  get tracker(): TrackerMethod | undefined {
+    return this.#parts?.memory.method;
+  }
+
+  /** Whether this QEMU still waits for a guest's state. */
+  get isWaiting(): boolean {
+    return this.#standby !== undefined;
+  }
+
+  /** A QEMU that was started to wait for the state of another. */
+  get isIncoming(): boolean {
+    return this.machine.runState === "inmigrate";
+  }
+
+  get #parts(): ShimAccess | undefined {
+    return this.#access instanceof ShimFailure ? undefined : this.#access;
+  }
+
+  get hasRun(): boolean {
+    return hasRunGuest(this.machine.runState);
+  }
+
+  /** Finds the disk that QEMU names in an event or in statistics. Under a mirror QEMU names the mirror's filter. */
+  findDisk({ node, device }: { readonly node: string | undefined; readonly device: string }): PlacedDisk | undefined {
+    const index = parseFilterIndex(node ?? "");
+    return index === undefined
+      ? this.disks.find((disk) => disk.device === node || disk.device === device)
+      : this.disks[index];
+  }
+
+  /** Whether a virtual CPU has something to do right now; about 5 µs for each. */
+  isBusy(): boolean {
+    return this.#cpuFds.some((fd) => {
+      try {
+        const bytes = readSync(fd, this.#stat, 0, this.#stat.length, 0);
+        // "PID (name) S …": R is running or wants to.
+        return this.#stat.toString("latin1", 0, bytes).includes(") R ");
+      } catch {
+        return false;
+      }
+    });
+  }
+
+  /** A standby throws away the packets that came in for the guest, because the other side got them too. */
+  discardInput(): void {
+    this.#taps?.discard();
+  }
+
+  /** Tells the network that the guest is here. A standby does so before it asks to take over, so that packets wait here. */
+  announce(): Promise<void> {
+    if (!this.isWaiting) {
+      return announceGuest(this.qmp);
+    }
+    this.#taps?.announce(this.machine.nics);
+    return Promise.resolve();
+  }
+
+  /** Stops discarding incoming packets, which are the guest's from now on. */
+  keepInput(): void {
+    this.#taps?.close();
+    this.#taps = undefined;
+  }
+
+  /** Brings the guest to life in a QEMU that waits, and whose memory and disks have all that was acknowledged. Its output is held. */
+  async activate({ deviceState, stateTakenAtMs, isBootOnly }: ReceivedState): Promise<Activation> {
+    const standby = present(this.#standby, "a QEMU that waits");
+    assert(deviceState !== undefined || isBootOnly, "a takeover has a device state, or disks to boot from");
+    this.shim.gate.setMode("held");
+    let activation: Activation;
+    if (deviceState === undefined) {
+      activation = await standby.boot(this.bootState);
+    } else {
+      this.shim.setStateTakenAt(stateTakenAtMs);
+      activation = await standby.activate(deviceState);
+    }
+    this.#standby = undefined;
+    return activation;
+  }
+
+  async openCheckpointer(): Promise<void> {
+    const options = {
+      mode: 0o666,
+      enlarge: enlargePipe,
+      pathInQemu: this.#fifo.inQemu,
+    };
+    this.checkpointer = await Checkpointer.open(this.qmp, this.#fifo.own, options);
+  }
+
+  layout(disks: MachineLayout["disks"]): MachineLayout {
+    return {
+      qemuVersion: this.machine.qemuVersion,
+      machine: this.machine.type,
+      ramBlocks: (this.#parts?.memory.blocks ?? []).map(({ name, bytes }) => ({ name, bytes })),
+      disks,
+      devices: countModels(this.machine.devices),
+    };
+  }
+
+  /** What was plugged in or taken out since this QEMU was attached to; undefined when nothing was. */
+  async findDeviceChange(): Promise<string | undefined> {
+    return describeDeviceChange(this.machine.devices, await readDevices(this.qmp));
+  }
+
+  /** Detaches from QEMU, which goes on as it is. */
+  async close(): Promise<void> {
+    if (this.#closed) {
+      return;
+    }
+    this.#closed = true;
+    this.#unwatch();
+    this.#cpuFds.forEach((fd) => {
+      closeSync(fd);
+    });
+    this.#cpuFds = [];
+    this.keepInput();
+    await this.checkpointer?.close().catch(() => undefined);
+    this.qmp.close();
+    this.#parts?.memory.close();
+    this.#parts?.shim.close();
+    this.process.close();
+  }
+
+  #watch(listener: QemuListener): void {
+    const once = (why: string): void => {
+      if (!this.#closed) {
+        listener.onDeath(why);
+      }
+    };
+    // The kernel frees the memory of a killed QEMU before the process ends, which takes 100 ms and more for a large
+    // guest. So this does not wait for the end.
+    this.process.onDying(() => {
+      once("the process ended");
+    });
+    void this.qmp.closed.then((why) => {
+      once(`the monitor closed: ${why}`);
+    });
+    this.#unwatch = watchGuest(this.qmp, listener.onEvent);
+  }
+
+  #raisePriority(log: Log): void {
+    try {
+      for (const { tid, name } of listThreads(this.found.pid)) {
+        if (tid === this.found.pid || name.startsWith("IO ")) {
+          applyNice(tid, MAIN_LOOP_NICE);
+        }
+      }
+    } catch (error) {
+      log.debug({ error }, "QEMU's priority stays as it is");
+    }
+  }
+}
+
+function listVhost(pid: number): readonly string[] {
+  const device = findVhostDevice(pid);
+  return device === undefined
+    ? []
+    : [
+        `QEMU has ${device} open: the kernel serves the guest, and writes its memory unseen; set vhost=off, or use another device`,
+      ];
+}
+
+/** A QEMU without the shim is no failure: such a guest runs, only unprotected. */
+function findShim(pid: number): Shim | ShimFailure {
+  try {
+    return openShim(pid);
+  } catch (error) {
+    if (error instanceof ShimFailure && error.detail.code === "ShimMissing") {
+      return error;
+    }
+    throw error;
+  }
+}
+
+function openMemory(
+  pid: number,
+  machine: Machine,
+  shim: Shim,
+  options: Pick<GuestMemoryOptions, "method" | "log">,
+): GuestMemory {
+  const blocks = placeRamBlocks(machine.ramBlocks, shim.mappings);
+  return GuestMemory.open({ pid, blocks, shim, isEmulated: !usesKvm(pid), ...options });
+}

@@ -1,0 +1,41 @@
+/**
+ * What a waiting QEMU and its disks hold, from one engine to the next: kept as holding.json in the guest's run directory, and valid
+ * for this very process of QEMU alone.
+ *
+ * An engine removes the file when it reads it, before it writes to QEMU. So the file is never older than what QEMU
+ * holds: an engine that dies after writing leaves none.
+ */
+import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type FoundGuest } from "../../core/assignment.ts";
+import { type Holding } from "../../core/messages.ts";
+
+type QemuProcess = Pick<FoundGuest, "pid" | "startTime">;
+type HoldingFile = Holding & QemuProcess & { readonly version: 1 };
+
+const pathIn = (runDirectory: string): string => join(runDirectory, "holding.json");
+
+export function writeHolding(runDirectory: string, { pid, startTime }: QemuProcess, { session, epoch }: Holding): void {
+  const path = pathIn(runDirectory);
+  const file: HoldingFile = { version: 1, pid, startTime, session, epoch };
+  writeFileSync(`${path}.new`, JSON.stringify(file), { mode: 0o600 });
+  renameSync(`${path}.new`, path);
+}
+
+/** Reads and removes the note. Returns null if there is none for this QEMU process. */
+export function takeHolding(runDirectory: string, { pid, startTime }: QemuProcess): Holding | null {
+  const file = readHolding(runDirectory);
+  rmSync(pathIn(runDirectory), { force: true });
+  const isOfProcess = file?.version === 1 && file.pid === pid && file.startTime === startTime;
+  return isOfProcess && file.session !== undefined && file.epoch !== undefined
+    ? { session: file.session, epoch: file.epoch }
+    : null;
+}
+
+function readHolding(runDirectory: string): Partial<HoldingFile> | undefined {
+  try {
+    return JSON.parse(readFileSync(pathIn(runDirectory), "utf8")) as Partial<HoldingFile>;
+  } catch {
+    return undefined;
+  }
+}

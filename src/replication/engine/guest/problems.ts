@@ -1,0 +1,71 @@
+/** What stands in the guest's way, by component, for people; a problem goes when what it was about has succeeded. */
+import { type Message } from "../../core/messages.ts";
+import { encodePeerUri } from "../../../platform/net/peer-identity.ts";
+import { type TlsCredentials } from "../../../platform/net/tls.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+
+export class Problems extends Map<string, string> {
+  readonly #log: Log;
+
+  constructor(log: Log) {
+    super();
+    this.#log = log;
+  }
+
+  /** Shows a refusal on the side that sends it, too, and clears it when the two sides begin a session. */
+  noteSent(message: Message): void {
+    if (message.tag === "refuse") {
+      this.noteRefusal(message.code, message.message);
+    } else if (message.tag === "welcome" || message.tag === "syncBegin") {
+      this.delete("refusal");
+    }
+  }
+
+  /** Shows on the primary why the standby cannot follow, because the standby starts over and people look here. */
+  noteReceived(message: Message): void {
+    if (message.tag === "stale") {
+      this.set("standby", message.reason);
+      this.#log.warn({ reason: message.reason }, "the standby cannot follow");
+    }
+  }
+
+  noteRefusal(code: string, message: string): void {
+    if (this.get("refusal") !== message) {
+      this.set("refusal", message);
+      this.#log.warn({ code }, message);
+    }
+  }
+
+  noteClock(problem: string | undefined): void {
+    if (problem === undefined) {
+      this.delete("clock");
+    } else if (this.get("clock") !== problem) {
+      this.set("clock", problem);
+      this.#log.warn({}, problem);
+    }
+  }
+
+  /** Checks this node's own certificate: every peer refuses a wrong one, but cannot tell which side is at fault. */
+  noteOwnCertificate(credentials: TlsCredentials, node: string): void {
+    const problem = findCertificateProblem(credentials, node);
+    if (problem === undefined) {
+      this.delete("certificate");
+    } else if (this.get("certificate") !== problem) {
+      this.set("certificate", problem);
+      this.#log.error({}, problem);
+    }
+  }
+}
+
+function findCertificateProblem(
+  { identity, files, isOfOurAuthority }: TlsCredentials,
+  node: string,
+): string | undefined {
+  const { certPath, caPath } = files;
+  if (!isOfOurAuthority) {
+    return `${certPath} was not issued by the CA of ${caPath}: issue one for node ${node} from that CA`;
+  }
+  return identity.service === "node" && identity.name === node
+    ? undefined
+    : `${certPath} speaks for ${encodePeerUri(identity)}: issue one for node ${node}`;
+}

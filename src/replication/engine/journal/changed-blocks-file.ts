@@ -1,0 +1,160 @@
+/**
+ * Saves what the vault lacks, for the next engine if this one dies. There are two files in the guest's run directory,
+ * which does not survive a reboot of the host. One has the marks, laid out as a MarksFile; the other names the disks,
+ * and the points since which the marks are complete.
+ *
+ * A write is marked there before it is applied. Points are forgotten there before marks are taken away, so whenever this process
+ * ends the marks are whole for the points that are named.
+ */
+import { closeSync, openSync, readFileSync, renameSync, rmSync, writeFileSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import {
+  LACK_HEAD_FILE,
+  LACK_MARKS_FILE,
+  LACK_VERSION,
+  type ChangedBlocksHeader,
+} from "../../core/journal/source-port.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { GranuleMap } from "./granule-map.ts";
+import { type ChangedBlocks } from "./changed-blocks.ts";
+
+type MarkedDisk = ChangedBlocksHeader["disks"][number];
+
+export class ChangedBlocksFile {
+  readonly #headPath: string;
+  readonly #marksPath: string;
+  readonly #log: Log;
+  readonly #disks: readonly MarkedDisk[];
+  #writer: string | null;
+  /** A copy of the marks in the file. */
+  #marks: GranuleMap;
+  #file: number | undefined;
+
+  private constructor(runDirectory: string, disks: readonly MarkedDisk[], log: Log) {
+    this.#headPath = join(runDirectory, LACK_HEAD_FILE);
+    this.#marksPath = join(runDirectory, LACK_MARKS_FILE);
+    this.#log = log;
+    this.#disks = disks;
+    this.#writer = null;
+    this.#marks = new GranuleMap(disks.map(({ bytes }) => bytes));
+  }
+
+  /** `found` has the marks that an earlier engine left for the same disks; undefined if there are no usable ones. */
+  static open(
+    runDirectory: string,
+    disks: readonly MarkedDisk[],
+    log: Log,
+  ): {
+    readonly file: ChangedBlocksFile;
+    readonly found: (Pick<ChangedBlocksHeader, "points" | "writer"> & { written: GranuleMap }) | undefined;
+  } {
+    const file = new ChangedBlocksFile(runDirectory, disks, log);
+    return { file, found: file.#read() };
+  }
+
+  #read(): (Pick<ChangedBlocksHeader, "points" | "writer"> & { written: GranuleMap }) | undefined {
+    try {
+      const { version, disks, points, writer } = JSON.parse(
+        readFileSync(this.#headPath, "utf8"),
+      ) as ChangedBlocksHeader;
+      const marks = readFileSync(this.#marksPath);
+      if ((version as number) !== LACK_VERSION || JSON.stringify(disks) !== JSON.stringify(this.#disks)) {
+        return undefined;
+      }
+      const written = this.#marks.fresh();
+      written.decode(marks);
+      return marks.length === written.byteCount ? { points, writer, written } : undefined;
+    } catch {
+      return undefined; // The files are missing after the host's boot, or if the last engine could not write them.
+    }
+  }
+
+  /** Writes the files anew from `lack`. */
+  begin(lack: ChangedBlocks, writer: string | null): void {
+    this.#writer = writer;
+    this.#attempt(() => {
+      rmSync(this.#headPath, { force: true });
+      this.#marks = lack.sum();
+      this.#close();
+      this.#file = openSync(this.#marksPath, "w", 0o600);
+      writeSync(this.#file, this.#marks.encode());
+      this.#writeHead(lack);
+    });
+  }
+
+  get markedBytes(): number {
+    return this.#marks.markedBytes;
+  }
+
+  /** To be called before a write is applied. */
+  note(disk: number, offset: number, bytes: number): void {
+    if (this.#marks.mark(disk, offset, bytes)) {
+      this.#write(this.#marks.pieces(disk, offset, bytes));
+    }
+  }
+
+  /** Records who writes to the disks from now on; the marks stay as they are. */
+  setWriter(lack: ChangedBlocks, writer: string | null): void {
+    this.#writer = writer;
+    this.#attempt(() => {
+      this.#writeHead(lack);
+    });
+  }
+
+  /** Updates the files after the vault has kept a point. */
+  follow(lack: ChangedBlocks): void {
+    this.#attempt(() => {
+      this.#writeHead(lack);
+    });
+    const marks = lack.sum();
+    this.#write(this.#marks.listChanges(marks));
+    this.#marks = marks;
+  }
+
+  close(): void {
+    this.#close();
+  }
+
+  #write(pieces: Iterable<{ readonly at: number; readonly data: Uint8Array }>): void {
+    this.#attempt(() => {
+      for (const { at, data } of pieces) {
+        if (this.#file !== undefined) {
+          writeSync(this.#file, data, 0, data.length, at);
+        }
+      }
+    });
+  }
+
+  #writeHead({ points }: ChangedBlocks): void {
+    if (this.#file !== undefined) {
+      const head: ChangedBlocksHeader = { version: LACK_VERSION, disks: this.#disks, points, writer: this.#writer };
+      writeFileSync(`${this.#headPath}.new`, JSON.stringify(head), { mode: 0o600 });
+      renameSync(`${this.#headPath}.new`, this.#headPath);
+    }
+  }
+
+  #close(): void {
+    const file = this.#file;
+    this.#file = undefined;
+    if (file !== undefined) {
+      closeSync(file);
+    }
+  }
+
+  /** Logs a failed write and goes on: only the next engine needs the files, so a full run directory must not stop this one. */
+  #attempt(write: () => void): void {
+    try {
+      write();
+    } catch (error) {
+      this.#log.warn({ error }, "the next engine will not know what the vault lacks: make room in the run directory");
+      rmSync(this.#headPath, { force: true });
+      this.#close();
+    }
+  }
+}
+
+/** Removes the files when points are turned off. Writes are no longer marked then, so the files would become wrong. */
+export function removeLack(runDirectory: string): void {
+  rmSync(join(runDirectory, LACK_HEAD_FILE), { force: true });
+  rmSync(join(runDirectory, LACK_MARKS_FILE), { force: true });
+}

@@ -1,0 +1,76 @@
+/**
+ * The pure state machine of a cut for which the guest's file systems are frozen, on the side that makes the recovery
+ * point. The messages between the two sides are in replication/core/journal/freeze.ts.
+ *
+ *   none --wanted--> freezing --frozen--> frozen --cut--> thawing --thawed--> none, and now the kind of the point is known
+ *                       |                    |
+ *                       +---- thawed, late --+---> none, and the point is cut as it is
+ *
+ * If the file systems are not frozen within the time that the courier allows, the point is made without the freeze.
+ */
+import { type FreezeUpdate, type FreezeRequest } from "../../core/journal/freeze.ts";
+
+export type FrozenCut =
+  | { readonly tag: "none" }
+  | { readonly tag: "freezing" }
+  /** All that was written before the freeze is in this epoch, or an earlier one. */
+  | { readonly tag: "frozen"; readonly epoch: number }
+  /** The cut is made. Whether the guest was frozen until then is what `thawed` says. */
+  | { readonly tag: "thawing" };
+
+export type FrozenCutEvent =
+  | { readonly tag: "wanted" }
+  | (FreezeUpdate & { readonly epoch: number })
+  | { readonly tag: "cut" }
+  /** The freeze timed out, or the side that was asked is gone; `why` is shown to users. */
+  | { readonly tag: "givenUp"; readonly why: string };
+
+export type FrozenCutEffect =
+  | { readonly tag: "ask"; readonly wish: FreezeRequest }
+  /** Cut without frozen file systems. */
+  | { readonly tag: "cutAnyway"; readonly why: string }
+  /** Reports whether the guest was frozen at the cut; if it was not, `why` has the reason. */
+  | { readonly tag: "judge"; readonly why: string };
+
+export type FrozenCutStep = { readonly state: FrozenCut; readonly effects: readonly FrozenCutEffect[] };
+
+export const NO_FROZEN_CUT: FrozenCut = { tag: "none" };
+
+export function followFrozenCut(state: FrozenCut, event: FrozenCutEvent): FrozenCutStep {
+  switch (event.tag) {
+    case "wanted":
+      return { state: { tag: "freezing" }, effects: [{ tag: "ask", wish: "freeze" }] };
+    case "frozen":
+      return takeFrozen(state, event.epoch);
+    case "cut":
+      return state.tag === "frozen"
+        ? { state: { tag: "thawing" }, effects: [{ tag: "ask", wish: "thaw" }] }
+        : { state, effects: [] };
+    case "thawed":
+      return end(state, event.why, []);
+    case "givenUp":
+      return end(state, event.why, [{ tag: "ask", wish: "thaw" }]);
+  }
+}
+
+function takeFrozen(state: FrozenCut, epoch: number): FrozenCutStep {
+  switch (state.tag) {
+    case "freezing":
+      return { state: { tag: "frozen", epoch }, effects: [] };
+    case "none":
+      return { state, effects: [{ tag: "ask", wish: "thaw" }] }; // The freeze came after the cut stopped waiting.
+    default:
+      return { state, effects: [] };
+  }
+}
+
+function end(state: FrozenCut, why: string, before: readonly FrozenCutEffect[]): FrozenCutStep {
+  switch (state.tag) {
+    case "none":
+      return { state, effects: [] };
+    case "thawing":
+      return { state: NO_FROZEN_CUT, effects: [...before, { tag: "judge", why }] };
+    default:
+      return { state: NO_FROZEN_CUT, effects: [...before, { tag: "cutAnyway", why }] };
+  }
+}

@@ -1,0 +1,163 @@
+/** Each image of a guest's memory is what it was at the end of one epoch, though later epochs change it while it is read. */
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { present } from "../../../lib/assert.ts";
+import { Random } from "../../../lib/random.ts";
+import { PageRuns } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { takeAtOnce } from "../../../platform/memory/cooperative-yield.ts";
+import { type SourceMemory } from "../../core/journal/source-port.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { MemoryFeed } from "./memory-feed.ts";
+import { WRITE_LOG_LIMITS, WriteLog } from "./write-log.ts";
+
+const PAGES = 200;
+let directory: string;
+let log: WriteLog;
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-memory-"));
+  // Now and then more pages are changed than the log holds.
+  log = new WriteLog(join(directory, "logs"), silentLog, { ...WRITE_LOG_LIMITS, bytesMax: 2 * 50 * PAGE_BYTES });
+});
+
+afterEach(async () => {
+  await log.close();
+  rmSync(directory, { recursive: true });
+});
+
+/** A standby whose guest changes its pages, and a vault that gets them. */
+class PlayedMemory {
+  readonly pages = Buffer.alloc(PAGES * PAGE_BYTES);
+  readonly feed: MemoryFeed;
+  epoch = 0;
+  /** The epoch that changed it last. */
+  readonly changedIn = Array.from({ length: PAGES }, () => 0);
+  readonly #random: Random;
+
+  constructor(random: Random) {
+    this.#random = random;
+    const read = (runs: PageRuns, target: Uint8Array): number => {
+      let at = 0;
+      for (let run = 0; run < runs.length; run += 1) {
+        const from = runs.start(run) * PAGE_BYTES;
+        target.set(this.pages.subarray(from, from + runs.count(run) * PAGE_BYTES), at);
+        at += runs.count(run) * PAGE_BYTES;
+      }
+      return at;
+    };
+    const qemu = { pid: 1, startTime: "1", qemuVersion: "7.2.0", machineType: "pc", drives: [] };
+    this.feed = new MemoryFeed({ ...qemu, memory: { blocks: [], pageCount: PAGES, read } });
+    this.feed.isWanted = true;
+  }
+
+  /** `between`: once the epoch is committed, and before its pages are written. */
+  runEpoch(between: () => void = () => undefined): void {
+    this.epoch += 1;
+    this.feed.noteState({ epoch: this.epoch, state: Buffer.from(`epoch ${this.epoch}`), takenAtMs: 0 });
+    between();
+    const runs = new PageRuns();
+    for (let page = this.#random.uint32() % 40; page < PAGES; page += 2 + (this.#random.uint32() % 60)) {
+      runs.add(page, 1);
+    }
+    takeAtOnce(this.feed.beforeWrite(runs));
+    for (let run = 0; run < runs.length; run += 1) {
+      this.pages.writeUInt32LE(this.#random.uint32(), runs.start(run) * PAGE_BYTES);
+      this.changedIn[runs.start(run)] = this.epoch;
+    }
+    this.feed.whenMemoryHas(this.epoch);
+  }
+}
+
+function* listMarked({ marks }: SourceMemory): Generator<number> {
+  const bits = readFileSync(marks.path);
+  for (let page = 0; page < PAGES; page += 1) {
+    if ((((bits[page >> 3] ?? 0) >> (page & 7)) & 1) === 1) {
+      yield page;
+    }
+  }
+}
+
+/** As source-port.ts says. */
+function layLog(image: Buffer, path: string): void {
+  const bytes = path === "" ? Buffer.alloc(0) : readFileSync(path);
+  for (let at = 0; at < bytes.length;) {
+    const runCount = bytes.readUInt32LE(at);
+    let data = at + 4 + 8 * runCount;
+    for (let run = 0; run < runCount; run += 1) {
+      const [first, count] = [bytes.readUInt32LE(at + 4 + 8 * run), bytes.readUInt32LE(at + 8 + 8 * run)];
+      bytes.copy(image, first * PAGE_BYTES, data, data + count * PAGE_BYTES);
+      data += count * PAGE_BYTES;
+    }
+    at = data;
+  }
+}
+
+test("whatever breaks on the way, a kept image is of one epoch, and only what changed is read for it", async () => {
+  const random = new Random(11);
+  const guest = new PlayedMemory(random);
+  guest.runEpoch();
+  let kept: string | null = null;
+  let keptEpoch = 0;
+  let keptImage = Buffer.alloc(PAGES * PAGE_BYTES);
+  let image = Buffer.from(keptImage);
+  const seen = { known: 0, kept: 0, full: 0, lost: 0 };
+  for (let round = 0; round < 150; round += 1) {
+    const order = { since: kept, log, directory };
+    let begun: Promise<SourceMemory | undefined> = Promise.resolve(undefined);
+    if (random.uint32() % 2 === 0) {
+      begun = guest.feed.begin({ ...order, epoch: guest.epoch });
+    } else {
+      guest.runEpoch(() => {
+        begun = guest.feed.begin({ ...order, epoch: guest.epoch });
+      });
+    }
+    const [epoch, wanted] = [guest.epoch, Buffer.from(guest.pages)];
+    const memory = present(await begun, "memory of that epoch");
+    expect(readFileSync(memory.deviceState.path, "latin1")).toBe(`epoch ${epoch}`);
+    const epochEvery = 1 + (random.uint32() % 40);
+    let readCount = 0;
+    const marked = [...listMarked(memory)];
+    expect(!memory.isKnown || marked.every((page) => (guest.changedIn[page] ?? 0) > keptEpoch)).toBe(true);
+    for (const page of marked) {
+      guest.pages.copy(image, page * PAGE_BYTES, page * PAGE_BYTES, (page + 1) * PAGE_BYTES);
+      readCount += 1;
+      for (let epochs = readCount % epochEvery === 0 ? random.uint32() % 8 : 0; epochs > 0; epochs -= 1) {
+        guest.runEpoch();
+      }
+    }
+    seen.known += Number(memory.isKnown);
+    if (random.uint32() % 5 === 0) {
+      seen.lost += 1; // The vault forgets what belongs to no point.
+      image = Buffer.from(keptImage);
+      guest.feed.keep(null);
+      continue;
+    }
+    const saved = await guest.feed.endReading();
+    guest.runEpoch();
+    if (saved === null) {
+      seen.full += 1;
+      continue;
+    }
+    layLog(image, saved.path);
+    expect(image.equals(wanted)).toBe(true);
+    seen.kept += 1;
+    kept = `point ${round}`;
+    keptEpoch = epoch;
+    keptImage = Buffer.from(image);
+    guest.feed.keep(kept);
+  }
+  expect(Math.min(...Object.values(seen))).toBeGreaterThan(5);
+});
+
+test("there is no memory of an epoch that brought no device state, nor while nobody wants any", async () => {
+  const guest = new PlayedMemory(new Random(3));
+  const order = { since: null, log, directory };
+  expect(await guest.feed.begin({ ...order, epoch: 0 })).toBeUndefined();
+  guest.runEpoch();
+  expect(await guest.feed.begin({ ...order, epoch: 2 })).toBeUndefined();
+  guest.feed.isWanted = false;
+  expect(await guest.feed.begin({ ...order, epoch: 1 })).toBeUndefined();
+});

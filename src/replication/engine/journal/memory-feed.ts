@@ -1,0 +1,275 @@
+/**
+ * Gives a courier the memory of a guest whose QEMU waits here, as it was at the end of an epoch (source-port.ts).
+ *
+ * Which pages have changed since the vault got them is noted as epochs are applied. An image begins between two epochs. From then on
+ * the courier reads the marked pages out of the waiting QEMU, and each of them that an epoch is about to change is saved first. So
+ * the image costs the session one more read of such a page, once, and the running guest nothing.
+ */
+import { rmSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { type Steps } from "../../../platform/memory/cooperative-yield.ts";
+import { type SourceFile, type SourceMemory } from "../../core/journal/source-port.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type PieceLog, type WriteLog } from "./write-log.ts";
+
+/** What a courier needs to know about the standby's QEMU. */
+export type WaitingQemu = Pick<SourceMemory, "pid" | "startTime" | "qemuVersion" | "machineType" | "drives"> & {
+  readonly memory: Pick<GuestMemory, "blocks" | "pageCount" | "read">;
+};
+
+export type ImageOrder = {
+  /** The epoch that has just ended. */
+  readonly epoch: number;
+  /** The newest point whose memory the vault has. */
+  readonly since: string | null;
+  readonly log: WriteLog;
+  /** For files that are removed when the courier disconnects. */
+  readonly directory: string;
+};
+
+type NotedState = { readonly epoch: number; readonly state: Uint8Array; readonly takenAtMs: number };
+type Image = {
+  /** Pages that still are as the image wants them; undefined: nothing more is saved. */
+  unsaved: PageSet | undefined;
+  readonly log: PieceLog;
+  readonly bytesMax: number;
+  /** Whether the courier has read all marked pages. */
+  isRead: boolean;
+  /** Files for the courier, which are removed with the image. */
+  readonly files: readonly string[];
+};
+/** An image that begins once the memory has all of its epoch. */
+type Beginning = { readonly epoch: number; readonly begin: () => void; readonly giveUp: () => void };
+
+/** This many pages are read in 1 to 4 ms. */
+const PAGES_PER_STEP = 2048;
+/** The share of the log's room that memory may use; the rest is for disk writes. */
+const LOG_SHARE = 0.5;
+
+export class MemoryFeed {
+  readonly #qemu: WaitingQemu;
+  /** Pages that the vault lacks and no courier is sending; undefined while memory is not requested. */
+  #lack: PageSet | undefined;
+  /** What was given to a courier since the newest point with memory: the vault may lose it again. */
+  #given: PageSet;
+  /** The vault's point that these sets are relative to; null if it has none, undefined if that is unknown. */
+  #since: string | null | undefined;
+  #epoch = 0;
+  #noted: NotedState | undefined;
+  #beginning: Beginning | undefined;
+  #image: Image | undefined;
+  #imagesCount = 0;
+
+  constructor(qemu: WaitingQemu) {
+    this.#qemu = qemu;
+    this.#given = new PageSet(0);
+  }
+
+  /** The size of the guest's memory; undefined while the guest can only be booted here. */
+  get bytes(): number | undefined {
+    return this.#noted === undefined ? undefined : this.#qemu.memory.pageCount * PAGE_BYTES;
+  }
+
+  get isWanted(): boolean {
+    return this.#lack !== undefined;
+  }
+
+  set isWanted(isWanted: boolean) {
+    if (isWanted === (this.#lack !== undefined)) {
+      return;
+    }
+    const { pageCount } = this.#qemu.memory;
+    this.forget();
+    this.#since = undefined;
+    this.#lack = isWanted ? new PageSet(pageCount) : undefined;
+    this.#given = new PageSet(isWanted ? pageCount : 0);
+  }
+
+  /** A session begins, which counts its epochs anew. */
+  beginSession(): void {
+    this.#epoch = 0;
+    this.#noted = undefined;
+  }
+
+  // Calls from the session.
+
+  /** To be called before pages are written. */
+  *beforeWrite(runs: PageRuns): Steps {
+    this.#lack?.add(runs);
+    const unsaved = this.#image?.unsaved;
+    if (unsaved === undefined || unsaved.size() === 0) {
+      return;
+    }
+    const part = new PageRuns(64);
+    for (let run = 0; run < runs.length; run += 1) {
+      const end = runs.start(run) + runs.count(run);
+      for (let page = runs.start(run); page < end; page += 1) {
+        if (unsaved.has(page)) {
+          part.add(page, 1);
+        }
+        if (part.pageCount === PAGES_PER_STEP) {
+          this.#save(part);
+          part.clear();
+          yield;
+        }
+      }
+    }
+    this.#save(part);
+  }
+
+  /** The device state at the end of an epoch; it may be written over once the next one ends. */
+  noteState(noted: NotedState): void {
+    this.#noted = noted;
+  }
+
+  /** To be called in the turn in which the last page of `epoch` is written. */
+  whenMemoryHas(epoch: number): void {
+    this.#epoch = epoch;
+    if (this.#beginning?.epoch === epoch) {
+      const { begin } = this.#beginning;
+      this.#beginning = undefined;
+      begin();
+    }
+  }
+
+  #save(runs: PageRuns): void {
+    const image = this.#image;
+    if (image?.unsaved === undefined || runs.length === 0) {
+      return;
+    }
+    const head = new Uint32Array(1 + 2 * runs.length);
+    head[0] = runs.length;
+    for (let run = 0; run < runs.length; run += 1) {
+      head.set([runs.start(run), runs.count(run)], 1 + 2 * run);
+    }
+    const pages = Buffer.allocUnsafeSlow(runs.pageCount * PAGE_BYTES);
+    this.#qemu.memory.read(runs, pages);
+    image.unsaved.delete(runs);
+    image.log.write([new Uint8Array(head.buffer), pages]);
+    if (image.log.bytes > image.bytesMax) {
+      image.log.remove();
+    }
+    if (image.log.isBroken) {
+      image.unsaved = undefined;
+    }
+  }
+
+  // Calls from the courier.
+
+  /** To be called between two epochs. Resolves with undefined where there is no memory of that moment. */
+  begin(order: ImageOrder): Promise<SourceMemory | undefined> {
+    if (this.#image?.isRead === false) {
+      this.forget(); // Nobody knows how much of it has come to the vault.
+    }
+    this.#endImage();
+    const noted = this.#noted;
+    if (this.#lack === undefined || noted?.epoch !== order.epoch) {
+      return Promise.resolve(undefined);
+    }
+    const own = { ...noted, state: noted.state.slice() };
+    const { promise, resolve } = Promise.withResolvers<SourceMemory | undefined>();
+    const begin = (): void => {
+      // Without room for its files there is no memory; the disks have their point all the same.
+      this.#open(order, own).then(resolve, () => {
+        this.forget();
+        resolve(undefined);
+      });
+    };
+    if (this.#epoch === order.epoch) {
+      begin();
+    } else {
+      const giveUp = (): void => {
+        resolve(undefined);
+      };
+      this.#beginning = { epoch: order.epoch, begin, giveUp };
+    }
+    return promise;
+  }
+
+  /**
+   * Call this when the courier has read every marked page. Resolves with the file of saved pages that it has to lay
+   * over them; with null if there was no room for all of those.
+   */
+  async endReading(): Promise<SourceFile | null> {
+    const image = this.#image;
+    if (image === undefined) {
+      return null;
+    }
+    image.unsaved = undefined;
+    image.isRead = true;
+    const file = await image.log.end();
+    return file === null ? { path: "", bytes: 0 } : (file ?? null);
+  }
+
+  /**
+   * Notes that the vault has the memory of `point`; null means that it has lost all it was given since the last point.
+   */
+  keep(point: string | null): void {
+    this.#endImage();
+    if (point !== null) {
+      this.#since = point;
+    } else if (this.#given.size() === this.#given.pageCount) {
+      this.#since = undefined; // Comparing hashes costs less than sending all memory again.
+    } else {
+      this.#lack?.union(this.#given);
+    }
+    this.#given.clear();
+  }
+
+  /** Notes that the courier has left, so the vault may lack what that courier was given. */
+  forget(): void {
+    this.keep(null);
+  }
+
+  #endImage(): void {
+    this.#beginning?.giveUp();
+    this.#beginning = undefined;
+    this.#image?.log.remove();
+    this.#image?.files.forEach((path) => {
+      rmSync(path, { force: true });
+    });
+    this.#image = undefined;
+  }
+
+  async #open(order: ImageOrder, { state, takenAtMs }: NotedState): Promise<SourceMemory | undefined> {
+    const { memory, ...qemu } = this.#qemu;
+    const marked = this.#lack;
+    if (marked === undefined) {
+      return undefined;
+    }
+    const isKnown = order.since === this.#since;
+    if (!isKnown) {
+      marked.addRun(0, memory.pageCount);
+      this.#since = order.since;
+    }
+    this.#lack = new PageSet(memory.pageCount);
+    this.#given.union(marked);
+    this.#imagesCount += 1;
+    const marks = marked.encode();
+    const [marksPath, statePath] = ["marks", "state"].map((name) =>
+      join(order.directory, `memory-${name}-${this.#imagesCount}`),
+    ) as [string, string];
+    this.#image = {
+      unsaved: marked,
+      log: order.log.begin(),
+      bytesMax: order.log.bytesMax * LOG_SHARE,
+      isRead: false,
+      files: [marksPath, statePath],
+    };
+    const wallMs = Date.now() - (monotonicMs() - takenAtMs);
+    await writeFile(marksPath, marks, { mode: 0o600 });
+    await writeFile(statePath, state, { mode: 0o600 });
+    return {
+      ...qemu,
+      ramBlocks: memory.blocks.map(({ name, bytes, address }) => ({ name, bytes, address })),
+      isKnown,
+      marks: { path: marksPath, granuleCounts: [memory.pageCount] },
+      deviceState: { path: statePath, bytes: state.length },
+      takenAtMs: Math.round(wallMs),
+    };
+  }
+}

@@ -1,0 +1,165 @@
+/**
+ * The recovery points of a pair, through whatever happens to it and in whatever order: each is exactly what the disks of the side
+ * that sent it held, though the vault's images keep what broken transfers left in them. Each seed is a life of its own.
+ *
+ * TWINRUN_PAIR_SEEDS=200 adds so many to the few that there always are.
+ */
+import { expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { PlayedEngine } from "../../../../test/fixtures/replication/scripted-engine.ts";
+import { PlayedPair, type PlayedSide } from "../../../../test/fixtures/replication/fake-pair.ts";
+import { PointTaker, type PointSelector, TakenPoints } from "../../../../test/fixtures/recovery/point-taker.ts";
+import { present } from "../../../lib/assert.ts";
+import { Random } from "../../../lib/random.ts";
+
+const seedsCount = 10 + Number(process.env["TWINRUN_PAIR_SEEDS"] ?? 0);
+const PATIENCE_MS = 60_000;
+/** As long as a point is on its way, up to so many other things happen. */
+const MEANWHILE_MAX = 12;
+
+class PairPoints {
+  readonly #pair: PlayedPair;
+  readonly #random: Random;
+  /** One on each side, and one vault for both. */
+  readonly #takers: ReadonlyMap<PlayedSide, PointTaker>;
+  /** Those with a point on its way. */
+  readonly #busy = new Set<PlayedSide>();
+  readonly counts = { points: 0, byStandby: 0, compared: 0 };
+
+  constructor(pair: PlayedPair, random: Random) {
+    this.#pair = pair;
+    this.#random = random;
+    const vault = new TakenPoints();
+    this.#takers = new Map(pair.sides.map((side) => [side, new PointTaker(vault)]));
+  }
+
+  async run(stepsCount: number): Promise<void> {
+    const pair = this.#pair;
+    const steps: readonly (() => Promise<unknown>)[] = [
+      ...this.#events,
+      ...Array.from({ length: 12 }, () => () => this.#takePoint()),
+      ...Array.from({ length: 3 }, () => () => this.#takePoint({ meanwhile: () => this.#goOn() })),
+      () => this.#takePoint({ diesWhen: "sent" }),
+      () => this.#takePoint({ diesWhen: "kept" }),
+    ];
+    for (let step = 0; step < stepsCount; step += 1) {
+      await this.#pick(steps)();
+      await sleep(0);
+    }
+    // Whatever happened, in the end somebody sends a point; a primary may first wait in vain for its standby's word.
+    const before = this.counts.points;
+    const endMs = Date.now() + PATIENCE_MS;
+    while (this.counts.points < before + 2 && Date.now() < endMs) {
+      await pair.work();
+      await this.#takePoint();
+      await sleep(1);
+    }
+    expect(this.counts.points).toBeGreaterThan(before + 1);
+  }
+
+  /** Of the pair. */
+  get #events(): readonly (() => Promise<unknown>)[] {
+    const pair = this.#pair;
+    return [
+      ...Array.from({ length: 48 }, () => () => pair.work()),
+      ...Array.from({ length: 6 }, () => () => pair.join()),
+      () => pair.loseStandby(),
+      () => pair.loseLink(),
+      () => pair.takeOver(),
+      () => pair.restartEngine(),
+    ];
+  }
+
+  async #goOn(): Promise<void> {
+    for (let count = this.#random.below(MEANWHILE_MAX); count > 0; count -= 1) {
+      await this.#pick([...this.#events, () => this.#takePoint(), () => this.#takePoint()])();
+    }
+  }
+
+  #pick<Item>(items: readonly Item[]): Item {
+    return present(items[this.#random.below(items.length)], "an item");
+  }
+
+  async #findSender(): Promise<{ readonly side: PlayedSide; readonly taker: PointTaker } | undefined> {
+    const senders = this.#pair.sides.filter((side) => side.hasDuty && !this.#busy.has(side));
+    if (senders.length === 0) {
+      return undefined;
+    }
+    const side = this.#pick(senders);
+    const taker = present(this.#takers.get(side), "a courier");
+    if (!taker.isConnected || !taker.vault.listensTo(taker) || this.#random.chance(0.1)) {
+      await taker.connect(side.socketPath);
+    }
+    return taker.isConnected ? { side, taker } : undefined;
+  }
+
+  async #takePoint({ diesWhen, meanwhile }: PointSelector = {}): Promise<void> {
+    const { side, taker } = (await this.#findSender()) ?? {};
+    if (side === undefined || taker === undefined) {
+      return;
+    }
+    this.#busy.add(side);
+    let held: readonly Buffer[] = [];
+    const taking = taker.takePoint({
+      diesWhen,
+      meanwhile: async () => {
+        held = side.read();
+        await meanwhile?.();
+      },
+    });
+    await this.#pair.endEpoch(); // The end of a piece may wait for it.
+    const point = await taking;
+    this.#busy.delete(side);
+    if (point !== undefined) {
+      this.counts.points += 1;
+      this.counts.byStandby += side === this.#pair.standby ? 1 : 0;
+      this.counts.compared += point.wasKnown ? 0 : 1;
+      expect(taker.images.map((image, disk) => image.equals(held[disk] ?? image))).toEqual([true, true]);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#takers.forEach((taker) => {
+      taker.close();
+    });
+    await this.#pair.close();
+  }
+}
+
+test(
+  "every point of a pair is what the disks held, in every order of events",
+  async () => {
+    const totals = { points: 0, byStandby: 0, compared: 0 };
+    for (let seed = 1; seed <= seedsCount; seed += 1) {
+      const directory = mkdtempSync(join(tmpdir(), "twinrun-pair-"));
+      const random = new Random(seed);
+      const [a, b] = ["a", "b"].map((host) => ({
+        guest: "web",
+        directory: join(directory, host),
+        runDirectory: join(directory, host),
+      }));
+      const places = [present(a, "a place"), present(b, "a place")] as const;
+      const pair = await PlayedPair.start(places, random, (options, events) => new PlayedEngine(options, events));
+      const points = new PairPoints(pair, random);
+      try {
+        await points.run(200);
+      } catch (error) {
+        throw new Error(`with seed ${seed}`, { cause: error });
+      } finally {
+        await points.close();
+        rmSync(directory, { recursive: true });
+      }
+      totals.points += points.counts.points;
+      totals.byStandby += points.counts.byStandby;
+      totals.compared += points.counts.compared;
+    }
+    // Not by chance: both sides have sent many, and most without a comparison of whole disks.
+    expect(totals.byStandby).toBeGreaterThan(20);
+    expect(totals.points).toBeGreaterThan(2 * totals.byStandby);
+    expect(totals.compared).toBeLessThan(totals.points / 2);
+  },
+  120_000 + seedsCount * PATIENCE_MS,
+);

@@ -1,0 +1,229 @@
+/**
+ * What one courier is given over one connection: pieces, each with the log of what was written in it and what has to be copied from
+ * the disks (replication/core/journal/source-port.ts).
+ *
+ * If the log of a piece breaks, everything that was written in that piece has to be copied. What the vault lacks is
+ * kept elsewhere (changed-blocks.ts), so nothing is lost with the connection.
+ */
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { encodeDiskWrite, encodeDiskZero } from "../../core/frames.ts";
+import {
+  type FreezeResult,
+  type FromSource,
+  type LoggedDisk,
+  type MarksFile,
+  type SourceMemory,
+  type TogetherResult,
+} from "../../core/journal/source-port.ts";
+import { type GranuleMap } from "./granule-map.ts";
+import { type Stretch, type ChangedBlocks } from "./changed-blocks.ts";
+import { type PieceLog, type WriteLog } from "./write-log.ts";
+
+export type PieceFeedOptions = {
+  readonly disks: readonly LoggedDisk[];
+  readonly lack: ChangedBlocks;
+  readonly log: WriteLog;
+  /** For the files with marks, which are not on the disk of the logs; see {@link removeMarks}. */
+  readonly runDirectory: string;
+  readonly term: number;
+  /** Resolves when all writes that this side has received are on its disks. */
+  readonly settle: () => Promise<void>;
+  readonly send: (message: FromSource) => void;
+  readonly end: (why: string) => void;
+};
+
+/** The instant of a cut. */
+export type Cut = {
+  readonly atMs: number;
+  /** The epoch that ended at the cut; 0 if none did. */
+  readonly epoch: number;
+  /** See {@link Stretch.afterEpoch}. */
+  readonly afterEpoch: number;
+  /** Whether the guest was frozen at the cut; undefined if that was not requested. */
+  readonly freeze: Promise<FreezeResult | undefined>;
+  /** Whether other guests were cut at the same instant; undefined if that was not requested. */
+  readonly together: Promise<TogetherResult | undefined>;
+  /** See {@link SourcePiece}. */
+  readonly lastOf?: string | undefined;
+  /** The guest's memory at the cut. */
+  readonly memory?: Promise<SourceMemory | undefined> | undefined;
+};
+
+/**
+ * How many unconfirmed pieces are kept. A courier that copies for hours cuts many before the vault keeps one; it has
+ * read the older ones by then, and their logs take room.
+ */
+const PIECES_MAX = 3;
+/** Begins the names of the marks' directories in the run directory; {@link removeMarks} removes those left behind. */
+const MARKS_PREFIX = "recovery-marks-";
+
+export function removeMarks(runDirectory: string): void {
+  for (const name of readdirSync(runDirectory).filter((each) => each.startsWith(MARKS_PREFIX))) {
+    rmSync(join(runDirectory, name), { recursive: true, force: true });
+  }
+}
+
+type Piece = Cut & {
+  readonly number: number;
+  readonly written: GranuleMap;
+  readonly copied: GranuleMap;
+  readonly writes: PieceLog;
+  /** The stretch that began at the cut. */
+  readonly next: Stretch;
+  isWhole: boolean;
+};
+
+export class PieceFeed {
+  readonly #options: PieceFeedOptions;
+  /** Removed when the courier disconnects. */
+  readonly marksDirectory: string;
+  /** Pieces that the vault has not confirmed yet. */
+  readonly #pieces: Piece[] = [];
+  #number = 1;
+  /** Granules that the courier has to copy from the disks for the current piece. */
+  #copied: GranuleMap;
+  #stretch: Stretch;
+  #writes: PieceLog;
+  #told: Promise<void> = Promise.resolve();
+  #isOver = false;
+  /** The number of the first piece that ends in the pair's present session. */
+  #firstOfSession = 1;
+  /** The courier waits for the end of a piece. */
+  isCutWanted = false;
+  /** The vault's newest point with memory (null: none) if the next piece is to have memory too; otherwise undefined. */
+  memorySince: string | null | undefined;
+
+  constructor(options: PieceFeedOptions, newestPoint: string | null, afterEpoch: number) {
+    const { lack, log, disks, term, send } = options;
+    this.#options = options;
+    this.marksDirectory = mkdtempSync(join(options.runDirectory, MARKS_PREFIX));
+    const isKnown = newestPoint !== null && lack.points.includes(newestPoint);
+    this.#copied = lack.sum();
+    if (!isKnown) {
+      this.#copied.markAll();
+    }
+    this.#stretch = lack.begin(afterEpoch);
+    this.#writes = log.begin();
+    send({ tag: "begun", isKnown, disks, term });
+  }
+
+  /** Must be called before the write is acknowledged to the guest. */
+  writeDisk(epoch: number, disk: number, offset: number, data: Uint8Array): void {
+    if (!this.#writes.isBroken) {
+      this.#writes.write(encodeDiskWrite(epoch, disk, offset, data));
+    }
+  }
+
+  zeroDisk(epoch: number, disk: number, offset: number, bytes: number): void {
+    if (!this.#writes.isBroken) {
+      this.#writes.write(encodeDiskZero(epoch, disk, offset, bytes));
+    }
+  }
+
+  /** Ends the current piece and begins the next one. */
+  cut(cut: Cut): void {
+    const { lack, log } = this.#options;
+    this.isCutWanted = false;
+    const { written } = this.#stretch;
+    const [number, copied, writes] = [this.#number, this.#copied, this.#writes];
+    this.#number += 1;
+    this.#copied = copied.fresh();
+    this.#stretch = lack.begin(cut.afterEpoch);
+    this.#writes = log.begin();
+    const piece = { ...cut, number, written, copied, writes, next: this.#stretch, isWhole: false };
+    this.#pieces.push(piece);
+    this.#forget(this.#pieces.splice(0, Math.max(0, this.#pieces.length - PIECES_MAX)));
+    this.#told = this.#told
+      .then(() => this.#tell(piece))
+      .catch((error: unknown) => {
+        this.#options.end(error instanceof Error ? error.message : String(error));
+      });
+  }
+
+  async #tell(piece: Piece): Promise<void> {
+    const { number, atMs, epoch, copied, written, writes, lastOf } = piece;
+    const memory = await piece.memory;
+    const log = await writes.end();
+    if (log === undefined) {
+      copied.union(written);
+    }
+    piece.isWhole = copied.isEmpty;
+    const marks = copied.isEmpty ? null : await this.#writeMarks(number, copied);
+    const [freeze, together] = await Promise.all([piece.freeze, piece.together]);
+    if (!this.#isOver) {
+      const said = { number, atMs, epoch, log: log ?? null, marks, freeze, together, lastOf, memory };
+      this.#options.send({ tag: "cut", piece: said });
+    }
+  }
+
+  /** Waits for pending writes first, because the courier reads the marked granules from the disks. */
+  async #writeMarks(number: number, marks: GranuleMap): Promise<MarksFile> {
+    await this.#options.settle();
+    const path = this.#marksPath(number);
+    if (!this.#isOver) {
+      await writeFile(path, marks.encode(), { mode: 0o600 });
+    }
+    return { path, granuleCounts: marks.granuleCounts };
+  }
+
+  #marksPath(number: number): string {
+    return join(this.marksDirectory, String(number));
+  }
+
+  /**
+   * The vault has kept a piece as a point. Returns the epoch of this session that ended with the piece, or 0 if none did; undefined
+   * if the piece cannot be a point.
+   */
+  keep(number: number, point: string): number | undefined {
+    const piece = this.#pieces.find((each) => each.number === number);
+    if (piece?.isWhole !== true) {
+      return undefined;
+    }
+    this.#options.lack.keep(piece.next, point);
+    this.#forget(this.#pieces.splice(0, this.#pieces.indexOf(piece) + 1));
+    return number < this.#firstOfSession ? 0 : piece.epoch;
+  }
+
+  /**
+   * The pair has another session, which may count its epochs anew. If the other side were told the epoch of an earlier piece, it
+   * would take it for one of this session, and forget writes that the vault lacks.
+   */
+  forgetEpochs(): void {
+    this.#firstOfSession = this.#number;
+  }
+
+  /** The size of the current piece. */
+  get backlog(): { readonly logBytes: number; readonly markedBytes: number } {
+    const broken = this.#writes.isBroken ? this.#stretch.written.markedBytes : 0;
+    return { logBytes: this.#writes.bytes, markedBytes: this.#copied.markedBytes + broken };
+  }
+
+  /** All that the courier has not brought to the vault. */
+  get leftBytes(): number {
+    const { logBytes, markedBytes } = this.backlog;
+    return this.#pieces.reduce(
+      (sum, { writes, copied }) => sum + writes.bytes + copied.markedBytes,
+      logBytes + markedBytes,
+    );
+  }
+
+  get isLogBroken(): boolean {
+    return this.#writes.isBroken;
+  }
+
+  close(): void {
+    this.#isOver = true;
+    this.#writes.remove();
+    this.#forget(this.#pieces);
+    rmSync(this.marksDirectory, { recursive: true, force: true });
+  }
+
+  #forget(pieces: readonly Piece[]): void {
+    for (const { number, writes } of pieces) {
+      writes.remove();
+      rmSync(this.#marksPath(number), { force: true });
+    }
+  }
+}

@@ -1,0 +1,379 @@
+/** What an engine gives its courier: each point is what the disks held at its cut, whatever happened before. */
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { existsSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { until } from "../../../../test/fixtures/replication/agent-host.ts";
+import { PointTaker } from "../../../../test/fixtures/recovery/point-taker.ts";
+import { present } from "../../../lib/assert.ts";
+import { Random } from "../../../lib/random.ts";
+import { type RecoveryOrder } from "../../core/journal/recovery-order.ts";
+import { SOURCE_SOCKET, type SourcePiece } from "../../core/journal/source-port.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { RecoverySource, type SourceDisks } from "./recovery-source.ts";
+import { WRITE_LOG_LIMITS, type WriteLogLimits } from "./write-log.ts";
+
+const SIZES = [40 * GRANULE_BYTES + 512, 9 * GRANULE_BYTES];
+const random = new Random(7);
+let directory: string;
+/** What the guest's disks hold. */
+let contents: Buffer[];
+/** What the guest wrote, in its order. */
+let written: { readonly disk: number; readonly offset: number; readonly data: Buffer }[];
+let source: RecoverySource;
+let taker: PointTaker;
+/** What was asked of whoever runs the guest. */
+let wishes: string[];
+/** How many points the other side was told of. */
+let toldCount: number;
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-recovery-"));
+  contents = SIZES.map((bytes, disk) => {
+    writeFileSync(pathOf(disk), "");
+    truncateSync(pathOf(disk), bytes);
+    return Buffer.alloc(bytes);
+  });
+  written = [];
+  wishes = [];
+  toldCount = 0;
+  source = start();
+  taker = new PointTaker();
+});
+
+afterEach(async () => {
+  taker.close();
+  await source.close();
+  rmSync(directory, { recursive: true });
+});
+
+const pathOf = (disk: number): string => join(directory, `disk${disk}`);
+const socketPath = (): string => join(directory, SOURCE_SOCKET);
+const order = (): RecoveryOrder => ({ directory: join(directory, "logs") }) as RecoveryOrder;
+
+function start({
+  limits,
+  ...disks
+}: Partial<SourceDisks> & { readonly limits?: Partial<WriteLogLimits> } = {}): RecoverySource {
+  const started = new RecoverySource({
+    guest: "web",
+    runDirectory: directory,
+    log: silentLog,
+    term: () => 3,
+    tellPeer: () => {
+      toldCount += 1;
+      return false;
+    },
+    askFreeze: (wish) => {
+      wishes.push(wish);
+      return true;
+    },
+    group: {
+      tellAgent: (news) => wishes.push(news),
+      delayAcknowledgements: (isHeld) => wishes.push(isHeld ? "hold" : "go on"),
+    },
+    onDutyChanged: () => undefined,
+    limits: { ...WRITE_LOG_LIMITS, ...limits },
+  });
+  started.follow(order());
+  started.setSide({ as: "primary", session: undefined, maySend: true });
+  started.openDisks({
+    disks: SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: pathOf(disk) })),
+    writer: "1/1",
+    writerBefore: null,
+    settle: () => Promise.resolve(),
+    ...disks,
+  });
+  return started;
+}
+
+/** As QEMU does: to the disk first, then the engine hears of it. */
+async function write(count: number): Promise<void> {
+  const files = await Promise.all(SIZES.map((_, disk) => open(pathOf(disk), "r+")));
+  for (let done = 0; done < count; done += 1) {
+    const disk = random.below(SIZES.length);
+    const sectors = (SIZES[disk] ?? 0) / 512;
+    const first = random.below(sectors);
+    const length = 512 * Math.min(sectors - first, random.between(1, 200));
+    const data = random.chance(0.2) ? Buffer.alloc(length) : Buffer.alloc(length, `${random.uint32()}`);
+    await files[disk]?.write(data, 0, length, 512 * first);
+    data.copy(contents[disk] ?? data, 512 * first);
+    written.push({ disk, offset: 512 * first, data });
+    if (data[0] === 0) {
+      source.zeroDisk(disk, 512 * first, length);
+    } else {
+      source.writeDisk(disk, 512 * first, data);
+    }
+  }
+  await Promise.all(files.map((file) => file.close()));
+}
+
+/** While the guest writes. */
+async function expectPoint(): Promise<{ readonly wasKnown: boolean; readonly copiedCount: number }> {
+  const point = await taker.takePoint();
+  expect(taker.images.map((image, disk) => image.equals(contents[disk] ?? image))).toEqual([true, true]);
+  return point ?? { wasKnown: false, copiedCount: -1 };
+}
+
+test("after a first copy a point is the log alone, and its files go when it is kept", async () => {
+  await write(50);
+  expect(await taker.connect(socketPath())).toBe(true);
+  expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
+  for (let round = 0; round < 5; round += 1) {
+    await write(30);
+    expect(await expectPoint()).toMatchObject({ copiedCount: 0 });
+  }
+  expect(source.report).toMatchObject({ hasDuty: true, isLogFull: false });
+  await write(1);
+  await taker.takePoint();
+  const countFiles = (): number => readdirSync(join(directory, "logs"), { recursive: true }).length;
+  await until("the logs of kept points are removed", () => countFiles() < 5 || undefined);
+});
+
+test("what a courier that died had not brought to the vault is marked for the next one", async () => {
+  await taker.connect(socketPath());
+  await expectPoint();
+  await write(20);
+  await taker.cut(); // And is gone, with that piece.
+  await write(3);
+  await taker.connect(socketPath());
+  const point = await expectPoint();
+  expect(point.wasKnown).toBe(true);
+  expect(point.copiedCount).toBeGreaterThan(0);
+  expect(point.copiedCount).toBeLessThan(50);
+});
+
+test("a point that is made while the guest writes is what its disks held at one instant", async () => {
+  await write(50);
+  await taker.connect(socketPath());
+  for (let round = 0; round < 5; round += 1) {
+    const held = contents.map((content) => Buffer.from(content));
+    const isPoint = (): boolean => taker.images.every((image, disk) => image.equals(held[disk] ?? image));
+    const first = written.length;
+    const taking = { isOver: false };
+    void taker.takePoint().then(() => {
+      taking.isOver = true;
+    });
+    while (!taking.isOver) {
+      await write(1);
+    }
+    // After one of the writes that were done meanwhile, of either disk, and none of those that followed it.
+    const meanwhile = written.slice(first);
+    while (!isPoint() && meanwhile.length > 0) {
+      const { disk = 0, offset = 0, data } = meanwhile.shift() ?? {};
+      data?.copy(present(held[disk], "a disk"), offset);
+    }
+    expect(isPoint()).toBe(true);
+    expect(written.length).toBeGreaterThan(first);
+  }
+});
+
+test("a log at its limit becomes marks, and the next piece has one again", async () => {
+  await source.close();
+  source = start({ limits: { bytesMax: 1024 * 1024 } });
+  await taker.connect(socketPath());
+  await expectPoint();
+  await write(100);
+  expect(source.report).toMatchObject({ isLogFull: true });
+  expect((await expectPoint()).copiedCount).toBeGreaterThan(0);
+  await write(3);
+  expect(await expectPoint()).toMatchObject({ copiedCount: 0 });
+});
+
+test("a folder that cannot be written to costs the log, and nothing else", async () => {
+  writeFileSync(join(directory, "logs"), "in the way");
+  await taker.connect(socketPath());
+  await expectPoint();
+  await write(10);
+  expect((await expectPoint()).copiedCount).toBeGreaterThan(0);
+});
+
+test("the next engine knows what the vault lacks, unless somebody may have written in between", async () => {
+  await taker.connect(socketPath());
+  await expectPoint();
+  await taker.cut(); // Answered only after the engine has heard that the point is kept.
+  await write(5);
+  await source.close();
+  source = start({ writerBefore: "1/1" });
+  await taker.connect(socketPath());
+  expect((await expectPoint()).wasKnown).toBe(true);
+  await write(5);
+  await source.close();
+  source = start({ writerBefore: null });
+  await taker.connect(socketPath());
+  expect((await expectPoint()).wasKnown).toBe(false);
+});
+
+test("what the guest wrote unseen is marked; where nobody knows it, everything is", async () => {
+  await taker.connect(socketPath());
+  await expectPoint();
+  let see = (): void => undefined;
+  const looked = source.lookBack(async (note) => {
+    await new Promise<void>((resolve) => (see = resolve));
+    note({ disk: 1, offset: 0, bytes: 1 });
+    return true;
+  });
+  expect(await taker.connect(socketPath())).toBe(false);
+  const file = await open(pathOf(1), "r+");
+  await file.write(Buffer.alloc(512, 9), 0, 512, 0);
+  await file.close();
+  contents[1]?.fill(9, 0, 512);
+  see();
+  await looked;
+  await taker.connect(socketPath());
+  expect(await expectPoint()).toMatchObject({ wasKnown: true, copiedCount: 1 });
+  await source.lookBack(() => Promise.resolve(false));
+  await taker.connect(socketPath());
+  expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
+});
+
+test("a standby is not told of a point from an earlier session, whose epochs were others of the same numbers", async () => {
+  const beginSession = async (session: string): Promise<void> => {
+    source.setSide({ as: "primary", session, maySend: true });
+    source.beginEpoch(1);
+    await write(1);
+    source.beginEpoch(2);
+  };
+  await beginSession("1");
+  await taker.connect(socketPath());
+  expect(await taker.takePoint({ meanwhile: () => beginSession("2") })).toMatchObject({ epoch: 1 });
+  await expectPoint();
+  await taker.cut(); // Answered only after the engine has heard that both points are kept.
+  expect(toldCount).toBe(1);
+});
+
+test("a side that may not be the one that goes on sends nothing", async () => {
+  source.setSide({ as: "primary", session: undefined, maySend: false });
+  expect([source.report?.hasDuty, await taker.connect(socketPath())]).toEqual([false, false]);
+});
+
+test("a standby that begins a takeover gives its courier nothing more, and lets it rest until the guest runs", async () => {
+  source.setSide({ as: "standby", session: "1", maySend: true });
+  source.beginEpoch(4);
+  source.beginEpoch(5);
+  source.hear({ epoch: 4, id: "of the primary" });
+  expect(await taker.connect(socketPath())).toBe(true);
+  await write(1);
+  const piece = taker.cut();
+  const beganAtMs = performance.now();
+  source.setSide({ as: "standby", session: undefined, maySend: false });
+  expect(source.report?.hasDuty).toBe(false);
+  expect(await piece).toBeUndefined();
+  expect(performance.now() - beganAtMs).toBeGreaterThan(400);
+});
+
+test("a wrong word is answered, and an order that is gone takes the socket and the marks along", async () => {
+  await taker.connect(socketPath());
+  await taker.takePoint();
+  await taker.cut(); // After which the word before it has been heard.
+  source.follow(undefined);
+  expect(source.report).toBeUndefined();
+  expect(await taker.connect(socketPath())).toBe(false);
+  expect(readdirSync(directory).filter((name) => name.startsWith("recovery"))).toEqual([]);
+  expect(existsSync(socketPath())).toBe(false);
+});
+
+/** Everything was copied, and the guest is to be frozen for the next cut. */
+async function wantFrozenCut(frozenWithinMs = 60_000): Promise<{ readonly piece: Promise<SourcePiece | undefined> }> {
+  await taker.connect(socketPath());
+  await expectPoint();
+  const piece = taker.cut({ frozenWithinMs });
+  await until("the guest is to be frozen", () => wishes.includes("freeze") || undefined);
+  return { piece };
+}
+
+test("a guest that runs alone is cut once it is frozen, and thawed at once", async () => {
+  const { piece } = await wantFrozenCut();
+  await write(10);
+  source.hearFreeze({ tag: "frozen", epoch: 0 });
+  expect(wishes).toEqual(["freeze", "thaw"]);
+  await write(10); // Thawed, but nobody has heard of it yet.
+  source.hearFreeze({ tag: "thawed", epoch: 0, why: "" });
+  const { log, freeze } = present(await piece, "a piece");
+  expect(freeze).toEqual({ isFrozen: true, why: "" });
+  const logged = written.slice(0, 10).reduce((sum, { data }) => sum + (data[0] === 0 ? 40 : 32 + data.length), 0);
+  expect(log?.bytes).toBe(logged);
+});
+
+test("a standby cuts only once it has the epoch in which the guest was frozen", async () => {
+  source.setSide({ as: "primary", session: "1", maySend: true });
+  source.beginEpoch(4);
+  const { piece } = await wantFrozenCut();
+  await write(1);
+  source.hearFreeze({ tag: "frozen", epoch: 6 });
+  source.beginEpoch(5);
+  await write(1);
+  source.beginEpoch(6);
+  await write(1);
+  expect(wishes).toEqual(["freeze"]);
+  source.beginEpoch(7);
+  expect(wishes).toEqual(["freeze", "thaw"]);
+  source.hearFreeze({ tag: "thawed", epoch: 7, why: "" });
+  expect(await piece).toMatchObject({ epoch: 6, freeze: { isFrozen: true } });
+});
+
+test.each([
+  ["cannot be frozen", "no agent answers", false],
+  ["was thawed before the cut", "it took too long", true],
+])("a guest that %s: the point is made without, and says why", async (_what, why, isFrozenFirst) => {
+  const { piece } = await wantFrozenCut();
+  if (isFrozenFirst) {
+    source.hearFreeze({ tag: "frozen", epoch: 0 });
+  }
+  source.hearFreeze({ tag: "thawed", epoch: 0, why });
+  expect(await piece).toMatchObject({ marks: null, freeze: { isFrozen: false, why } });
+});
+
+test("a guest that is not frozen in time holds nobody up, and is thawed for all that", async () => {
+  const { piece } = await wantFrozenCut(20);
+  expect(await piece).toMatchObject({ freeze: { isFrozen: false, why: expect.stringContaining("not frozen within") } });
+  expect(wishes).toEqual(["freeze", "thaw"]);
+  source.hearFreeze({ tag: "frozen", epoch: 0 });
+  expect(wishes).toEqual(["freeze", "thaw", "thaw"]);
+});
+
+/** The side is a standby that sends the points, with all of epoch 4. */
+async function beStandby(): Promise<void> {
+  source.setSide({ as: "standby", session: "1", maySend: true });
+  source.beginEpoch(4);
+  source.beginEpoch(5);
+  source.hear({ epoch: 4, id: "point-0" });
+  expect(source.report?.hasDuty).toBe(true);
+  await taker.connect(socketPath());
+  await expectPoint();
+}
+
+test("guests of a group are cut at one instant, and acknowledge nothing until all are", async () => {
+  await beStandby();
+  const piece = taker.cut({ togetherWithinMs: 60_000 });
+  await until("the guest is ready", () => wishes.includes("ready") || undefined);
+  const atMs = Date.now() - 5;
+  source.followGroup({ tag: "cut", atMs, groupSize: 2 });
+  expect(wishes.slice(-3)).toEqual(["ready", "hold", "cut"]);
+  source.followGroup({ tag: "over", why: "" });
+  expect(wishes.at(-1)).toBe("go on");
+  expect(await piece).toMatchObject({ atMs, epoch: 4, together: { groupSize: 2 } });
+});
+
+test.each([
+  ["another one is not cut", true, "another guest"],
+  ["others are not ready", false, "not ready in time"],
+])("%s: the guest goes on, and its point is one of its own", async (_what, isCut, why) => {
+  await beStandby();
+  const piece = taker.cut({ togetherWithinMs: isCut ? 60_000 : 200 });
+  await until("the guest is ready", () => wishes.includes("ready") || undefined);
+  if (isCut) {
+    source.followGroup({ tag: "cut", atMs: Date.now(), groupSize: 2 });
+  }
+  expect(await piece).toMatchObject({ together: { groupSize: null, why: expect.stringContaining(why) } });
+  expect(wishes.at(-1)).toBe("go on");
+});
+
+test("a guest without a standby is cut by itself", async () => {
+  await taker.connect(socketPath());
+  await expectPoint();
+  const piece = await taker.cut({ togetherWithinMs: 60_000 });
+  expect(piece).toMatchObject({ together: { groupSize: null, why: expect.stringContaining("no standby") } });
+});

@@ -1,0 +1,148 @@
+/** The socket on which an engine listens for its courier, with the lines of replication/core/journal/source-port.ts. */
+import { rmSync } from "node:fs";
+import { createServer, type Server, type Socket } from "node:net";
+import { join } from "node:path";
+import { type FromSource, SOURCE_PORT_VERSION, SOURCE_SOCKET, type ToSource } from "../../core/journal/source-port.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+
+/** Messages of a courier are short. */
+const LINE_LENGTH_MAX = 4096;
+/** A courier that leaves this much unread is taken to hang. */
+const UNREAD_BYTES_MAX = 64 * 1024;
+/** The longest wait for a freeze or for the group that a courier may ask for. */
+const PATIENCE_MS_MAX = 60_000;
+const POINT_ID = /^[!-~]{1,256}$/;
+
+export type CourierLine = {
+  readonly send: (message: FromSource) => void;
+  /** Says why, and ends the connection. With `afterMs` both are delayed by that time, and nothing is sent meanwhile. */
+  readonly end: (why: string, afterMs?: number) => void;
+};
+
+export type SourceListenerOptions = {
+  readonly runDirectory: string;
+  readonly log: Log;
+  readonly onMessage: (line: CourierLine, message: ToSource) => void;
+  readonly onClosed: (line: CourierLine) => void;
+};
+
+export class SourceListener {
+  readonly #options: SourceListenerOptions;
+  readonly #path: string;
+  readonly #server: Server;
+  #socket: Socket | undefined;
+
+  constructor(options: SourceListenerOptions) {
+    this.#options = options;
+    this.#path = join(options.runDirectory, SOURCE_SOCKET);
+    this.#server = createServer((socket) => {
+      this.#take(socket);
+    });
+    this.#server.on("error", (error) => {
+      options.log.error({ error, path: this.#path }, "no courier can ask for recovery points");
+    });
+    rmSync(this.#path, { force: true });
+    const umask = process.umask(0o177);
+    this.#server.listen(this.#path);
+    process.umask(umask);
+  }
+
+  close(): void {
+    this.#server.close();
+    this.#socket?.destroy();
+  }
+
+  #take(socket: Socket): void {
+    this.#socket?.destroy(); // One courier at a time: the newest.
+    this.#socket = socket;
+    const line = openLine(socket);
+    socket.on("error", () => socket.destroy());
+    socket.once("close", () => {
+      this.#options.onClosed(line);
+    });
+    let rest = "";
+    socket.setEncoding("utf8").on("data", (chunk: string) => {
+      const lines = (rest + chunk).split("\n");
+      rest = lines.pop() ?? "";
+      for (const text of rest.length > LINE_LENGTH_MAX ? [rest] : lines) {
+        this.#read(line, text);
+      }
+    });
+  }
+
+  #read(line: CourierLine, text: string): void {
+    const message = text.length > LINE_LENGTH_MAX ? undefined : parseSourceLine(text);
+    if (message === undefined) {
+      line.end(`this is no message of version ${SOURCE_PORT_VERSION} of source-port.ts: ${text.slice(0, 80)}`);
+    } else {
+      this.#options.onMessage(line, message);
+    }
+  }
+}
+
+function openLine(socket: Socket): CourierLine {
+  let isEnding = false;
+  const write = (message: FromSource): void => {
+    if (socket.writableLength > UNREAD_BYTES_MAX) {
+      socket.destroy();
+    } else if (socket.writable) {
+      socket.write(`${JSON.stringify(message)}\n`);
+    }
+  };
+  return {
+    send: (message) => {
+      if (!isEnding) {
+        write(message);
+      }
+    },
+    end: (why, afterMs) => {
+      const sayOver = (): void => {
+        write({ tag: "over", why });
+        socket.end();
+      };
+      isEnding = true;
+      if (afterMs === undefined) {
+        sayOver();
+      } else {
+        setTimeout(sayOver, afterMs).unref();
+      }
+    },
+  };
+}
+
+export function parseSourceLine(text: string): ToSource | undefined {
+  let message: Readonly<Record<string, unknown>>;
+  try {
+    message = Object(JSON.parse(text)) as Readonly<Record<string, unknown>>;
+  } catch {
+    return undefined;
+  }
+  const { tag, version, newestPoint, piece, point } = message;
+  if (tag === "begin" && version === SOURCE_PORT_VERSION && isPointOrNull(newestPoint)) {
+    return { tag, version, newestPoint };
+  }
+  return tag === "kept" && typeof piece === "number" && Number.isSafeInteger(piece) && isPoint(point)
+    ? { tag, piece, point }
+    : (parseCut(message) ?? parseMemoryWord(message));
+}
+
+function parseCut(message: Readonly<Record<string, unknown>>): ToSource | undefined {
+  const { tag, frozenWithinMs, togetherWithinMs, memorySince } = message;
+  const isMemory = memorySince === undefined || isPointOrNull(memorySince);
+  return tag === "cut" && isPatience(frozenWithinMs) && isPatience(togetherWithinMs) && isMemory
+    ? { tag, frozenWithinMs, togetherWithinMs, memorySince }
+    : undefined;
+}
+
+function parseMemoryWord({ tag, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
+  if (tag === "memoryRead") {
+    return { tag };
+  }
+  return tag === "memoryKept" && isPointOrNull(point) ? { tag, point } : undefined;
+}
+
+const isPatience = (value: unknown): value is number | undefined =>
+  value === undefined || (typeof value === "number" && value > 0 && value <= PATIENCE_MS_MAX);
+
+const isPoint = (value: unknown): value is string => typeof value === "string" && POINT_ID.test(value);
+const isPointOrNull = (value: unknown): value is string | null => value === null || isPoint(value);

@@ -1,0 +1,217 @@
+/**
+ * The guest's writes in a file for each piece that a courier is to get, as frames (replication/core/frames.ts).
+ *
+ * The guest never waits for the log. Unwritten frames wait in memory, up to a limit; a disk that is full, slow or
+ * broken ends the log of the current piece, which is then copied from the guest's disks by its marks. At most one
+ * request to the log's disk is under way, so a disk that hangs blocks only one thread.
+ */
+import { randomBytes } from "node:crypto";
+import { type FileHandle, mkdir, open, rm, statfs } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type FrameParts } from "../../core/frames.ts";
+import { type SourcePiece } from "../../core/journal/source-port.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+
+export type WriteLogLimits = {
+  /** The limit for all unsent logs of a guest together. */
+  readonly bytesMax: number;
+  /** The share of the volume's free space that they may take. */
+  readonly shareMax: number;
+  /** How much may wait in memory to be written. */
+  readonly waitingBytesMax: number;
+  /** How long the end of a piece waits for pending writes before the log is given up. */
+  readonly patienceMs: number;
+};
+
+export const WRITE_LOG_LIMITS: WriteLogLimits = {
+  bytesMax: 1024 * 1024 * 1024,
+  shareMax: 0.1,
+  waitingBytesMax: 32 * 1024 * 1024,
+  patienceMs: 5_000,
+};
+
+/** The most buffers that one system call takes. */
+const PARTS_MAX = 1024;
+const BATCH_BYTES_MAX = 4 * 1024 * 1024;
+
+export class WriteLog {
+  readonly limits: WriteLogLimits;
+  /** A directory of this instance alone, because its successor may start before its files are removed. */
+  readonly #directory: string;
+  readonly #log: Log;
+  #requests: Promise<unknown>;
+  #bytesMax: number;
+  /** Counts the logs that were begun, to give each its own name. */
+  #count = 0;
+  /** The size of all existing log files. */
+  #bytes = 0;
+
+  /** `directory` is for the logs of this guest alone: what others have left in it is removed. */
+  constructor(directory: string, log: Log, limits: WriteLogLimits = WRITE_LOG_LIMITS) {
+    this.#directory = join(directory, randomBytes(4).toString("hex"));
+    this.#log = log;
+    this.limits = limits;
+    this.#bytesMax = limits.bytesMax;
+    this.#requests = Promise.resolve();
+    void this.request(async () => {
+      await rm(directory, { recursive: true, force: true });
+      await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    });
+  }
+
+  /** Begins the log of a piece. */
+  begin(): PieceLog {
+    void this.request(async () => {
+      const { bavail, bsize } = await statfs(this.#directory);
+      const { bytesMax, shareMax } = this.limits;
+      this.#bytesMax = Math.min(bytesMax, (bavail * bsize + this.#bytes) * shareMax);
+    });
+    this.#count += 1;
+    return new PieceLog(join(this.#directory, `${this.#count}.log`), this);
+  }
+
+  /** Runs file operations one after the other. Resolves with undefined if this one failed. */
+  request<Result>(work: () => Promise<Result>): Promise<Result | undefined> {
+    const result = this.#requests.then(work).catch((error: unknown) => {
+      this.#log.warn({ error, directory: this.#directory }, "the disk for the logs of recovery points failed");
+      return undefined;
+    });
+    this.#requests = result;
+    return result;
+  }
+
+  /** The room for all logs together. */
+  get bytesMax(): number {
+    return this.#bytesMax;
+  }
+
+  /** Counts `bytes` against the room, or gives them back if negative. Returns false if the limit is exceeded. */
+  take(bytes: number): boolean {
+    this.#bytes += bytes;
+    return this.#bytes <= this.#bytesMax;
+  }
+
+  noteBroken(why: string): void {
+    this.#log.warn({ why }, "the log for recovery points takes no more: blocks are copied from the disks instead");
+  }
+
+  /** Resolves when its files are gone. */
+  async close(): Promise<void> {
+    await this.request(() => rm(this.#directory, { recursive: true, force: true }));
+  }
+}
+
+/** The log of one piece. */
+export class PieceLog {
+  readonly #path: string;
+  readonly #room: WriteLog;
+  #file: FileHandle | undefined;
+  #waiting: Uint8Array[] = [];
+  #waitingBytes = 0;
+  #bytes = 0;
+  #writing: Promise<void> | undefined;
+  #isBroken = false;
+
+  constructor(path: string, room: WriteLog) {
+    this.#path = path;
+    this.#room = room;
+  }
+
+  /** Whether the log was given up, so that the piece has to be copied from the disks. */
+  get isBroken(): boolean {
+    return this.#isBroken;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The parts must not change any more. */
+  write(parts: FrameParts): void {
+    if (this.#isBroken) {
+      return;
+    }
+    const bytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
+    this.#waiting.push(...parts);
+    this.#waitingBytes += bytes;
+    this.#bytes += bytes;
+    if (!this.#room.take(bytes)) {
+      this.#break("it is at its limit");
+    } else if (this.#waitingBytes > this.#room.limits.waitingBytesMax) {
+      this.#break("its disk is too slow");
+    } else {
+      this.#writing ??= this.#writeAll();
+    }
+  }
+
+  /** Resolves with the file when all is in it, null when there was nothing; undefined when it is broken. */
+  async end(): Promise<SourcePiece["log"] | undefined> {
+    if (this.#writing !== undefined) {
+      const patience = new AbortController();
+      const late = sleep(this.#room.limits.patienceMs, "late", { signal: patience.signal }).catch(() => undefined);
+      if ((await Promise.race([this.#writing, late])) === "late") {
+        this.#break("its disk is too slow");
+      }
+      patience.abort();
+    }
+    return this.#isBroken ? undefined : this.#bytes === 0 ? null : { path: this.#path, bytes: this.#bytes };
+  }
+
+  remove(): void {
+    this.#isBroken = true;
+    this.#waiting = [];
+    this.#room.take(-this.#bytes);
+    this.#bytes = 0;
+    void this.#room.request(async () => {
+      await this.#file?.close();
+      this.#file = undefined;
+      await rm(this.#path, { force: true });
+    });
+  }
+
+  #break(why: string): void {
+    if (!this.#isBroken) {
+      this.#room.noteBroken(why);
+      this.remove();
+    }
+  }
+
+  async #writeAll(): Promise<void> {
+    for (let batch = this.#takeBatch(); batch.length > 0; batch = this.#takeBatch()) {
+      const bytes = batch.reduce((sum, part) => sum + part.byteLength, 0);
+      const isWritten = await this.#room.request(() => this.#append(batch, bytes));
+      this.#waitingBytes -= bytes;
+      if (isWritten !== true) {
+        this.#break("its disk failed");
+      }
+    }
+    this.#writing = undefined;
+  }
+
+  #takeBatch(): readonly Uint8Array[] {
+    let bytes = 0;
+    let count = 0;
+    for (; count < PARTS_MAX && bytes < BATCH_BYTES_MAX; count += 1) {
+      const part = this.#waiting[count];
+      if (part === undefined) {
+        break;
+      }
+      bytes += part.byteLength;
+    }
+    return this.#waiting.splice(0, count);
+  }
+
+  async #append(parts: readonly Uint8Array[], bytes: number): Promise<boolean> {
+    if (this.#isBroken) {
+      return true;
+    }
+    this.#file ??= await open(this.#path, "w", 0o600);
+    const { bytesWritten } = await this.#file.writev(parts);
+    if (bytesWritten < bytes) {
+      // A short write means that the volume is full, or nearly so; the next one says it.
+      await this.#file.writeFile(Buffer.concat(parts).subarray(bytesWritten));
+    }
+    return true;
+  }
+}

@@ -1,0 +1,103 @@
+import { beforeEach, expect, test } from "@jest/globals";
+import { startSide } from "../core/side.ts";
+import { type LostBy, type SideEvent } from "../core/side-state.ts";
+import { planTiming } from "../core/timing.ts";
+import { MachineTimers } from "./machine-timers.ts";
+
+const timing = planTiming(600);
+const side = startSide({
+  guest: "web",
+  node: "b",
+  peer: "a",
+  createsRecord: false,
+  mode: "HighAvailability",
+  nonce: "1",
+});
+
+let nowMs = 0;
+let planned: { readonly atMs: number; readonly run: () => void }[] = [];
+const posted: SideEvent[] = [];
+
+beforeEach(() => {
+  nowMs = 1_000;
+  planned = [];
+  posted.length = 0;
+});
+
+function passUntil(atMs: number): void {
+  nowMs = atMs;
+  const due = planned.filter((timer) => timer.atMs <= atMs);
+  planned = planned.filter((timer) => timer.atMs > atMs);
+  due.forEach(({ run }) => {
+    run();
+  });
+}
+
+function openTimers({
+  isLeased = false,
+  heardForMs = 0,
+  waitsSinceMs = (): number | undefined => undefined,
+} = {}): MachineTimers {
+  const after = (delayMs: number, run: () => void): (() => void) => {
+    const timer = { atMs: nowMs + delayMs, run };
+    planned.push(timer);
+    return () => {
+      planned = planned.filter((each) => each !== timer);
+    };
+  };
+  let attempts = 0;
+  return new MachineTimers({
+    time: { nowMs: () => nowMs, after, afterReading: after },
+    timing: () => timing,
+    side: () => side,
+    countAttempt: () => attempts++,
+    heardForMs: () => heardForMs,
+    isLeased: () => isLeased,
+    waitsSinceMs,
+    post: (event) => {
+      posted.push(event);
+    },
+  });
+}
+
+/** How long a standby waits before it asks, once it has lost its last link. */
+function readGrace(by: LostBy, heard: { readonly isLeased: boolean; readonly heardForMs: number }): number {
+  const timers = openTimers(heard);
+  timers.noteLinkLost(by);
+  timers.performers.startTimer({ tag: "startTimer", timer: "grace" });
+  return (planned.at(-1)?.atMs ?? 0) - nowMs;
+}
+
+test("a standby outwaits the lease of the primary from when it heard it last, however its last link was lost", () => {
+  const { leaseMs, graceLeasedMs, graceSilentMs, standbySilenceMs } = timing;
+  expect(graceLeasedMs).toBeGreaterThan(1.2 * leaseMs);
+  // The other link was closed 20 ms ago, and has renewed the lease until then.
+  expect(readGrace("silent", { isLeased: true, heardForMs: 20 })).toBe(graceLeasedMs - 20);
+  expect(readGrace("closed", { isLeased: true, heardForMs: 0 })).toBe(graceLeasedMs);
+  expect(readGrace("silent", { isLeased: true, heardForMs: standbySilenceMs })).toBe(graceSilentMs);
+  expect(readGrace("silent", { isLeased: false, heardForMs: 20 })).toBe(graceSilentMs);
+});
+
+test("retries become rarer, and a timer that is called off does not fire", () => {
+  const timers = openTimers();
+  const delays = [1, 2, 3].map(() => {
+    timers.performers.startTimer({ tag: "startTimer", timer: "retry" });
+    return planned.map(({ atMs }) => atMs - nowMs);
+  });
+  expect(delays).toEqual([[20], [40], [80]]);
+  timers.performers.stopTimer({ tag: "stopTimer", timer: "retry" });
+  expect(planned).toEqual([]);
+});
+
+test("an epoch is not overdue before the standby has owed its answer for so long", () => {
+  let waitsSinceMs = 2_000;
+  const timers = openTimers({ waitsSinceMs: () => waitsSinceMs });
+  timers.performers.startTimer({ tag: "startTimer", timer: "ackOverdue" });
+  passUntil(nowMs + timing.ackOverdueMs);
+  expect(posted).toEqual([]);
+  waitsSinceMs = 2_100; // Another one is the oldest by then.
+  passUntil(2_000 + timing.ackOverdueMs);
+  expect(posted).toEqual([]);
+  passUntil(2_100 + timing.ackOverdueMs);
+  expect(posted).toEqual([{ tag: "timerFired", timer: "ackOverdue" }]);
+});

@@ -1,0 +1,86 @@
+/** Runs the timers of the protocol machine, at most one of each name, with the durations of replication/core/timing.ts. */
+import { type LostBy, type Performers, type Side, type SideEvent, type TimerName } from "../core/side-state.ts";
+import { type Timing, timerMs } from "../core/timing.ts";
+import { type ProcessTime } from "../../platform/telemetry/clock.ts";
+
+export type MachineTimersOptions = {
+  readonly time: ProcessTime;
+  /** The timing of the configuration that is in force. */
+  readonly timing: () => Timing;
+  readonly side: () => Side;
+  /** How often the quorum was asked in vain since its last answer; the call counts one more. */
+  readonly countAttempt: () => number;
+  /** How long ago the peer was heard last, on any link. */
+  readonly heardForMs: () => number;
+  /** On a standby: whether the primary's output passes by a lease. */
+  readonly isLeased: () => boolean;
+  /** On a primary: since when the standby owes an answer to the oldest epoch; undefined while it owes none. */
+  readonly waitsSinceMs: () => number | undefined;
+  readonly post: (event: SideEvent) => void;
+};
+
+export class MachineTimers {
+  readonly #options: MachineTimersOptions;
+  /** Maps each running timer to the function that cancels it. */
+  readonly #running = new Map<TimerName, () => void>();
+  #lostBy: LostBy = "closed";
+
+  constructor(options: MachineTimersOptions) {
+    this.#options = options;
+  }
+
+  readonly performers: Pick<Performers, "startTimer" | "stopTimer"> = {
+    startTimer: ({ timer }) => {
+      const { timing, side, countAttempt, heardForMs, isLeased } = this.#options;
+      const ms = timerMs(timing(), timer, {
+        attempt: timer === "retry" ? countAttempt() : 0,
+        lostBy: this.#lostBy,
+        heardForMs: heardForMs(),
+        isImpaired: side().isImpaired,
+        isLeased: isLeased(),
+      });
+      this.#start(timer, ms);
+    },
+    stopTimer: ({ timer }) => {
+      this.#stop(timer);
+    },
+  };
+
+  /** To be called when a link is lost: how the last one was lost decides how long to wait for a sign of the peer. */
+  noteLinkLost(by: LostBy): void {
+    this.#lostBy = by;
+  }
+
+  stopAll(): void {
+    [...this.#running.keys()].forEach((timer) => {
+      this.#stop(timer);
+    });
+  }
+
+  /** Starts a timer, replacing a running one of the same name. */
+  #start(timer: TimerName, afterMs: number): void {
+    this.#stop(timer);
+    const stop = this.#options.time.after(afterMs, () => {
+      this.#running.delete(timer);
+      this.#whenTimeIsUp(timer);
+    });
+    this.#running.set(timer, stop);
+  }
+
+  #stop(timer: TimerName): void {
+    this.#running.get(timer)?.();
+    this.#running.delete(timer);
+  }
+
+  /** Fires a timer, but extends `ackOverdue` while the epoch is still being sent: a large epoch takes its time. */
+  #whenTimeIsUp(timer: TimerName): void {
+    const { waitsSinceMs, timing, time, post } = this.#options;
+    const sinceMs = timer === "ackOverdue" ? waitsSinceMs() : undefined;
+    const leftMs = (sinceMs ?? -Infinity) + timing().ackOverdueMs - time.nowMs();
+    if (leftMs >= 1) {
+      this.#start(timer, leftMs);
+    } else {
+      post({ tag: "timerFired", timer });
+    }
+  }
+}

@@ -1,0 +1,125 @@
+/** What a side does, and does not do, with a guest that runs at another site by now. */
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type QuorumRequest } from "../core/quorum-record.ts";
+import { startSide } from "../core/side.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { OtherSite } from "./other-site.ts";
+
+let runDirectory: string;
+let problems: Map<string, string>;
+let did: string[];
+let stills: boolean[];
+
+beforeEach(() => {
+  runDirectory = mkdtempSync(join(tmpdir(), "twinrun-site-"));
+  problems = new Map();
+  did = [];
+  stills = [];
+});
+
+afterEach(() => {
+  rmSync(runDirectory, { recursive: true });
+});
+
+function open(role: "primary" | "standby"): OtherSite {
+  const start = { guest: "web", node: "a", peer: "b", createsRecord: true, mode: "FaultTolerant", nonce: "n" } as const;
+  const state =
+    role === "primary"
+      ? ({ role, tag: "alone", last: null } as const)
+      : ({ role, tag: "waiting", ready: true, holds: null } as const);
+  const say = (what: string) => () => {
+    did.push(what);
+  };
+  return new OtherSite({
+    runDirectory,
+    problems,
+    log: silentLog,
+    output: {
+      hold: say("hold"),
+      performers: {
+        openOutput: say("open"),
+        leaseOutput: say("lease"),
+        holdOutput: say("hold"),
+        discardOutput: say("discard"),
+      },
+    },
+    watch: {
+      pause: async (verb) => {
+        did.push(`pause ${verb}`);
+        return true;
+      },
+    },
+    quorum: {
+      ask: async ({ change }) => {
+        did.push(change.tag);
+      },
+      force: async () => undefined,
+    },
+    side: () => ({ ...startSide(start), state }),
+    post: (event) => {
+      did.push(event.tag === "quorumAnswered" ? event.outcome.tag : event.tag);
+    },
+    onStill: (isStill) => {
+      stills.push(isStill);
+    },
+    leavePair: say("leave the pair"),
+    onTrouble: say("report"),
+    leaveToNext: say("leave"),
+  });
+}
+
+const superseded = { tag: "superseded", by: "ann", reason: "the site was flooded" } as const;
+const over = { tag: "superseded", by: null, reason: "" } as const;
+const request = (tag: "takeOver" | "runAlone"): QuorumRequest =>
+  ({ requestId: "r", change: { tag } }) as unknown as QuorumRequest;
+
+test("a guest that runs stops, unheard, also for the next engine, until that is over", () => {
+  const site = open("primary");
+  site.performers.openOutput({ tag: "openOutput" });
+  expect(did.splice(0)).toEqual(["open"]);
+  site.take(superseded);
+  site.take(superseded);
+  expect(did.splice(0)).toEqual(["hold", "pause begin", "report"]);
+  expect(problems.get("superseded")).toMatch(/ann started it .*flooded.*nothing is deleted/);
+
+  problems.clear();
+  const next = open("primary");
+  expect(problems.get("superseded")).toBe(next.obstacle);
+  next.performers.openOutput({ tag: "openOutput" });
+  next.performers.leaseOutput({ tag: "leaseOutput" });
+  expect(did.splice(0)).toEqual(["hold", "pause begin", "hold", "pause begin"]);
+  next.take(over);
+  expect([did.splice(0), problems.size, open("primary").obstacle]).toEqual([["leave", "report"], 0, undefined]);
+});
+
+test("a guest that moves in order gives its pair up, and its last point comes once it stands still", async () => {
+  const site = open("primary");
+  site.take({ ...superseded, move: "at noon" });
+  expect([site.isMoving, site.movedFor]).toEqual([true, undefined]);
+  await new Promise(setImmediate);
+  expect([did.splice(0), site.movedFor, stills]).toEqual([
+    ["hold", "pause begin", "leave the pair", "report"],
+    "at noon",
+    [true],
+  ]);
+  site.take(over);
+  expect([did.splice(0), site.movedFor, stills]).toEqual([["leave", "report"], undefined, [true, false]]);
+
+  const standby = open("standby");
+  standby.take({ ...superseded, move: "at noon" });
+  expect([did, standby.movedFor]).toEqual([["leave the pair", "report"], undefined]);
+});
+
+test("a standby does not ask for it", async () => {
+  const site = open("standby");
+  await site.quorum.ask(request("takeOver"));
+  site.take(superseded);
+  await site.quorum.ask(request("takeOver"));
+  await site.quorum.ask(request("runAlone"));
+  site.take(over);
+  await site.quorum.ask(request("takeOver"));
+  expect(did).toEqual(["takeOver", "report", "unreachable", "runAlone", "report", "takeOver"]);
+});

@@ -1,0 +1,39 @@
+import { expect, test } from "@jest/globals";
+import { type QuorumRecord } from "../core/quorum-record.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { QuorumRequests, type QuorumRequestsOptions } from "./quorum-requests.ts";
+
+const order = { who: "ann", why: "the site has burnt down", at: "2026-03-01T10:00:00Z", term: 1 };
+const forced = { owner: "b", peer: "a", term: 2, override: { ...order, term: 2 } };
+
+test.each([
+  ["was recorded", forced, ["the disks are accepted", "recordRead", "recordRead"]],
+  ["was not recorded", { owner: "a", peer: "b", term: 1 }, ["recordRead", "recordRead"]],
+  [
+    "is not the recorded one",
+    { ...forced, override: { ...forced.override, at: "before" } },
+    ["recordRead", "recordRead"],
+  ],
+  ["was followed by other owners", { ...forced, term: 4 }, ["recordRead", "recordRead"]],
+])("an override whose answer is lost, and that %s", async (_what, record, expected) => {
+  const did: string[] = [];
+  const problems = new Map<string, string>();
+  const seats = {
+    force: async () => ({ tag: "unknown", why: "the connection ended" }),
+    read: async () => ({ tag: "read", record: record as QuorumRecord }),
+  } as unknown as QuorumRequestsOptions["seats"];
+  const talk = new QuorumRequests({
+    guest: "web",
+    peerNode: "a",
+    seats,
+    log: silentLog,
+    problems,
+    post: ({ tag }) => did.push(tag),
+  });
+  await talk.force(order, () => did.push("the disks are accepted"));
+  expect([did, problems.get("override")]).toEqual([[], expect.stringMatching(/not known yet.*the connection ended/)]);
+  talk.performers.readRecord({ tag: "readRecord" });
+  talk.performers.readRecord({ tag: "readRecord" });
+  await new Promise(setImmediate);
+  expect([did, problems.has("override")]).toEqual([expected, record !== forced]);
+});

@@ -1,0 +1,82 @@
+import { expect, test } from "@jest/globals";
+import { PageSet, PageRuns } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { CopyAhead } from "./copy-ahead.ts";
+
+const PAGES = 10_000;
+
+/** Of a guest that writes the same page between two scans, once. */
+function plan(failing?: "read" | "scan"): {
+  readonly ahead: CopyAhead;
+  readonly lacking: PageSet;
+  readonly epochs: number[];
+} {
+  const lacking = new PageSet(PAGES);
+  lacking.addRun(100, 9_000);
+  const epochs: number[] = [];
+  let scansCount = 0;
+  const ahead = new CopyAhead({
+    epoch: 7,
+    memory: {
+      pageCount: PAGES,
+      scan: (runs) => {
+        runs.clear();
+        scansCount += 1;
+        runs.add(200, scansCount === 1 ? 3_000 : 1);
+        if (failing === "scan") {
+          throw new Error("ENOMEM");
+        }
+      },
+      read: (runs, target) => {
+        if (failing === "read") {
+          throw new Error("ENOMEM");
+        }
+        for (let page = 0; page < runs.pageCount; page += 1) {
+          target[page * PAGE_BYTES] = page % 2; // Every other one is zero.
+        }
+        return runs.pageCount * PAGE_BYTES;
+      },
+    },
+    sender: {
+      send: (epoch: number) => void epochs.push(epoch),
+      room: () => undefined,
+      backlogBytes: 0,
+    },
+    lacking,
+    guest: {
+      stoodMs: 0,
+      slowdown: 0,
+      drainDisks: () => Promise.resolve(),
+      syncDisks: () => Promise.resolve(),
+      hold: () => undefined,
+    },
+    slowdownMax: () => 0,
+  });
+  return { ahead, lacking, epochs };
+}
+
+test("what is sent ahead belongs to its epoch, each time that it is sent", async () => {
+  const { ahead, lacking, epochs } = plan();
+  expect(await ahead.run()).toEqual({ isCopied: true, isStopped: false });
+  expect(new Set(epochs)).toEqual(new Set([7]));
+  expect(ahead.pageCount).toBe(12_000);
+  expect(lacking.size()).toBe(1);
+});
+
+test("what was sent ahead of an epoch that the standby never got is lacking", async () => {
+  const { ahead, lacking } = plan();
+  await ahead.run();
+  ahead.giveBack();
+  const runs = new PageRuns();
+  lacking.toRuns(runs);
+  expect([runs.length, runs.start(0), runs.count(0)]).toEqual([1, 100, 9_000]);
+});
+
+test.each([
+  ["read", 9_000],
+  ["scan", PAGES],
+] as const)("no page is forgotten when a %s fails", async (failing, lackingCount) => {
+  const { ahead, lacking } = plan(failing);
+  await expect(ahead.run()).rejects.toThrow("ENOMEM");
+  expect(lacking.size()).toBe(lackingCount);
+});

@@ -1,0 +1,190 @@
+/**
+ * Sends captured epochs to the standby in order, while the guest runs on. Pages of which the standby has an older
+ * version go as deltas. An epoch is compressed if the link is the bottleneck, and leaves in pieces if the guest's share
+ * of the links requires it.
+ */
+import { promisify } from "node:util";
+import { constants, zstdCompress } from "node:zlib";
+import { type PageRuns } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import {
+  encodeDeviceState,
+  encodeEpochEnd,
+  encodePages,
+  encodeStateDelta,
+  type FrameParts,
+  PAGES_PER_FRAME_MAX,
+  payloadBytesOf,
+  WIRE_BLOCK_BYTES,
+} from "../../core/frames.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { observeCompressed, observeSent, planPages, startCompression } from "./compression.ts";
+import { encodeChangedPages, encodeWholePages, isHuge, splitRuns } from "./epoch-frames.ts";
+import { type Slot } from "./epoch-slots.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import { type FrameSender } from "./frame-sender.ts";
+import { SentPages, SentState } from "./sent-pages.ts";
+
+const compressPages = promisify(zstdCompress);
+/** The fastest level: what counts is that it is faster than the link. */
+const COMPRESSION = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
+
+export type CapturedEpoch = {
+  readonly epoch: number;
+  /** Its pages, whose content is in the slot. */
+  readonly runs: PageRuns;
+  readonly slot: Slot;
+  /** Disk frames of this epoch and their payload bytes: all went out before the stop. */
+  readonly diskRecords: number;
+  readonly diskBytes: number;
+  /** The pages that were sent before the stop. Their bytes are counted in `diskBytes`. */
+  readonly ahead: { readonly pageCount: number } | undefined;
+};
+
+type ShipOrder = { readonly epoch: CapturedEpoch; readonly stateBytes: number };
+
+/** How many frames of an epoch have gone out already, and since when. */
+type Sent = { readonly startedMs: number; readonly sentCount: number };
+
+export class EpochShipper {
+  readonly #sender: FrameSender;
+  readonly #figures: Figures;
+  readonly #onIdle: () => void;
+  readonly #sentPages = new SentPages();
+  readonly #sentState = new SentState();
+  #compression = startCompression();
+  #newest = 0;
+  /** Set while an epoch is compressed, or leaves in pieces: later ones queue behind it, for epochs leave in order. */
+  #shipping: Promise<void> | undefined;
+
+  /** `onIdle` is called when the last queued epoch has been handed to the sender. */
+  constructor(sender: FrameSender, figures: Figures, onIdle: () => void) {
+    this.#sender = sender;
+    this.#figures = figures;
+    this.#onIdle = onIdle;
+  }
+
+  /** An epoch has not left whole yet. */
+  get isUnderWay(): boolean {
+    return this.#shipping !== undefined;
+  }
+
+  /** Forgets the bases of deltas, because pages have bypassed the shipper or have changed at the standby. */
+  forgetPages(): void {
+    this.#sentPages.forget();
+  }
+
+  /** `stateBytes`: how much of the slot's state is device state. */
+  ship(epoch: CapturedEpoch, stateBytes: number): void {
+    const { slot } = epoch;
+    const order = { epoch, stateBytes };
+    this.#newest = epoch.epoch;
+    this.#sortPages(epoch);
+    const { compress, state } = planPages(this.#compression, slot.whole.pageCount * PAGE_BYTES);
+    this.#compression = state;
+    if (compress || this.#shipping !== undefined || this.#mustSendInPieces(slot)) {
+      const rest = this.#encodeRest(order);
+      this.#shipping = (this.#shipping ?? Promise.resolve()).then(() => this.#shipInTurn(order, rest, compress));
+    } else {
+      const pages = encodeWholePages(epoch.epoch, slot, PAGES_PER_FRAME_MAX);
+      this.#sendEpoch(order, [...pages, ...this.#encodeRest(order)]);
+    }
+  }
+
+  #mustSendInPieces({ whole, deltas }: Slot): boolean {
+    const bytes = whole.pageCount * PAGE_BYTES + deltas.blockCount * WIRE_BLOCK_BYTES;
+    return isHuge(whole) || !this.#sender.mayLeaveAtOnce(bytes);
+  }
+
+  get #pagesPerPiece(): number {
+    const { pieceBytes } = this.#sender;
+    return pieceBytes === undefined
+      ? PAGES_PER_FRAME_MAX
+      : Math.min(PAGES_PER_FRAME_MAX, Math.ceil(pieceBytes / PAGE_BYTES));
+  }
+
+  /** Sorts an epoch's pages into deltas, where the standby has an older version, and pages that go whole. */
+  #sortPages({ runs, slot }: CapturedEpoch): void {
+    if (runs.pageCount <= PAGES_PER_FRAME_MAX) {
+      this.#sentPages.sort(runs, slot.pages, slot.deltas, slot.whole);
+      return;
+    }
+    // A guest that wrote all over its memory: comparing would be in vain.
+    this.#sentPages.forget();
+    slot.deltas.clear(0);
+    slot.whole.copyFrom(runs);
+  }
+
+  /**
+   * Encodes the page deltas and the device state. Deltas must be made in the order of epochs, whenever they are sent.
+   */
+  #encodeRest({ epoch: { epoch, slot }, stateBytes }: ShipOrder): FrameParts[] {
+    const frames: FrameParts[] = [];
+    const { deltas, state } = slot;
+    frames.push(...encodeChangedPages(epoch, deltas, this.#pagesPerPiece));
+    if (!this.#sentState.compare(state, stateBytes)) {
+      frames.push(encodeDeviceState(epoch, state.subarray(0, stateBytes)));
+      return frames;
+    }
+    const { masks, changes } = this.#sentState;
+    const data = Buffer.from(changes.data.subarray(0, changes.blockCount * WIRE_BLOCK_BYTES));
+    frames.push(encodeStateDelta(epoch, { rawBytes: stateBytes, masks, data }));
+    return frames;
+  }
+
+  async #shipInTurn(order: ShipOrder, rest: readonly FrameParts[], compress: boolean): Promise<void> {
+    const { epoch } = order;
+    const pages = compress
+      ? await this.#compressPages(order)
+      : encodeWholePages(epoch.epoch, epoch.slot, this.#pagesPerPiece);
+    const frames = [...pages, ...rest];
+    const startedMs = monotonicMs();
+    const isInPieces = this.#sender.share !== undefined || isHuge(epoch.slot.whole);
+    if (isInPieces) {
+      await this.#sender.sendPieces(epoch.epoch, frames, startedMs);
+    }
+    this.#sendEpoch(order, frames, { startedMs, sentCount: isInPieces ? frames.length : 0 });
+    if (epoch.epoch === this.#newest) {
+      this.#shipping = undefined; // No later epoch is queued.
+      this.#onIdle();
+    }
+  }
+
+  async #compressPages({ epoch: { epoch, slot } }: ShipOrder): Promise<readonly FrameParts[]> {
+    const startedMs = monotonicMs();
+    const frames: FrameParts[] = [];
+    let rawBytes = 0;
+    let bytes = 0;
+    for (const { starts, counts, from, to } of splitRuns(slot.whole, this.#pagesPerPiece)) {
+      const raw = slot.pages.subarray(from * PAGE_BYTES, to * PAGE_BYTES);
+      const data = await compressPages(raw, COMPRESSION);
+      rawBytes += raw.length;
+      bytes += data.length;
+      frames.push(encodePages(epoch, { starts, counts }, data, raw.length));
+    }
+    if (rawBytes > 0) {
+      this.#compression = observeCompressed(this.#compression, { rawBytes, bytes, ms: monotonicMs() - startedMs });
+    }
+    return frames;
+  }
+
+  #sendEpoch(
+    { epoch, stateBytes }: ShipOrder,
+    frames: readonly FrameParts[],
+    // The time starts only here, because the link's rate must not include comparing and compressing.
+    { startedMs, sentCount }: Sent = { startedMs: monotonicMs(), sentCount: 0 },
+  ): void {
+    const frameBytes = frames.reduce((sum, parts) => sum + payloadBytesOf(parts), 0);
+    const totals = {
+      pageCount: epoch.slot.whole.pageCount + epoch.slot.deltas.pageCount + (epoch.ahead?.pageCount ?? 0),
+      diskRecords: epoch.diskRecords,
+      bytes: epoch.diskBytes + frameBytes,
+      deviceStateBytes: stateBytes,
+    };
+    this.#sender.send(epoch.epoch, [...frames.slice(sentCount), encodeEpochEnd(epoch.epoch, totals)].flat(), () => {
+      const ms = monotonicMs() - startedMs;
+      this.#figures.addPhase("ship", ms);
+      this.#compression = observeSent(this.#compression, frameBytes, ms);
+    });
+  }
+}

@@ -1,0 +1,331 @@
+/**
+ * What a standby gets before the first epoch: the guest's memory and disks, copied while the guest runs, at the pace that its owner
+ * allows.
+ *
+ * Memory goes out in rounds (ram-copy.ts), disks granule by granule (disk-copy.ts), both as frames of epoch 0. What the guest changes
+ * meanwhile is in a later round or, for disks, in the stream of its writes; the rest is left in `lacking` for the first epoch.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { PageRuns, type PageSet, subtract } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { type Steps, takeTurns } from "../../../platform/memory/cooperative-yield.ts";
+import { type CheckpointContract } from "../../core/assignment.ts";
+import {
+  encodeDiskHashesWanted,
+  encodeDiskWrite,
+  encodeDiskZero,
+  encodePages,
+  encodeZeroPages,
+  type Frame,
+  type FrameParts,
+  payloadBytesOf,
+} from "../../core/frames.ts";
+import { type SyncBasis } from "../../core/messages.ts";
+import { isBootBlock } from "../../../platform/qemu/standby.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { type DiskCopies, type DiskStream, type PrimaryDisks } from "../disks/primary-disks.ts";
+import { type Guest } from "../guest/guest.ts";
+import { slowdownMaxOf } from "./convergence.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import { type FrameSender } from "./frame-sender.ts";
+import { PayloadMemory } from "./payload-memory.ts";
+import { type CopiedGuest, type CopyStrain, type PageStream, RamCopy, splitZeroPages } from "./ram-copy.ts";
+import { freshPace, notePiece } from "./resync-pace.ts";
+
+/** Limits the runs of zero pages in one frame, because each may cost the standby a system call or two. */
+const ZERO_RUNS_PER_STEP = 4096;
+
+export type FirstCopyOptions = {
+  readonly session: string;
+  readonly guest: Guest;
+  readonly disks: PrimaryDisks;
+  /** Where the guest's disk writes go from the beginning of the copy on. */
+  readonly stream: DiskStream;
+  readonly sender: FrameSender;
+  /** Pages the standby lacks; what is left in it at the end belongs to the first epoch. */
+  readonly lacking: PageSet;
+  readonly contract: () => CheckpointContract;
+  readonly brake: CopiedGuest;
+  readonly figures: Figures;
+  readonly log: Log;
+  /** Called when it is known how much there is to copy. */
+  readonly onCounted: () => void;
+  /** The copy has caught up. */
+  readonly onCopied: () => void;
+};
+
+export class FirstCopy implements PageStream, DiskCopies {
+  readonly #options: FirstCopyOptions;
+  /** Buffers for chunks of pages, which are reused once they were sent. */
+  readonly #chunks = new PayloadMemory();
+  #ramCopy: RamCopy | undefined;
+  #isCopyingMemory = false;
+  #memoryDone: Promise<unknown> = Promise.resolve();
+  /** By disk: called when all hashes of the standby's disk are here. */
+  readonly #hashesLeft = new Map<number, () => void>();
+  #comparing: Promise<void> = Promise.resolve();
+  #pace = freshPace;
+  #hasGuestWritten = false;
+  #copiedBytes = 0;
+  #ended = false;
+
+  constructor(options: FirstCopyOptions) {
+    this.#options = options;
+  }
+
+  /** Copies memory and disks while the guest runs. */
+  async copy(ram: SyncBasis, disks: SyncBasis): Promise<void> {
+    const { session, stream, log, onCopied } = this.#options;
+    const startedAtMs = monotonicMs();
+    const basis = disks.tag === "delta" && !this.#options.disks.isKnown ? "hashes" : disks.tag;
+    const mustCompare = this.#options.disks.beginSession(stream, basis);
+    if (ram.tag === "firmware") {
+      this.#sendFirmware();
+    }
+    const disksDone = this.#copyDisks(mustCompare).then(() => {
+      disksAreCopied = true;
+    });
+    let disksAreCopied = false;
+    if (ram.tag !== "firmware") {
+      this.#memoryDone = this.#copyRam(ram.tag !== "delta", () => disksAreCopied || this.#ended);
+    }
+    await Promise.all([this.#memoryDone, disksDone]);
+    if (!this.#ended) {
+      const seconds = Math.round(monotonicMs() - startedAtMs) / 1000;
+      log.info(
+        { session, seconds, ram: ram.tag, disks: basis, mib: Math.round(this.#copiedBytes / 2 ** 20) },
+        "copied what the standby lacked",
+      );
+      onCopied();
+    }
+  }
+
+  /**
+   * Copies the memory of a guest in HighAvailability, while it runs and its disk writes go on as before. The epochs
+   * that follow are checkpoints.
+   */
+  async copyMemory(): Promise<void> {
+    if (this.#isCopyingMemory) {
+      return;
+    }
+    this.#isCopyingMemory = true;
+    const startedAtMs = monotonicMs();
+    this.#memoryDone = this.#copyRam(true, () => true);
+    await this.#memoryDone;
+    this.#isCopyingMemory = false;
+    if (!this.#ended) {
+      const { session, log, onCopied } = this.#options;
+      log.info({ session, ms: Math.round(monotonicMs() - startedAtMs) }, "copied the guest's memory");
+      onCopied();
+    }
+  }
+
+  /** Whether memory is being copied in a session of HighAvailability, beside the guest's disk writes. */
+  get isCopyingMemory(): boolean {
+    return this.#isCopyingMemory;
+  }
+
+  /** What the standby lacks yet, as far as anybody knows. */
+  get leftBytes(): number {
+    const leftPages = this.#ramCopy?.leftPages ?? this.#options.lacking.size();
+    return leftPages * PAGE_BYTES + this.#options.disks.leftBytes;
+  }
+
+  /** How fast memory was read and sent, in pages a millisecond; 0 while unknown. */
+  get rates(): { readonly copiesPerMs: number; readonly sendsPerMs: number } {
+    const { copiesPerMs = 0, sendsPerMs = 0 } = this.#ramCopy ?? {};
+    return { copiesPerMs, sendsPerMs };
+  }
+
+  /** How fast the guest writes and the standby takes pages during the copy; undefined until that is measured. */
+  get strain(): CopyStrain | undefined {
+    return this.#ramCopy?.strain;
+  }
+
+  /** Takes the standby's frames with disk hashes, and ignores others. */
+  take(frame: Frame): void {
+    if (frame.tag === "diskHashes") {
+      const { disk, firstGranule, hashes } = frame;
+      this.#comparing = this.#comparing.then(() =>
+        this.#ended ? undefined : this.#options.disks.compare(disk, firstGranule, hashes),
+      );
+      this.#comparing.catch(() => undefined); // `#copyDisks` awaits the comparison and gets the error.
+    } else if (frame.tag === "diskHashesEnd") {
+      this.#hashesLeft.get(frame.disk)?.();
+      this.#hashesLeft.delete(frame.disk);
+    }
+  }
+
+  /** A copy gives way to a guest that writes. */
+  noteGuestWrite(): void {
+    this.#hasGuestWritten = true;
+  }
+
+  /** After {@link end}, resolves when the copy has added to `lacking` all pages that it found written. */
+  async settle(): Promise<void> {
+    await this.#memoryDone.catch(() => undefined);
+  }
+
+  end(): void {
+    this.#ended = true;
+    this.#ramCopy?.stop();
+    for (const resolve of this.#hashesLeft.values()) {
+      resolve();
+    }
+  }
+
+  // Memory.
+
+  async #copyRam(isWhole: boolean, mayEnd: () => boolean): Promise<void> {
+    if (isWhole) {
+      await this.#beginWholeCopy();
+    }
+    if (this.#ended) {
+      return;
+    }
+    const { guest, lacking, brake, contract } = this.#options;
+    const { memory } = guest;
+    this.#ramCopy = new RamCopy({
+      memory: {
+        pageCount: memory.pageCount,
+        scan: (runs) => memory.scanInTurns(runs),
+        read: (runs, target) => memory.readBulk(runs, target),
+      },
+      stream: this,
+      lacking,
+      runs: { scanned: new PageRuns(), chunk: new PageRuns() },
+      guest: brake,
+      slowdownMax: () => slowdownMaxOf(contract()),
+      purpose: this.#isCopyingMemory ? "move" : "protect",
+    });
+    await this.#ramCopy.run(mayEnd);
+  }
+
+  /** Sends the few MiB of firmware, which a waiting QEMU lacks and needs to boot. */
+  #sendFirmware(): void {
+    const { memory } = this.#options.guest;
+    for (const { firstPage, pageCount } of memory.blocks.filter(isBootBlock)) {
+      const runs = new PageRuns(1);
+      runs.add(firstPage, pageCount);
+      const data = Buffer.allocUnsafeSlow(pageCount * PAGE_BYTES);
+      memory.read(runs, data);
+      splitZeroPages(runs, data, this);
+    }
+  }
+
+  /** Only memory the guest has ever touched is read and sent; the rest is told to be zero. */
+  async #beginWholeCopy(): Promise<void> {
+    const { guest, lacking, onCounted } = this.#options;
+    const { memory } = guest;
+    const isOver = (): boolean => this.#ended;
+    lacking.addRun(0, memory.pageCount); // All pages count as lacking until the populated ones are listed.
+    await memory.startTrackingInTurns();
+    if (isOver()) {
+      return;
+    }
+    const populated = new PageRuns();
+    await takeTurns(memory.listPopulated(populated), isOver);
+    if (isOver()) {
+      return; // `lacking` belongs to the next session by now.
+    }
+    lacking.clear();
+    lacking.add(populated);
+    onCounted();
+    await takeTurns(this.#sendUntouched(populated), isOver);
+  }
+
+  *#sendUntouched(populated: PageRuns): Steps {
+    const { guest, sender } = this.#options;
+    const all = new PageRuns(1);
+    const empty = new PageRuns();
+    all.add(0, guest.memory.pageCount);
+    subtract(all, populated, empty);
+    const { starts, counts } = empty.table();
+    for (let from = 0; from < starts.length; from += ZERO_RUNS_PER_STEP) {
+      const to = from + ZERO_RUNS_PER_STEP;
+      sender.send(0, encodeZeroPages(0, { starts: starts.subarray(from, to), counts: counts.subarray(from, to) }));
+      yield;
+    }
+  }
+
+  // Disks.
+
+  async #copyDisks(mustCompare: boolean): Promise<void> {
+    const { disks, stream } = this.#options;
+    if (mustCompare) {
+      await Promise.all(disks.sizes.map((_, disk) => this.#compareDisk(disk)));
+      await this.#comparing;
+    }
+    await disks.copyLacking(stream);
+  }
+
+  #compareDisk(disk: number): Promise<void> {
+    return new Promise((resolve) => {
+      this.#hashesLeft.set(disk, resolve);
+      this.#options.sender.send(0, encodeDiskHashesWanted(disk, GRANULE_BYTES));
+    });
+  }
+
+  // What is copied, and how fast.
+
+  get backlogBytes(): number {
+    return this.#options.sender.backlogBytes;
+  }
+
+  room(): Promise<void> | undefined {
+    const waitMs = this.#pace.nextAtMs - monotonicMs();
+    return waitMs > 0 && !this.#ended ? sleep(waitMs) : this.#options.sender.room();
+  }
+
+  /** Resolves when the copy's pace allows `bytes` to be read. Reading uses none of the guest's share of the links. */
+  async awaitReading(bytes: number): Promise<void> {
+    while (this.#pace.nextAtMs > monotonicMs() && !this.#ended) {
+      await sleep(this.#pace.nextAtMs - monotonicMs());
+    }
+    this.#keepPace(bytes);
+  }
+
+  allocate(bytes: number): Buffer {
+    return this.#chunks.allocate(bytes);
+  }
+
+  sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void {
+    this.#notePiece(data.byteLength);
+    this.#options.sender.send(0, encodePages(0, { starts, counts }, data), () => {
+      this.#chunks.giveBack(data);
+    });
+  }
+
+  sendZeroPages(starts: Uint32Array, counts: Uint32Array): void {
+    this.#options.sender.send(0, encodeZeroPages(0, { starts, counts }));
+  }
+
+  sendDisk(disk: number, offset: number, data: Buffer): void {
+    this.#notePiece(data.length);
+    this.#sendDiskParts(encodeDiskWrite(0, disk, offset, data));
+  }
+
+  sendDiskZero(disk: number, offset: number, bytes: number): void {
+    this.#sendDiskParts(encodeDiskZero(0, disk, offset, bytes));
+  }
+
+  #sendDiskParts(parts: FrameParts): void {
+    this.#options.figures.diskBytes += payloadBytesOf(parts);
+    this.#options.sender.send(0, parts);
+  }
+
+  #notePiece(bytes: number): void {
+    this.#keepPace(bytes);
+    this.#copiedBytes += bytes;
+  }
+
+  #keepPace(bytes: number): void {
+    const { resyncMiBPerSecond } = this.#options.contract();
+    const bytesPerSecondMax = resyncMiBPerSecond === undefined ? undefined : resyncMiBPerSecond * 2 ** 20;
+    const piece = { bytes, bytesPerSecondMax, hasGuestWritten: this.#hasGuestWritten };
+    this.#pace = notePiece(this.#pace, piece, monotonicMs());
+    this.#hasGuestWritten = false;
+  }
+}

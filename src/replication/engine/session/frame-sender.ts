@@ -1,0 +1,217 @@
+/**
+ * Everything a session sends to its standby, over whichever link it has: within the guest's share of the links (link-pace.ts), and
+ * kept until it was acknowledged, to be sent again on another link (sent-frames.ts).
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { type Frame, type FrameParts, payloadBytesOf } from "../../core/frames.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import {
+  freshLinkPace,
+  freshLinkUse,
+  isLimitedToShare,
+  isWithinShare,
+  noteSent,
+  noteUse,
+  pieceBytesOf,
+  planPiece,
+} from "./link-pace.ts";
+import { SentFrames } from "./sent-frames.ts";
+
+/** How often a wait for the share checks whether it can end early. */
+const SHARE_LOOK_MS = 20;
+const BACKLOG_BYTES_MAX = 1024 * 1024;
+/**
+ * Beyond this backlog even the writes that a stop of the guest waits for are delayed. A connection takes a few times as
+ * much.
+ */
+const STOP_BACKLOG_BYTES_MAX = 128 * 1024 * 1024;
+
+export class FrameSender {
+  #connection: FrameConnection<Frame>;
+  readonly #figures: Figures;
+  readonly #sentFrames = new SentFrames();
+  #share: number | undefined;
+  #pace = freshLinkPace;
+  /** The pace of the guest's disk writes alone. */
+  #writePace = freshLinkPace;
+  #use = freshLinkUse;
+  readonly #waitingWrites = new Set<() => void>();
+  #isUrgent = false;
+  #hasEnded = false;
+
+  constructor(connection: FrameConnection<Frame>, figures: Figures, share: number | undefined) {
+    this.#connection = connection;
+    this.#figures = figures;
+    this.#share = share;
+  }
+
+  /** The guest's share of the links in bytes a second, for all that goes to the standby; undefined if unlimited. */
+  get share(): number | undefined {
+    return this.#share;
+  }
+
+  setShare(bytesPerSecond: number | undefined): void {
+    this.#share = bytesPerSecond;
+    if (bytesPerSecond === undefined) {
+      this.#pace = freshLinkPace;
+      this.#writePace = freshLinkPace;
+      this.#use = freshLinkUse;
+    }
+  }
+
+  /** Nothing waits for the share from now on: the guest stands still until it is handed over. */
+  hurry(): void {
+    this.#isUrgent = true;
+  }
+
+  /** Stops sending, and ends every wait for the share. */
+  end(): void {
+    this.#hasEnded = true;
+    this.#sentFrames.clear();
+  }
+
+  /**
+   * Sends frames. `epoch` 0 means bulk data, which is not kept to be sent again. `onWhole` is called when the frames
+   * have left; for an epoch, pass it with the last frame.
+   */
+  send(epoch: number, parts: FrameParts, onWhole?: () => void): void {
+    if (this.#hasEnded) {
+      return;
+    }
+    const bytes = payloadBytesOf(parts);
+    this.#figures.sentBytes += bytes;
+    this.#pace = noteSent(this.#pace, bytes, this.#share, monotonicMs());
+    this.#noteUse(bytes, false);
+    if (epoch > 0) {
+      this.#sentFrames.send(this.#connection, { epoch, parts, onWhole });
+    } else {
+      this.#connection.send(parts, onWhole);
+    }
+  }
+
+  acknowledge(throughEpoch: number): void {
+    this.#sentFrames.acknowledge(throughEpoch);
+  }
+
+  /** The link is lost; the standby holds all before epoch `from`, and gets the rest on another one. */
+  resume(connection: FrameConnection<Frame>, from: number): void {
+    this.#connection = connection;
+    for (const { parts } of this.#sentFrames.sendAgain(connection, from)) {
+      this.#figures.sentBytes += payloadBytesOf(parts);
+    }
+  }
+
+  /** Since when the standby owes an answer to the oldest epoch, however long that took to send. */
+  get waitsSinceMs(): number {
+    return this.#sentFrames.waitsSinceMs(this.#connection);
+  }
+
+  get backlogBytes(): number {
+    return this.#hasEnded ? 0 : this.#connection.backlogBytes;
+  }
+
+  /** Returns a promise while bulk data has to wait; undefined if there is room. */
+  room(): Promise<void> | undefined {
+    return this.#roomFrom(() => this.#pace.nextAtMs);
+  }
+
+  /**
+   * Returns a promise while the guest's disk writes and flushes have to wait. They wait neither for the share nor for
+   * the link while `mustEnd` returns true: the guest is being stopped then, and stands still until QEMU has the last
+   * answer.
+   */
+  writeRoom(mustEnd: () => boolean): Promise<void> | undefined {
+    if (mustEnd() && this.backlogBytes <= STOP_BACKLOG_BYTES_MAX) {
+      return undefined;
+    }
+    const room = this.#roomFrom(() => (mustEnd() ? 0 : this.#writePace.nextAtMs));
+    return room === undefined ? undefined : this.#awaitRoomOrStop(room);
+  }
+
+  /** Wakes all waiting disk writes so that they ask for room again, because the guest is being stopped. */
+  wakeWrites(): void {
+    for (const wake of this.#waitingWrites) {
+      wake();
+    }
+  }
+
+  /**
+   * Counts a disk write. Writes may use the whole share, but only half of it while memory or a copy is sent too, so
+   * that neither starves the other.
+   */
+  noteWrite(bytes: number, isBesideBulk: boolean): void {
+    const share = this.#share === undefined || !isBesideBulk ? this.#share : this.#share / 2;
+    this.#writePace = noteSent(this.#writePace, bytes, share, monotonicMs());
+  }
+
+  /** When the share allows more. */
+  get freeAtMs(): number {
+    return this.#pace.nextAtMs;
+  }
+
+  /** Whether `bytes` may leave in one go. */
+  mayLeaveAtOnce(bytes: number): boolean {
+    return this.#share === undefined || this.#isUrgent || isWithinShare(this.#pace, bytes, this.#share, monotonicMs());
+  }
+
+  /** How much of an epoch leaves at a time; undefined: as much as a frame holds. */
+  get pieceBytes(): number | undefined {
+    return this.#share === undefined ? undefined : pieceBytesOf(this.#share);
+  }
+
+  /** Sends an epoch in pieces, as fast as the share of the links allows and the connection drains. */
+  async sendPieces(epoch: number, frames: readonly FrameParts[], startedAtMs: number): Promise<void> {
+    const totalBytes = frames.reduce((sum, parts) => sum + payloadBytesOf(parts), 0);
+    let sentBytes = 0;
+    for (const parts of frames) {
+      const piece = { startedAtMs, sentBytes, totalBytes };
+      await this.#awaitShare(() => planPiece(this.#pace, piece));
+      await this.#connection.drained();
+      this.send(epoch, parts);
+      sentBytes += payloadBytesOf(parts);
+    }
+  }
+
+  /** The guest wants more of the links than it has, or did a moment ago. */
+  get isLimitedToShare(): boolean {
+    return isLimitedToShare(this.#use, monotonicMs());
+  }
+
+  #noteUse(bytes: number, hasWaited: boolean): void {
+    this.#use = noteUse(this.#use, { bytes, hasWaited }, this.#share, monotonicMs());
+  }
+
+  #roomFrom(untilMs: () => number): Promise<void> | undefined {
+    if (this.#mustWait(untilMs())) {
+      return this.#awaitShare(untilMs);
+    }
+    return this.#connection.backlogBytes > BACKLOG_BYTES_MAX && !this.#hasEnded
+      ? this.#connection.drained()
+      : undefined;
+  }
+
+  #awaitRoomOrStop(room: Promise<void>): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        this.#waitingWrites.delete(wake);
+        resolve();
+      };
+      this.#waitingWrites.add(wake);
+      void room.then(wake);
+    });
+  }
+
+  #mustWait(untilMs: number): boolean {
+    return untilMs > monotonicMs() && !this.#hasEnded && !this.#isUrgent;
+  }
+
+  /** Waits until the time that `untilMs` returns, which may change meanwhile. */
+  async #awaitShare(untilMs: () => number): Promise<void> {
+    while (this.#mustWait(untilMs())) {
+      this.#noteUse(0, true);
+      await sleep(Math.min(SHARE_LOOK_MS, untilMs() - monotonicMs()));
+    }
+  }
+}

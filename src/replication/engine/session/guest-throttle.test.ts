@@ -1,0 +1,97 @@
+import { expect, test } from "@jest/globals";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Checkpointer, CheckpointFailure } from "../../../platform/qemu/device-state.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { GuestThrottle } from "./guest-throttle.ts";
+
+type Capture = Checkpointer["capture"];
+
+/** A QEMU that stops its guest at once, and tells what was asked of it. */
+class PlayedQemu {
+  readonly holds: number[] = [];
+  readonly failures: Error[] = [];
+  isCapturing = false;
+  isQuiet = false;
+  wasLoud = false;
+  readonly checkpointer = {
+    capture: ((_whileStopped, _state, options) => this.#capture(options?.holdMs ?? 0)) satisfies Capture,
+    isCapturing: false,
+  };
+  readonly shim = {
+    setQuiet: (on: boolean): void => {
+      this.isQuiet = on;
+    },
+  };
+
+  async #capture(holdMs: number): Promise<Awaited<ReturnType<Capture>>> {
+    expect(this.checkpointer.isCapturing).toBe(false);
+    this.wasLoud ||= !this.isQuiet;
+    this.checkpointer.isCapturing = true;
+    await sleep(1);
+    this.checkpointer.isCapturing = false;
+    const failure = this.failures.shift();
+    if (failure !== undefined) {
+      throw failure;
+    }
+    this.holds.push(holdMs);
+    const pauseMs = holdMs + 1;
+    return { stateBytes: 1, phases: { stopMs: 1, copyMs: holdMs, saveMs: 0, answerMs: 0, pauseMs } };
+  }
+}
+
+const broken = new CheckpointFailure({ code: "HoldBroken", stateBytes: 1, roomBytes: 2 }, "not held");
+const hangs = new CheckpointFailure({ code: "StopTimedOut", afterMs: 5_000 }, "a disk hangs");
+
+test("it waits for a checkpoint that is under way, and libvirt hears of no stop", async () => {
+  const qemu = new PlayedQemu();
+  qemu.checkpointer.isCapturing = true;
+  const drained = new GuestThrottle(qemu, silentLog).drainDisks();
+  await sleep(10);
+  expect(qemu.holds).toEqual([]);
+  qemu.checkpointer.isCapturing = false;
+  await drained;
+  expect([qemu.holds, qemu.wasLoud, qemu.isQuiet]).toEqual([[0], false, false]);
+});
+
+test("a stop that fails for once is repeated, one that a disk does not let happen ends the copy", async () => {
+  const qemu = new PlayedQemu();
+  const brake = new GuestThrottle(qemu, silentLog);
+  qemu.failures.push(broken, broken);
+  await brake.drainDisks();
+  expect(qemu.holds).toEqual([0]);
+  qemu.failures.push(hangs);
+  await expect(brake.drainDisks()).rejects.toBe(hangs);
+  qemu.failures.push(broken, broken, broken);
+  await expect(brake.drainDisks()).rejects.toBe(broken);
+});
+
+test("disks are written out before the guest is stopped for them, until that is quickly done", async () => {
+  const qemu = new PlayedQemu();
+  const tookMs = [40, 20, 0, 0];
+  const syncDisks = async (): Promise<void> => {
+    expect(qemu.holds).toEqual([]);
+    await sleep(tookMs.shift() ?? 0);
+  };
+  await new GuestThrottle(qemu, silentLog, { syncDisks }).drainDisks();
+  expect(tookMs.length).toBeLessThanOrEqual(1); // On a busy host the third may not be quick.
+  expect(qemu.holds).toEqual([0]);
+});
+
+test("a guest that is held back stands still in short stops, between which its disks are drained, until it is let go", async () => {
+  const qemu = new PlayedQemu();
+  const stops: number[] = [];
+  const brake = new GuestThrottle(qemu, silentLog, { onStopped: (ms) => stops.push(ms) });
+  brake.hold(0.9);
+  while (qemu.holds.length < 3) {
+    await sleep(1);
+  }
+  await brake.drainDisks();
+  expect(Math.max(...qemu.holds)).toBeLessThanOrEqual(80);
+  expect(qemu.holds).toContain(0);
+  expect(brake.stoodMs).toBeGreaterThanOrEqual(stops.reduce((sum, ms) => sum + ms, 0));
+  brake.hold(0);
+  await brake.drainDisks(); // It comes after a stop that is still under way.
+  const { length } = qemu.holds;
+  await sleep(100);
+  expect(qemu.holds).toHaveLength(length);
+});

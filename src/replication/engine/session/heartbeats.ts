@@ -1,0 +1,182 @@
+/**
+ * Heartbeats on every link of an engine: sends them and notices where the peer is silent, by the rules of liveness.ts.
+ *
+ * While we read nothing from a link its silence proves nothing, and neither does any silence while this process stood still.
+ */
+import {
+  addLink,
+  echoedAtMs,
+  excuse,
+  type Liveness,
+  noteHeard,
+  noteHeartbeat,
+  removeLink,
+  silenceInMs,
+  stepLiveness,
+} from "../../core/liveness.ts";
+import { type Message } from "../../core/messages.ts";
+import { isPrimary } from "../../core/side.ts";
+import { type Side } from "../../core/side-state.ts";
+import { type Timing } from "../../core/timing.ts";
+import { type ProcessTime } from "../../../platform/telemetry/clock.ts";
+
+type Heartbeat = Extract<Message, { readonly tag: "heartbeat" }>;
+export type HeartbeatLimits = { readonly heartbeatMs: number; readonly silenceMs: number };
+
+export type HeartbeatsOptions = {
+  readonly time: ProcessTime;
+  readonly send: (link: string, heartbeat: Heartbeat) => void;
+  /** Called when the peer was silent on a link for too long: the link is to be given up. */
+  readonly onSilent: (link: string) => void;
+  /** Called with a time after which the peer was certainly there. */
+  readonly onEchoed: (sinceMs: number) => void;
+  /** Called once a heartbeat interval for as long as the peer is heard. */
+  readonly onHeard: () => void;
+};
+
+/** Returns a side's limits. A primary tolerates less silence than its standby, so that it asks the quorum first. */
+export function limitsOf({ heartbeatMs, primarySilenceMs, standbySilenceMs }: Timing, side: Side): HeartbeatLimits {
+  return { heartbeatMs, silenceMs: isPrimary(side) ? primarySilenceMs : standbySilenceMs };
+}
+
+export class Heartbeats {
+  readonly #options: HeartbeatsOptions;
+  readonly #paused = new Set<string>();
+  #liveness: Liveness = {};
+  #limits: HeartbeatLimits = { heartbeatMs: 60, silenceMs: 500 };
+  #tickedAtMs = 0;
+  #heardAtMs = -Infinity;
+  #stopTicking: (() => void) | undefined;
+  #stopSilenceTimer = (): void => undefined;
+
+  constructor(options: HeartbeatsOptions) {
+    this.#options = options;
+  }
+
+  get #nowMs(): number {
+    return this.#options.time.nowMs();
+  }
+
+  /** Sets the limits; with the first ones heartbeats begin. */
+  setLimits(limits: HeartbeatLimits): void {
+    const isSame = this.#stopTicking !== undefined && limits.heartbeatMs === this.#limits.heartbeatMs;
+    this.#limits = limits;
+    if (!isSame) {
+      this.#stopTicking?.();
+      this.#tickedAtMs = this.#nowMs;
+      this.#planTick();
+    }
+  }
+
+  /** To be called when the link has a connection. */
+  add(link: string): void {
+    this.#liveness = addLink(this.#liveness, link, this.#nowMs);
+  }
+
+  remove(link: string): void {
+    this.#paused.delete(link);
+    this.#liveness = removeLink(this.#liveness, link);
+  }
+
+  /** To be called when anything came in on the link. */
+  noteHeard(link: string): void {
+    this.#heardAtMs = this.#nowMs;
+    this.#liveness = noteHeard(this.#liveness, link, this.#heardAtMs);
+  }
+
+  /** How long ago anything came in, also on a link that is lost by now. */
+  get heardForMs(): number {
+    return this.#nowMs - this.#heardAtMs;
+  }
+
+  take(link: string, heartbeat: Heartbeat): void {
+    const sinceMs = echoedAtMs(this.#liveness, link, heartbeat);
+    this.#heardAtMs = this.#nowMs;
+    this.#liveness = noteHeartbeat(this.#liveness, link, heartbeat, this.#heardAtMs);
+    if (sinceMs !== undefined) {
+      this.#options.onEchoed(sinceMs);
+    }
+  }
+
+  /** To be called when nothing is read from the link for now. */
+  pause(link: string): void {
+    this.#paused.add(link);
+  }
+
+  /** To be called when the link is read again; false when it was not paused. */
+  resume(link: string): boolean {
+    const wasPaused = this.#paused.delete(link);
+    if (wasPaused) {
+      this.noteHeard(link);
+    }
+    return wasPaused;
+  }
+
+  /** The round trip on the link; null before it was measured. */
+  readRttMs(link: string): number | null {
+    return this.#liveness[link]?.rttMs ?? null;
+  }
+
+  close(): void {
+    this.#stopTicking?.();
+    this.#stopSilenceTimer();
+  }
+
+  #planTick(): void {
+    this.#stopTicking = this.#options.time.afterReading(this.#limits.heartbeatMs, () => {
+      this.#planTick();
+      this.#tick();
+    });
+  }
+
+  #tick(): void {
+    const nowMs = this.#nowMs;
+    const { heartbeatMs, silenceMs } = this.#limits;
+    const lateMs = nowMs - this.#tickedAtMs - 1.5 * heartbeatMs;
+    this.#tickedAtMs = nowMs;
+    if (lateMs > 0) {
+      // This process stood still (an overloaded host, a debugger): that is no silence of the peer's.
+      this.#liveness = excuse(this.#liveness, lateMs);
+    }
+    if (Object.values(this.#liveness).some(({ heardAtMs }) => nowMs - heardAtMs <= 1.5 * heartbeatMs)) {
+      this.#options.onHeard();
+    }
+    // Every tick is due: a timer that fires a millisecond early must not leave one out.
+    this.#step(nowMs, { heartbeatMs: heartbeatMs / 2, silenceMs });
+    const inMs = silenceInMs(this.#liveness, nowMs, silenceMs);
+    if (inMs !== undefined && inMs < heartbeatMs) {
+      this.#lookForSilenceAt(nowMs + inMs + 1);
+    }
+  }
+
+  /**
+   * Checks for silence between two ticks, to the millisecond. Waiting for the next tick would delay a takeover by half
+   * a heartbeat interval on average.
+   */
+  #lookForSilenceAt(atMs: number): void {
+    this.#stopSilenceTimer();
+    this.#stopSilenceTimer = this.#options.time.afterReading(Math.ceil(atMs - this.#nowMs), () => {
+      const nowMs = this.#nowMs;
+      // If this process stood still, the next tick excuses that time.
+      if (nowMs - atMs < this.#limits.heartbeatMs / 2) {
+        this.#step(nowMs, { heartbeatMs: Infinity, silenceMs: this.#limits.silenceMs });
+      }
+    });
+  }
+
+  #step(nowMs: number, limits: HeartbeatLimits): void {
+    for (const link of this.#paused) {
+      this.#liveness = noteHeard(this.#liveness, link, nowMs);
+    }
+    const { liveness, actions } = stepLiveness(this.#liveness, nowMs, limits);
+    this.#liveness = liveness;
+    for (const action of actions) {
+      if (action.tag === "giveUp") {
+        this.#options.onSilent(action.link);
+      } else {
+        const { link, sequence, echo, waitedUs } = action;
+        this.#options.send(link, { tag: "heartbeat", sequence, echo, waitedUs });
+      }
+    }
+  }
+}

@@ -1,0 +1,52 @@
+import { afterEach, expect, test } from "@jest/globals";
+import { setTimeout as sleep } from "node:timers/promises";
+import { issueShared, until } from "../../../../test/fixtures/replication/agent-host.ts";
+import { findFreePort } from "../../../../test/fixtures/free-port.ts";
+import { TlsCredentials } from "../../../platform/net/tls.ts";
+import { Links } from "./links.ts";
+
+const closing: (() => void)[] = [];
+
+afterEach(() => {
+  closing.splice(0).forEach((close) => {
+    close();
+  });
+});
+
+async function openLinks(node: string, peerNode: string, port: number): Promise<Links> {
+  const credentials = await TlsCredentials.open(await issueShared(node));
+  const nothing = (): void => undefined;
+  const links = new Links({
+    links: [{ name: "ring", localHost: "127.0.0.1", peerHost: "127.0.0.1" }],
+    port,
+    peerNode,
+    credentials,
+    onUp: nothing,
+    onDown: nothing,
+    onEchoed: nothing,
+    onMessage: nothing,
+    onData: nothing,
+    onProblem: nothing,
+    onHeard: nothing,
+  });
+  closing.push(() => {
+    links.close();
+    credentials.close();
+  });
+  return links;
+}
+
+test("two engines measure the link between them, not how long their heartbeats wait for one another", async () => {
+  const port = await findFreePort();
+  const [a, b] = [await openLinks("host-a", "host-b", port), await openLinks("host-b", "host-a", port)];
+  const limits = { heartbeatMs: 400, silenceMs: 10_000 };
+  b.open("listen");
+  b.setLimits(limits);
+  await sleep(limits.heartbeatMs / 2);
+  a.open("dial");
+  a.setLimits(limits);
+  for (const links of [a, b]) {
+    const rttMs = await until("there is a round trip", () => links.figures()[0]?.rttMs ?? undefined);
+    expect(rttMs).toBeLessThan(limits.heartbeatMs / 4);
+  }
+});

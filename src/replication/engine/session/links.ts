@@ -1,0 +1,234 @@
+/**
+ * The replication links of one engine: connections, and what of them the machine has to know.
+ *
+ * A link is up while it has a connection on which the peer was heard lately (heartbeats.ts). A silent one is closed here, which the
+ * machine learns as `linkDown` by "silent".
+ */
+import { type Link } from "../../core/assignment.ts";
+import { encodeMessage, type Frame } from "../../core/frames.ts";
+import { FrameDecoder } from "../../core/frame-decoder.ts";
+import { type Message } from "../../core/messages.ts";
+import { fitMessage } from "../../core/revision.ts";
+import { type LostBy } from "../../core/side-state.ts";
+import { type ClosedReason, type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { type NetFailure } from "../../../platform/net/net-failure.ts";
+import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
+import { type TlsCredentials } from "../../../platform/net/tls.ts";
+import { processTime } from "../../../platform/telemetry/clock.ts";
+import { type HeartbeatLimits, Heartbeats } from "./heartbeats.ts";
+import { PayloadMemory } from "./payload-memory.ts";
+
+export type LinksOptions = {
+  readonly links: readonly Link[];
+  readonly port: number;
+  readonly peerNode: string;
+  readonly credentials: TlsCredentials;
+  readonly onUp: (link: string) => void;
+  readonly onDown: (link: string, by: LostBy) => void;
+  /** The peer was certainly there after `sinceMs`. */
+  readonly onEchoed: (sinceMs: number) => void;
+  readonly onMessage: (link: string, message: Message) => void;
+  readonly onData: (link: string, frame: Frame) => void;
+  readonly onProblem: (link: string | undefined, failure: NetFailure) => void;
+  /** Called once a heartbeat interval for as long as the peer is heard. */
+  readonly onHeard: () => void;
+};
+
+export class Links {
+  /** Buffers for payloads that arrive in pieces. A standby gives each back once it has written it. */
+  readonly payloads = new PayloadMemory();
+  /** The revision of the newest connection, also after its end. */
+  peerRevision: number | undefined;
+  readonly #options: LinksOptions;
+  readonly #connections = new Map<string, FrameConnection<Frame>>();
+  #as: "dial" | "listen" | undefined;
+  #dialer: PeerDialer<Frame> | undefined;
+  #listener: Promise<PeerListener> | undefined;
+  readonly #heartbeats: Heartbeats;
+
+  constructor(options: LinksOptions) {
+    this.#options = options;
+    this.#heartbeats = new Heartbeats({
+      time: processTime,
+      send: (link, heartbeat) => {
+        this.send(link, heartbeat);
+      },
+      onSilent: (link) => {
+        const connection = this.#connections.get(link);
+        if (connection !== undefined) {
+          this.#forget(link, connection, "silent");
+          connection.destroy();
+        }
+      },
+      onEchoed: options.onEchoed,
+      onHeard: options.onHeard,
+    });
+  }
+
+  /** Starts heartbeats and the detection of silence, or changes their limits. */
+  setLimits(limits: HeartbeatLimits): void {
+    this.#heartbeats.setLimits(limits);
+  }
+
+  open(as: "dial" | "listen"): void {
+    if (this.#as === as) {
+      return;
+    }
+    this.#closeOpeners();
+    this.#as = as;
+    const options = this.#peerOptions();
+    if (as === "dial") {
+      this.#dialer = new PeerDialer(options);
+      return;
+    }
+    this.#listener = PeerListener.open(options);
+    this.#listener.catch((error: unknown) => {
+      // The address may be late, or the port still be held by the engine before us.
+      this.#options.onProblem(undefined, error as NetFailure);
+      setTimeout(() => {
+        if (this.#as === as) {
+          this.#as = undefined;
+          this.open(as);
+        }
+      }, 250).unref();
+    });
+  }
+
+  /** How long ago the peer was heard last, on any link. */
+  get heardForMs(): number {
+    return this.#heartbeats.heardForMs;
+  }
+
+  connection(link: string): FrameConnection<Frame> | undefined {
+    return this.#connections.get(link);
+  }
+
+  send(link: string, message: Message): void {
+    const connection = this.#connections.get(link);
+    const parts = encodeMessage(fitMessage(message, connection?.revision ?? 0));
+    if (message.tag === "heartbeat" || message.tag === "ack" || message.tag === "guestDied") {
+      connection?.sendUrgent(parts);
+    } else {
+      connection?.send(parts);
+    }
+  }
+
+  /** Ends the connection of a link; `onDown` follows. */
+  closeLink(link: string): void {
+    const connection = this.#connections.get(link);
+    if (connection !== undefined) {
+      // What was sent just before, such as a refusal, should still arrive.
+      connection.close();
+    }
+  }
+
+  /** Stops or resumes reading of bulk data. */
+  setPaused(link: string, paused: boolean): void {
+    const connection = this.#connections.get(link);
+    if (paused) {
+      this.#heartbeats.pause(link);
+      connection?.pause();
+    } else if (this.#heartbeats.resume(link)) {
+      connection?.resume();
+    }
+  }
+
+  figures(): { readonly name: string; readonly alive: boolean; readonly rttMs: number | null }[] {
+    return this.#options.links.map(({ name }) => ({
+      name,
+      alive: this.#connections.has(name),
+      rttMs: this.#heartbeats.readRttMs(name),
+    }));
+  }
+
+  close(): void {
+    this.#heartbeats.close();
+    this.#closeOpeners();
+  }
+
+  #closeOpeners(): void {
+    this.#as = undefined;
+    this.#dialer?.close();
+    this.#dialer = undefined;
+    void this.#listener?.then((listener) => listener.close()).catch(() => undefined);
+    this.#listener = undefined;
+    for (const connection of this.#connections.values()) {
+      connection.close();
+    }
+  }
+
+  #peerOptions(): PeerLinksOptions<Frame> {
+    const { links, port, credentials, peerNode } = this.#options;
+    return {
+      links,
+      port,
+      credentials,
+      peerNode,
+      createDecoder: () => new FrameDecoder((bytes) => this.payloads.allocate(bytes)),
+      onConnected: (link, connection) => {
+        this.#take(link.name, connection);
+      },
+      onProblem: (link, failure) => {
+        this.#options.onProblem(link?.name, failure);
+      },
+    };
+  }
+
+  #take(link: string, connection: FrameConnection<Frame>): void {
+    const before = this.#connections.get(link);
+    if (before !== undefined) {
+      this.#forget(link, before, "closed");
+      before.destroy();
+    }
+    this.#connections.set(link, connection);
+    this.peerRevision = connection.revision;
+    this.#heartbeats.add(link);
+    connection.onFrame = (frame) => {
+      this.#receive(link, connection, frame);
+    };
+    connection.onPart = () => {
+      this.#heartbeats.noteHeard(link); // The memory of an epoch may be one frame of 64 MiB.
+    };
+    connection.onClosed = (reason) => {
+      this.#forget(link, connection, lostBy(reason));
+      if (reason.tag === "failed" && reason.failure.detail.code === "BadFrame") {
+        this.#options.onProblem(link, reason.failure); // The peer runs another version; reconnecting will not help.
+      }
+    };
+    this.#options.onUp(link);
+  }
+
+  #receive(link: string, connection: FrameConnection<Frame>, frame: Frame): void {
+    if (this.#connections.get(link) !== connection) {
+      return;
+    }
+    if (frame.tag === "message" && frame.message.tag === "heartbeat") {
+      this.#heartbeats.take(link, frame.message);
+      return;
+    }
+    this.#heartbeats.noteHeard(link);
+    if (frame.tag === "message") {
+      this.#options.onMessage(link, frame.message);
+    } else {
+      this.#options.onData(link, frame);
+    }
+  }
+
+  #forget(link: string, connection: FrameConnection<Frame>, by: LostBy): void {
+    if (this.#connections.get(link) !== connection) {
+      return;
+    }
+    this.#connections.delete(link);
+    this.#heartbeats.remove(link);
+    this.#options.onDown(link, by);
+  }
+}
+
+/** A reset or an end comes from a living host: its process is gone or it closed the link. Anything else is silence. */
+function lostBy(reason: ClosedReason): LostBy {
+  if (reason.tag !== "failed") {
+    return "closed";
+  }
+  const { detail } = reason.failure;
+  return detail.code === "ConnectionLost" && /ECONNRESET|EPIPE/.test(detail.reason) ? "closed" : "silent";
+}

@@ -1,0 +1,265 @@
+/**
+ * Copies between a guest and a standby that are made up, in a time that is made up: the guest writes while it runs, its disks fill
+ * pages past the page table, the link carries so much and no more. In the end the standby has to have what the guest has.
+ */
+import { expect, test } from "@jest/globals";
+import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { type CopyPurpose } from "./convergence.ts";
+import { type CopiedGuest, type CopiedMemory, type CopyStrain, type PageStream, RamCopy } from "./ram-copy.ts";
+
+const PAGES = 32_768;
+const COPIES_PER_MS = 100;
+/** What the first epoch may copy in its pause. */
+const PAUSE_MS = 50;
+const LINK_PAGES_PER_MS = 28;
+
+type Habit = { readonly writesPerMs: number; readonly busyPages: number };
+type Reading = { readonly page: number; readonly dueMs: number };
+
+class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
+  readonly pageCount = PAGES;
+  readonly backlogBytes = 0;
+  readonly #guest = new Uint32Array(PAGES).fill(1);
+  readonly #standby = new Uint32Array(PAGES);
+  readonly #written = new PageSet(PAGES);
+  readonly lacking = new PageSet(PAGES);
+  #habit: Habit = { writesPerMs: 0, busyPages: 1 };
+  #owedWrites = 0;
+  #next = 0;
+  #readings: Reading[] = [];
+  #linkFreeAtMs = 0;
+  nowMs = 0;
+  stoodMs = 0;
+  slowdown = 0;
+  slowdownMax = 0;
+  scansCount = 0;
+  /** What happens to the guest at a scan, before its disks have answered. */
+  onScan: () => void = () => undefined;
+  onTime: () => void = () => undefined;
+
+  readonly clock = {
+    now: (): number => this.nowMs,
+    sleep: async (ms: number): Promise<void> => {
+      this.#pass(ms);
+    },
+  };
+
+  live(habit: Habit): void {
+    this.#habit = habit;
+  }
+
+  /** As with O_DIRECT: the kernel looks the page up now, which counts as a write, and the disk fills it later, which does not. */
+  readDisk(page: number, ms: number): void {
+    this.#written.addRun(page, 1);
+    this.#readings.push({ page, dueMs: this.nowMs + ms });
+  }
+
+  #pass(ms: number): void {
+    this.nowMs += ms;
+    this.stoodMs += ms * this.slowdown;
+    this.#owedWrites += ms * (1 - this.slowdown) * this.#habit.writesPerMs;
+    for (; this.#owedWrites >= 1; this.#owedWrites -= 1) {
+      this.#next = (this.#next + 1) % this.#habit.busyPages;
+      this.#guest[this.#next] = (this.#guest[this.#next] ?? 0) + 1;
+      this.#written.addRun(this.#next, 1);
+    }
+    this.#fill(this.nowMs);
+    this.onTime();
+  }
+
+  #fill(untilMs: number): void {
+    for (const { page } of this.#readings.filter(({ dueMs }) => dueMs <= untilMs)) {
+      this.#guest[page] = (this.#guest[page] ?? 0) + 1_000;
+    }
+    this.#readings = this.#readings.filter(({ dueMs }) => dueMs > untilMs);
+  }
+
+  scan(runs: PageRuns): void {
+    this.scansCount += 1;
+    this.#written.toRuns(runs);
+    this.#written.clear();
+    this.onScan();
+  }
+
+  read(runs: PageRuns, target: Buffer): number {
+    let at = 0;
+    for (let run = 0; run < runs.length; run += 1) {
+      for (let page = runs.start(run); page < runs.start(run) + runs.count(run); page += 1, at += PAGE_BYTES) {
+        target.writeUInt32LE(this.#guest[page] ?? 0, at);
+      }
+    }
+    this.#pass(runs.pageCount / COPIES_PER_MS);
+    return at;
+  }
+
+  sendPages(starts: Uint32Array, counts: Uint32Array, data: Buffer): void {
+    let at = 0;
+    for (const [run, start] of starts.entries()) {
+      for (let page = start; page < start + (counts[run] ?? 0); page += 1, at += PAGE_BYTES) {
+        this.#standby[page] = data.readUInt32LE(at);
+      }
+    }
+    this.#linkFreeAtMs = Math.max(this.#linkFreeAtMs, this.nowMs) + at / PAGE_BYTES / LINK_PAGES_PER_MS;
+  }
+
+  sendZeroPages(): void {
+    throw new Error("no page of this guest is zero");
+  }
+
+  room(): Promise<void> | undefined {
+    const waitMs = this.#linkFreeAtMs - this.nowMs;
+    return waitMs > 0 ? this.clock.sleep(waitMs) : undefined;
+  }
+
+  async drainDisks(): Promise<void> {
+    this.#pass(5);
+    this.#fill(Infinity);
+  }
+
+  async syncDisks(): Promise<void> {
+    this.#pass(2);
+  }
+
+  hold(share: number): void {
+    this.slowdown = share;
+  }
+
+  /** The first epoch: the guest stands still, its disks have answered. Returns how many pages it had to copy. */
+  captureFirst(): number {
+    this.live({ writesPerMs: 0, busyPages: 1 });
+    this.onScan = () => undefined;
+    this.#fill(Infinity);
+    const runs = new PageRuns();
+    this.scan(runs);
+    this.lacking.add(runs);
+    this.lacking.toRuns(runs);
+    const data = Buffer.alloc(runs.pageCount * PAGE_BYTES);
+    this.read(runs, data);
+    this.sendPages(runs.starts.slice(0, runs.length), runs.counts.slice(0, runs.length), data);
+    return runs.pageCount;
+  }
+
+  countStale(): number {
+    return this.#guest.filter((content, page) => content !== this.#standby[page]).length;
+  }
+
+  copy(purpose: CopyPurpose = "protect"): RamCopy {
+    this.lacking.addRun(0, PAGES);
+    return new RamCopy({
+      memory: this,
+      stream: this,
+      lacking: this.lacking,
+      guest: this,
+      clock: this.clock,
+      purpose,
+      runs: { scanned: new PageRuns(), chunk: new PageRuns() },
+      slowdownMax: () => this.slowdownMax,
+    });
+  }
+}
+
+test("what a disk brings after a scan that found its page written is copied", async () => {
+  const pair = new PlayedPair();
+  pair.readDisk(7, 30); // Under way when tracking has just begun.
+  pair.onScan = () => {
+    if (pair.scansCount < 4) {
+      pair.readDisk(100 * pair.scansCount, 0.001);
+      pair.readDisk(100 * pair.scansCount + 1, 300);
+    }
+  };
+  await pair.copy().run(() => true);
+  pair.captureFirst();
+  expect(pair.countStale()).toBe(0);
+});
+
+test.each(["protect", "move", "epoch"] as const)(
+  "a copy goes on at once when its first round was too small to tell how fast the standby is: %s",
+  async (purpose) => {
+    const pair = new PlayedPair();
+    pair.live({ writesPerMs: 5, busyPages: PAGES });
+    pair.slowdownMax = 0.5;
+    const copy = pair.copy(purpose);
+    pair.lacking.deleteRun(300, PAGES - 300);
+    await pair.clock.sleep(2_000); // The links were cut for so long.
+    expect(await copy.run(() => true)).toBe(true);
+    expect(pair.nowMs).toBeLessThan(4_000);
+    expect(pair.stoodMs).toBe(0);
+  },
+);
+
+test("a guest that writes more than the standby takes is held back until little is left", async () => {
+  const pair = new PlayedPair();
+  pair.live({ writesPerMs: 100, busyPages: PAGES });
+  pair.slowdownMax = 0.9;
+  await pair.copy().run(() => true);
+  expect(pair.slowdown).toBeGreaterThan(0.5);
+  expect(pair.slowdown).toBeLessThanOrEqual(0.9);
+  expect(pair.captureFirst()).toBeLessThanOrEqual(PAUSE_MS * COPIES_PER_MS);
+  expect(pair.countStale()).toBe(0);
+});
+
+test("a guest that writes far too much is told so within a minute and let be; once it is calm it is copied", async () => {
+  const pair = new PlayedPair();
+  pair.live({ writesPerMs: 100, busyPages: PAGES });
+  pair.slowdownMax = 0.2;
+  const copy = pair.copy();
+  let strain: CopyStrain | undefined;
+  pair.onTime = () => {
+    if (strain === undefined && pair.nowMs > 60_000) {
+      strain = copy.strain;
+      pair.live({ writesPerMs: 1, busyPages: PAGES });
+    }
+  };
+  await copy.run(() => true);
+  expect(strain).toMatchObject({ isHopeless: true, slowdown: 0 });
+  expect(strain?.writesPerMs).toBeCloseTo(100, -1);
+  expect(strain?.sendsPerMs).toBeGreaterThan(LINK_PAGES_PER_MS / 2);
+  expect(strain?.sendsPerMs).toBeLessThanOrEqual(LINK_PAGES_PER_MS);
+  expect(copy.strain?.isHopeless).toBe(false);
+  expect(pair.nowMs).toBeLessThan(75_000);
+  expect(pair.stoodMs / pair.nowMs).toBeLessThan(0.02);
+  expect(pair.captureFirst()).toBeLessThanOrEqual(PAUSE_MS * COPIES_PER_MS);
+  expect(pair.countStale()).toBe(0);
+});
+
+test("a long copy that is in vain is known as such before its end, also while disks are copied", async () => {
+  const pair = new PlayedPair();
+  pair.live({ writesPerMs: 100, busyPages: PAGES });
+  const copy = pair.copy();
+  let toldAtMs = Infinity;
+  pair.onTime = () => {
+    toldAtMs = Math.min(toldAtMs, copy.strain?.isHopeless === true ? pair.nowMs : Infinity);
+    if (pair.nowMs > 100_000) {
+      copy.stop();
+    }
+  };
+  await copy.run(() => false);
+  expect(toldAtMs).toBeLessThan(60_000);
+});
+
+test("what is left when the guest goes on at the other side is sent in no time", async () => {
+  const pair = new PlayedPair();
+  pair.live({ writesPerMs: 20, busyPages: PAGES });
+  pair.slowdownMax = 0.9;
+  await pair.copy("move").run(() => true);
+  expect(pair.captureFirst()).toBeLessThanOrEqual(100 * LINK_PAGES_PER_MS);
+  expect(pair.countStale()).toBe(0);
+});
+
+test("what is left counts what the guest writes meanwhile: a copy that does not get on does not say that it is nearly done", async () => {
+  const pair = new PlayedPair();
+  pair.live({ writesPerMs: 100, busyPages: PAGES / 2 });
+  const copy = pair.copy();
+  const left: number[] = [];
+  pair.onTime = () => {
+    if (pair.nowMs > 10_000) {
+      left.push(copy.leftPages);
+    }
+    if (pair.nowMs > 20_000) {
+      copy.stop();
+    }
+  };
+  await copy.run(() => true);
+  expect(Math.min(...left)).toBeGreaterThan(PAGES / 4);
+});

@@ -1,0 +1,395 @@
+/**
+ * Copies the guest's memory to the standby while the guest runs, in rounds: what the standby lacks, then what was written
+ * meanwhile, until so little is left that it can go with the first epoch, which is taken while the guest stands still.
+ * convergence.ts decides how it goes on when the rounds do not shrink.
+ *
+ * A page read while the guest writes to it may be torn. That is harmless: the write is seen by the next scan, so the page
+ * is sent again, at the latest with that first epoch. What a disk brings past the processor is no write that a scan would see:
+ * nothing is read before the disks have answered all that was asked of them before the last scan (guest-throttle.ts).
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type PageRuns, type PageSet } from "../../../platform/memory/page-runs.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import {
+  type CopyPurpose,
+  isHopeless,
+  isSoonSent,
+  planRest,
+  planRound,
+  type Rates,
+  type RoundPlan,
+} from "./convergence.ts";
+
+/** The guest's memory as a copy needs it; implemented by platform/memory/guest-memory.ts. */
+export interface CopiedMemory {
+  readonly pageCount: number;
+  /** Lists the pages written since the last scan in `runs`. Returns a promise if that takes several turns. */
+  scan(runs: PageRuns, guest: "running" | "stopped"): Promise<void> | void;
+  read(runs: PageRuns, target: Uint8Array, offset?: number): number;
+}
+
+export interface PageStream {
+  /** `data` belongs to the stream until it was sent. */
+  sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void;
+  sendZeroPages(starts: Uint32Array, counts: Uint32Array): void;
+  room(): Promise<void> | undefined;
+  /** What waits to be sent. */
+  readonly backlogBytes: number;
+  /** Returns a buffer for a chunk, which the stream reuses once it was sent. If absent, fresh memory is used. */
+  allocate?(bytes: number): Buffer;
+}
+
+/** The guest that is copied; implemented by guest-throttle.ts. */
+export interface CopiedGuest {
+  /** For how long it has been stopped for the copy. */
+  readonly stoodMs: number;
+  readonly slowdown: number;
+  drainDisks(): Promise<void>;
+  /** Makes the next stop short. */
+  syncDisks(): Promise<void>;
+  hold(share: number): void;
+}
+
+export type CopyClock = { readonly now: () => number; readonly sleep: (ms: number) => Promise<unknown> };
+
+/** How fast the guest writes and the standby takes pages during a copy. */
+export type CopyStrain = Rates & {
+  /** The share of its time for which the guest stands still. */
+  readonly slowdown: number;
+  /** The copy waits for the guest to write less. */
+  readonly isHopeless: boolean;
+};
+
+const CHUNK_PAGES = 256;
+/** How long the guest is watched to measure how fast it writes. */
+const LOOK_MS = 200;
+/** How often the guest's write rate is measured during the copy. */
+const LOOK_EVERY_MS = 10_000;
+/** How often the guest's write rate is measured while the copy waits for it to write less. */
+const LOOK_AGAIN_MS = 5_000;
+/** After this long a round is tried whatever the guest writes, because the standby may have become faster. */
+const TRY_AGAIN_MS = 60_000;
+const STEP_MS = 20;
+const LINK_PATIENCE_MS = 1_000;
+const LINK_LOOK_MS = 2;
+/** Fewer pages than this are too few to measure how fast they were sent. */
+const RATED_PAGES_MIN = 2_048;
+/** The share of the link that memory gets while disks are copied too. */
+const MEMORYS_SHARE = 0.5;
+
+export class RamCopy {
+  readonly #memory: CopiedMemory;
+  readonly #stream: PageStream;
+  readonly #lacking: PageSet;
+  readonly #scanned: PageRuns;
+  readonly #chunk: PageRuns;
+  readonly #guest: CopiedGuest;
+  readonly #slowdownMax: () => number;
+  readonly #purpose: CopyPurpose;
+  readonly #clock: CopyClock;
+  #stopped = false;
+  #rates: Rates = { writesPerMs: 0, sendsPerMs: 0 };
+  #hasLooked = false;
+  #lookedAtMs = 0;
+  #scannedAtMs = 0;
+  /** The most that the guest was seen to write between two scans: it may well be the same pages again. */
+  #busyPages = 0;
+  #seemedHopeless = false;
+  #isHopeless = false;
+  /** How often the copy had to wait for the guest. */
+  #vainCount = 0;
+  #read = { pageCount: 0, ms: 0 };
+
+  /** `lacking` is taken over: pages leave it when they are sent, what is in it at the end belongs to the first epoch. */
+  constructor(options: {
+    readonly memory: CopiedMemory;
+    readonly stream: PageStream;
+    readonly lacking: PageSet;
+    readonly runs: { readonly scanned: PageRuns; readonly chunk: PageRuns };
+    readonly guest: CopiedGuest;
+    /** See convergence.ts. */
+    readonly slowdownMax: () => number;
+    /** A copy for an epoch ends if it does not converge, because an epoch cannot wait until the guest writes less. */
+    readonly purpose: CopyPurpose;
+    readonly clock?: CopyClock;
+  }) {
+    this.#memory = options.memory;
+    this.#stream = options.stream;
+    this.#lacking = options.lacking;
+    this.#scanned = options.runs.scanned;
+    this.#chunk = options.runs.chunk;
+    this.#guest = options.guest;
+    this.#slowdownMax = options.slowdownMax;
+    this.#purpose = options.purpose;
+    this.#clock = options.clock ?? { now: monotonicMs, sleep };
+  }
+
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  /** Undefined until it is known how fast the guest writes. */
+  get strain(): CopyStrain | undefined {
+    return this.#hasLooked && this.#rates.sendsPerMs > 0
+      ? { ...this.#rates, slowdown: this.#guest.slowdown, isHopeless: this.#isHopeless }
+      : undefined;
+  }
+
+  /** How fast the guest's memory is read, in pages a millisecond. */
+  get copiesPerMs(): number {
+    return this.#read.pageCount / Math.max(1, this.#read.ms);
+  }
+
+  /** Pages a millisecond that the standby took; 0 while nobody knows. */
+  get sendsPerMs(): number {
+    return this.#rates.sendsPerMs;
+  }
+
+  /** The pages that the standby lacks, plus an estimate of those written since the last scan. */
+  get leftPages(): number {
+    const ranMs = (this.#clock.now() - this.#scannedAtMs) * (1 - this.#guest.slowdown);
+    return this.#lacking.size() + Math.round(Math.min(this.#busyPages, this.#rates.writesPerMs * ranMs));
+  }
+
+  /**
+   * Runs rounds until `mayEnd` says that nothing else is being copied and few pages are left. The guest may still be
+   * slowed down then, and the caller decides for how long. Returns false if the copy was stopped, or if a copy for an
+   * epoch does not converge.
+   */
+  async run(mayEnd: () => boolean): Promise<boolean> {
+    this.#lookedAtMs = this.#clock.now();
+    let beforePages = Number.POSITIVE_INFINITY;
+    while (await this.#sendAll(mayEnd)) {
+      await this.#awaitOthers(mayEnd);
+      const plan = await this.#planNext(beforePages);
+      if (this.#stopped || plan.tag === "finish" || (plan.tag === "wait" && this.#purpose === "epoch")) {
+        this.#isHopeless = false;
+        return !this.#stopped && plan.tag === "finish";
+      }
+      beforePages = plan.tag === "wait" ? Number.POSITIVE_INFINITY : this.#lacking.size();
+      this.#guest.hold(plan.tag === "wait" ? 0 : plan.slowdown);
+      if (plan.tag === "wait") {
+        await this.#awaitCalm();
+      }
+    }
+    return false;
+  }
+
+  async #planNext(beforePages: number): Promise<RoundPlan> {
+    if (!this.#stopped) {
+      await this.#guest.syncDisks();
+    }
+    if (this.#stopped) {
+      return { tag: "finish" };
+    }
+    await this.#scan();
+    const { copiesPerMs, sendsPerMs } = this;
+    const rest = planRest({ copiesPerMs, sendsPerMs }, this.#purpose);
+    if (this.#lacking.size() > rest.wantedPages && this.#guest.slowdown === 0) {
+      await this.#look();
+    }
+    const [slowdown, slowdownMax] = [this.#guest.slowdown, this.#slowdownMax()];
+    return planRound({
+      ...this.#rates,
+      leftPages: this.#lacking.size(),
+      beforePages,
+      rest,
+      slowdown,
+      slowdownMax,
+    });
+  }
+
+  /**
+   * Waits until the disks are copied. Pages written meanwhile are noted but not sent, as they would be written again.
+   */
+  async #awaitOthers(mayEnd: () => boolean): Promise<void> {
+    while (!this.#stopped && !mayEnd()) {
+      await this.#clock.sleep(STEP_MS);
+      await this.#watch(mayEnd);
+    }
+  }
+
+  /**
+   * Waits until the guest writes little enough for the standby, at most TRY_AGAIN_MS. If what is lacking can be sent
+   * soon, it returns earlier, after a time that doubles with each wait.
+   */
+  async #awaitCalm(): Promise<void> {
+    this.#isHopeless = true;
+    const fromMs = this.#clock.now();
+    const trialMs = LOOK_AGAIN_MS * 2 ** this.#vainCount;
+    this.#vainCount += 1;
+    for (let waitedMs = 0; !this.#stopped && waitedMs < TRY_AGAIN_MS; waitedMs = this.#clock.now() - fromMs) {
+      await this.#pause(LOOK_AGAIN_MS);
+      await this.#look();
+      const isWorthATry = waitedMs >= trialMs && isSoonSent(this.#lacking.size(), this.#rates);
+      if (isWorthATry || !isHopeless(this.#rates, this.#slowdownMax())) {
+        return;
+      }
+    }
+  }
+
+  /**
+   * Measures the guest's write rate if that is due, and returns whether it did. So people learn before the end of a
+   * long copy that it will not converge.
+   */
+  async #watch(mayEnd: () => boolean): Promise<boolean> {
+    if (this.#clock.now() - this.#lookedAtMs < LOOK_EVERY_MS) {
+      return false;
+    }
+    await this.#look();
+    const sendsPerMs = this.#rates.sendsPerMs / (mayEnd() ? 1 : MEMORYS_SHARE);
+    const seemsHopeless = isHopeless({ ...this.#rates, sendsPerMs }, this.#slowdownMax());
+    this.#isHopeless = seemsHopeless && (this.#seemedHopeless || this.#isHopeless);
+    this.#seemedHopeless = seemsHopeless;
+    return true;
+  }
+
+  /** Measures how fast the guest writes. */
+  async #look(): Promise<void> {
+    if (!this.#stopped) {
+      await this.#scan();
+    }
+    const [fromMs, stoodMs] = [this.#clock.now(), this.#guest.stoodMs];
+    await this.#pause(LOOK_MS);
+    if (this.#stopped) {
+      return;
+    }
+    const writtenPages = await this.#scan();
+    this.#lookedAtMs = this.#scannedAtMs;
+    this.#hasLooked = true;
+    const ranMs = this.#lookedAtMs - fromMs - (this.#guest.stoodMs - stoodMs);
+    this.#rates = { ...this.#rates, writesPerMs: writtenPages / Math.max(1, ranMs) };
+  }
+
+  async #pause(ms: number): Promise<void> {
+    for (const untilMs = this.#clock.now() + ms; !this.#stopped && this.#clock.now() < untilMs;) {
+      await this.#clock.sleep(STEP_MS);
+    }
+  }
+
+  /** Returns how many pages were written since the scan before. */
+  async #scan(): Promise<number> {
+    try {
+      await this.#memory.scan(this.#scanned, "running");
+    } catch (error) {
+      this.#lacking.addRun(0, this.#memory.pageCount); // No later scan finds the pages that this one has protected again.
+      throw error;
+    }
+    this.#lacking.add(this.#scanned);
+    this.#scannedAtMs = this.#clock.now();
+    this.#busyPages = Math.max(this.#busyPages, this.#scanned.pageCount);
+    return this.#scanned.pageCount;
+  }
+
+  /** Sends everything that is lacking now; false when it was stopped meanwhile. */
+  async #sendAll(mayEnd: () => boolean): Promise<boolean> {
+    await this.#drainDisks();
+    let [fromMs, sentPages, page] = [this.#clock.now(), 0, 0];
+    while (!this.#stopped && page < this.#memory.pageCount) {
+      const room = this.#stream.room();
+      if (room !== undefined) {
+        await room;
+        continue;
+      }
+      const untilMs = this.#clock.now();
+      if (await this.#watch(mayEnd)) {
+        this.#noteSent(sentPages, untilMs - fromMs);
+        await this.#drainDisks();
+        [fromMs, sentPages] = [this.#clock.now(), 0];
+        continue;
+      }
+      page = this.#lacking.toRuns(this.#chunk, page, CHUNK_PAGES);
+      if (this.#chunk.pageCount > 0) {
+        sentPages += this.#sendChunk();
+        this.#lacking.delete(this.#chunk);
+        await nextTurn();
+      }
+    }
+    this.#noteSent(sentPages, this.#clock.now() - fromMs);
+    return !this.#stopped;
+  }
+
+  /** A stop waits for the guest's writes to its disks, which in HighAvailability queue behind what is copied. */
+  async #drainDisks(): Promise<void> {
+    const untilMs = this.#clock.now() + LINK_PATIENCE_MS;
+    while (!this.#stopped && this.#stream.backlogBytes > 0 && this.#clock.now() < untilMs) {
+      await this.#clock.sleep(LINK_LOOK_MS);
+    }
+    try {
+      await (this.#stopped ? undefined : this.#guest.drainDisks());
+    } catch (error) {
+      if (!this.#stopped) {
+        throw error;
+      }
+    }
+  }
+
+  #noteSent(pageCount: number, ms: number): void {
+    if (pageCount >= RATED_PAGES_MIN) {
+      this.#rates = { ...this.#rates, sendsPerMs: pageCount / Math.max(1, ms) };
+    }
+  }
+
+  /** Returns how many pages were not zero. */
+  #sendChunk(): number {
+    const bytes = this.#chunk.pageCount * PAGE_BYTES;
+    const data = this.#stream.allocate?.(bytes) ?? Buffer.allocUnsafeSlow(bytes);
+    const fromMs = this.#clock.now();
+    this.#memory.read(this.#chunk, data);
+    this.#read.ms += this.#clock.now() - fromMs;
+    this.#read.pageCount += this.#chunk.pageCount;
+    return splitZeroPages(this.#chunk, data, this.#stream);
+  }
+}
+
+/** Sends the pages of a chunk, those that are all zero as run lists without data; returns how many had some. */
+export function splitZeroPages(
+  runs: PageRuns,
+  data: Buffer,
+  stream: Pick<PageStream, "sendPages" | "sendZeroPages">,
+): number {
+  const zero: [number, number][] = [];
+  const full: [number, number][] = [];
+  let kept = 0;
+  let at = 0;
+  for (let run = 0; run < runs.length; run += 1) {
+    const end = runs.start(run) + runs.count(run);
+    for (let page = runs.start(run); page < end; page += 1, at += 1) {
+      if (isZeroPage(data, at * PAGE_BYTES)) {
+        extend(zero, page);
+        continue;
+      }
+      if (kept !== at) {
+        data.copyWithin(kept * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
+      }
+      kept += 1;
+      extend(full, page);
+    }
+  }
+  if (zero.length > 0) {
+    stream.sendZeroPages(column(zero, 0), column(zero, 1));
+  }
+  if (full.length > 0) {
+    stream.sendPages(column(full, 0), column(full, 1), data.subarray(0, kept * PAGE_BYTES));
+  }
+  return kept;
+}
+
+function extend(runs: [number, number][], page: number): void {
+  const last = runs.at(-1);
+  if (last !== undefined && last[0] + last[1] === page) {
+    last[1] += 1;
+  } else {
+    runs.push([page, 1]);
+  }
+}
+
+function column(runs: readonly (readonly [number, number])[], index: 0 | 1): Uint32Array {
+  return Uint32Array.from(runs, (run) => run[index]);
+}
+
+function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}

@@ -1,0 +1,542 @@
+/**
+ * The standby's end of a replication session: takes the first copy as it comes, then whole epochs.
+ *
+ * What belongs to an epoch is kept until `epochEnd` proves that all of it is here. Then the epoch counts as received,
+ * and is applied when the machine says so: pages into the waiting QEMU, disk writes onto the image, the device state
+ * kept for a takeover. What has arrived of an epoch that is not whole can be thrown away at any time.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { zstdDecompressSync } from "node:zlib";
+import {
+  encodeDiskHashes,
+  encodeDiskHashesEnd,
+  type Frame,
+  type FrameParts,
+  type RunTable,
+} from "../../core/frames.ts";
+import { PageRuns } from "../../../platform/memory/page-runs.ts";
+import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { StepQueue, type Steps } from "../../../platform/memory/cooperative-yield.ts";
+import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { type DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
+import { type MemoryFeed } from "../journal/memory-feed.ts";
+import { hashGranules } from "../disks/primary-disks.ts";
+import { readSavedClock } from "../../../platform/qemu/saved-clock.ts";
+import { DeviceStates } from "./device-states.ts";
+import { splitRuns } from "./epoch-frames.ts";
+import { type PayloadMemory } from "./payload-memory.ts";
+import { freshPace, notePiece } from "./resync-pace.ts";
+import { noStateTimes, noteState } from "./state-times.ts";
+import { type StandbyDisk } from "../disks/standby-disk.ts";
+import { VerificationAnswers } from "./verification-answers.ts";
+
+type PagesFrame = Extract<Frame, { tag: "pages" | "zeroPages" | "pageDeltas" }>;
+type BulkFrame = Extract<Frame, { tag: "pages" | "zeroPages" }>;
+type DiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" }>;
+type Staged = {
+  pages: PagesFrame[];
+  disk: DiskFrame[];
+  deviceState: Uint8Array | undefined;
+  stateTakenAtMs: number;
+  bytes: number;
+  pageCount: number;
+  deviceStateBytes: number;
+};
+
+export type ReceptionEvents = {
+  readonly onEpochReceived: (epoch: number) => void;
+  readonly onFailed: (why: string) => void;
+  /** Called to pause or resume reading from the link, because the disks or the memory may be slower than the links. */
+  readonly onPressure: (paused: boolean) => void;
+};
+
+const HASH_FRAME_GRANULES = 4096;
+/** Reading pauses when this many bytes of pages are queued behind zeros that are being written. */
+const BULK_BYTES_MAX = 16 * 1024 * 1024;
+/** This many pages are written in 10 to 20 ms. */
+const PAGES_PER_STEP = 4096;
+/** What an epoch may take of this side's memory until it is whole. */
+const EPOCH_BYTES_MAX = 1024 * 1024 * 1024;
+
+export class Reception {
+  readonly session: string;
+  readonly #memory: GuestMemory;
+  readonly #disks: readonly StandbyDisk[];
+  readonly #watcher: DiskWriteWatcher | undefined;
+  readonly #memoryFeed: MemoryFeed | undefined;
+  readonly #connection: FrameConnection<Frame>;
+  readonly #payloads: Pick<PayloadMemory, "giveBack">;
+  readonly #events: ReceptionEvents;
+  /** True in HighAvailability, where an epoch may consist of disk writes alone. */
+  readonly #isWithoutMemory: boolean;
+  readonly #resyncMiBPerSecond: () => number | undefined;
+  /** The pace at which the disks are read for a comparison. */
+  #pace = freshPace;
+  readonly #staged = new Map<number, Staged>();
+  readonly #runs = new PageRuns();
+  readonly #states = new DeviceStates();
+  #deviceState: Uint8Array | undefined;
+  #stateTimes = noStateTimes;
+  #stateTakenAtMs = 0;
+  #committed = 0;
+  /** The newest epoch that has arrived whole; it is ahead of the committed one while it waits for a copy to be written. */
+  #whole = 0;
+  /** Resolves when the disks of the first copy are written. */
+  #copied: Promise<unknown> | undefined;
+  #ended = false;
+  /** Pages of a copy, in the order in which they came: to write zeros may take many turns. */
+  readonly #bulk = new StepQueue((error) => {
+    this.#fail(error);
+  });
+  #bulkBytes = 0;
+  /** Pages of epochs that are committed. */
+  readonly #commits = new StepQueue((error) => {
+    this.#isTorn = true;
+    this.#fail(error);
+  });
+  #isTorn = false;
+  #isBehindDisks = false;
+  #isBehindMemory = false;
+  #isPaused = false;
+  readonly #answers: VerificationAnswers;
+
+  constructor(options: {
+    readonly session: string;
+    readonly memory: GuestMemory;
+    readonly disks: readonly StandbyDisk[];
+    /** Hears of each write before it is given to its disk; knows the disks by their places in `disks`. */
+    readonly watcher?: DiskWriteWatcher | undefined;
+    /** Hears of pages before they are written. */
+    readonly memoryFeed?: MemoryFeed | undefined;
+    readonly connection: FrameConnection<Frame>;
+    /** Where the memory of payloads comes from. */
+    readonly payloads: Pick<PayloadMemory, "giveBack">;
+    readonly events: ReceptionEvents;
+    readonly isWithoutMemory: boolean;
+    /** The highest rate at which disks may be read for a comparison; undefined if unlimited. */
+    readonly resyncMiBPerSecond: () => number | undefined;
+    /** Sends over the session's current link. The default is the link that the session began on. */
+    readonly reply?: ((parts: FrameParts) => void) | undefined;
+  }) {
+    this.session = options.session;
+    this.#memory = options.memory;
+    this.#disks = options.disks;
+    this.#watcher = options.watcher;
+    this.#memoryFeed = options.memoryFeed;
+    this.#connection = options.connection;
+    this.#payloads = options.payloads;
+    this.#events = options.events;
+    this.#isWithoutMemory = options.isWithoutMemory;
+    this.#resyncMiBPerSecond = options.resyncMiBPerSecond;
+    this.#answers = new VerificationAnswers({
+      memory: this.#memory,
+      disks: this.#disks,
+      send: options.reply ?? ((parts) => this.#connection.send(parts)),
+      onFailed: (error) => {
+        this.#fail(error);
+      },
+    });
+    for (const disk of this.#disks) {
+      disk.onFailed = (failure) => {
+        this.#fail(failure);
+      };
+    }
+  }
+
+  /** Whether only the disks were received, so that the guest can be booted here but not resumed. */
+  get isBootOnly(): boolean {
+    return this.#isWithoutMemory && this.#deviceState === undefined;
+  }
+
+  /** Whether an epoch could be written only in part, so that the memory is no state that the guest ever had. */
+  get isTorn(): boolean {
+    return this.#isTorn;
+  }
+
+  /** The device state of the last committed epoch. */
+  get deviceState(): Buffer | undefined {
+    const state = this.#deviceState;
+    return state === undefined ? undefined : Buffer.from(state.buffer, state.byteOffset, state.byteLength);
+  }
+
+  /** When, on this host's clock, the guest was as `deviceState` has it. */
+  get stateTakenAtMs(): number {
+    return this.#stateTakenAtMs;
+  }
+
+  take(frame: Frame): void {
+    if (this.#ended) {
+      return;
+    }
+    try {
+      this.#take(frame);
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  #take(frame: Frame): void {
+    switch (frame.tag) {
+      case "pages":
+      case "zeroPages":
+        if (frame.epoch === 0) {
+          this.#bulkBytes += frame.payloadBytes;
+          this.#bulk.add(this.#applyBulk(frame));
+          this.#noteBacklog();
+        } else {
+          this.#stagePages(frame, sum(frame.counts));
+        }
+        return;
+      case "pageDeltas":
+        this.#stagePages(frame, frame.pages.length);
+        return;
+      case "diskWrite":
+      case "diskZero":
+        if (frame.epoch === 0) {
+          this.#applyDisk(frame);
+        } else {
+          const staged = this.#stageOf(frame.epoch);
+          staged.disk.push(frame);
+          addBytes(staged, frame.payloadBytes);
+        }
+        return;
+      case "deviceState":
+        this.#stageState(frame, this.#states.take(frame.rawBytes, frame.data));
+        return;
+      case "stateDelta":
+        this.#stageState(frame, this.#states.derive(frame));
+        return;
+      case "epochEnd":
+        this.#whenEpochEnds(frame);
+        return;
+      case "verifyWanted":
+        this.#answers.take(frame, this.#committed);
+        return;
+      case "diskHashesWanted":
+        void this.#sendHashes(frame.disk).catch((error: unknown) => {
+          this.#fail(this.#disks[frame.disk]?.readFailed(error) ?? error);
+        });
+        return;
+      default:
+        return;
+    }
+  }
+
+  #stagePages(frame: PagesFrame, pageCount: number): void {
+    const staged = this.#stageOf(frame.epoch);
+    staged.pages.push(frame);
+    staged.pageCount += pageCount;
+    addBytes(staged, frame.payloadBytes);
+  }
+
+  #stageState(frame: Extract<Frame, { tag: "deviceState" | "stateDelta" }>, state: Uint8Array): void {
+    const staged = this.#stageOf(frame.epoch);
+    staged.deviceState = state;
+    const { times, takenAtMs } = noteState(this.#stateTimes, { clockMs: readSavedClock(state), atMs: monotonicMs() });
+    this.#stateTimes = times;
+    staged.stateTakenAtMs = takenAtMs;
+    staged.deviceStateBytes = frame.rawBytes;
+    staged.bytes += frame.payloadBytes;
+  }
+
+  #stageOf(epoch: number): Staged {
+    let staged = this.#staged.get(epoch);
+    if (staged === undefined) {
+      const nothing = { deviceState: undefined, stateTakenAtMs: 0, bytes: 0, pageCount: 0, deviceStateBytes: 0 };
+      staged = { pages: [], disk: [], ...nothing };
+      this.#staged.set(epoch, staged);
+    }
+    return staged;
+  }
+
+  #whenEpochEnds(end: Extract<Frame, { tag: "epochEnd" }>): void {
+    const staged = this.#stageOf(end.epoch);
+    const isWhole =
+      staged.pageCount === end.pageCount &&
+      staged.disk.length === end.diskRecords &&
+      staged.bytes === end.bytes &&
+      staged.deviceStateBytes === end.deviceStateBytes &&
+      (staged.deviceState !== undefined || this.isBootOnly);
+    if (!isWhole || (this.#committed > 0 && end.epoch !== this.#whole + 1)) {
+      throw new Error(`epoch ${end.epoch} is not whole: both sides must run the same release`);
+    }
+    this.#whole = end.epoch;
+    // An epoch with memory builds on all that was copied of it before.
+    const copiedMemory = staged.deviceState === undefined ? undefined : this.#bulk.idle;
+    if (this.#committed > 0 && copiedMemory === undefined) {
+      this.#events.onEpochReceived(end.epoch);
+      return;
+    }
+    // The pair counts as protected from the first epoch on: what was copied has to be on the disks, not on its way to them.
+    this.#copied ??= Promise.all(this.#disks.map((disk) => disk.settle()));
+    Promise.all([this.#copied, copiedMemory]).then(
+      () => {
+        if (this.#staged.get(end.epoch) === staged) {
+          this.#events.onEpochReceived(end.epoch);
+        }
+      },
+      (error: unknown) => {
+        this.#fail(error);
+      },
+    );
+  }
+
+  /**
+   * Applies an epoch that has arrived whole. If it has many pages, some are written in later turns; disk writes are
+   * queued at the disks. Both keep their order, and the pages are all written before the memory is used.
+   */
+  commit(epoch: number): void {
+    const staged = this.#staged.get(epoch);
+    if (staged === undefined || this.#ended) {
+      return;
+    }
+    this.#staged.delete(epoch);
+    this.#answers.beforeWrites(staged.disk);
+    if (this.#committed === 0) {
+      this.#watcher?.beginEpoch(epoch);
+    }
+    try {
+      this.#commits.add(this.#applyEpoch(epoch, staged.pages));
+      staged.disk.forEach((frame) => {
+        this.#applyDisk(frame);
+      });
+      if (staged.deviceState !== undefined) {
+        this.#states.giveBack(this.#deviceState);
+        this.#deviceState = staged.deviceState;
+        this.#stateTakenAtMs = staged.stateTakenAtMs;
+        this.#memoryFeed?.noteState({ epoch, state: staged.deviceState, takenAtMs: staged.stateTakenAtMs });
+      }
+      this.#committed = epoch;
+      this.#answers.whenDisksHave(epoch);
+      this.#watcher?.beginEpoch(epoch + 1);
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  /** Throws away what is not whole. */
+  discardStaged(): void {
+    this.#commits.finish(); // Committed pages must be written before anything else uses the memory.
+    if (this.#committed > 0) {
+      this.#bulk.finish(); // A takeover may follow, and its guest must not be written to.
+    }
+    this.#staged.clear();
+    this.#whole = this.#committed;
+    this.#states.goBackTo(this.#deviceState);
+  }
+
+  end(): void {
+    this.#ended = true;
+    this.#answers.end();
+    this.#commits.finish();
+    this.#bulk.clear();
+    this.#bulkBytes = 0;
+    this.#noteBacklog();
+    this.#staged.clear();
+  }
+
+  *#applyBulk(frame: BulkFrame): Steps {
+    const runs = runsOf(frame, new PageRuns(frame.starts.length));
+    yield* this.#beforeWrite(runs);
+    if (frame.tag === "zeroPages") {
+      yield* this.#memory.applyZeros(runs);
+    } else {
+      this.#memory.writeBulk(runs, unpack(frame));
+      this.#payloads.giveBack(frame.data);
+    }
+    this.#bulkBytes -= frame.payloadBytes;
+    this.#noteBacklog();
+  }
+
+  #noteBacklog(): void {
+    const isBehind = this.#bulkBytes > (this.#isBehindMemory ? 0 : BULK_BYTES_MAX);
+    if (this.#isBehindMemory !== isBehind) {
+      this.#isBehindMemory = isBehind;
+      this.#tellPressure();
+    }
+  }
+
+  *#applyEpoch(epoch: number, frames: readonly PagesFrame[]): Steps {
+    this.#answers.beforePages(frames.length);
+    let pages = 0;
+    for (const frame of frames) {
+      if (pages >= PAGES_PER_STEP) {
+        pages = 0;
+        yield;
+      }
+      switch (frame.tag) {
+        case "pageDeltas":
+          yield* this.#beforeWrite(frame.pages);
+          this.#memory.writeBlocks(frame.pages, frame.masks, frame.data);
+          pages += frame.pages.length;
+          break;
+        case "zeroPages": {
+          const runs = runsOf(frame, this.#runs);
+          yield* this.#beforeWrite(runs);
+          yield* this.#memory.applyZeros(runs);
+          break;
+        }
+        case "pages":
+          pages += yield* this.#applyPages(frame);
+      }
+    }
+    this.#answers.whenMemoryHas(epoch);
+    this.#memoryFeed?.whenMemoryHas(epoch);
+  }
+
+  *#beforeWrite(pages: PageRuns | Uint32Array): Steps {
+    if (this.#memoryFeed?.isWanted === true) {
+      yield* this.#memoryFeed.beforeWrite(pages instanceof PageRuns ? pages : listRuns(pages));
+    }
+  }
+
+  /** Writes the pages of a frame, and returns how many were written since the last yield. */
+  *#applyPages(frame: Extract<Frame, { tag: "pages" }>): Generator<undefined, number> {
+    const data = unpack(frame);
+    const runs = runsOf(frame, this.#runs);
+    yield* this.#beforeWrite(runs);
+    if (runs.pageCount <= PAGES_PER_STEP) {
+      this.#memory.write(runs, data);
+      return runs.pageCount;
+    }
+    const part = new PageRuns();
+    for (const { starts, counts, from, to } of splitRuns(runs, PAGES_PER_STEP)) {
+      this.#memory.write(runsOf({ starts, counts }, part), data.subarray(from * PAGE_BYTES, to * PAGE_BYTES));
+      yield;
+    }
+    return 0;
+  }
+
+  #applyDisk(frame: DiskFrame): void {
+    const disk = this.#disks[frame.disk];
+    if (disk === undefined) {
+      throw new Error(`a write to disk ${frame.disk}, which this side does not have`);
+    }
+    if (disk.failure !== undefined) {
+      throw disk.failure; // The disk failed in an earlier session.
+    }
+    if (frame.tag === "diskZero") {
+      this.#watcher?.zeroDisk(frame.disk, frame.offset, frame.bytes);
+      disk.zero(frame.offset, frame.bytes);
+    } else {
+      this.#watcher?.writeDisk(frame.disk, frame.offset, frame.data);
+      disk.write(frame.offset, Buffer.from(frame.data.buffer, frame.data.byteOffset, frame.data.byteLength));
+    }
+    this.#relieve(disk);
+  }
+
+  #relieve(disk: StandbyDisk): void {
+    if (this.#isBehindDisks) {
+      this.#events.onPressure(true); // The write may have come over another link than the one that was paused.
+      return;
+    }
+    if (!disk.isBehind) {
+      return;
+    }
+    this.#isBehindDisks = true;
+    this.#tellPressure();
+    disk.catchUp().then(
+      () => {
+        this.#isBehindDisks = false;
+        this.#tellPressure();
+      },
+      (error: unknown) => {
+        this.#fail(error);
+      },
+    );
+  }
+
+  #tellPressure(): void {
+    const isPaused = this.#isBehindDisks || this.#isBehindMemory;
+    if (this.#isPaused !== isPaused) {
+      this.#isPaused = isPaused;
+      this.#events.onPressure(isPaused);
+    }
+  }
+
+  /**
+   * Sends the hashes of a whole disk, in the order of its granules, as fast as the primary takes them. It first waits
+   * for the writes of earlier sessions: landing later, they would change granules that already count as equal.
+   */
+  async #sendHashes(disk: number): Promise<void> {
+    const target = this.#disks[disk];
+    if (target === undefined) {
+      throw new Error(`hashes wanted of disk ${disk}, which this side does not have`);
+    }
+    await target.settle();
+    const count = Math.ceil(target.bytes / GRANULE_BYTES);
+    for (let first = 0; first < count && !this.#ended; first += HASH_FRAME_GRANULES) {
+      const granules = Math.min(HASH_FRAME_GRANULES, count - first);
+      this.#connection.send(encodeDiskHashes(disk, first, await this.#hashRun(target, first, granules)));
+      await this.#connection.drained();
+    }
+    this.#connection.send(encodeDiskHashesEnd(disk));
+  }
+
+  async #hashRun(disk: StandbyDisk, first: number, count: number): Promise<Buffer> {
+    const hashes = Buffer.alloc(count * 16);
+    const awaitReading = (bytes: number): Promise<void> => this.#awaitReading(bytes);
+    for await (const { granule, hash } of hashGranules(disk, { first, count, awaitReading })) {
+      hash.copy(hashes, (granule - first) * 16);
+    }
+    return hashes;
+  }
+
+  async #awaitReading(bytes: number): Promise<void> {
+    const limit = this.#resyncMiBPerSecond();
+    if (limit !== undefined && !this.#ended) {
+      await sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
+      const piece = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
+      this.#pace = notePiece(this.#pace, piece, monotonicMs());
+    }
+  }
+
+  #fail(error: unknown): void {
+    if (!this.#ended) {
+      this.end();
+      this.#events.onFailed(error instanceof Error ? error.message : String(error));
+    }
+  }
+}
+
+function addBytes(staged: Staged, bytes: number): void {
+  staged.bytes += bytes;
+  if (staged.bytes > EPOCH_BYTES_MAX) {
+    throw new Error(
+      `the guest changes more than ${EPOCH_BYTES_MAX / 2 ** 20} MiB between two checkpoints, more than a standby can keep until it has ` +
+        "all of it: reduce the guest's load, or give the links more bandwidth",
+    );
+  }
+}
+
+function runsOf({ starts, counts }: RunTable, runs: PageRuns): PageRuns {
+  runs.clear();
+  for (const [index, start] of starts.entries()) {
+    runs.add(start, counts[index] ?? 0);
+  }
+  return runs;
+}
+
+/** Turns page numbers, which must be in ascending order, into runs. */
+function listRuns(pages: Uint32Array): PageRuns {
+  const runs = new PageRuns(pages.length);
+  pages.forEach((page) => {
+    runs.add(page, 1);
+  });
+  return runs;
+}
+
+function unpack({ data, compressed, rawBytes }: Extract<Frame, { tag: "pages" }>): Uint8Array {
+  return compressed ? zstdDecompressSync(data, { maxOutputLength: rawBytes }) : data;
+}
+
+function sum(counts: Uint32Array): number {
+  let total = 0;
+  for (const count of counts) {
+    total += count;
+  }
+  return total;
+}

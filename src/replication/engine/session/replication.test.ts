@@ -1,0 +1,104 @@
+import { expect, test } from "@jest/globals";
+import { type PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { Figures } from "./checkpoint-stats.ts";
+import { Replication } from "./replication.ts";
+
+const PAGES = 100_000;
+const nothing = (): undefined => undefined;
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+/** A session whose first checkpoint has begun. The guest has written `writtenCount` pages, and stops when `stopped` is resolved. */
+function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
+  const stopped = Promise.withResolvers<undefined>();
+  const looked = Promise.withResolvers<boolean>();
+  const seen = { scansCount: 0, epochs: [] as number[] };
+  const capture = async (whileStopped: () => void): Promise<object> => {
+    await stopped.promise;
+    whileStopped();
+    return { stateBytes: 1024, phases: { stopMs: 0, saveMs: 0, pauseMs: 0, answerMs: 0 } };
+  };
+  const scan = (runs: PageRuns): void => {
+    seen.scansCount += 1;
+    runs.add(0, writtenCount);
+  };
+  const read = (runs: PageRuns): void => {
+    if (writtenCount > 10) {
+      throw new Error(`no memory to read ${runs.pageCount} pages into`);
+    }
+  };
+  const captured = Promise.withResolvers<undefined>();
+  const broken = Promise.withResolvers<string>();
+  const events = {
+    keepsDevices: () => looked.promise,
+    onCaptured: () => {
+      captured.resolve(undefined);
+    },
+    onBroken: () => {
+      broken.resolve("the session");
+    },
+    onFailed: () => {
+      broken.resolve("the guest");
+    },
+  };
+  const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
+  const figures = new Figures(undefined);
+  const lacking = new PageSet(PAGES);
+  const replication = new Replication({
+    session: "1",
+    guest: {
+      checkpointer: { capture },
+      shim: { gate: { ...gate, outputSinceMs, releaseThrough: nothing }, setQuiet: nothing },
+      isBusy: () => false,
+      memory: { pageCount: PAGES, scan, read },
+    },
+    disks: { setEpoch: (epoch: number) => seen.epochs.push(epoch), acknowledge: nothing, endSession: nothing },
+    connection: { backlogBytes: 0, send: nothing },
+    contract: { minIntervalMs: 5, maxIntervalMs: 1_000, maxAddedLatencyMs: 50 },
+    lacking,
+    figures,
+    events,
+    log: silentLog,
+  } as unknown as ConstructorParameters<typeof Replication>[0]);
+  replication.startEpochs(1);
+  return { replication, stopped, looked, seen, lacking, broken, captured, figures };
+}
+
+test("a guest that stops after its session has ended is not scanned, and no epoch begins", async () => {
+  const { replication, stopped, looked, seen } = beginCheckpoint();
+  replication.end(0);
+  stopped.resolve(undefined);
+  looked.resolve(true);
+  await turn();
+  expect(seen).toEqual({ scansCount: 0, epochs: [1] });
+});
+
+test("the next session begins only when the pages of a checkpoint that was under way are noted as lacking", async () => {
+  const { replication, stopped, looked, lacking } = beginCheckpoint();
+  stopped.resolve(undefined);
+  await turn();
+  replication.end(0);
+  const lackingCount = replication.settle().then(() => lacking.size());
+  await turn();
+  looked.resolve(true);
+  expect(await lackingCount).toBe(10);
+});
+
+test("a copy ahead that fails ends the session, and what it left is not copied in one pause", async () => {
+  const { replication, stopped, broken, seen } = beginCheckpoint(PAGES / 2);
+  stopped.resolve(undefined);
+  expect([await broken.promise, seen.scansCount]).toEqual(["the session", 1]);
+  replication.end(0);
+});
+
+test("added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
+  const { replication, stopped, looked, captured, broken, figures } = beginCheckpoint(10, monotonicMs() - 60_000);
+  stopped.resolve(undefined);
+  looked.resolve(true);
+  await Promise.race([captured.promise, broken.promise]);
+  replication.release(1);
+  replication.end(1);
+  expect(figures.totals().hold?.count).toBe(1);
+  expect(figures.totals().hold?.ms).toBeGreaterThan(60_000);
+});

@@ -1,0 +1,253 @@
+/** What the engine tells its agent, put together from what it knows: pure. */
+import { type CheckpointContract, type EngineCondition, type EngineReport } from "../../core/assignment.ts";
+import { type Side } from "../../core/side-state.ts";
+import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import { type DiskFault, isOfDisk } from "../disks/disk-faults.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import { slowdownMaxOf } from "./convergence.ts";
+import { type CopyStrain } from "./ram-copy.ts";
+import { type Replication } from "./replication.ts";
+import { type ResyncProgress, secondsLeftOf } from "./resync-progress.ts";
+
+const MIB = 2 ** 20;
+
+export type EngineSnapshot = {
+  readonly side: Side;
+  readonly role: EngineReport["role"];
+  readonly state: string;
+  readonly guestState: EngineReport["guestState"];
+  readonly nowMs: number;
+  readonly figures: Figures;
+  readonly contract: CheckpointContract;
+  readonly isThrottled: boolean;
+  /** The guest's share of the links in bytes a second; undefined if unlimited. */
+  readonly linkShare: number | undefined;
+  readonly isLimitedToShare: boolean;
+  /** The share of its time for which the guest stands still. */
+  readonly slowdown: number;
+  /** The rates of a primary's current or last copy of memory; undefined until they are measured. */
+  readonly strain: CopyStrain | undefined;
+  readonly syncPercent: number;
+  readonly disks: EngineReport["disks"];
+  /** The progress of a primary's copy to its standby. */
+  readonly resync: ResyncProgress | undefined;
+  /** When the oldest epoch that waits for its acknowledgement was captured. */
+  readonly oldestUnacknowledgedMs: number | undefined;
+  readonly heldPacketsCount: number;
+  readonly outputMode: EngineReport["outputMode"];
+  readonly tracker: EngineReport["tracker"];
+  readonly links: EngineReport["links"];
+  readonly peerRevision?: EngineReport["peerRevision"];
+  readonly quorums: EngineReport["quorums"];
+  /** Why no quorum answers; undefined while one does. */
+  readonly quorumProblem: string | undefined;
+  readonly takeoversCount: number;
+  readonly verification?: EngineReport["verification"];
+  readonly recovery?: EngineReport["recovery"];
+  /** What stands in the way, by component. */
+  readonly problems: ReadonlyMap<string, string>;
+  /** The faults of this side's disks. */
+  readonly diskFaults: readonly Pick<DiskFault, "message" | "isFull">[];
+  readonly slowDisks: readonly string[];
+};
+
+/** Returns the figures that show how replication slows the guest. */
+export function figuresOf(
+  replication: Replication | undefined,
+): Pick<EngineSnapshot, "isThrottled" | "isLimitedToShare" | "oldestUnacknowledgedMs" | "slowdown" | "strain"> {
+  const { isThrottled = false, isLimitedToShare = false, slowdown = 0, oldestUnacknowledgedMs } = replication ?? {};
+  return { isThrottled, isLimitedToShare, slowdown, oldestUnacknowledgedMs, strain: replication?.copies.strain };
+}
+
+export function planReport(snapshot: EngineSnapshot): EngineReport {
+  const { side, figures, nowMs, oldestUnacknowledgedMs } = snapshot;
+  const inSync = isInSync(side);
+  return {
+    role: snapshot.role,
+    state: snapshot.state,
+    guestState: snapshot.role === "primary" ? snapshot.guestState : undefined,
+    term: side.record?.term ?? 0,
+    epoch: side.epoch,
+    primaryNode: side.record?.owner ?? "",
+    syncPercent: inSync ? 100 : snapshot.syncPercent,
+    disks: snapshot.disks,
+    resync: planResync(snapshot),
+    checkpoint: figures.checkpoint(nowMs),
+    addedLatency: figures.addedLatency(),
+    ...planLinkShare(snapshot),
+    ...(snapshot.slowdown === 0 ? {} : { slowdownPercent: Math.round(snapshot.slowdown * 100) }),
+    lagMs: inSync ? Math.max(0, nowMs - (oldestUnacknowledgedMs ?? nowMs)) : null,
+    heldPacketsCount: snapshot.heldPacketsCount,
+    links: snapshot.links,
+    peerRevision: snapshot.peerRevision,
+    quorums: snapshot.quorums,
+    override: side.record?.override,
+    tracker: snapshot.tracker,
+    outputMode: snapshot.outputMode,
+    takeoversCount: snapshot.takeoversCount,
+    ...(snapshot.verification === undefined ? {} : { verification: snapshot.verification }),
+    ...(snapshot.recovery === undefined ? {} : { recovery: snapshot.recovery }),
+    conditions: [
+      planInSync(snapshot, inSync),
+      planQuorum(snapshot),
+      planLatency(snapshot),
+      planDisks(snapshot),
+      planLinks(snapshot),
+    ],
+  };
+}
+
+/** A standby whose primary has gone on alone is not in sync: it keeps its state, but may not take over from it. */
+function isInSync({ state, record }: Side): boolean {
+  return (
+    state.tag === "protected" || (state.tag === "holding" && (state.link !== null || record?.peerState === "InSync"))
+  );
+}
+
+/** Before it is handed over, the memory of a guest in HighAvailability is copied while what it sends still leaves at once. */
+function planResync({ state, resync, outputMode, strain }: EngineSnapshot): EngineReport["resync"] {
+  const isCopying = state === "syncing" || (state === "handingOver" && outputMode === "leased");
+  if (!isCopying || resync === undefined) {
+    return null;
+  }
+  return { leftBytes: resync.leftBytes, secondsLeft: strain?.isHopeless === true ? null : secondsLeftOf(resync) };
+}
+
+function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition {
+  const { state, strain, problems } = snapshot;
+  const status = inSync ? "True" : "False";
+  if (strain?.isHopeless === true && (inSync || state === "syncing")) {
+    return { type: "InSync", status, reason: "NotConverging", message: sayStrain(snapshot, strain) };
+  }
+  if (inSync) {
+    const clock = snapshot.outputMode === "held" ? problems.get("clock") : undefined;
+    const more = [problems.get("superseded"), clock].flatMap((each) => (each === undefined ? [] : [`; ${each}`]));
+    const message = `the standby holds every acknowledged epoch${more.join("")}`;
+    return { type: "InSync", status, reason: "Protected", message };
+  }
+  const why = sayWhyNotInSync(snapshot);
+  const message = why === undefined ? `this side is ${state}` : `this side is ${state}: ${why}`;
+  // The quorum has still to be told that the copy is complete.
+  const isSynchronising = state === "syncing" || state === "declaring";
+  return { type: "InSync", status, reason: isSynchronising ? "Synchronising" : "Unprotected", message };
+}
+
+function sayWhyNotInSync(snapshot: EngineSnapshot): string | undefined {
+  const { problems, strain, slowdown } = snapshot;
+  const standby = problems.get("standby");
+  const saysSlowed = `the guest is slowed down by ${Math.round(slowdown * 100)} % until the standby has caught up`;
+  return (
+    problems.get("superseded") ??
+    problems.get("certificate") ??
+    problems.get("refusal") ??
+    problems.get("guest") ??
+    (standby === undefined ? undefined : `the standby cannot follow: ${standby}`) ??
+    problems.get("sync") ??
+    (strain?.isHopeless === true ? sayStrain(snapshot, strain) : undefined) ??
+    (slowdown > 0 ? saysSlowed : undefined) ??
+    sayOwnerIsAway(snapshot)
+  );
+}
+
+function sayStrain({ contract }: EngineSnapshot, { writesPerMs, sendsPerMs }: CopyStrain): string {
+  const percent = Math.round(slowdownMaxOf(contract) * 100);
+  const slowed = percent === 0 ? "may not be slowed down" : `may be slowed down by ${percent} % at most`;
+  const { resyncMiBPerSecond } = contract;
+  const pace = resyncMiBPerSecond === undefined ? "" : ", raise checkpoint.resyncMiBPerSecond";
+  return (
+    `it changes ${sayRate(writesPerMs)} of its memory, the standby takes ${sayRate(sendsPerMs)}, and it ${slowed}: ` +
+    `reduce its load, raise checkpoint.maxSlowdownPercent${pace} or give the links more bandwidth; it is tried again by itself`
+  );
+}
+
+/** Rounds to two digits, because more would change the message with every report. */
+function sayRate(pagesPerMs: number): string {
+  const mibPerSecond = (pagesPerMs * 1000 * PAGE_BYTES) / MIB;
+  return `${Number(mibPerSecond.toPrecision(2))} MiB/s`;
+}
+
+/** Tells people that a standby cannot go on while the guest's owner is unreachable; otherwise undefined. */
+function sayOwnerIsAway({ role, side, links }: EngineSnapshot): string | undefined {
+  const isAlone = role === "standby" && links.every(({ alive }) => !alive);
+  const owner = side.record?.owner;
+  return isAlone && owner !== undefined && owner !== side.node
+    ? `the guest belongs to ${owner}, which cannot be reached; the copy here is not up to date and cannot go on: bring ${owner} back`
+    : undefined;
+}
+
+function planQuorum({ quorumProblem, state }: EngineSnapshot): EngineCondition {
+  if (quorumProblem === undefined) {
+    return { type: "QuorumReachable", status: "True", reason: "Reachable", message: "the quorum answers" };
+  }
+  const meanwhile =
+    state === "starting"
+      ? "nobody knows where the guest belongs, so it is not started here"
+      : "a healthy pair goes on, but no failover is possible";
+  const message = `the quorum does not answer: ${meanwhile}; check the quorum service (${quorumProblem})`;
+  return { type: "QuorumReachable", status: "False", reason: "Unreachable", message };
+}
+
+function planLinkShare({ linkShare, isLimitedToShare }: EngineSnapshot): Pick<EngineReport, "linkShare"> {
+  return linkShare === undefined ? {} : { linkShare: { bytesPerSecond: linkShare, isHeldTo: isLimitedToShare } };
+}
+
+function planLatency(snapshot: EngineSnapshot): EngineCondition {
+  const { figures, contract, outputMode } = snapshot;
+  const { recentAddedLatency } = figures;
+  if (outputMode === "leased") {
+    const message = "in HighAvailability nothing that the guest sends is held back";
+    return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message };
+  }
+  if (recentAddedLatency.count === 0) {
+    const message = "nothing that the guest sent was held back yet";
+    return { type: "LatencyWithinBound", status: "Unknown", reason: "NoOutput", message };
+  }
+  const p99Ms = Math.round(recentAddedLatency.quantile(0.99) * 10) / 10;
+  const says = `99 % of the recent packets waited at most ${p99Ms.toString()} ms, allowed are ${contract.maxAddedLatencyMs.toString()}`;
+  if (p99Ms <= contract.maxAddedLatencyMs) {
+    return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message: says };
+  }
+  const message = `${says}: ${sayLateness(snapshot)}`;
+  return { type: "LatencyWithinBound", status: "False", reason: "BoundExceeded", message };
+}
+
+function sayLateness({ isThrottled, linkShare, isLimitedToShare }: EngineSnapshot): string {
+  if (linkShare !== undefined && isLimitedToShare) {
+    return (
+      `the guest changes more than its share of the links carries (${Math.round(linkShare / MIB)} MiB/s, so that its neighbours ` +
+      "have theirs); reduce its load, move it or its neighbours to other nodes, or give the links more bandwidth and declare it"
+    );
+  }
+  return isThrottled ? "the guest is throttled; reduce its load or give the link more bandwidth" : "throttling";
+}
+
+/** Covers the standby's disks too, because people read the primary's report. */
+function planDisks({ problems, diskFaults, slowDisks }: EngineSnapshot): EngineCondition {
+  const mirrors = [...problems].filter(([component]) => component.startsWith("mirror"));
+  const peer = problems.get("standby") ?? "";
+  const failed = [
+    ...diskFaults,
+    ...mirrors.map(([component, why]) => ({ message: `${component}: ${why}`, isFull: false })),
+    ...(isOfDisk(peer) ? [{ message: `the standby's ${peer}`, isFull: peer.includes("ENOSPC") }] : []),
+  ];
+  if (failed.length === 0) {
+    return slowDisks.length === 0
+      ? { type: "DisksHealthy", status: "True", reason: "Healthy", message: "no disk has failed" }
+      : { type: "DisksHealthy", status: "False", reason: "DiskSlow", message: slowDisks.join("; ") };
+  }
+  const reason = failed.every(({ isFull }) => isFull) ? "VolumeFull" : "DiskFailed";
+  return { type: "DisksHealthy", status: "False", reason, message: failed.map(({ message }) => message).join("; ") };
+}
+
+function planLinks({ links, problems }: EngineSnapshot): EngineCondition {
+  const down = links.filter(({ alive }) => !alive).map(({ name }) => name);
+  if (down.length === 0) {
+    return { type: "LinksHealthy", status: "True", reason: "Healthy", message: "every replication link is up" };
+  }
+  const refusal = problems.get("refusal");
+  if (refusal !== undefined) {
+    return { type: "LinksHealthy", status: "Unknown", reason: "Refused", message: `the links work, but: ${refusal}` };
+  }
+  const why = down.map((name) => `${name}${problems.has(name) ? ` (${problems.get(name) ?? ""})` : ""}`).join(", ");
+  return { type: "LinksHealthy", status: "False", reason: "LinkDown", message: `not connected: ${why}` };
+}

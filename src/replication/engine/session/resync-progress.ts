@@ -1,0 +1,120 @@
+/** How far a copy to the standby is and how long it will take yet, from what is left of it now and then. */
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+
+/** Tracks the progress of the copy under way, and whether the next one is to be a full one. */
+export class ResyncWatch {
+  #percent = 0;
+  #progress: ResyncProgress | undefined;
+  #isFullWanted = false;
+  #mustBeginAnew = false;
+  #fullResync: string | undefined;
+
+  /** `fullResync` is the request that an earlier engine has already carried out or begun. */
+  constructor(fullResync: string | undefined) {
+    this.#fullResync = fullResync;
+  }
+
+  get percent(): number {
+    return this.#percent;
+  }
+
+  get progress(): ResyncProgress | undefined {
+    return this.#progress;
+  }
+
+  /** Whether the next copy is to be of everything, whatever the standby has. */
+  get isFullWanted(): boolean {
+    return this.#isFullWanted;
+  }
+
+  /** Whether the copy under way was begun before a full one was asked for. */
+  get mustBeginAnew(): boolean {
+    return this.#mustBeginAnew;
+  }
+
+  /**
+   * Takes a request for a full resync, and returns whether it is new and for this side to carry out. Both sides get the
+   * request; a standby has nothing to copy, and must not act on it after a takeover.
+   */
+  isAskedAnew(fullResync: string | undefined, isStandby: boolean): boolean {
+    if (fullResync === undefined || fullResync === this.#fullResync) {
+      return false;
+    }
+    this.#fullResync = fullResync;
+    this.#isFullWanted = !isStandby;
+    this.#mustBeginAnew = !isStandby;
+    return !isStandby;
+  }
+
+  /** To be called when a copy is to be made, as soon as it can begin. */
+  announce(): void {
+    this.#percent = 0;
+  }
+
+  /** To be called when a copy begins: it does what was asked for so far. */
+  begin(): void {
+    this.#mustBeginAnew = false;
+  }
+
+  start(leftBytes: number): void {
+    this.#progress = startProgress(leftBytes, monotonicMs());
+  }
+
+  observe(leftBytes: number): void {
+    if (this.#progress !== undefined) {
+      this.#progress = observeLeft(this.#progress, leftBytes, monotonicMs());
+      this.#percent = percentOf(this.#progress);
+    }
+  }
+
+  whenCopied(): void {
+    this.#isFullWanted = false;
+  }
+
+  /** To be called when an epoch was captured: from then on the standby needs nothing more than the epochs. */
+  whenCaptured(): void {
+    this.#percent = 100;
+  }
+}
+
+export type ResyncProgress = {
+  /** The most there ever was to be copied. */
+  readonly totalBytes: number;
+  readonly leftBytes: number;
+  readonly seenAtMs: number;
+  /** Undefined until it was measured. */
+  readonly bytesPerSecond: number | undefined;
+};
+
+const LOOK_MS_MIN = 500;
+/** The weight of the newest measurement in the smoothed rate. */
+const WEIGHT = 0.3;
+
+export function startProgress(leftBytes: number, nowMs: number): ResyncProgress {
+  return { totalBytes: leftBytes, leftBytes, seenAtMs: nowMs, bytesPerSecond: undefined };
+}
+
+export function observeLeft(progress: ResyncProgress, leftBytes: number, nowMs: number): ResyncProgress {
+  const { totalBytes, seenAtMs, bytesPerSecond } = progress;
+  if (nowMs - seenAtMs < LOOK_MS_MIN) {
+    return progress;
+  }
+  // The rate falls to zero if the guest writes as fast as the copy goes.
+  const measured = Math.max(0, ((progress.leftBytes - leftBytes) * 1000) / (nowMs - seenAtMs));
+  return {
+    totalBytes: Math.max(totalBytes, leftBytes),
+    leftBytes,
+    seenAtMs: nowMs,
+    bytesPerSecond: bytesPerSecond === undefined ? measured : bytesPerSecond + WEIGHT * (measured - bytesPerSecond),
+  };
+}
+
+/** Returns at most 99, because the rest goes with the first checkpoint; 0 while the total is unknown. */
+export function percentOf({ totalBytes, leftBytes }: ResyncProgress): number {
+  return totalBytes === 0 ? 0 : Math.min(99, Math.floor(100 * (1 - leftBytes / totalBytes)));
+}
+
+/** Returns null while the rate is unknown or the copy makes no progress. */
+export function secondsLeftOf({ leftBytes, bytesPerSecond }: ResyncProgress): number | null {
+  return bytesPerSecond === undefined || bytesPerSecond < 1 ? null : Math.ceil(leftBytes / bytesPerSecond);
+}

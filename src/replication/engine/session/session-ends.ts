@@ -1,0 +1,208 @@
+/**
+ * The ends of a session between real hosts: replication.ts copies the guest that runs here and sends its epochs, reception.ts
+ * writes into the QEMU that waits here.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type CheckpointContract } from "../../core/assignment.ts";
+import { type Frame } from "../../core/frames.ts";
+import { type Holding, type MachineLayout, type SyncBasis } from "../../core/messages.ts";
+import { type FreezeWord } from "../../core/journal/freeze.ts";
+import { type Side } from "../../core/side-state.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { DiskReadFailure } from "../disks/primary-disks.ts";
+import { type DiskHealth } from "../guest/disk-health.ts";
+import { type Guest } from "../guest/guest.ts";
+import { type AttachedGuest } from "../guest/attached-guest.ts";
+import { type Problems } from "../guest/problems.ts";
+import { linkOf, mayGoOnElsewhere } from "../guest/side-predicates.ts";
+import { type WaitingQemu } from "../journal/memory-feed.ts";
+import { type RecoverySource } from "../journal/recovery-source.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import { type Links } from "./links.ts";
+import { Reception } from "./reception.ts";
+import { Replication } from "./replication.ts";
+import {
+  type PrimaryEvents,
+  type SessionEnds,
+  type Sessions,
+  type SessionStart,
+  type StandbyEvents,
+} from "./sessions.ts";
+
+export type HostSessionEndsOptions = {
+  readonly log: Log;
+  readonly attached: AttachedGuest;
+  readonly links: Links;
+  readonly disks: DiskHealth;
+  readonly problems: Problems;
+  readonly figures: Figures;
+  readonly recovery: RecoverySource;
+  readonly side: () => Side;
+  readonly contract: () => CheckpointContract;
+  readonly linkShare: () => number | undefined;
+  /** Called when the guest is lost and another side can go on. */
+  readonly onGuestFailed: (why: string) => void;
+  /** Called when people have to know at once. */
+  readonly onTrouble: () => void;
+  readonly keepsDevices: (guest: Guest) => Promise<boolean>;
+};
+
+export class HostSessionEnds implements SessionEnds<Replication, Reception> {
+  readonly #options: HostSessionEndsOptions;
+  /** The disks of the primary that said hello last. */
+  #peerDisks: MachineLayout["disks"] = [];
+
+  constructor(options: HostSessionEndsOptions) {
+    this.#options = options;
+  }
+
+  noteHello(layout: MachineLayout): void {
+    this.#peerDisks = layout.disks;
+  }
+
+  preparePrimary({ session, link }: SessionStart, events: PrimaryEvents): (() => Replication) | undefined {
+    const { attached, links, figures, log, contract, linkShare, keepsDevices } = this.#options;
+    const { guest, primaryDisks: disks, lacking } = attached;
+    const connection = links.connection(link);
+    if (guest === undefined || disks === undefined || lacking === undefined || connection === undefined) {
+      return undefined;
+    }
+    return () =>
+      new Replication({
+        session,
+        guest,
+        disks,
+        connection,
+        lacking,
+        figures,
+        log,
+        contract: contract(),
+        linkShare: linkShare(),
+        events: {
+          ...events,
+          onFailed: (why) => {
+            this.#whenGuestFailed(why, events);
+          },
+          keepsDevices: () => keepsDevices(guest),
+        },
+      });
+  }
+
+  #whenGuestFailed(why: string, { onBroken }: PrimaryEvents): void {
+    const { side, problems, onGuestFailed } = this.#options;
+    if (mayGoOnElsewhere(side())) {
+      onGuestFailed(why);
+    } else {
+      problems.set("sync", why);
+      onBroken();
+    }
+  }
+
+  whenReady(): Promise<void> {
+    return this.#options.attached.whenReady();
+  }
+
+  /** The next session begins as soon as this one has ended: a disk that cannot be read is left alone first. */
+  async whenCopyFailed(error: unknown): Promise<void> {
+    const { disks, onTrouble } = this.#options;
+    if (error instanceof DiskReadFailure) {
+      disks.note(error.detail.disk, { message: error.message, isFull: false });
+      onTrouble();
+      await sleep(disks.restMs);
+    }
+  }
+
+  resume(end: Replication, link: string, from: number): void {
+    const connection = this.#options.links.connection(link);
+    if (connection !== undefined) {
+      end.resume(connection, from);
+    }
+  }
+
+  closeLink(link: string): void {
+    this.#options.links.closeLink(link);
+  }
+
+  keepHolding(holding: Holding): Promise<void> {
+    return this.#options.attached.keepHolding(holding);
+  }
+
+  openStandby({ session, link }: SessionStart, ram: SyncBasis, events: StandbyEvents): Reception | undefined {
+    const { attached, links, contract, side, recovery } = this.#options;
+    const connection = links.connection(link);
+    const { guest } = attached;
+    if (guest === undefined || connection === undefined) {
+      return undefined;
+    }
+    const disks = attached.listInPeersOrder(this.#peerDisks);
+    recovery.openDisks({
+      // Ours may be larger than what the guest has of it.
+      disks: attached.standbyDisks.map(({ id, bytes, path }) => {
+        const theirs = this.#peerDisks.find((disk) => disk.id === id)?.bytes;
+        return { id, bytes: theirs ?? bytes, path };
+      }),
+      writer: null,
+      writerBefore: null,
+      settle: async () => {
+        await Promise.all(disks.map((disk) => disk.look(() => Promise.resolve())));
+      },
+    });
+    // The session may change its link meanwhile, and one that stayed paused would count as alive for ever.
+    let pausedLink: string | null = null;
+    return new Reception({
+      session,
+      memory: guest.memory,
+      disks,
+      watcher: recovery.watch(disks.map((disk) => attached.standbyDisks.indexOf(disk))),
+      memoryFeed: recovery.openMemory(guest, () => describeWaiting(guest)),
+      connection,
+      payloads: links.payloads,
+      isWithoutMemory: ram.tag === "firmware",
+      resyncMiBPerSecond: () => contract().resyncMiBPerSecond,
+      reply: (parts) => links.connection(linkOf(side()) ?? "")?.send(parts),
+      events: {
+        ...events,
+        onPressure: (paused) => {
+          const wanted = paused ? linkOf(side()) : null;
+          if (pausedLink !== null && pausedLink !== wanted) {
+            links.setPaused(pausedLink, false);
+          }
+          if (wanted !== null) {
+            links.setPaused(wanted, true);
+          }
+          pausedLink = wanted;
+        },
+      },
+    });
+  }
+}
+
+function describeWaiting({ found, memory, machine, disks }: Guest): WaitingQemu {
+  const drives = machine.disks
+    .filter(({ isFirmware }) => !isFirmware)
+    .map(({ device, node, bytes }) => {
+      const own = disks.find((disk) => disk.device === device || disk.device === node);
+      return { name: device, disk: own?.id ?? null, bytes };
+    });
+  const { pid, startTime } = found;
+  return { pid, startTime, memory, qemuVersion: machine.qemuVersion, machineType: machine.type, drives };
+}
+
+/** Gives a frame that came over the session's link to the end of the session. */
+export function deliver(
+  frame: Frame,
+  { replication, reception }: Pick<Sessions, "replication" | "reception">,
+  recovery: { readonly source: Pick<RecoverySource, "hear">; readonly freeze: { hear(word: FreezeWord): void } },
+): void {
+  if (frame.tag === "recoveryPoint") {
+    recovery.source.hear(frame);
+  } else if (frame.tag === "guestFreeze") {
+    recovery.freeze.hear(frame.word);
+  } else if (frame.tag === "verifyHashes") {
+    replication?.verification?.take(frame);
+  } else if (replication !== undefined) {
+    replication.copies.take(frame);
+  } else {
+    reception?.take(frame);
+  }
+}

@@ -1,0 +1,268 @@
+/**
+ * Holds the current session with the other side: what is sent to a standby, or received from a primary. There is at
+ * most one end of one session at any time; what comes too late for its session has no effect.
+ *
+ * The ends themselves are replication.ts and reception.ts (see session-ends.ts); the simulator has its own.
+ */
+import { type Holding, type SyncBasis } from "../../core/messages.ts";
+import { type EffectOf, type Performers, type Side, type SideEvent } from "../../core/side-state.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { linkOf, sessionOf, stateName } from "../guest/side-predicates.ts";
+import { type FirstCopy } from "./first-copy.ts";
+import { type Reception } from "./reception.ts";
+import { type Replication, type ReplicationEvents } from "./replication.ts";
+import { type ResyncWatch } from "./resync-progress.ts";
+
+/** What is needed of the primary's end. */
+export type PrimaryEnd = Pick<
+  Replication,
+  "session" | "startEpochs" | "startWrites" | "captureFinal" | "release" | "end" | "settle"
+> & { readonly copies: Pick<FirstCopy, "copy" | "copyMemory" | "leftBytes"> };
+
+/** What is needed of the standby's end. */
+export type StandbyEnd = Pick<Reception, "commit" | "discardStaged" | "end" | "isBootOnly" | "isTorn">;
+
+export type PrimaryEvents = Pick<ReplicationEvents, "onCounted" | "onCopied" | "onCaptured" | "onBroken">;
+export type StandbyEvents = {
+  readonly onEpochReceived: (epoch: number) => void;
+  readonly onFailed: (why: string) => void;
+};
+
+/** A session, and the link that it begins on. */
+export type SessionStart = { readonly session: string; readonly link: string };
+
+/** Makes the ends of sessions, for an engine or for the simulator. */
+export type SessionEnds<Primary, Standby> = {
+  /** Returns what opens the primary's end; undefined when there is nothing to copy, or the link is down by now. */
+  readonly preparePrimary: (start: SessionStart, events: PrimaryEvents) => (() => Primary) | undefined;
+  /** Resolves when a copy may begin: every write of the guest is seen from then on. */
+  readonly whenReady: () => Promise<void>;
+  /** Resolves when another copy may be tried. */
+  readonly whenCopyFailed: (error: unknown) => Promise<void>;
+  /** Sends everything from epoch `from` on over another link. When that is down the machine will hear of it. */
+  readonly resume: (end: Primary, link: string, from: number) => void;
+  /** Opens the standby's end; undefined when there is no QEMU to write to, or the link is down by now. */
+  readonly openStandby: (start: SessionStart, ram: SyncBasis, events: StandbyEvents) => Standby | undefined;
+  /** Leaves a note for the next engine, which finds this QEMU waiting. */
+  readonly keepHolding: (holding: Holding) => Promise<void>;
+  readonly closeLink: (link: string) => void;
+};
+
+export type SessionsOptions<Primary, Standby> = {
+  readonly ends: SessionEnds<Primary, Standby>;
+  readonly log: Log;
+  readonly resync: ResyncWatch;
+  /** What stands in the way, by component. */
+  readonly problems: Map<string, string>;
+  readonly side: () => Side;
+  readonly post: (event: SideEvent) => void;
+};
+
+const FULL: SyncBasis = { tag: "full" };
+
+export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends StandbyEnd = Reception> {
+  readonly #options: SessionsOptions<Primary, Standby>;
+  #replication: Primary | undefined;
+  #reception: Standby | undefined;
+  #lastReception: Standby | undefined;
+  /** Resolves when the session before has noted all that the standby lacks. */
+  #settled: Promise<void> = Promise.resolve();
+
+  constructor(options: SessionsOptions<Primary, Standby>) {
+    this.#options = options;
+  }
+
+  readonly performers: Pick<
+    Performers,
+    | "beginSync"
+    | "copyMemory"
+    | "startEpochs"
+    | "captureFinal"
+    | "releaseOutput"
+    | "resumeStream"
+    | "endSession"
+    | "beginReceiving"
+    | "commitEpoch"
+    | "discardStaged"
+    | "keepHolding"
+  > = {
+    beginSync: (effect) => {
+      void this.#beginSync(effect);
+    },
+    copyMemory: ({ session }) => {
+      this.#copyMemory(session);
+    },
+    startEpochs: ({ first }) => {
+      this.#startEpochs(first);
+    },
+    captureFinal: () => this.#replication?.captureFinal(),
+    releaseOutput: ({ throughEpoch }) => this.#replication?.release(throughEpoch),
+    resumeStream: ({ session, link, from }) => {
+      if (this.#replication?.session === session) {
+        this.#options.ends.resume(this.#replication, link, from);
+      }
+    },
+    endSession: ({ session, acked }) => {
+      if (this.#replication?.session === session) {
+        this.#endReplication(acked);
+      }
+    },
+    beginReceiving: (effect) => {
+      this.#beginReceiving(effect);
+    },
+    commitEpoch: ({ epoch }) => this.#reception?.commit(epoch),
+    discardStaged: () => this.#reception?.discardStaged(),
+    keepHolding: ({ session, epoch }) => {
+      void this.#keepHolding({ session, epoch });
+    },
+  };
+
+  /** The end of the session on a primary. */
+  get replication(): Primary | undefined {
+    return this.#replication;
+  }
+
+  /** The end of the session on a standby. */
+  get reception(): Standby | undefined {
+    return this.#reception;
+  }
+
+  /** What a takeover could go on from; it outlives its session. */
+  get lastReception(): Standby | undefined {
+    return this.#lastReception;
+  }
+
+  /** To be called now and then: notes how far a copy under way is. */
+  observe(): void {
+    if (this.#replication !== undefined && ["syncing", "handingOver"].includes(stateName(this.#options.side()))) {
+      this.#options.resync.observe(this.#replication.copies.leftBytes);
+    }
+  }
+
+  /** Ends the running session; the machine does the rest. */
+  fail(): void {
+    if (this.#replication !== undefined) {
+      this.#options.post({ tag: "sessionFailed", session: this.#replication.session });
+    }
+  }
+
+  /** Ends the reception: the guest runs on what was received, or its QEMU is let go. */
+  endReception(): void {
+    this.#reception?.end();
+    this.#reception = undefined;
+  }
+
+  /** Ends whatever session there is, because QEMU is let go. */
+  endAll(): void {
+    this.#endReplication(0);
+    this.endReception();
+  }
+
+  async #beginSync({ session, link, ram, disks }: EffectOf<"beginSync">): Promise<void> {
+    const { ends, resync, log, problems } = this.#options;
+    const open = ends.preparePrimary({ session, link }, this.#listenTo(session));
+    if (open === undefined) {
+      ends.closeLink(link);
+      return;
+    }
+    resync.announce();
+    try {
+      await this.#settled;
+      await ends.whenReady(); // This comes last, because a mirror may be lost during any other wait.
+      if (sessionOf(this.#options.side()) !== session) {
+        return;
+      }
+      this.#replication = open();
+      const { copies } = this.#replication;
+      resync.begin();
+      const copied = resync.isFullWanted ? copies.copy(FULL, FULL) : copies.copy(ram, disks);
+      resync.start(copies.leftBytes);
+      await copied;
+    } catch (error) {
+      log.warn({ error, session }, "the copy to the standby failed");
+      problems.set("sync", error instanceof Error ? error.message : String(error));
+      await ends.whenCopyFailed(error);
+      ends.closeLink(link);
+    }
+  }
+
+  #listenTo(session: string): PrimaryEvents {
+    const { resync, post, problems } = this.#options;
+    return {
+      onCounted: () => {
+        resync.start(this.#replication?.copies.leftBytes ?? 0);
+      },
+      onCopied: () => {
+        resync.whenCopied();
+        problems.delete("sync");
+        post({ tag: "copied", session });
+      },
+      onCaptured: (epoch, final) => {
+        resync.whenCaptured();
+        post({ tag: "captured", session, epoch, final });
+      },
+      onBroken: () => {
+        post({ tag: "sessionFailed", session });
+      },
+    };
+  }
+
+  #startEpochs(first: number): void {
+    const { state } = this.#options.side();
+    if ("mode" in state && state.mode === "HighAvailability") {
+      this.#replication?.startWrites(first);
+    } else {
+      this.#replication?.startEpochs(first);
+    }
+  }
+
+  #copyMemory(session: string): void {
+    const { log, problems, resync } = this.#options;
+    this.#replication?.copies.copyMemory().catch((error: unknown) => {
+      log.warn({ error, session }, "the guest's memory could not be copied");
+      problems.set("sync", error instanceof Error ? error.message : String(error));
+      this.fail();
+    });
+    resync.start(this.#replication?.copies.leftBytes ?? 0);
+  }
+
+  #endReplication(acked: number): void {
+    const replication = this.#replication;
+    replication?.end(acked);
+    this.#replication = undefined;
+    this.#settled = replication?.settle() ?? this.#settled;
+  }
+
+  async #keepHolding(holding: Holding): Promise<void> {
+    const { ends, log, post } = this.#options;
+    this.endReception(); // Nothing is written from here on.
+    try {
+      if (this.#lastReception?.isTorn !== true) {
+        await ends.keepHolding(holding);
+      }
+    } catch (error) {
+      log.warn({ error }, "the next engine gets everything copied anew");
+    }
+    post({ tag: "holdingKept" });
+  }
+
+  #beginReceiving({ session, ram }: EffectOf<"beginReceiving">): void {
+    const { ends, log, post, side } = this.#options;
+    const link = linkOf(side());
+    this.#lastReception?.end();
+    const events: StandbyEvents = {
+      onEpochReceived: (epoch) => {
+        post({ tag: "epochHeld", session, epoch });
+      },
+      onFailed: (reason) => {
+        log.error({ reason }, "what the primary sent cannot be applied");
+        post({ tag: "applyFailed", session, reason });
+      },
+    };
+    const reception = link === null ? undefined : ends.openStandby({ session, link }, ram, events);
+    if (reception !== undefined) {
+      this.#reception = reception;
+      this.#lastReception = reception;
+    }
+  }
+}

@@ -1,0 +1,193 @@
+/**
+ * What a part of the guest's memory or of a disk holds at one epoch, although it is read beside the running guest.
+ *
+ * What was read may be torn, or old by the time of the epoch. So whatever the guest writes from then on is laid over it: writes
+ * to disks as they enter the stream, pages as each checkpoint has copied them. Once the image is sealed, between two epochs, it
+ * holds exactly what the guest had there.
+ */
+import { hash } from "node:crypto";
+import { allocateAligned } from "../../../platform/memory/block-device.ts";
+import { DISK_HASH_BYTES, type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
+
+/** The size of one read, which takes about 2 ms of processor time including its hashes. */
+export const CHUNK_BYTES = 1024 * 1024;
+
+const ZEROS = Buffer.alloc(64 * 1024);
+
+/**
+ * Half of a SHA-256 for each unit of `data`, of which the last may be short; zeros for zeros, as on disks (hashGranule).
+ * Without data the `bytes` are all zeros.
+ */
+export function hashUnits(data: Buffer | undefined, bytes: number, unitBytes: number): Buffer {
+  const hashes = Buffer.alloc(Math.ceil(bytes / unitBytes) * DISK_HASH_BYTES);
+  for (let at = 0, to = 0; data !== undefined && at < bytes; at += unitBytes, to += DISK_HASH_BYTES) {
+    const unit = data.subarray(at, at + unitBytes);
+    if (!unit.equals(ZEROS.subarray(0, unit.length))) {
+      hash("sha256", unit, "buffer").copy(hashes, to, 0, DISK_HASH_BYTES);
+    }
+  }
+  return hashes;
+}
+
+type Write = {
+  readonly offset: number;
+  readonly bytes: number;
+  /** Undefined: zeros. */
+  readonly data: Uint8Array | undefined;
+};
+
+/** Fills `target` with what is at `offset`; false: nothing but zeros, and `target` may hold anything. */
+export type ReadPart = (offset: number, target: Buffer) => Promise<boolean> | boolean;
+
+/** Memory for images, used again by the next one. */
+export class ChunkStore {
+  readonly #spare: Buffer[] = [];
+
+  take(): Buffer {
+    return this.#spare.pop() ?? allocateAligned(CHUNK_BYTES);
+  }
+
+  giveBack(chunk: Buffer): void {
+    this.#spare.push(chunk);
+  }
+
+  /** Frees the spare chunks. */
+  clear(): void {
+    this.#spare.length = 0;
+  }
+}
+
+export class VerificationImage {
+  readonly #store: ChunkStore;
+  /** The chunks in order; undefined stands for a chunk of zeros. */
+  readonly #chunks: (Buffer | undefined)[] = [];
+  /** What the guest has written to the chunk that is being read, since that began. */
+  #missed: Write[] | undefined;
+  #isSealed = false;
+  readonly #changed = new Set<number>();
+  #part: VerifiedPart;
+
+  constructor(part: VerifiedPart, store: ChunkStore) {
+    this.#part = part;
+    this.#store = store;
+  }
+
+  get part(): VerifiedPart {
+    return this.#part;
+  }
+
+  /** How many bytes of the part have been read. */
+  get readBytes(): number {
+    return Math.min(this.#part.bytes, this.#chunks.length * CHUNK_BYTES);
+  }
+
+  get isRead(): boolean {
+    return this.readBytes === this.#part.bytes;
+  }
+
+  get isSealed(): boolean {
+    return this.#isSealed;
+  }
+
+  /** How many bytes the chunks with data take; holes take none. */
+  get keptBytes(): number {
+    return this.#chunks.filter((chunk) => chunk !== undefined).length * CHUNK_BYTES;
+  }
+
+  /** Reads the next chunk. */
+  async read(readPart: ReadPart): Promise<void> {
+    const offset = this.#part.offset + this.#chunks.length * CHUNK_BYTES;
+    const chunk = this.#store.take();
+    this.#missed = [];
+    const read = readPart(offset, this.#cut(chunk, this.#chunks.length));
+    // Memory is read without an await, so no checkpoint's pages get into `#missed`: their buffer is reused.
+    const hasData = typeof read === "boolean" ? read : await read;
+    this.#chunks.push(hasData ? chunk : undefined);
+    if (!hasData) {
+      this.#store.giveBack(chunk);
+    }
+    const missed = this.#missed;
+    this.#missed = undefined;
+    missed.forEach((write) => {
+      this.#lay(this.#chunks.length - 1, write);
+    });
+  }
+
+  /** Shortens the part to what has been read. */
+  shorten(): void {
+    this.#part = { ...this.#part, bytes: this.readBytes };
+  }
+
+  /** The guest has written to the area. */
+  write(write: Write): void {
+    const from = Math.max(write.offset, this.#part.offset);
+    const to = Math.min(write.offset + write.bytes, this.#part.offset + this.#part.bytes);
+    if (from >= to) {
+      return;
+    }
+    if (this.#isSealed) {
+      const unitBytes = verifiedUnitBytes(this.#part.area);
+      for (let unit = from - (from % unitBytes); unit < to; unit += unitBytes) {
+        this.#changed.add(unit);
+      }
+      return;
+    }
+    const last = Math.floor((to - 1 - this.#part.offset) / CHUNK_BYTES);
+    for (let index = Math.floor((from - this.#part.offset) / CHUNK_BYTES); index <= last; index += 1) {
+      if (index < this.#chunks.length) {
+        this.#lay(index, write);
+      } else if (index === this.#chunks.length) {
+        this.#missed?.push(write);
+      }
+    }
+  }
+
+  /** Freezes the content. Later writes are only noted, for `hasChanged`. */
+  seal(): void {
+    this.#isSealed = true;
+  }
+
+  /** Whether the guest has written to the unit at `offset` since it was sealed. */
+  hasChanged(offset: number): boolean {
+    return this.#changed.has(offset);
+  }
+
+  /** What is at `offset`, where a chunk begins; undefined: zeros. */
+  chunkAt(offset: number): Buffer | undefined {
+    const index = (offset - this.#part.offset) / CHUNK_BYTES;
+    const chunk = this.#chunks[index];
+    return chunk === undefined ? undefined : this.#cut(chunk, index);
+  }
+
+  /** Gives the chunks back to the store. The image must not be read afterwards. */
+  release(): void {
+    for (const chunk of this.#chunks.splice(0)) {
+      if (chunk !== undefined) {
+        this.#store.giveBack(chunk);
+      }
+    }
+  }
+
+  #cut(chunk: Buffer, index: number): Buffer {
+    return chunk.subarray(0, Math.min(CHUNK_BYTES, this.#part.bytes - index * CHUNK_BYTES));
+  }
+
+  #lay(index: number, { offset, bytes, data }: Write): void {
+    const start = this.#part.offset + index * CHUNK_BYTES;
+    const from = Math.max(offset, start);
+    const to = Math.min(offset + bytes, start + CHUNK_BYTES, this.#part.offset + this.#part.bytes);
+    let chunk = this.#chunks[index];
+    if (chunk === undefined) {
+      if (data === undefined) {
+        return;
+      }
+      chunk = this.#store.take().fill(0);
+      this.#chunks[index] = chunk;
+    }
+    if (data === undefined) {
+      chunk.fill(0, from - start, to - start);
+    } else {
+      chunk.set(data.subarray(from - offset, to - offset), from - start);
+    }
+  }
+}

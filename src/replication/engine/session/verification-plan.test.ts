@@ -1,0 +1,138 @@
+import { expect, test } from "@jest/globals";
+import { present } from "../../../lib/assert.ts";
+import { areaOfDisk, MEMORY_AREA, WIRE_GRANULE_BYTES, WIRE_PAGE_BYTES } from "../../core/frames.ts";
+import {
+  type Difference,
+  noteLook,
+  percentVerified,
+  planPart,
+  startVerification,
+  type VerificationState,
+} from "./verification-plan.ts";
+
+const PAGES = 10;
+const memory = { area: MEMORY_AREA, component: "memory", bytes: PAGES * WIRE_PAGE_BYTES } as const;
+const diskBytes = 2 * WIRE_GRANULE_BYTES + 512;
+const disk = { area: areaOfDisk(0), component: "disk/system", bytes: diskBytes } as const;
+const ANY = Number.MAX_SAFE_INTEGER;
+
+const differ = (unit: number, change: Partial<Difference> = {}): Difference => ({
+  offset: unit * WIRE_PAGE_BYTES,
+  isCertain: true,
+  isDiscarded: false,
+  ...change,
+});
+
+/** Looks at what is planned, each time with the next list of differences, and then with none to the end. */
+function lookThrough(
+  start: VerificationState,
+  looks: readonly (readonly Difference[])[],
+): { readonly state: VerificationState; readonly copied: readonly (readonly number[])[]; readonly looksCount: number } {
+  let state = start;
+  const copied: (readonly number[])[] = [];
+  let looksCount = 0;
+  for (let part = planPart(state, ANY); part !== undefined; part = planPart(state, ANY)) {
+    const found = noteLook(state, { part, comparedBytes: part.bytes, differences: looks[looksCount] ?? [] });
+    looksCount += 1;
+    state = found.state;
+    copied.push(found.copyAgain.map((offset) => offset / WIRE_PAGE_BYTES));
+  }
+  return { state, copied, looksCount };
+}
+
+const page = WIRE_PAGE_BYTES;
+
+test.each([
+  { what: "equal", looks: [], copied: [[]], found: [0, 0, 0] },
+  { what: "a difference that is seen once only", looks: [[differ(3)]], copied: [[], []], found: [0, 0, 0] },
+  { what: "a fault that is mended", looks: [[differ(3)], [differ(3)]], copied: [[], [3], []], found: [page, 0, 0] },
+  {
+    what: "a fault that stays",
+    looks: [[differ(3)], [differ(3)], [differ(3)]],
+    copied: [[], [3], []],
+    found: [page, page, 0],
+  },
+  {
+    what: "three faults, of which one was doubted later",
+    looks: [[differ(3), differ(5)], [differ(3), differ(4), differ(5)], [differ(4)]],
+    copied: [[], [3, 5], [4], []],
+    found: [3 * page, 0, 0],
+  },
+  {
+    what: "a discarded place: copied again, and no fault",
+    looks: [[differ(3, { isDiscarded: true })]],
+    copied: [[3], []],
+    found: [0, 0, 0],
+  },
+  {
+    what: "a place that the guest writes to now and then",
+    looks: [[differ(3, { isCertain: false })], [differ(3, { isCertain: false })], [differ(3)]],
+    copied: [[], [], [3], []],
+    found: [page, 0, 0],
+  },
+  {
+    what: "a place that the guest always writes to",
+    looks: Array.from({ length: 50 }, () => [differ(3, { isCertain: false })]),
+    copied: Array.from({ length: 16 }, (_, look) => (look === 7 ? [3] : [])),
+    found: [0, 0, page],
+  },
+  {
+    what: "a fault at a place that the guest always writes to",
+    looks: Array.from({ length: 8 }, () => [differ(3, { isCertain: false })]),
+    copied: Array.from({ length: 9 }, (_, look) => (look === 7 ? [3] : [])),
+    found: [page, 0, 0],
+  },
+])("$what", ({ looks, copied, found }) => {
+  const { state, copied: all } = lookThrough(startVerification([memory]), looks);
+  const { differingBytes, leftBytes, unknownBytes } = state.findings[0] ?? {};
+  expect(all).toEqual(copied);
+  expect([differingBytes, leftBytes, unknownBytes]).toEqual(found);
+});
+
+test("memory and disks come one after the other, in parts, as far as the standby got", () => {
+  let state = startVerification([{ ...memory, bytes: 0 }, memory, disk]);
+  const seen: unknown[] = [];
+  for (let part = planPart(state, 6 * page); part !== undefined; part = planPart(state, 6 * page)) {
+    const comparedBytes = Math.min(part.bytes, part.area === MEMORY_AREA ? 4 * page : ANY);
+    seen.push([part.area, part.offset / page, comparedBytes, percentVerified(state)]);
+    ({ state } = noteLook(state, { part, comparedBytes, differences: [] }));
+  }
+  const percentAt = (bytes: number): number => Math.floor((100 * bytes) / (memory.bytes + diskBytes));
+  expect(seen.slice(0, 4)).toEqual([
+    [MEMORY_AREA, 0, 4 * page, 0],
+    [MEMORY_AREA, 4, 4 * page, percentAt(4 * page)],
+    [MEMORY_AREA, 8, 2 * page, percentAt(8 * page)],
+    [areaOfDisk(0), 0, 6 * page, percentAt(10 * page)],
+  ]);
+  expect(percentVerified(state)).toBe(100);
+});
+
+test("what the standby had no time for stays in doubt", () => {
+  const doubted = noteLook(startVerification([memory]), {
+    part: { area: MEMORY_AREA, offset: 0, bytes: memory.bytes },
+    comparedBytes: memory.bytes,
+    differences: [differ(2), differ(7)],
+  }).state;
+  const part = planPart(doubted, ANY);
+  expect(part).toEqual({ area: MEMORY_AREA, offset: 2 * page, bytes: 6 * page });
+  const { state } = noteLook(doubted, { part: present(part, "a part"), comparedBytes: page, differences: [] });
+  expect([...state.doubts.keys()]).toEqual([7 * page]);
+});
+
+test("a standby that is wrong all over gets it bit by bit", () => {
+  const pages = 3_000;
+  const all = Array.from({ length: pages }, (_, unit) => differ(unit));
+  let state = startVerification([{ ...memory, bytes: pages * page }]);
+  const copied: number[] = [];
+  let wrong = new Set(all.map(({ offset }) => offset));
+  for (let part = planPart(state, ANY); part !== undefined; part = planPart(state, ANY)) {
+    const { offset: from, bytes } = part;
+    const differences = all.filter(({ offset }) => wrong.has(offset) && offset >= from && offset < from + bytes);
+    const found = noteLook(state, { part, comparedBytes: bytes, differences });
+    state = found.state;
+    copied.push(found.copyAgain.length);
+    wrong = new Set([...wrong].filter((offset) => !found.copyAgain.includes(offset)));
+  }
+  expect(copied).toEqual([0, 1024, 1024, 952, 0]);
+  expect(state.findings[0]).toEqual({ differingBytes: pages * page, leftBytes: 0, unknownBytes: 0 });
+});

@@ -1,0 +1,31 @@
+/**
+ * When a guest's turn to be verified is: once in every period of the schedule, at a moment that follows from its name, so that the
+ * guests of a node do not all begin at once, whenever their engines were started.
+ */
+import { createHash } from "node:crypto";
+import { parseDuration } from "../../../lib/duration.ts";
+
+/** These are times of the wall clock, because they must hold across restarts of engines and hosts. */
+export type VerifiedSince = {
+  /** When the last verification ended, or, where there was none, since when the schedule is known. */
+  readonly lastAtMs: number;
+  readonly nowMs: number;
+};
+
+/** `every` is a duration such as 24h; undefined: there is no schedule. */
+export function isVerificationDue(guest: string, every: string | undefined, since: VerifiedSince): boolean {
+  const everyMs = parseDuration(every ?? "") ?? 0;
+  if (everyMs <= 0) {
+    return false;
+  }
+  const { nowMs } = since;
+  // A clock that was set back must not put it off.
+  return Math.min(since.lastAtMs, nowMs) < latestTurnMs(guest, everyMs, nowMs);
+}
+
+/** The last moment before `nowMs` at which the guest's turn came. */
+export function latestTurnMs(guest: string, everyMs: number, nowMs: number): number {
+  const shareOfPeriod = createHash("sha256").update(guest).digest().readUInt32BE(0) / 2 ** 32;
+  const shiftMs = Math.floor(shareOfPeriod * everyMs);
+  return Math.floor((nowMs - shiftMs) / everyMs) * everyMs + shiftMs;
+}

@@ -1,0 +1,167 @@
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type EngineMessage } from "../../core/assignment.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { FaultReporter } from "../guest/fault-reporter.ts";
+import { type Replication } from "./replication.ts";
+import { type Verified, VerificationEnded } from "./verification.ts";
+import { sayObstacle, type VerificationMoment, VerificationWatch } from "./verification-watch.ts";
+
+const silence = (): void => undefined;
+const log = { info: silence, warn: silence, error: silence, debug: silence } as unknown as Log;
+
+const memory = { area: 0, component: "memory", bytes: 8192 } as const;
+const equal = { ...memory, differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
+const found = (area: Partial<typeof equal> = {}): Verified => ({
+  epoch: 7,
+  comparedBytes: 8192,
+  areas: [{ ...equal, ...area }],
+});
+
+let runDirectory = "";
+let told: EngineMessage[] = [];
+
+beforeEach(() => {
+  runDirectory = mkdtempSync(join(tmpdir(), "twinrun-watch-"));
+  told = [];
+});
+
+afterEach(() => {
+  rmSync(runDirectory, { recursive: true });
+});
+
+const startWatch = (asked?: string): VerificationWatch =>
+  new VerificationWatch({
+    guest: "web",
+    peerNode: "node-b",
+    runDirectory,
+    asked,
+    log,
+    onDiskFailed: silence,
+    onNews: silence,
+    teller: new FaultReporter((message) => told.push(message)),
+  });
+
+/** A session whose verifications end as they are told to. */
+function playSession(): { readonly replication: Replication; readonly ends: ((how: Verified | Error) => void)[] } {
+  const ends: ((how: Verified | Error) => void)[] = [];
+  const verify = (): unknown => ({
+    percent: 40,
+    found: found(),
+    run: () =>
+      new Promise((resolve, reject) => {
+        ends.push((how) => {
+          (how instanceof Error ? reject : resolve)(how);
+        });
+      }),
+  });
+  return { replication: { verify } as unknown as Replication, ends };
+}
+
+const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const momentOf = (replication: Replication, change: Partial<VerificationMoment> = {}): VerificationMoment => ({
+  state: "protected",
+  replication,
+  revision: 1,
+  every: undefined,
+  ...change,
+});
+
+test("a wish is met once, and told with its word", async () => {
+  const { replication, ends } = playSession();
+  const watch = startWatch("of before");
+  watch.hear("of before", false);
+  watch.look(momentOf(replication));
+  expect(ends.length).toBe(0);
+  watch.hear("now", false);
+  watch.look(momentOf(replication));
+  expect(watch.report).toMatchObject({ percent: 40 });
+  ends[0]?.(found());
+  await settle();
+  watch.hear("now", false);
+  watch.look(momentOf(replication));
+  expect(ends.length).toBe(1);
+  expect(watch.report).toMatchObject({ percent: null, last: { asked: "now", comparedBytes: 8192, differingBytes: 0 } });
+  expect(startWatch("now").report).toEqual(watch.report);
+});
+
+test("what differed is a fault of the other node, and over when it was mended", async () => {
+  const { replication, ends } = playSession();
+  const watch = startWatch();
+  watch.hear("first", false);
+  watch.look(momentOf(replication));
+  ends[0]?.(found({ differingBytes: 8192 }));
+  await settle();
+  const fault = { component: "memory", code: "StandbyDiffers", node: "node-b" };
+  expect(told).toEqual([
+    { tag: "fault", ...fault, message: "2 pages of memory were not what the guest had at checkpoint 7" },
+    { tag: "repaired", ...fault },
+  ]);
+  watch.hear("second", false);
+  watch.look(momentOf(replication));
+  ends[1]?.(found({ differingBytes: 8192, leftBytes: 4096 }));
+  await settle();
+  expect(watch.report?.last).toMatchObject({ differingBytes: 8192, leftBytes: 4096 });
+  expect(told.filter(({ tag }) => tag === "repaired").length).toBe(1);
+});
+
+test("a guest has its turn by the schedule, and a wish that comes meanwhile is met by it", async () => {
+  const { replication, ends } = playSession();
+  const watch = startWatch();
+  const moment = momentOf(replication, { every: "1ms" });
+  await new Promise((resolve) => setTimeout(resolve, 5));
+  watch.look(moment);
+  watch.hear("now", false);
+  ends[0]?.(found());
+  await settle();
+  expect(watch.report?.last?.asked).toBe("now");
+});
+
+describe("one that does not come to its end", () => {
+  test("says why, keeps the last result, and waits before the schedule tries again", async () => {
+    const { replication, ends } = playSession();
+    const watch = startWatch();
+    watch.hear("first", false);
+    watch.look(momentOf(replication));
+    ends[0]?.(found());
+    await settle();
+    watch.hear("second", false);
+    watch.look(momentOf(replication));
+    ends[1]?.(new VerificationEnded({ code: "VerificationEnded" }, "the standby was lost"));
+    await settle();
+    expect(watch.report).toMatchObject({
+      last: { asked: "first" },
+      refusal: { asked: "second", message: "it ended at 40 %: the standby was lost" },
+    });
+    watch.look(momentOf(replication, { every: "1ms" }));
+    expect(ends.length).toBe(2);
+  });
+
+  test("is told by the next engine", () => {
+    const { replication } = playSession();
+    const watch = startWatch();
+    watch.hear("now", false);
+    watch.look(momentOf(replication));
+    expect(startWatch("now").report).toMatchObject({ percent: null, refusal: { asked: "now" } });
+  });
+
+  test("a standby hears a wish and does not meet it, not even after a takeover", () => {
+    const { replication, ends } = playSession();
+    const watch = startWatch();
+    watch.hear("now", true);
+    watch.look(momentOf(replication));
+    expect([ends.length, watch.report]).toEqual([0, undefined]);
+  });
+
+  test.each([
+    { state: "protected", revision: 1, says: undefined },
+    { state: "syncing", revision: 1, says: /no standby in sync .*syncing.*once the guest is protected/ },
+    { state: "protected", revision: 0, says: /node-b is of an older release.*upgrade/ },
+    { state: "protected", revision: undefined, says: /node-b is of an older release/ },
+  ])("$state, revision $revision: $says", ({ state, revision, says }) => {
+    const obstacle = sayObstacle({ state, revision }, "node-b");
+    expect(obstacle).toEqual(says === undefined ? undefined : expect.stringMatching(says));
+  });
+});

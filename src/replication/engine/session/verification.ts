@@ -1,0 +1,401 @@
+/**
+ * Compares the standby with the guest while both go on: the primary's end. It reads a part of memory or of a disk beside the
+ * guest, has it as it was at the end of an epoch (verification-image.ts), and asks the standby for hashes of what it holds at
+ * that epoch.
+ *
+ * With checkpoints that is the next stop, at which every write of the guest is in the stream, so the comparison is exact
+ * however busy the guest is. In HighAvailability nothing stops the guest: there it is the last epoch that was sent, a moment
+ * after the disk was read, and a difference where the guest writes proves nothing yet. What differs is copied again and looked
+ * at once more (verification-plan.ts).
+ *
+ * The guest comes first, so a verification rests four times as long as it works, and longer if copies have a rate
+ * limit.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import { PageRuns } from "../../../platform/memory/page-runs.ts";
+import {
+  areaOfDisk,
+  DISK_HASH_BYTES,
+  encodeVerifyWanted,
+  type Frame,
+  type FrameParts,
+  MEMORY_AREA,
+  type RunTable,
+  type VerifiedPart,
+  verifiedUnitBytes,
+  WIRE_PAGE_BYTES,
+} from "../../core/frames.ts";
+import { Failure } from "../../../lib/failure.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type PrimaryDisks } from "../disks/primary-disks.ts";
+import { freshPace, notePiece } from "./resync-pace.ts";
+import { CHUNK_BYTES, ChunkStore, hashUnits, VerificationImage } from "./verification-image.ts";
+import { layPages, readMemory } from "./verification-memory.ts";
+import {
+  type AreaFindings,
+  comparedBytesOf,
+  type Difference,
+  type Look,
+  noteLook,
+  percentVerified,
+  planPart,
+  startVerification,
+  type VerificationState,
+  type VerifiedArea,
+} from "./verification-plan.ts";
+
+/** What a verification needs of the session. */
+export interface VerifiedSession {
+  /** Sends a frame that is not repeated after a change of link. */
+  send(parts: FrameParts): void;
+  /** Without checkpoints: the newest epoch, all of which was sent; undefined where the next stop is to be waited for. */
+  readSentEpoch(): number | undefined;
+  /** Takes the next checkpoint without waiting until it is due. */
+  hurry(): void;
+  /** Pages that the next checkpoint has to carry, whole. */
+  copyPages(runs: PageRuns): void;
+}
+
+export type VerificationOptions = {
+  /** Undefined if the standby has only the disks. */
+  readonly memory: Pick<GuestMemory, "pageCount" | "readBulk" | "isHole"> | undefined;
+  readonly disks: Pick<PrimaryDisks, "sizes" | "readPart" | "writeDisk" | "wasDiscarded" | "forgetDiscarded">;
+  readonly session: VerifiedSession;
+  /** The highest rate at which copies may read; undefined if unlimited. */
+  readonly mibPerSecond: () => number | undefined;
+  /** Resolves after `ms` milliseconds. */
+  readonly sleep?: ((ms: number) => Promise<unknown>) | undefined;
+};
+
+export type Verified = {
+  /** The last epoch at which something was compared. */
+  readonly epoch: number;
+  readonly comparedBytes: number;
+  readonly areas: readonly (VerifiedArea & AreaFindings)[];
+};
+
+/** The session is over, or goes on to something else, before all was compared. The message is the reason, for people. */
+export class VerificationEnded extends Failure<{ readonly code: "VerificationEnded" }> {}
+
+const REST_FACTOR = 4;
+/** Work is added up until it reaches this time before a rest follows. */
+const WORK_MS_MIN = 1;
+const REST_MS_MAX = 200;
+/**
+ * The most data that an image holds; holes cost nothing. The limit starts lower, and adapts to how much the standby has
+ * time to hash.
+ */
+const KEPT_BYTES_MAX = 16 * CHUNK_BYTES;
+const PART_BYTES_MAX = 64 * CHUNK_BYTES;
+/**
+ * How long to wait for a checkpoint before asking for one, because an idle guest may get only one a second, or fewer.
+ */
+const STOP_PATIENCE_MS = 100;
+/** After this time, writes that were under way when a disk was read have usually entered the stream. */
+const SETTLE_MS = 100;
+
+export class Verification {
+  readonly #options: VerificationOptions;
+  readonly #sleep: (ms: number) => Promise<unknown>;
+  readonly #store = new ChunkStore();
+  #state: VerificationState;
+  #image: VerificationImage | undefined;
+  #keptBytesMax = 2 * CHUNK_BYTES;
+  /** The stop at which the image is sealed; its pages are in the checkpoint that is taken there. */
+  #sealingEpoch: number | undefined;
+  /** These two resume the wait for the epoch at which the image is sealed, and the wait for the standby's answer. */
+  #onSealed: ((epoch: number | undefined) => void) | undefined;
+  #onHashes: ((hashes: Uint8Array | undefined) => void) | undefined;
+  #endedBy: string | undefined;
+  #epoch = 0;
+  #workMs = 0;
+  #pace = freshPace;
+
+  constructor(options: VerificationOptions) {
+    this.#options = options;
+    this.#sleep = options.sleep ?? sleep;
+    const { memory, disks } = options;
+    const areas: VerifiedArea[] = disks.sizes.map(({ id, bytes }, disk) => ({
+      area: areaOfDisk(disk),
+      component: `disk/${id}`,
+      bytes,
+    }));
+    if (memory !== undefined) {
+      areas.unshift({ area: MEMORY_AREA, component: "memory", bytes: memory.pageCount * WIRE_PAGE_BYTES });
+    }
+    this.#state = startVerification(areas);
+  }
+
+  get percent(): number {
+    return percentVerified(this.#state);
+  }
+
+  /** The findings so far, also of a verification that did not finish. */
+  get found(): Verified {
+    const { areas, findings } = this.#state;
+    const all = areas.map((area, index) => ({
+      differingBytes: 0,
+      leftBytes: 0,
+      unknownBytes: 0,
+      ...area,
+      ...findings[index],
+    }));
+    return { epoch: this.#epoch, comparedBytes: comparedBytesOf(this.#state), areas: all };
+  }
+
+  /** Rejects with VerificationEnded, or with what keeps a disk from being read. */
+  async run(): Promise<Verified> {
+    try {
+      for (let part = this.#planPart(); part !== undefined; part = this.#planPart()) {
+        await this.#verifyPart(part);
+      }
+      return this.found;
+    } finally {
+      this.#image = undefined;
+      this.#store.clear();
+    }
+  }
+
+  #planPart(): VerifiedPart | undefined {
+    return planPart(this.#state, PART_BYTES_MAX);
+  }
+
+  async #verifyPart(part: VerifiedPart): Promise<void> {
+    const image = await this.#readImage(part);
+    const hashes = await this.#askStandby(image);
+    if (hashes !== undefined) {
+      const { state, copyAgain } = noteLook(this.#state, await this.#compare(image, hashes));
+      this.#state = state;
+      await this.#copyAgain(part.area, copyAgain);
+    }
+    image.release();
+  }
+
+  /** Makes `run` reject with `reason`. Has no effect on a verification that has ended. */
+  end(reason: string): void {
+    this.#endedBy ??= reason;
+    this.#onSealed?.(undefined);
+    this.#onHashes?.(undefined);
+  }
+
+  // What the session tells.
+
+  /** Notes a disk write of the guest as it enters the stream. `data` is undefined for zeros. */
+  noteDiskWrite(disk: number, offset: number, bytes: number, data: Uint8Array | undefined): void {
+    if (this.#image?.part.area === areaOfDisk(disk)) {
+      this.#image.write({ offset, bytes, data });
+    }
+  }
+
+  /** Pages that leave before the guest stands still for their epoch, one after another; without data they are zeros. */
+  notePages(runs: RunTable, data?: Uint8Array): void {
+    if (this.#image?.part.area === MEMORY_AREA && !this.#image.isSealed) {
+      layPages(this.#image, runs, data);
+    }
+  }
+
+  /**
+   * Call this while the guest stands still at the end of `epoch`, after the scan. It adds next to nothing to the pause.
+   */
+  whenStopped(epoch: number): void {
+    const image = this.#image;
+    if (image?.isRead === true && !image.isSealed && this.#onSealed !== undefined) {
+      this.#sealingEpoch = epoch;
+      if (image.part.area !== MEMORY_AREA) {
+        image.seal(); // What is written from now on is of the next epoch.
+      }
+    }
+  }
+
+  /** To be called before the frames of `epoch` leave: `pages` are those of `runs`, one after another. */
+  whenCaptured(epoch: number, runs: PageRuns, pages: Uint8Array): void {
+    this.notePages(runs.table(), pages);
+    const image = this.#image;
+    if (image !== undefined && this.#sealingEpoch === epoch) {
+      this.#sealingEpoch = undefined;
+      image.seal();
+      this.#options.session.send(encodeVerifyWanted(epoch, image.part));
+      this.#onSealed?.(epoch);
+    }
+  }
+
+  /**
+   * Gives up waiting for the standby's answer after a change of link, in which the request or the answer may be lost.
+   */
+  whenResumed(): void {
+    this.#onHashes?.(undefined);
+  }
+
+  take({ epoch, area, offset, hashes }: Extract<Frame, { tag: "verifyHashes" }>): void {
+    const part = this.#image?.part;
+    if (epoch === this.#epoch && area === part?.area && offset === part.offset) {
+      this.#onHashes?.(hashes);
+    }
+  }
+
+  // A look.
+
+  async #readImage(part: VerifiedPart): Promise<VerificationImage> {
+    const { memory, disks } = this.#options;
+    const image = new VerificationImage(part, this.#store);
+    this.#image = image;
+    while (!image.isRead) {
+      const keptBytes = image.keptBytes;
+      await this.#work(() =>
+        image.read((offset, target) =>
+          part.area === MEMORY_AREA && memory !== undefined
+            ? readMemory(memory, offset, target)
+            : disks.readPart(part.area - 1, offset, target),
+        ),
+      );
+      await this.#keepPace(image.keptBytes - keptBytes);
+      if (image.keptBytes >= this.#keptBytesMax) {
+        image.shorten();
+      }
+    }
+    return image;
+  }
+
+  /** Runs `act`, then rests in proportion to the time that it took. */
+  async #work(act: () => Promise<void> | void): Promise<void> {
+    const startedAtMs = monotonicMs();
+    await act();
+    this.#workMs += monotonicMs() - startedAtMs;
+    if (this.#workMs < WORK_MS_MIN) {
+      await new Promise((resolve) => setImmediate(resolve));
+    } else {
+      const restMs = Math.min(REST_MS_MAX, REST_FACTOR * this.#workMs);
+      this.#workMs = 0;
+      await this.#sleep(restMs);
+    }
+    this.#throwEnd();
+  }
+
+  async #keepPace(bytes: number): Promise<void> {
+    const limit = this.#options.mibPerSecond();
+    if (limit !== undefined && bytes > 0) {
+      const piece = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
+      this.#pace = notePiece(this.#pace, piece, monotonicMs());
+      await this.#sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
+      this.#throwEnd();
+    }
+  }
+
+  /** Returns the standby's hashes; undefined if the link was lost meanwhile, so that the part has to be read anew. */
+  async #askStandby(image: VerificationImage): Promise<Uint8Array | undefined> {
+    const { session } = this.#options;
+    if (session.readSentEpoch() === undefined) {
+      this.#epoch = await this.#awaitStop();
+    } else {
+      await this.#sleep(SETTLE_MS);
+      this.#throwEnd();
+      this.#epoch = session.readSentEpoch() ?? 0;
+      image.seal();
+      session.send(encodeVerifyWanted(this.#epoch, image.part));
+    }
+    const hashes = await new Promise<Uint8Array | undefined>((resolve) => {
+      this.#onHashes = resolve;
+    });
+    this.#onHashes = undefined;
+    this.#throwEnd();
+    return hashes;
+  }
+
+  async #awaitStop(): Promise<number> {
+    this.#throwEnd();
+    const timer = setTimeout(() => {
+      this.#options.session.hurry();
+    }, STOP_PATIENCE_MS);
+    const epoch = await new Promise<number | undefined>((resolve) => {
+      this.#onSealed = resolve;
+    });
+    clearTimeout(timer);
+    this.#onSealed = undefined;
+    this.#throwEnd();
+    return epoch ?? 0;
+  }
+
+  async #compare(image: VerificationImage, hashes: Uint8Array): Promise<Look> {
+    const { part } = image;
+    const comparedBytes = Math.min(part.bytes, (hashes.length / DISK_HASH_BYTES) * verifiedUnitBytes(part.area));
+    const isWhole = comparedBytes === part.bytes;
+    this.#keptBytesMax = isWhole
+      ? Math.min(KEPT_BYTES_MAX, 2 * this.#keptBytesMax)
+      : Math.max(CHUNK_BYTES, Math.min(this.#keptBytesMax, comparedBytes));
+    const offsets: number[] = [];
+    for (let at = 0; at < comparedBytes; at += CHUNK_BYTES) {
+      const bytes = Math.min(CHUNK_BYTES, comparedBytes - at);
+      await this.#work(() => {
+        offsets.push(...this.#listDiffering(image, { ...part, offset: part.offset + at, bytes }, hashes));
+      });
+    }
+    const { memory, disks, session } = this.#options;
+    const isExact = session.readSentEpoch() === undefined;
+    const isNobodys = (offset: number): boolean =>
+      part.area === MEMORY_AREA && memory?.isHole(offset / WIRE_PAGE_BYTES) === true;
+    const differing = offsets.filter((offset) => !isNobodys(offset));
+    const differences = differing.map((offset): Difference => ({
+      offset,
+      isCertain: isExact || !image.hasChanged(offset),
+      isDiscarded: part.area !== MEMORY_AREA && disks.wasDiscarded(part.area - 1, offset),
+    }));
+    return { part, comparedBytes, differences };
+  }
+
+  /** Returns the offsets of the units that differ in one chunk; `hashes` are the standby's for the whole image. */
+  #listDiffering(image: VerificationImage, chunk: VerifiedPart, hashes: Uint8Array): readonly number[] {
+    const unitBytes = verifiedUnitBytes(chunk.area);
+    const own = hashUnits(image.chunkAt(chunk.offset)?.subarray(0, chunk.bytes), chunk.bytes, unitBytes);
+    const first = ((chunk.offset - image.part.offset) / unitBytes) * DISK_HASH_BYTES;
+    const theirs = hashes.subarray(first, first + own.length);
+    const offsets: number[] = [];
+    for (let at = 0, offset = chunk.offset; at < own.length; at += DISK_HASH_BYTES, offset += unitBytes) {
+      if (own.compare(theirs, at, at + DISK_HASH_BYTES, at, at + DISK_HASH_BYTES) !== 0) {
+        offsets.push(offset);
+      } else if (chunk.area !== MEMORY_AREA && !image.hasChanged(offset)) {
+        this.#options.disks.forgetDiscarded(chunk.area - 1, offset);
+      }
+    }
+    return offsets;
+  }
+
+  async #copyAgain(area: number, offsets: readonly number[]): Promise<void> {
+    if (area === MEMORY_AREA) {
+      const runs = new PageRuns(Math.max(1, offsets.length));
+      offsets
+        .toSorted((one, other) => one - other)
+        .forEach((offset) => {
+          runs.add(offset / WIRE_PAGE_BYTES, 1);
+        });
+      this.#options.session.copyPages(runs);
+      return;
+    }
+    for (const offset of offsets) {
+      await this.#copyGranule(area, offset);
+    }
+  }
+
+  /**
+   * Sends a granule as if the guest had written it again, so it belongs to an epoch and keeps its order with the
+   * guest's own writes.
+   */
+  async #copyGranule(area: number, offset: number): Promise<void> {
+    const { disks } = this.#options;
+    const disk = area - 1;
+    const bytes = Math.min(verifiedUnitBytes(area), (disks.sizes[disk]?.bytes ?? 0) - offset);
+    const image = new VerificationImage({ area, offset, bytes }, this.#store);
+    this.#image = image;
+    disks.forgetDiscarded(disk, offset);
+    await image.read((at, target) => disks.readPart(disk, at, target));
+    this.#throwEnd();
+    disks.writeDisk(disk, offset, Buffer.from(image.chunkAt(offset) ?? Buffer.alloc(bytes)));
+    image.release();
+  }
+
+  #throwEnd(): void {
+    if (this.#endedBy !== undefined) {
+      throw new VerificationEnded({ code: "VerificationEnded" }, this.#endedBy);
+    }
+  }
+}

@@ -1,0 +1,82 @@
+/**
+ * The protocol machine of one side (side.ts) as it runs: everything that happens becomes an event of it, one at a time, and
+ * its effects are performed in order before the next event.
+ */
+import { startSide, step } from "../core/side.ts";
+import { type Effect, type Side, type SideEvent, type Step } from "../core/side-state.ts";
+import { encodeTraceEvent, encodeTraceHead } from "../core/trace.ts";
+
+/** One event, and what the machine has made of it. */
+export type Taken = Step & { readonly event: SideEvent; readonly before: Side };
+
+export type SideMachineOptions = {
+  readonly start: Parameters<typeof startSide>[0];
+  /** The step function of the machine, unless a test puts a broken one in its place. */
+  readonly step?: typeof step | undefined;
+  readonly perform: (effect: Effect) => void;
+  /** Called before the effects are performed. */
+  readonly onDecided?: ((taken: Taken) => void) | undefined;
+  /** Called after the effects were performed. */
+  readonly onPerformed?: ((taken: Taken) => void) | undefined;
+  /** Takes the lines of a trace; see replication/core/trace.ts. */
+  readonly trace?: { readonly write: (line: string) => unknown; readonly nowMs: () => number } | undefined;
+};
+
+export class SideMachine {
+  readonly #options: SideMachineOptions;
+  #side: Side;
+  readonly #queue: SideEvent[] = [];
+  #isStepping = false;
+  #isOver = false;
+
+  constructor(options: SideMachineOptions) {
+    const { start, trace } = options;
+    this.#options = options;
+    this.#side = startSide(start);
+    trace?.write(encodeTraceHead(this.#side, trace.nowMs()));
+  }
+
+  get side(): Side {
+    return this.#side;
+  }
+
+  /** Whether nothing that happens counts any more. */
+  get isOver(): boolean {
+    return this.#isOver;
+  }
+
+  /** No event counts from now on. The effects of the one at hand are still performed. */
+  end(): void {
+    this.#isOver = true;
+  }
+
+  /** Gives the machine an event. One that comes out of an effect waits until all effects of the event at hand are performed. */
+  post(event: SideEvent): void {
+    this.#queue.push(event);
+    if (this.#isStepping) {
+      return;
+    }
+    this.#isStepping = true;
+    try {
+      for (let next = this.#queue.shift(); next !== undefined && !this.#isOver; next = this.#queue.shift()) {
+        this.#take(next);
+      }
+    } finally {
+      this.#isStepping = false;
+    }
+  }
+
+  #take(event: SideEvent): void {
+    const { trace, perform, onDecided, onPerformed } = this.#options;
+    const before = this.#side;
+    const { side, effects } = (this.#options.step ?? step)(before, event);
+    const taken: Taken = { event, before, side, effects };
+    this.#side = side;
+    trace?.write(encodeTraceEvent(trace.nowMs(), event, side, effects));
+    onDecided?.(taken);
+    for (const effect of effects) {
+      perform(effect);
+    }
+    onPerformed?.(taken);
+  }
+}

@@ -1,0 +1,188 @@
+/**
+ * How this side takes the guest over:
+ *
+ *   asking      the standby's disks get all that was acknowledged, then the quorum is asked for the guest
+ *   activation  the quorum has granted it: the guest is brought to life in the QEMU that waits, and runs
+ *   protection  the last writes go from the kernel to the disks; mirrors and checkpoints begin, for a new standby
+ *
+ * When to ask and what the answer means is for the protocol machine to decide (replication/core/standby.ts).
+ */
+import { messageOf } from "../../lib/failure.ts";
+import { type OverrideOrder } from "../core/assignment.ts";
+import { type QuorumRequest } from "../core/quorum-record.ts";
+import { type Performers, type SideEvent } from "../core/side-state.ts";
+import { pause, type ProcessTime } from "../../platform/telemetry/clock.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { type DiskHealth } from "./guest/disk-health.ts";
+import { type GuestWatch } from "./guest/guest-watch.ts";
+import { type AttachedGuest } from "./guest/attached-guest.ts";
+import { type QuorumRequests } from "./quorum-requests.ts";
+import { type Reception } from "./session/reception.ts";
+
+export type GuestTakeoverOptions<Received> = {
+  /** The QEMU that waits, and its disks. */
+  readonly attached: Pick<
+    AttachedGuest,
+    | "isWaiting"
+    | "keepInput"
+    | "standbyDisks"
+    | "completeDisks"
+    | "tellSizes"
+    | "makeDurable"
+    | "durable"
+    | "becomePrimary"
+  > & {
+    /** The current QEMU, which is another object after each start. */
+    readonly guest: object | undefined;
+    /** Resolves when the guest runs, with how long each step took. */
+    readonly activate: (received: Received) => Promise<object>;
+  };
+  readonly disks: Pick<DiskHealth, "obstacle" | "restMs" | "heal" | "takeAsTheyAre" | "noteStandbyDisks">;
+  readonly quorum: Pick<QuorumRequests, "ask" | "force">;
+  readonly watch: Pick<GuestWatch, "stopForDisks">;
+  /** What was received and the guest could go on from. */
+  readonly received: () => Received | undefined;
+  /** Called when the guest runs: nothing more is to be received for it. */
+  readonly onActivated: () => void;
+  readonly isOver: () => boolean;
+  /** Ends this engine, because only another one can go on with the guest. */
+  readonly leaveToNext: (message: string) => void;
+  readonly post: (event: SideEvent) => void;
+  readonly time: ProcessTime;
+  readonly log: Log;
+};
+
+const DISKS_RETRY_MS = 500;
+
+export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTorn"> = Reception> {
+  readonly #options: GuestTakeoverOptions<Received>;
+  #count = 0;
+  #isActivating = false;
+
+  constructor(options: GuestTakeoverOptions<Received>) {
+    this.#options = options;
+  }
+
+  readonly performers: Pick<Performers, "askQuorum" | "activate"> = {
+    askQuorum: ({ request }) => {
+      void this.#ask(request);
+    },
+    activate: ({ epoch }) => {
+      void this.#activate(epoch);
+    },
+  };
+
+  /** How many takeovers this engine has made. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /**
+   * Asks the quorum for the guest only once the disks have all that was acknowledged: after the grant the other side,
+   * whose disks may be whole, can no longer run it. Until then the machine is told that the quorum is unreachable.
+   */
+  async #ask(request: QuorumRequest): Promise<void> {
+    if (request.change.tag === "takeOver" && !(await this.#completeDisks(false))) {
+      const { requestId } = request;
+      this.#options.post({ tag: "quorumAnswered", requestId, outcome: { tag: "unreachable" } });
+      return;
+    }
+    await this.#options.quorum.ask(request);
+  }
+
+  /** `isDurable` is for a guest that boots: it may lose its power at once. False while a disk does not take what it lacks. */
+  async #completeDisks(isDurable: boolean): Promise<boolean> {
+    const { attached, disks } = this.#options;
+    if (await attached.completeDisks(isDurable)) {
+      if (disks.obstacle !== undefined) {
+        disks.heal();
+      }
+      return true;
+    }
+    if (disks.restMs === 0) {
+      disks.noteStandbyDisks(attached.standbyDisks);
+    }
+    return false;
+  }
+
+  async #activate(epoch: number): Promise<void> {
+    const { attached, time, log, post } = this.#options;
+    const received = this.#options.received();
+    if (this.#isActivating || !attached.isWaiting || received === undefined || received.isTorn) {
+      post({ tag: "activateFailed" });
+      return;
+    }
+    this.#isActivating = true;
+    const startedAtMs = time.nowMs();
+    attached.keepInput();
+    try {
+      // The guest belongs to this side already, so it waits for its disks for as long as they need.
+      while (!(await this.#completeDisks(received.isBootOnly))) {
+        await pause(time, DISKS_RETRY_MS);
+      }
+      const phases = await attached.activate(received);
+      this.#count += 1;
+      log.info({ epoch, ...phases, totalMs: time.nowMs() - startedAtMs }, "the guest runs here now");
+      this.#options.onActivated();
+      post({ tag: "activated" });
+      attached.tellSizes();
+      void this.#makeDurable();
+      await this.#becomePrimary();
+    } catch (error) {
+      log.error({ error, epoch }, "the takeover failed");
+      post({ tag: "activateFailed" });
+    } finally {
+      this.#isActivating = false;
+    }
+  }
+
+  /**
+   * The guest runs on what the kernel has of the last writes before the takeover. If the disk does not take them it
+   * would read old ones later: it stands still until they are there.
+   */
+  async #makeDurable(): Promise<void> {
+    const { attached, watch, isOver } = this.#options;
+    const { guest } = attached;
+    try {
+      await attached.makeDurable({ isRetry: false });
+    } catch (error) {
+      if (attached.guest === guest && !isOver()) {
+        await watch.stopForDisks(attached.standbyDisks, messageOf(error));
+      }
+    }
+  }
+
+  /**
+   * Prepares the protection of the guest that runs here now. If that fails, this engine ends so that the next can try.
+   */
+  async #becomePrimary(): Promise<void> {
+    const { attached, log, isOver, leaveToNext } = this.#options;
+    try {
+      await attached.becomePrimary();
+    } catch (error) {
+      log.error({ error }, "the guest runs here now, and this engine cannot protect it");
+      await attached.durable;
+      if (!isOver()) {
+        leaveToNext("the guest is to be protected after its takeover");
+      }
+    }
+  }
+
+  /**
+   * Gives the guest to this side on a person's order, which accepts its disks as they are. If they kept the guest from
+   * running, this engine ends and the next one runs it.
+   */
+  async force(override: OverrideOrder): Promise<void> {
+    const { disks, quorum, isOver, leaveToNext } = this.#options;
+    await quorum.force(override, () => {
+      const { obstacle } = disks;
+      disks.takeAsTheyAre();
+      // The machine hears of the record first.
+      queueMicrotask(() => {
+        if (obstacle !== undefined && !isOver()) {
+          leaveToNext("a person takes the disks here as they are");
+        }
+      });
+    });
+  }
+}

@@ -1,0 +1,144 @@
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { silentLog } from "../../platform/telemetry/log.ts";
+import { Figures } from "./session/checkpoint-stats.ts";
+import { TotalsReader, type TotalsReaderOptions } from "./totals-reader.ts";
+
+const stats = {
+  rd_operations: 1,
+  wr_operations: 2,
+  flush_operations: 4,
+  unmap_operations: 8,
+  rd_total_time_ns: 1e6,
+  wr_total_time_ns: 2e6,
+  flush_total_time_ns: 40e6,
+};
+
+/**
+ * A reader at a QEMU whose balloon has this polling period, and an agent that asks when its totals are too old. `asked` has every
+ * command and property.
+ */
+function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
+  const answers: Readonly<Record<string, unknown>> = {
+    "query-blockstats": [
+      { device: "drive0", stats },
+      { device: "firmware", stats },
+    ],
+    "guest-stats-polling-interval": periodSeconds,
+    "guest-stats": { stats: { "stat-available-memory": 4096, "stat-swap-in": 2 ** 64 } },
+  };
+  const asked: string[] = [];
+  const qemu = { answered: Promise.resolve() };
+  const execute = async (command: string, { property = command }: { readonly property?: string }): Promise<unknown> => {
+    asked.push(property);
+    await qemu.answered;
+    return answers[property];
+  };
+  const guest = {
+    found: { pid: 100, startTime: "777" },
+    vcpuThreads: [101],
+    isWaiting,
+    qmp: { execute },
+    machine: { devices: [{ path: "/machine/peripheral/balloon0", model: "virtio-balloon-pci-non-transitional" }] },
+    findDisk: ({ device }: { readonly device: string }) => (device === "drive0" ? { id: "disk0" } : undefined),
+  };
+  const standbyDisks = [{ id: "disk0", totals: { count: 3, totalMs: 5 } }];
+  const attached = { guest, standbyDisks, primaryDisks: isWaiting ? undefined : {} };
+  const onLook = jest.fn();
+  const options = { nonce: "n", attached, figures: new Figures(), log: silentLog, tickMs: 1_000, onLook };
+  const reader = new TotalsReader(options as unknown as TotalsReaderOptions);
+  const agent = { freshUntilMs: 0, reportsCount: 0, questionsCount: 0 };
+  const send = (): void => {
+    agent.freshUntilMs = monotonicMs() + reader.read().freshForMs;
+  };
+  const report = (): void => {
+    agent.reportsCount += 1;
+    send();
+  };
+  setInterval(() => reader.tick(report), tickMs);
+  const count = (what: string): number => asked.filter((each) => each === what).length;
+  const askEvery = async (ms: number, times: number): Promise<void> => {
+    for (let turn = 0; turn < times; turn++) {
+      if (monotonicMs() >= agent.freshUntilMs) {
+        agent.questionsCount += 1;
+        await reader.refresh();
+        send();
+      }
+      await jest.advanceTimersByTimeAsync(ms);
+    }
+  };
+  return { reader, agent, guest, qemu, asked, onLook, count, askEvery };
+}
+
+beforeEach(() => {
+  jest.useFakeTimers();
+});
+afterEach(() => {
+  jest.useRealTimers();
+});
+
+test("a guest that nobody asks about gets one look in five seconds, and no question about its balloon", async () => {
+  const { asked, onLook } = begin({ periodSeconds: 10 });
+  await jest.advanceTimersByTimeAsync(15_000);
+  expect(asked).toEqual(["query-blockstats", "query-blockstats", "query-blockstats"]);
+  expect(onLook).toHaveBeenCalledTimes(3);
+});
+
+test.each([
+  [2_000, 1_000, 2],
+  [2_050, 1_001, 2],
+  // These ticks drift past the rounds, which takes one more question.
+  [2_150, 1_001, 3],
+  [2_500, 1_000, 2],
+  [2_950, 1_001, 2],
+])(
+  "ten minutes of rounds from %d ms on, with ticks of %d ms, need %d questions and no more looks",
+  async (firstMs, tickMs, questionsCount) => {
+    const { reader, agent, count, askEvery } = begin({ periodSeconds: 10, tickMs });
+    await jest.advanceTimersByTimeAsync(firstMs);
+    await askEvery(5_001, 120);
+    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([questionsCount, 2, 121]);
+    expect(reader.read()).toMatchObject({
+      disks: [{ id: "disk0", count: 7, ms: 43 }],
+      balloon: { availableBytes: 4096 },
+    });
+    expect(reader.read().balloon).not.toHaveProperty("swappedInBytes", expect.anything());
+  },
+);
+
+test("a round that comes at another time finds the totals too old, and the next rounds do not", async () => {
+  const { agent, askEvery } = begin();
+  await askEvery(7_000, 1);
+  await askEvery(5_000, 5);
+  expect(agent.questionsCount).toBe(2);
+});
+
+test("frequent rounds do not shorten the periods by which a disk is judged to be slow", async () => {
+  const { onLook, count, askEvery } = begin();
+  await askEvery(1_000, 10);
+  expect([count("query-blockstats"), onLook.mock.calls.length]).toEqual([5, 3]);
+});
+
+test("a QEMU that hangs is asked once, and holds up one report", async () => {
+  const { reader, agent, qemu, asked } = begin();
+  qemu.answered = new Promise(() => undefined);
+  await jest.advanceTimersByTimeAsync(20_000);
+  void reader.refresh();
+  expect([asked, agent.reportsCount, reader.read().freshForMs]).toEqual([["query-blockstats"], 19, 0]);
+});
+
+test("a balloon without a polling period tells nothing", async () => {
+  const { reader, count, askEvery } = begin();
+  await askEvery(5_000, 4);
+  expect([count("guest-stats-polling-interval"), count("guest-stats")]).toEqual([1, 0]);
+  expect(reader.read().balloon).toEqual({});
+});
+
+test("a standby tells its own writes, and its totals begin anew when it takes over", async () => {
+  const { reader, guest, asked } = begin({ isWaiting: true });
+  await reader.refresh();
+  const { instance, disks, hold } = reader.read();
+  expect({ asked, disks, hold }).toEqual({ asked: [], disks: [{ id: "disk0", count: 3, ms: 5 }] });
+  guest.isWaiting = false;
+  expect(reader.read().instance).not.toBe(instance);
+});

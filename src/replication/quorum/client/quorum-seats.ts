@@ -1,0 +1,296 @@
+/**
+ * A guest's way to its quorums: one, or a preferred and an alternate one of which one is in force (quorum-seat.ts). To
+ * whoever asks they are one quorum, whose outcomes mean what they mean in quorum-connection.ts.
+ *
+ * The quorum that was in force last is asked first, and its live record is believed; only where it has none, or does not answer, the
+ * other one is read too. The first time both are read, for after a person's override the one that came back still has a record that
+ * looks live: whoever sees both believes the later one, and freezes the other.
+ */
+import type { EngineConfig, QuorumSeatFigures } from "../../core/assignment.ts";
+import type { QuorumChange, QuorumRecord, QuorumRequest, QuorumSeat } from "../../core/quorum-record.ts";
+import { findSeat, isLive, otherSeat, type SeatFinding } from "../../core/quorum-seat.ts";
+import { QuorumConnection, type RequestOutcome, type QuorumReading } from "./quorum-connection.ts";
+import { QuorumFailure } from "./quorum-link.ts";
+import type { TlsCredentials } from "../../../platform/net/tls.ts";
+import { type Endpoint } from "../../../lib/endpoint.ts";
+
+/** What is needed of a {@link QuorumConnection}. */
+export type SeatConnection = Pick<
+  QuorumConnection,
+  "ask" | "read" | "reachable" | "problem" | "latencyMs" | "setEndpoints" | "close"
+>;
+
+export type QuorumSeatsOptions = {
+  readonly preferred: SeatConnection;
+  /** Undefined if the guest has only one quorum. */
+  readonly alternate: SeatConnection | undefined;
+  readonly node: string;
+  /** Different for every process; it is part of the ids of requests. */
+  readonly nonce: string;
+};
+
+/**
+ * A move between quorums needs two rounds. Both sides may be making it, and then each finds once or twice that the
+ * other was quicker.
+ */
+const ROUNDS_MAX = 4;
+
+type Asked = Pick<QuorumRequest, "guest" | "expectedVersion" | "change">;
+type Readings = { readonly [Seat in QuorumSeat]: QuorumReading };
+
+export class QuorumSeats {
+  readonly #options: QuorumSeatsOptions;
+  #seat: QuorumSeat = "preferred";
+  #isSure = false;
+  /** A record below this version was left behind by an override, however live it looks. */
+  #versionMin = 0;
+
+  constructor(options: QuorumSeatsOptions) {
+    this.#options = options;
+    this.#isSure = options.alternate === undefined;
+  }
+
+  /** Opens network connections to the quorums of a guest. */
+  static open(
+    { node, quorum, quorums }: Pick<EngineConfig, "node" | "quorum" | "quorums">,
+    credentials: TlsCredentials,
+    nonce: string,
+  ): QuorumSeats {
+    const alternate = quorums?.alternate ?? [];
+    return new QuorumSeats({
+      preferred: new QuorumConnection({ endpoints: quorum, credentials }),
+      alternate: alternate.length === 0 ? undefined : new QuorumConnection({ endpoints: alternate, credentials }),
+      node,
+      nonce,
+    });
+  }
+
+  get reachable(): boolean {
+    return this.#inForce.reachable;
+  }
+
+  /** Why the quorum in force is not reachable, as a sentence for people. */
+  get problem(): string | undefined {
+    const { problem } = this.#inForce;
+    return problem === undefined || this.#options.alternate === undefined
+      ? problem
+      : `the ${this.#seat} one: ${problem}`;
+  }
+
+  figures(): readonly QuorumSeatFigures[] {
+    const { preferred, alternate } = this.#options;
+    const tell = (seat: QuorumSeat, connection: SeatConnection): QuorumSeatFigures => ({
+      seat,
+      reachable: connection.reachable,
+      latencyMs: connection.latencyMs ?? null,
+      inForce: seat === this.#seat,
+    });
+    return [tell("preferred", preferred), ...(alternate === undefined ? [] : [tell("alternate", alternate)])];
+  }
+
+  /** Replaces the replicas of the preferred quorum. */
+  setEndpoints(endpoints: readonly Endpoint[]): void {
+    this.#options.preferred.setEndpoints(endpoints);
+  }
+
+  async read(guest: string): Promise<QuorumReading> {
+    const { preferred, alternate } = this.#options;
+    if (alternate === undefined) {
+      return preferred.read(guest);
+    }
+    for (let round = 0; round < ROUNDS_MAX; round += 1) {
+      const known = this.#isSure ? await this.#inForce.read(guest) : undefined;
+      if (known?.tag === "read" && this.#counts(known.record)) {
+        return known;
+      }
+      const readings = await this.#readBoth(guest, alternate);
+      const found = findSeat(readings);
+      const reading = await this.#follow(guest, found, readings);
+      if (reading !== undefined) {
+        return reading;
+      }
+    }
+    return unclear("it is moved from one to the other again and again");
+  }
+
+  async ask(request: QuorumRequest): Promise<RequestOutcome> {
+    const first = await this.#inForce.ask(request);
+    if (this.#options.alternate === undefined || this.#isWord(first)) {
+      return first;
+    }
+    if (first.tag === "unreachable") {
+      // The request was certainly not carried out there, so the other quorum may be asked. Only the preferred quorum
+      // makes a first record.
+      const second = request.change.tag === "create" ? first : await this.#at(otherSeat(this.#seat)).ask(request);
+      if (this.#isWord(second)) {
+        this.#seat = second.tag === "unknown" ? this.#seat : otherSeat(this.#seat);
+        return second;
+      }
+      if (second.tag === "unreachable") {
+        return first;
+      }
+    }
+    return judgeByReading(request, first, await this.read(request.guest));
+  }
+
+  /** Puts the other quorum in force. Undefined when it is, else why not, as a sentence. */
+  async move(guest: string, to: QuorumSeat): Promise<string | undefined> {
+    if (this.#options.alternate === undefined) {
+      return "the guest has one quorum only";
+    }
+    const { reachable, problem } = this.#at(to);
+    if (!reachable) {
+      return `the ${to} quorum cannot be reached from here, and would leave the guest without any: ${problem ?? ""}`;
+    }
+    const reading = await this.read(guest);
+    if (reading.tag === "unreachable") {
+      return reading.failure.message;
+    }
+    const { record } = reading;
+    return this.#seat === to ? undefined : await this.#moveAway(guest, to, record?.version);
+  }
+
+  async #moveAway(guest: string, to: QuorumSeat, expectedVersion = 0): Promise<string | undefined> {
+    const outcome = await this.#askAt(this.#seat, { guest, expectedVersion, change: { tag: "moveAway", to } });
+    const after = await this.read(guest);
+    return after.tag === "read" && this.#seat === to
+      ? undefined
+      : `the record stays where it is: ${outcome.tag === "refused" ? outcome.reason : outcome.tag}`;
+  }
+
+  /**
+   * Makes this node the owner although nothing allows it; see Override in quorum-record.ts. Where the quorum that is in force does
+   * not answer, the other one is taken, and stays in force.
+   */
+  async force(guest: string, change: Extract<QuorumChange, { readonly tag: "force" }>): Promise<RequestOutcome> {
+    const { preferred, alternate } = this.#options;
+    const readings: Readings =
+      alternate === undefined
+        ? { preferred: await preferred.read(guest), alternate: unclear("there is none") }
+        : await this.#readBoth(guest, alternate);
+    const found = findSeat(readings);
+    const seat =
+      found.tag === "inForce" || found.tag === "settle"
+        ? found.seat
+        : readings.preferred.tag === "read"
+          ? "preferred"
+          : "alternate";
+    const reading = readings[seat];
+    if (reading.tag === "unreachable") {
+      return reading;
+    }
+    const expectedVersion = reading.record?.version ?? 0;
+    const outcome = await this.#askAt(seat, { guest, expectedVersion, change });
+    if (outcome.tag === "granted") {
+      this.#believe(seat);
+      this.#versionMin = outcome.record.version;
+    }
+    return outcome;
+  }
+
+  close(): void {
+    this.#options.preferred.close();
+    this.#options.alternate?.close();
+  }
+
+  get #inForce(): SeatConnection {
+    return this.#at(this.#seat);
+  }
+
+  #at(seat: QuorumSeat): SeatConnection {
+    const { preferred, alternate } = this.#options;
+    return seat === "alternate" && alternate !== undefined ? alternate : preferred;
+  }
+
+  async #readBoth(guest: string, alternate: SeatConnection): Promise<Readings> {
+    const [ofPreferred, ofAlternate] = await Promise.all([this.#options.preferred.read(guest), alternate.read(guest)]);
+    return { preferred: ofPreferred, alternate: ofAlternate };
+  }
+
+  /** Undefined if the record has to be read again. */
+  async #follow(guest: string, found: SeatFinding, readings: Readings): Promise<QuorumReading | undefined> {
+    switch (found.tag) {
+      case "inForce":
+        if (!this.#counts(found.record)) {
+          return this.#sayUnknown(readings);
+        }
+        this.#believe(found.seat);
+        this.#freeze(otherSeat(found.seat), readings);
+        return { tag: "read", record: found.record };
+      case "none":
+        return { tag: "read", record: undefined };
+      case "unknown":
+        return this.#sayUnknown(readings);
+      case "settle": {
+        const change: QuorumChange = { tag: "settle", record: found.frozen };
+        await this.#askAt(found.seat, { guest, expectedVersion: found.version, change });
+        return undefined;
+      }
+    }
+  }
+
+  /** Whether the record is the one in force, as far as this side can know. Remembers an override that it tells of. */
+  #counts(record: QuorumRecord | undefined): boolean {
+    if (!isLive(record) || record.version < this.#versionMin) {
+      return false;
+    }
+    this.#versionMin = record.override === undefined ? this.#versionMin : record.version;
+    return true;
+  }
+
+  /** Whether an answer stands, whatever the other quorum says. */
+  #isWord(outcome: RequestOutcome): boolean {
+    return outcome.tag === "refused" ? this.#counts(outcome.record) : outcome.tag !== "unreachable";
+  }
+
+  #believe(seat: QuorumSeat): void {
+    this.#seat = seat;
+    this.#isSure = true;
+  }
+
+  /** Freezes the record at a quorum that came back after an override, so that a side that reaches only it is not misled. */
+  #freeze(seat: QuorumSeat, readings: Readings): void {
+    const reading = readings[seat];
+    if (reading.tag === "read" && isLive(reading.record)) {
+      const { guest, version } = reading.record;
+      void this.#askAt(seat, { guest, expectedVersion: version, change: { tag: "moveAway", to: otherSeat(seat) } });
+    }
+  }
+
+  #sayUnknown({ preferred, alternate }: Readings): QuorumReading {
+    const silent = [preferred, alternate].find(({ tag }) => tag === "unreachable");
+    return silent?.tag === "unreachable" ? silent : unclear("neither quorum says so");
+  }
+
+  #askAt(seat: QuorumSeat, { guest, expectedVersion, change }: Asked): Promise<RequestOutcome> {
+    const { node, nonce } = this.#options;
+    const requestId = `${nonce}:${expectedVersion}:${change.tag}:${seat}`;
+    return this.#at(seat).ask({ guest, by: node, requestId, expectedVersion, change });
+  }
+}
+
+/**
+ * The outcome of a request that neither quorum has decided, by what was read afterwards. `first` is what the quorum that seemed
+ * to be in force has answered. An earlier copy of the request may be under way, or may have been granted.
+ */
+function judgeByReading(
+  { expectedVersion }: QuorumRequest,
+  first: RequestOutcome,
+  reading: QuorumReading,
+): RequestOutcome {
+  if (reading.tag === "unreachable") {
+    // Freezing a record takes one version; if there are more, one of them may be this request's.
+    const mayBeDone = first.tag === "refused" && (first.record?.version ?? 0) > expectedVersion + 1;
+    return mayBeDone ? { tag: "unknown", why: reading.failure.message } : reading;
+  }
+  const { record } = reading;
+  if (record?.version === expectedVersion) {
+    return first.tag === "unreachable" ? first : unclear("the wrong one was asked");
+  }
+  return { tag: "refused", reason: record === undefined ? "NoRecord" : "VersionMismatch", record };
+}
+
+function unclear(why: string): { readonly tag: "unreachable"; readonly failure: QuorumFailure } {
+  const says = `which of the two quorums holds the guest's record is not to be found out: ${why}`;
+  return { tag: "unreachable", failure: new QuorumFailure({ code: "StoreUnavailable" }, says) };
+}

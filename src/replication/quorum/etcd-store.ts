@@ -1,0 +1,423 @@
+/**
+ * Records in an etcd (3.4 or newer), one member or several, over its JSON gateway: no gRPC library, and any etcd has it.
+ *
+ * Key: PREFIX + guest, by default `/twinrun/quorum/`. Value: the record as JSON. Revision: the key's mod_revision, which etcd
+ * never uses twice, so that a transaction "mod_revision is still R, then put" is the compare-and-set. Reads are linearizable
+ * (etcd's default): an old leader cut off from the others answers none.
+ *
+ * A transaction may be sent again after a lost answer, to another member too: if the first one got through, the second's compare
+ * fails and the value it shows is byte for byte ours (every record carries its request's id and version), which counts as
+ * stored; if the first comes through after the second, its own compare fails. Only when the time is up with an answer missing
+ * is the outcome unknown.
+ *
+ * An etcd that has no space left (alarm NOSPACE) refuses writes, but the one that reaches the limit it carries out before it says so.
+ * What it still answers are reads, and so one tells which it was.
+ *
+ * Protect etcd with client certificates of its own CA. Where others use it as well, reserve the prefix for a user with a role of its
+ * own (etcd-login.ts): this gateway of etcd does not take a certificate's common name as a user.
+ */
+import { readFileSync } from "node:fs";
+import { Agent as HttpAgent, request as requestHttp } from "node:http";
+import { Agent as HttpsAgent, request as requestHttps } from "node:https";
+import { createSecureContext } from "node:tls";
+import { messageOf } from "../../lib/failure.ts";
+import { parseQuorumRecord } from "./client/quorum-wire.ts";
+import type { QuorumRecord } from "../core/quorum-record.ts";
+import { firstWithin } from "../../platform/telemetry/sleep.ts";
+import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
+import { findEtcdRemedy } from "./etcd-remedies.ts";
+import { EtcdLogin, type EtcdUserFiles, LOGIN_PATH } from "./etcd-login.ts";
+import { StoreFailure, type RecordStore, type SetOutcome, type StoredRecord } from "./record-store.ts";
+
+export type EtcdTls = {
+  readonly caPath?: string | undefined;
+  readonly certPath?: string | undefined;
+  readonly keyPath?: string | undefined;
+};
+
+export type EtcdOptions = {
+  /** `http://host:2379` or `https://…`, in order of preference; that which answered last is asked first, others when it is late. */
+  readonly urls: readonly string[];
+  readonly tls?: EtcdTls | undefined;
+  /** A user is needed only if etcd has authentication switched on. */
+  readonly user?: EtcdUserFiles | undefined;
+  readonly prefix?: string | undefined;
+  /** The time limit of one attempt at one member. */
+  readonly attemptTimeoutMs?: number | undefined;
+  /** The time limit of the whole operation over all members. */
+  readonly timeoutMs?: number | undefined;
+};
+
+type Attempt = { readonly tag: "answered"; readonly body: unknown } | Failed;
+type Failed = {
+  readonly tag: "failed";
+  readonly maybeDone: boolean;
+  readonly why: string;
+  /** etcd refuses all writes. Only a read can confirm that this write was not done. */
+  readonly isFull?: boolean;
+  /** etcd does not accept the token, or wants one. */
+  readonly isStranger?: boolean;
+};
+type Arrival = { readonly member: number; readonly attempt: Attempt };
+type Alarm = { readonly alarm?: string };
+type KeyValue = { readonly value?: string; readonly mod_revision?: string };
+
+const PREFIX = "/twinrun/quorum/";
+const ATTEMPT_TIMEOUT_MS = 400;
+/** Shorter than a node waits for an answer, so that the node hears what is wrong. */
+const TIMEOUT_MS = 900;
+const PAUSE_MS = 20;
+/** A healthy member answers within its disk's and the network's time; then the next is asked as well. */
+const HEDGE_MS = 30;
+const RELOAD_EVERY_MS = 60_000;
+const WHYS_MAX = 4;
+const ANSWER_BYTES_MAX = 1024 * 1024;
+/** With these statuses etcd has refused a request before anything was proposed. */
+const REFUSED_STATUS = new Set([400, 401, 403, 404, 405, 413, 415]);
+/** etcd gives these statuses for a token that has expired, or dates from before a change of users and roles. */
+const STRANGER_STATUS = new Set([400, 401]);
+/** gRPC's ResourceExhausted: no space left, or too many requests. */
+const EXHAUSTED_STATUS = 429;
+/** The answer about etcd's alarms is reused for this long, because space runs out slowly. */
+const ALARMS_AGE_MS = 30_000;
+
+export class EtcdStore implements RecordStore {
+  readonly #urls: readonly URL[];
+  readonly #prefix: string;
+  readonly #attemptTimeoutMs: number;
+  readonly #timeoutMs: number;
+  readonly #http = new HttpAgent({ keepAlive: true, maxSockets: 64 });
+  readonly #tls: EtcdTls;
+  readonly #reloading: NodeJS.Timeout;
+  #material: TlsMaterial;
+  #https: HttpsAgent;
+  readonly #login: EtcdLogin | undefined;
+  #preferred = 0;
+  #alarms: { readonly obstacle: Promise<string | undefined>; readonly atMs: number } | undefined;
+
+  constructor({ urls, tls, user, prefix, attemptTimeoutMs, timeoutMs }: EtcdOptions) {
+    this.#urls = urls.map((url) => new URL(url));
+    this.#prefix = prefix ?? PREFIX;
+    this.#attemptTimeoutMs = attemptTimeoutMs ?? ATTEMPT_TIMEOUT_MS;
+    this.#timeoutMs = timeoutMs ?? TIMEOUT_MS;
+    this.#tls = tls ?? {};
+    this.#login = user && new EtcdLogin(user);
+    this.#material = readMaterial(this.#tls);
+    this.#https = createHttpsAgent(this.#material);
+    this.#reloading = setInterval(() => {
+      this.#reload();
+    }, RELOAD_EVERY_MS);
+    this.#reloading.unref();
+  }
+
+  async read(guest: string): Promise<StoredRecord | undefined> {
+    const attempt = await this.#ask("/v3/kv/range", { key: this.#key(guest) });
+    if (attempt.tag === "failed") {
+      throw unavailable(attempt.why);
+    }
+    return decodeKeyValues(guest, (attempt.body as { kvs?: unknown }).kvs);
+  }
+
+  async compareAndSet(guest: string, expectedRevision: string | undefined, record: QuorumRecord): Promise<SetOutcome> {
+    const key = this.#key(guest);
+    const value = encodeBase64(JSON.stringify(record));
+    const attempt = await this.#ask("/v3/kv/txn", {
+      compare: [{ key, target: "MOD", result: "EQUAL", mod_revision: expectedRevision ?? "0" }],
+      success: [{ request_put: { key, value } }],
+      failure: [{ request_range: { key } }],
+    });
+    if (attempt.tag === "answered") {
+      return decodeTransaction(guest, value, attempt.body);
+    }
+    return attempt.isFull === true && !attempt.maybeDone
+      ? this.#findOutcome(guest, { value, expectedRevision, why: attempt.why })
+      : failOrDoubt(attempt);
+  }
+
+  /** Reads the record to learn what became of a write that has ended with an unknown outcome. */
+  async #findOutcome(
+    guest: string,
+    write: { readonly value: string; readonly expectedRevision: string | undefined; readonly why: string },
+  ): Promise<SetOutcome> {
+    const attempt = await this.#ask("/v3/kv/range", { key: this.#key(guest) });
+    const body = attempt.tag === "answered" ? (attempt.body as { readonly kvs?: readonly KeyValue[] }) : undefined;
+    const [{ value, mod_revision: revision } = {}] = body?.kvs ?? [];
+    if (revision !== undefined && value === write.value) {
+      return { tag: "stored", revision };
+    }
+    if (body !== undefined && revision === write.expectedRevision) {
+      throw unavailable(write.why);
+    }
+    return { tag: "unknown", why: write.why };
+  }
+
+  async remove(guest: string): Promise<void> {
+    const attempt = await this.#ask("/v3/kv/deleterange", { key: this.#key(guest) });
+    if (attempt.tag === "failed") {
+      throw unavailable(attempt.why);
+    }
+  }
+
+  /** An etcd with an alarm answers reads as before. That nobody tells of alarms is no obstacle. */
+  findObstacle(): Promise<string | undefined> {
+    const nowMs = performance.now();
+    if (this.#alarms === undefined || nowMs - this.#alarms.atMs > ALARMS_AGE_MS) {
+      this.#alarms = { obstacle: this.#ask("/v3/maintenance/alarm", { action: "GET" }).then(sayAlarms), atMs: nowMs };
+    }
+    return this.#alarms.obstacle;
+  }
+
+  close(): Promise<void> {
+    clearInterval(this.#reloading);
+    this.#http.destroy();
+    this.#https.destroy();
+    return Promise.resolve();
+  }
+
+  /** Certificates are replaced long before they end; what is under way goes on with the old one. */
+  #reload(): void {
+    try {
+      const material = readMaterial(this.#tls);
+      if (isSame(material, this.#material)) {
+        return;
+      }
+      const [before, next] = [this.#https, createHttpsAgent(material)];
+      this.#https = next;
+      this.#material = material;
+      for (const sockets of Object.values(before.freeSockets)) {
+        sockets?.forEach((socket) => socket.destroy());
+      }
+    } catch {
+      // The files are only half replaced; they are read again the next time.
+    }
+  }
+
+  #key(guest: string): string {
+    return encodeBase64(this.#prefix + guest);
+  }
+
+  /**
+   * Asks the members in turn until one answers or the time is up: the next as soon as one has failed, or has not answered for a
+   * while. A member whose host has just lost power says nothing, and a takeover must not wait for the discovery of that.
+   */
+  async #ask(path: string, body: unknown): Promise<Attempt> {
+    const deadlineMs = performance.now() + this.#timeoutMs;
+    const isTimeLeft = (): boolean => performance.now() + PAUSE_MS < deadlineMs;
+    const pending = new Map<number, Promise<Arrival>>();
+    const whys = new Set<string>();
+    let maybeDone = false;
+    for (let next = this.#preferred; pending.size > 0 || isTimeLeft();) {
+      if (!pending.has(next) && isTimeLeft()) {
+        const timeoutMs = Math.min(this.#attemptTimeoutMs, deadlineMs - performance.now());
+        pending.set(next, this.#tryMember(next, { path, text: JSON.stringify(body), timeoutMs }));
+        next = (next + 1) % this.#urls.length;
+      }
+      const arrival = await firstWithin(HEDGE_MS, pending.values());
+      if (arrival === undefined) {
+        continue;
+      }
+      const { member, attempt } = arrival;
+      pending.delete(member);
+      if (attempt.tag === "answered") {
+        this.#preferred = member;
+        return attempt;
+      }
+      if (attempt.isFull === true) {
+        return { ...attempt, maybeDone: maybeDone || pending.size > 0 };
+      }
+      maybeDone ||= attempt.maybeDone;
+      whys.add(attempt.why);
+      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    }
+    return { tag: "failed", maybeDone, why: [...whys].slice(0, WHYS_MAX).join("; ") };
+  }
+
+  async #tryMember(
+    member: number,
+    call: { readonly path: string; readonly text: string; readonly timeoutMs: number },
+  ): Promise<Arrival> {
+    const deadlineMs = performance.now() + call.timeoutMs;
+    const login = this.#login;
+    if (login !== undefined && login.token === undefined) {
+      const refusal = await this.#logIn(login, new URL(LOGIN_PATH, this.#urls[member]), call.timeoutMs);
+      if (refusal !== undefined) {
+        return { member, attempt: { tag: "failed", maybeDone: false, why: refusal } };
+      }
+    }
+    const token = login?.token;
+    const url = new URL(call.path, this.#urls[member]);
+    const attempt = await this.#try(url, call.text, Math.max(1, deadlineMs - performance.now()), token);
+    if (attempt.tag === "failed" && attempt.isStranger === true) {
+      login?.forget(token);
+    }
+    return { member, attempt };
+  }
+
+  /** Returns why the login failed, if it did. */
+  async #logIn(login: EtcdLogin, url: URL, timeoutMs: number): Promise<string | undefined> {
+    try {
+      const answer = await this.#try(url, login.encode(), timeoutMs);
+      return login.take(answer) ? undefined : answer.tag === "failed" ? answer.why : "etcd gave no token";
+    } catch (error) {
+      return messageOf(error); // The files with the name and the password could not be read.
+    }
+  }
+
+  #try(url: URL, body: string, timeoutMs: number, token = ""): Promise<Attempt> {
+    return new Promise((resolve) => {
+      let isSent = false;
+      const fail = (why: string, maybeDone = isSent): void => {
+        stopTimer();
+        resolve({ tag: "failed", maybeDone, why: `etcd at ${url.host}: ${why}` });
+        request.destroy();
+      };
+      const isHttps = url.protocol === "https:";
+      const request = (isHttps ? requestHttps : requestHttp)(url, {
+        method: "POST",
+        agent: isHttps ? this.#https : this.#http,
+        headers: {
+          "content-type": "application/json",
+          "content-length": Buffer.byteLength(body),
+          ...(token === "" ? {} : { authorization: token }),
+        },
+      });
+      const stopTimer = startLateTimer(timeoutMs, () => {
+        fail(`no answer within ${Math.round(timeoutMs)} ms`);
+      });
+      request.on("error", (error) => {
+        fail(error.message);
+      });
+      request.on("response", (response) => {
+        let text = "";
+        response.setEncoding("utf8");
+        response.on("data", (chunk: string) => {
+          text += chunk;
+          if (text.length > ANSWER_BYTES_MAX) {
+            fail("the answer is too long");
+          }
+        });
+        response.on("error", (error) => {
+          fail(error.message);
+        });
+        response.on("end", () => {
+          stopTimer();
+          resolve(decodeAnswer(url, response.statusCode ?? 0, text));
+        });
+      });
+      // Sent means: may have reached the member. Before the socket is connected nothing can have.
+      request.on("socket", (socket) => {
+        const mark = (): void => {
+          isSent = true;
+        };
+        if (socket.connecting) {
+          socket.once(isHttps ? "secureConnect" : "connect", mark);
+        } else {
+          mark();
+        }
+      });
+      request.end(body);
+    });
+  }
+}
+
+function decodeAnswer(url: URL, status: number, text: string): Attempt {
+  if (status === 200) {
+    try {
+      return { tag: "answered", body: JSON.parse(text) };
+    } catch {
+      return { tag: "failed", maybeDone: true, why: `etcd at ${url.host}: the answer is no JSON` };
+    }
+  }
+  const why = `etcd at ${url.host}: status ${status}, ${text.slice(0, 200)}`;
+  return status === EXHAUSTED_STATUS
+    ? { tag: "failed", maybeDone: false, why, isFull: true }
+    : { tag: "failed", maybeDone: !REFUSED_STATUS.has(status), why, isStranger: STRANGER_STATUS.has(status) };
+}
+
+function sayAlarms(answer: Attempt): string | undefined {
+  const { alarms = [] } = answer.tag === "answered" ? (answer.body as { readonly alarms?: readonly Alarm[] }) : {};
+  const [first] = alarms.flatMap(({ alarm = "NONE" }) => (alarm === "NONE" ? [] : [`etcd has raised alarm ${alarm}`]));
+  return first === undefined ? undefined : `${first}; ${findEtcdRemedy(first)}`;
+}
+
+function failOrDoubt({ maybeDone, why }: Failed): SetOutcome {
+  if (maybeDone) {
+    return { tag: "unknown", why };
+  }
+  throw unavailable(why);
+}
+
+function decodeTransaction(guest: string, value: string, body: unknown): SetOutcome {
+  const answer = body as {
+    readonly succeeded?: boolean;
+    readonly header?: { readonly revision?: string };
+    readonly responses?: readonly { readonly response_range?: { readonly kvs?: unknown } }[];
+  };
+  if (answer.succeeded === true && answer.header?.revision !== undefined) {
+    return { tag: "stored", revision: answer.header.revision };
+  }
+  const kvs = answer.responses?.[0]?.response_range?.kvs;
+  const current = decodeKeyValues(guest, kvs);
+  const isOurs = current !== undefined && (kvs as readonly KeyValue[])[0]?.value === value;
+  return isOurs ? { tag: "stored", revision: current.revision } : { tag: "conflict", current };
+}
+
+function decodeKeyValues(guest: string, kvs: unknown): StoredRecord | undefined {
+  const [first] = Array.isArray(kvs) ? (kvs as readonly KeyValue[]) : [];
+  if (first === undefined) {
+    return undefined;
+  }
+  try {
+    const { value = "", mod_revision: revision = "" } = first;
+    if (!/^[1-9][0-9]*$/.test(revision)) {
+      throw new Error("it has no mod_revision");
+    }
+    const record = parseQuorumRecord(JSON.parse(Buffer.from(value, "base64").toString("utf8")));
+    return { record, revision };
+  } catch (error) {
+    const says = `the value of ${guest} in etcd is no quorum record (${String(error)}): find out which node runs the guest and remove the key`;
+    throw new StoreFailure({ code: "RecordDamaged", where: guest }, says, { cause: error });
+  }
+}
+
+type TlsMaterial = { readonly ca?: Buffer; readonly cert?: Buffer; readonly key?: Buffer };
+
+function readMaterial({ caPath, certPath, keyPath }: EtcdTls): TlsMaterial {
+  return defined({ ca: readPem(caPath), cert: readPem(certPath), key: readPem(keyPath) });
+}
+
+const isSame = (one: TlsMaterial, other: TlsMaterial): boolean =>
+  (["ca", "cert", "key"] as const).every((part) => one[part]?.toString("hex") === other[part]?.toString("hex"));
+
+/** Throws when certificate and key do not belong together. */
+function createHttpsAgent(material: TlsMaterial): HttpsAgent {
+  createSecureContext(material);
+  return new HttpsAgent({ keepAlive: true, maxSockets: 64, minVersion: "TLSv1.2", ...material });
+}
+
+function readPem(path: string | undefined): Buffer | undefined {
+  try {
+    return path === undefined ? undefined : readFileSync(path);
+  } catch (error) {
+    throw new StoreFailure(
+      { code: "StoreUnavailable", why: String(error) },
+      `${path ?? ""} cannot be read (${String(error)}): give the etcd client's PEM files and make them readable by this user`,
+      { cause: error },
+    );
+  }
+}
+
+function encodeBase64(text: string): string {
+  return Buffer.from(text, "utf8").toString("base64");
+}
+
+function unavailable(why: string): StoreFailure {
+  return new StoreFailure({ code: "StoreUnavailable", why }, `${why}; ${findEtcdRemedy(why)}`);
+}
+
+/** Leaves out fields that are undefined. */
+function defined<T extends Record<string, unknown>>(options: T): Partial<{ [K in keyof T]: Exclude<T[K], undefined> }> {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as Partial<{
+    [K in keyof T]: Exclude<T[K], undefined>;
+  }>;
+}

@@ -1,0 +1,115 @@
+/**
+ * An OVF descriptor (DSP0243 1.1) of one machine, as everybody reads it.
+ *
+ * The disks are on an LSI Logic SCSI adapter, the one that both VMware and VirtualBox know by the name `lsilogic`: vSphere refuses
+ * SATA as others write it.
+ */
+import { escapeXml } from "../../lib/xml-document.ts";
+
+export type OvfSpec = {
+  readonly name: string;
+  readonly cores: number;
+  readonly memoryBytes: number;
+  readonly isEfi: boolean;
+  readonly networks: readonly string[];
+  readonly disks: readonly { readonly file: string; readonly fileBytes: number; readonly virtualBytes: number }[];
+};
+
+const VMDK_FORMAT = "http://www.vmware.com/interfaces/specifications/vmdk.html#streamOptimized";
+const MIB = 2 ** 20;
+/** ESXi 6.5 and later; older families have no UEFI or fewer processors. */
+const HARDWARE_FAMILY = "vmx-13";
+const FIRST_ADAPTER_ID = 3;
+const ADAPTER_DISKS_MAX = 15;
+/** vSphere starts no machine whose memory is not a multiple of this. */
+const MEMORY_STEP_MIB = 4;
+/** At this address of a SCSI bus is the adapter itself. */
+const ADAPTER_ADDRESS = 7;
+
+export function encodeOvf({ name, cores, memoryBytes, isEfi, networks, disks }: OvfSpec): string {
+  const text = (value: string): string => escapeXml(value);
+  const memoryMib = Math.ceil(memoryBytes / MIB / MEMORY_STEP_MIB) * MEMORY_STEP_MIB;
+  const items = [
+    encodeItem(3, `${cores} virtual CPU(s)`, `<rasd:VirtualQuantity>${cores}</rasd:VirtualQuantity>`),
+    encodeItem(
+      4,
+      `${memoryMib} MiB of memory`,
+      `<rasd:AllocationUnits>byte * 2^20</rasd:AllocationUnits><rasd:VirtualQuantity>${memoryMib}</rasd:VirtualQuantity>`,
+    ),
+    ...Array.from({ length: Math.ceil(disks.length / ADAPTER_DISKS_MAX) }, (_, bus) =>
+      encodeItem(
+        6,
+        `SCSI controller ${bus}`,
+        `<rasd:Address>${bus}</rasd:Address><rasd:ResourceSubType>lsilogic</rasd:ResourceSubType>`,
+      ),
+    ),
+    ...disks.map((_, index) => encodeDiskItem(index)),
+    ...networks.map((network, index) =>
+      encodeItem(
+        10,
+        `network card ${index + 1}`,
+        "<rasd:AutomaticAllocation>true</rasd:AutomaticAllocation>" +
+          `<rasd:Connection>${text(network)}</rasd:Connection><rasd:ResourceSubType>E1000</rasd:ResourceSubType>`,
+      ),
+    ),
+  ].map((encode, index) => encode(index + 1));
+  const lines = [
+    "<?xml version='1.0' encoding='UTF-8'?>",
+    "<Envelope xmlns='http://schemas.dmtf.org/ovf/envelope/1' xmlns:ovf='http://schemas.dmtf.org/ovf/envelope/1'" +
+      " xmlns:rasd='http://schemas.dmtf.org/wbem/wscim/1/cim-schema/2/CIM_ResourceAllocationSettingData'" +
+      " xmlns:vssd='http://schemas.dmtf.org/wbem/wscim/1/cim-schema/2/CIM_VirtualSystemSettingData'" +
+      " xmlns:vmw='http://www.vmware.com/schema/ovf'>",
+    "<References>",
+    ...disks.map(
+      ({ file, fileBytes }, index) =>
+        `<File ovf:id='file${index + 1}' ovf:href='${text(file)}' ovf:size='${fileBytes}'/>`,
+    ),
+    "</References>",
+    "<DiskSection><Info>The disks</Info>",
+    ...disks.map(
+      ({ virtualBytes }, index) =>
+        `<Disk ovf:diskId='disk${index + 1}' ovf:fileRef='file${index + 1}' ovf:capacity='${virtualBytes}' ovf:format='${VMDK_FORMAT}'/>`,
+    ),
+    "</DiskSection>",
+    "<NetworkSection><Info>The networks</Info>",
+    ...[...new Set(networks)].map((network) => `<Network ovf:name='${text(network)}'/>`),
+    "</NetworkSection>",
+    `<VirtualSystem ovf:id='${text(name)}'><Info>A virtual machine</Info><Name>${text(name)}</Name>`,
+    "<OperatingSystemSection ovf:id='102' vmw:osType='otherGuest64'><Info>Not known</Info></OperatingSystemSection>",
+    "<VirtualHardwareSection><Info>What it needs</Info>",
+    "<System><vssd:ElementName>Virtual Hardware Family</vssd:ElementName><vssd:InstanceID>0</vssd:InstanceID>" +
+      `<vssd:VirtualSystemIdentifier>${text(name)}</vssd:VirtualSystemIdentifier>` +
+      `<vssd:VirtualSystemType>${HARDWARE_FAMILY}</vssd:VirtualSystemType></System>`,
+    ...items,
+    ...(isEfi ? ["<vmw:Config ovf:required='false' vmw:key='firmware' vmw:value='efi'/>"] : []),
+    "</VirtualHardwareSection></VirtualSystem></Envelope>",
+  ];
+  return `${lines.join("\n")}\n`;
+}
+
+function encodeDiskItem(index: number): (id: number) => string {
+  const [bus, place] = [Math.floor(index / ADAPTER_DISKS_MAX), index % ADAPTER_DISKS_MAX];
+  return encodeItem(
+    17,
+    `disk ${index + 1}`,
+    `<rasd:AddressOnParent>${place < ADAPTER_ADDRESS ? place : place + 1}</rasd:AddressOnParent>` +
+      `<rasd:HostResource>ovf:/disk/disk${index + 1}</rasd:HostResource><rasd:Parent>${FIRST_ADAPTER_ID + bus}</rasd:Parent>`,
+  );
+}
+
+/** Fields in the order of their names, as the schema wants them; `rest` has what is not common to all. */
+function encodeItem(type: number, name: string, rest: string): (id: number) => string {
+  const fields = (id: number): Readonly<Record<string, string>> => ({
+    ElementName: `<rasd:ElementName>${name}</rasd:ElementName>`,
+    InstanceID: `<rasd:InstanceID>${id}</rasd:InstanceID>`,
+    ResourceType: `<rasd:ResourceType>${type}</rasd:ResourceType>`,
+    ...Object.fromEntries(
+      [...rest.matchAll(/<rasd:(\w+)>[^<]*<\/rasd:\w+>/g)].map(([whole, field]) => [field ?? "", whole]),
+    ),
+  });
+  return (id) => {
+    const all = fields(id);
+    const names = Object.keys(all).toSorted();
+    return `<Item>${names.map((field) => all[field] ?? "").join("")}</Item>`;
+  };
+}

@@ -1,0 +1,291 @@
+/**
+ * What an OVF descriptor (DSP0243) says of a machine, as VMware, VirtualBox and those who write like them have it. The rest of it
+ * (products, licences, start order) has no meaning here and is passed over.
+ */
+import { parseXml, XmlFailure } from "../../lib/xml-document.ts";
+import { ImageFailure } from "./image-failure.ts";
+import { DISKS_MAX, OVF_BYTES_MAX, OVF_ELEMENTS_MAX, writeBytes } from "./image-limits.ts";
+import { OvfElement } from "./ovf-element.ts";
+import { listExtras, type OvfExtra } from "./ovf-extras.ts";
+
+/** What the disks are attached to. KubeVirt has SATA and virtio-scsi, but neither IDE nor the SCSI adapters of others. */
+export type DiskController = "sata" | "virtio-scsi" | "another";
+
+export type OvfDisk =
+  /** `file` is named as in the OVF. */
+  | { readonly tag: "file"; readonly file: string }
+  /** An empty disk, which has no file. */
+  | { readonly tag: "blank"; readonly name: string; readonly bytes: number };
+
+export type OvfMachine = {
+  readonly name: string | undefined;
+  readonly cores: number | undefined;
+  readonly memoryBytes: number | undefined;
+  readonly isEfi: boolean;
+  readonly isWindows: boolean;
+  /** The controller of the first disk; undefined where the OVF does not say. */
+  readonly diskController: DiskController | undefined;
+  /** The names that the OVF gives to the networks of the cards, in the order of the cards. */
+  readonly networks: readonly string[];
+  readonly disks: readonly OvfDisk[];
+  readonly extras: readonly OvfExtra[];
+  /** The sizes that the OVF offers, and the one that is read here; undefined where there is nothing to choose. */
+  readonly configuration: { readonly chosen: string; readonly all: readonly string[] } | undefined;
+};
+
+const RESOURCE = { processor: "3", memory: "4", ethernet: "10", disk: "17", otherStorage: "20" } as const;
+
+/** `configuration` is the size that the user wants, by its id. Throws an {@link ImageFailure} that names what is wrong. */
+export function parseOvf(text: string, configuration?: string): OvfMachine {
+  if (text.length > OVF_BYTES_MAX) {
+    throw new ImageFailure("TooLarge", `the OVF is longer than ${writeBytes(OVF_BYTES_MAX)}`);
+  }
+  const envelope = parseEnvelope(text);
+  const machine = findMachine(envelope);
+  const chosen = chooseConfiguration(envelope, configuration);
+  const hardware = machine.list("VirtualHardwareSection");
+  const items = listItems(hardware[0], chosen?.chosen);
+  const ofType = (type: string): readonly OvfElement[] =>
+    items.filter((item) => item.readText("ResourceType") === type);
+  const [processor, memory, disks] = [ofType(RESOURCE.processor)[0], ofType(RESOURCE.memory)[0], ofType(RESOURCE.disk)];
+  return {
+    name: machine.readText("Name") ?? machine.attribute("id"),
+    cores: processor === undefined ? undefined : readCount(processor.readText("VirtualQuantity")),
+    memoryBytes: memory === undefined ? undefined : readMemory(memory),
+    isEfi: hardware.some((section) => section.children.some(saysEfi)) || isEfiOfVirtualBox(machine),
+    isWindows: isWindows(machine),
+    diskController: findController(items, disks[0]),
+    networks: ofType(RESOURCE.ethernet).map((card) => card.readText("Connection") ?? ""),
+    disks: listDisks(envelope, disks, chosen?.chosen),
+    extras: listExtras(envelope, machine, items),
+    configuration: chosen,
+  };
+}
+
+function parseEnvelope(text: string): OvfElement {
+  if ((text.match(/<[^/!?]/g)?.length ?? 0) > OVF_ELEMENTS_MAX) {
+    throw new ImageFailure("TooLarge", `the OVF has more than ${OVF_ELEMENTS_MAX} elements`);
+  }
+  try {
+    const root = new OvfElement(text, parseXml(text));
+    if (root.name !== "Envelope") {
+      throw new ImageFailure("Damaged", `the OVF begins with <${root.name.slice(0, 40)}>, not with an Envelope`);
+    }
+    return root;
+  } catch (cause) {
+    if (cause instanceof XmlFailure) {
+      throw new ImageFailure("Damaged", `the OVF is ${cause.message}`, { cause });
+    }
+    throw cause;
+  }
+}
+
+/** A vApp of one machine is that machine: vCloud Director exports nothing else. */
+function findMachine(envelope: OvfElement): OvfElement {
+  const machines = envelope.listAll("VirtualSystem");
+  const [machine] = machines;
+  if (machine !== undefined && machines.length === 1) {
+    return machine;
+  }
+  if (machine !== undefined) {
+    const names = machines.map((each) => each.readText("Name") ?? each.attribute("id") ?? "one without a name");
+    throw new ImageFailure(
+      "FormatRefused",
+      `the OVF describes ${machines.length} machines (${names.join(", ").slice(0, 200)}), and one is taken: export the one you ` +
+        "want by itself, or unpack the archive and import its disks",
+    );
+  }
+  if (envelope.list("Content").length > 0) {
+    throw new ImageFailure(
+      "FormatRefused",
+      "it is OVF 0.9, and 1.0 and later are taken: convert it with VMware's ovftool OLD.ovf NEW.ova",
+    );
+  }
+  throw new ImageFailure("FormatRefused", "the OVF describes no machine");
+}
+
+/** The size that the user wants, else the one that is marked as default, else the first. */
+function chooseConfiguration(envelope: OvfElement, wanted: string | undefined): OvfMachine["configuration"] {
+  const offered = envelope.list("DeploymentOptionSection").flatMap((section) => section.list("Configuration"));
+  const all = offered.map((each) => each.attribute("id") ?? "");
+  const preset = offered.find((each) => ["true", "1"].includes(each.attribute("default") ?? ""))?.attribute("id");
+  const chosen = wanted ?? preset ?? all[0];
+  if (wanted !== undefined && !all.includes(wanted)) {
+    const has = all.length === 0 ? "no configurations" : `the configurations ${all.join(", ")}`;
+    throw new ImageFailure("FormatRefused", `the OVF has ${has}, and not ${wanted}`);
+  }
+  return chosen === undefined ? undefined : { chosen, all };
+}
+
+/**
+ * The parts of the machine in one configuration. Those that are named for it stand in place of general ones with the same id; and
+ * bounds say only between what a size may be chosen.
+ */
+function listItems(hardware: OvfElement | undefined, configuration: string | undefined): readonly OvfElement[] {
+  const items = (hardware?.children ?? [])
+    .filter(({ name }) => name.endsWith("Item"))
+    .filter((item) => !["min", "max"].includes(item.attribute("bound") ?? ""));
+  const isChosen = (item: OvfElement): boolean => isNamedFor(item, configuration);
+  const replaced = new Set(items.filter(isChosen).map((item) => item.readText("InstanceID") ?? "none"));
+  return items.filter(
+    (item) =>
+      isChosen(item) ||
+      (item.attribute("configuration") === undefined && !replaced.has(item.readText("InstanceID") ?? "")),
+  );
+}
+
+const isNamedFor = (element: OvfElement, configuration: string | undefined): boolean =>
+  configuration !== undefined &&
+  element.attribute("configuration")?.trim().split(/\s+/).includes(configuration) === true;
+
+function findController(items: readonly OvfElement[], disk: OvfElement | undefined): DiskController | undefined {
+  const parent = disk?.readText("Parent");
+  const controller = parent === undefined ? undefined : items.find((item) => item.readText("InstanceID") === parent);
+  if (controller === undefined) {
+    return undefined;
+  }
+  const subtype = controller.readText("ResourceSubType") ?? "";
+  if (/virtio/i.test(subtype)) {
+    return "virtio-scsi";
+  }
+  // NVMe has the same type as SATA.
+  return controller.readText("ResourceType") === RESOURCE.otherStorage && !/nvme/i.test(subtype) ? "sata" : "another";
+}
+
+function listDisks(
+  envelope: OvfElement,
+  items: readonly OvfElement[],
+  configuration: string | undefined,
+): readonly OvfDisk[] {
+  if (items.length === 0 || items.length > DISKS_MAX) {
+    throw new ImageFailure("FormatRefused", `the OVF's machine has ${items.length} disks; 1 to ${DISKS_MAX} are taken`);
+  }
+  return items.map((item) => findDisk(envelope, item.readText("HostResource") ?? "", configuration));
+}
+
+/**
+ * `ovf:/disk/ID` names a Disk, whose fileRef names a File, whose href is a file of the archive. Some write `ovf://disk/ID`, which
+ * VMware and VirtualBox read as well.
+ */
+function findDisk(envelope: OvfElement, resource: string, configuration: string | undefined): OvfDisk {
+  const [, kind, id = ""] = /^(?:ovf:)?\/{1,2}(disk|file)\/(.{1,255})$/.exec(resource) ?? [];
+  const disk = kind === "disk" ? findById(envelope, "DiskSection", "diskId", id) : undefined;
+  if (disk === undefined) {
+    return findDiskFile(envelope, kind === "file" ? id : "", resource);
+  }
+  if (disk.attribute("parentRef") !== undefined) {
+    throw new ImageFailure(
+      "RefersToFiles",
+      `disk ${id} of the OVF is a layer over another; consolidate its snapshots first`,
+    );
+  }
+  const fileId = disk.attribute("fileRef") ?? "";
+  return fileId === ""
+    ? { tag: "blank", name: id, bytes: readCapacity(envelope, disk, configuration) }
+    : findDiskFile(envelope, fileId, resource);
+}
+
+function findDiskFile(envelope: OvfElement, fileId: string, resource: string): OvfDisk {
+  const file = findById(envelope, "References", "id", fileId);
+  const href = file?.attribute("href");
+  if (file === undefined || href === undefined) {
+    throw new ImageFailure(
+      "Damaged",
+      `the OVF's machine has a disk ${JSON.stringify(resource.slice(0, 80))} without a file`,
+    );
+  }
+  assertPlainFile(file, href);
+  return { tag: "file", file: href };
+}
+
+function assertPlainFile(file: OvfElement, href: string): void {
+  const packing = file.attribute("compression") ?? "identity";
+  const remedy = "and import that, with --name and --memory";
+  if (packing !== "" && packing !== "identity") {
+    const command = packing === "gzip" ? `tar xOf FILE.ova '${href}' | gunzip > disk` : "unpack it from the archive";
+    throw new ImageFailure(
+      "FormatRefused",
+      `${href} is packed (${packing}): make a plain disk of it (${command}) ${remedy}`,
+    );
+  }
+  if (file.attribute("chunkSize") !== undefined) {
+    const command = `tar xf FILE.ova; cat '${href}'.* > disk`;
+    throw new ImageFailure("FormatRefused", `${href} is in pieces: make one disk of them (${command}) ${remedy}`);
+  }
+}
+
+function findById(envelope: OvfElement, section: string, attribute: string, id: string): OvfElement | undefined {
+  return envelope
+    .list(section)
+    .flatMap(({ children }) => children)
+    .find((each) => each.attribute(attribute) === id);
+}
+
+function readCapacity(envelope: OvfElement, disk: OvfElement, configuration: string | undefined): number {
+  const stated = disk.attribute("capacity") ?? "";
+  const key = /^[$][{](.+)[}]$/.exec(stated)?.[1];
+  const capacity = readCount(key === undefined ? stated : readProperty(envelope, key, configuration));
+  const unit = parseUnit(disk.attribute("capacityAllocationUnits") ?? "byte");
+  if (capacity === undefined || unit === undefined) {
+    throw new ImageFailure("Damaged", `the OVF's blank disk ${disk.attribute("diskId") ?? ""} has no size`);
+  }
+  return capacity * unit;
+}
+
+/** The value that a property has unless the user is asked: that for the configuration, else the general one. */
+function readProperty(envelope: OvfElement, key: string, configuration: string | undefined): string | undefined {
+  const property = envelope.listAll("Property").find((each) => each.attribute("key") === key);
+  const chosen = property?.list("Value").find((value) => isNamedFor(value, configuration));
+  return (chosen ?? property)?.attribute("value");
+}
+
+const readCount = (text: string | undefined): number | undefined =>
+  text !== undefined && /^[0-9]{1,15}$/.test(text) && Number(text) > 0 ? Number(text) : undefined;
+
+function readMemory(item: OvfElement): number | undefined {
+  const quantity = readCount(item.readText("VirtualQuantity"));
+  const unit = parseUnit(item.readText("AllocationUnits") ?? "byte * 2^20");
+  return quantity === undefined || unit === undefined ? undefined : quantity * unit;
+}
+
+const NAMED_UNITS: Readonly<Record<string, number>> = {
+  byte: 1,
+  bytes: 1,
+  kilobytes: 2 ** 10,
+  kb: 2 ** 10,
+  megabytes: 2 ** 20,
+  mb: 2 ** 20,
+  gigabytes: 2 ** 30,
+  gb: 2 ** 30,
+  terabytes: 2 ** 40,
+  tb: 2 ** 40,
+};
+
+/** Returns the size of a unit in bytes. DSP0004 writes `byte * 2^20`; older writers say MegaBytes. */
+function parseUnit(unit: string): number | undefined {
+  const [, base, exponent] = /^bytes?\s*\*\s*(2|10)\s*\^\s*([0-9]{1,2})$/i.exec(unit.trim()) ?? [];
+  return base === undefined ? NAMED_UNITS[unit.trim().toLowerCase()] : Number(base) ** Number(exponent);
+}
+
+/** VMware's `<vmw:Config vmw:key="firmware" vmw:value="efi"/>`. */
+const saysEfi = (element: OvfElement): boolean =>
+  /Config$/.test(element.name) &&
+  element.attribute("key") === "firmware" &&
+  element.attribute("value")?.toLowerCase() === "efi";
+
+/** VirtualBox's own description of the machine: `<Firmware type="EFI"/>`, also EFI32, EFI64 and EFIDUAL. */
+const isEfiOfVirtualBox = (machine: OvfElement): boolean =>
+  machine
+    .list("Machine")
+    .flatMap((own) => own.listAll("Firmware"))
+    .some((firmware) => /^efi/i.test(firmware.attribute("type") ?? ""));
+
+/** VMware names the system in an attribute, VirtualBox in an element, and both in words. */
+const isWindows = (machine: OvfElement): boolean =>
+  machine
+    .list("OperatingSystemSection")
+    .flatMap((section) => [
+      section.attribute("osType"),
+      ...["OSType", "Description", "Info"].map((name) => section.readText(name)),
+    ])
+    .some((says) => /^(microsoft )?win(dows|net|xp|vista|[0-9])/i.test(says ?? ""));

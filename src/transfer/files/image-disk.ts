@@ -1,0 +1,165 @@
+/**
+ * The disk in an image, read through the image's tables. This is how a browser makes an image raw: part by part, without qemu-img
+ * and without a copy. Nothing but the image itself is ever read.
+ */
+import { type Extent, type FileRange, type ImageLayout, refuseDamaged } from "../core/image-layout.ts";
+import { HEAD_BYTES } from "../core/image-limits.ts";
+import { assertHonest } from "../core/image-report.ts";
+import { parseQcow2Layout } from "../core/qcow2-tables.ts";
+import { parseVmdkLayout, VMDK_END_BYTES } from "../core/vmdk-tables.ts";
+import { type FileSource } from "./file-source.ts";
+import { type FoundDisk } from "./image-search.ts";
+
+/** Extents that lie within so much of the file are read at once. */
+const READ_BYTES_MAX = 8 * 2 ** 20;
+const CUT_OFF = "its tables name a place behind its end";
+
+type Tables = { readonly layout: ImageLayout; readonly places: readonly number[] };
+
+export class ImageDisk {
+  readonly #files: FileSource;
+  readonly #disk: FoundDisk;
+  /** Undefined for a raw disk. */
+  #tables: Tables | undefined;
+  /** A disk is read from its start to its end, so one table serves many reads. */
+  #lastTable: { readonly at: number; readonly content: DataView } | undefined;
+
+  private constructor(files: FileSource, disk: FoundDisk) {
+    this.#files = files;
+    this.#disk = disk;
+  }
+
+  /** Reads the header and the directory. Throws an ImageFailure. */
+  static async open(files: FileSource, disk: FoundDisk): Promise<ImageDisk> {
+    const opened = new ImageDisk(files, disk);
+    if (disk.header.format !== "raw") {
+      opened.#tables = await opened.#readDirectory();
+    }
+    return opened;
+  }
+
+  /** The size of the disk. */
+  get bytes(): number {
+    return this.#disk.header.virtualBytes;
+  }
+
+  /** Checks every table, and returns how much content they name. Throws an ImageFailure. */
+  async measure(signal: AbortSignal): Promise<number> {
+    const { fileBytes } = this.#disk;
+    if (this.#tables === undefined) {
+      return fileBytes;
+    }
+    const { spanBytes } = this.#tables.layout;
+    let contentBytes = 0;
+    let last: Extent | undefined;
+    for (let at = 0; at < this.bytes; at += spanBytes) {
+      signal.throwIfAborted();
+      for (const extent of await this.#listExtents({ at, bytes: Math.min(spanBytes, this.bytes - at) })) {
+        contentBytes += extent.bytes;
+        last = extent.stored.at > (last?.stored.at ?? -1) ? extent : last;
+      }
+    }
+    assertHonest(fileBytes, contentBytes);
+    // Only unpacking tells whether a file that was cut off has all of its last part.
+    if (last !== undefined) {
+      await this.read(last.at, last.bytes);
+    }
+    return contentBytes;
+  }
+
+  /** Undefined where the image has nothing in this range, which is then zeros. Throws an ImageFailure. */
+  async read(at: number, bytes: number): Promise<Uint8Array | undefined> {
+    if (this.#tables === undefined) {
+      return this.#disk.place === undefined ? undefined : this.#readWhole({ at, bytes });
+    }
+    const extents = await this.#listExtents({ at, bytes });
+    if (extents.length === 0) {
+      return undefined;
+    }
+    const content = new Uint8Array(bytes);
+    let stretch: { readonly at: number; readonly content: Uint8Array } = { at: 0, content: new Uint8Array(0) };
+    const inFileOrder = extents.toSorted((one, other) => one.stored.at - other.stored.at);
+    for (const [index, extent] of inFileOrder.entries()) {
+      const { stored, unpack = (same: Uint8Array) => same } = extent;
+      if (this.#findEnd(stored) > stretch.at + stretch.content.length) {
+        stretch = {
+          at: stored.at,
+          content: await this.#readWhole(this.#joinRanges(stored, inFileOrder.slice(index + 1))),
+        };
+      }
+      const part = unpack(stretch.content.subarray(stored.at - stretch.at, stored.at - stretch.at + stored.bytes));
+      if (part.length < extent.bytes) {
+        throw refuseDamaged("a compressed part is shorter than it should be");
+      }
+      const from = Math.max(at, extent.at);
+      content.set(part.subarray(from - extent.at, Math.min(extent.bytes, at + bytes - extent.at)), from - at);
+    }
+    return content;
+  }
+
+  #findEnd({ at, bytes }: FileRange): number {
+    return Math.min(this.#disk.fileBytes, at + bytes);
+  }
+
+  #joinRanges(first: FileRange, later: readonly Extent[]): FileRange {
+    const ends = later.map(({ stored }) => this.#findEnd(stored)).filter((end) => end - first.at <= READ_BYTES_MAX);
+    return { at: first.at, bytes: Math.max(this.#findEnd(first), ...ends) - first.at };
+  }
+
+  async #readDirectory(): Promise<Tables> {
+    const { header, fileBytes } = this.#disk;
+    const head = await this.#readWhole({ at: 0, bytes: Math.min(HEAD_BYTES, fileBytes) });
+    const endBytes = Math.min(VMDK_END_BYTES, fileBytes);
+    const layout =
+      header.format === "qcow2"
+        ? parseQcow2Layout(head, this.bytes)
+        : parseVmdkLayout(head, await this.#readWhole({ at: fileBytes - endBytes, bytes: endBytes }), this.bytes);
+    const places = layout.parseDirectory(await this.#readView(layout.directory));
+    // A directory that names one table a million times would keep the reader busy for days.
+    if (places.filter((place) => place !== 0).length * layout.tableBytes > fileBytes) {
+      throw refuseDamaged("it names more tables than it has room for");
+    }
+    return { layout, places };
+  }
+
+  async #listExtents(wanted: FileRange): Promise<readonly Extent[]> {
+    if (this.#tables === undefined) {
+      return [];
+    }
+    const { layout, places } = this.#tables;
+    const lists: (readonly Extent[])[] = [];
+    const end = wanted.at + wanted.bytes;
+    for (let index = Math.floor(wanted.at / layout.spanBytes); index * layout.spanBytes < end; index += 1) {
+      const at = places[index] ?? 0;
+      if (at !== 0) {
+        const content =
+          this.#lastTable?.at === at ? this.#lastTable.content : await this.#readView({ at, bytes: layout.tableBytes });
+        this.#lastTable = { at, content };
+        lists.push(layout.parseTable(content, index * layout.spanBytes, wanted));
+      }
+    }
+    const extents = lists.flat().filter(({ at, bytes }) => at < end && at + bytes > wanted.at);
+    if (
+      extents.some(({ stored, unpack }) => stored.at + (unpack === undefined ? stored.bytes : 1) > this.#disk.fileBytes)
+    ) {
+      throw refuseDamaged(CUT_OFF);
+    }
+    return extents;
+  }
+
+  async #readView(range: FileRange): Promise<DataView> {
+    const { buffer, byteOffset, length } = await this.#readWhole(range);
+    return new DataView(buffer, byteOffset, length);
+  }
+
+  /** The limit is the end of the image, so that a disk in an OVA cannot name the bytes of another file there. */
+  async #readWhole({ at, bytes }: FileRange): Promise<Uint8Array> {
+    const { place, fileBytes } = this.#disk;
+    const isWithin = place !== undefined && at + bytes <= fileBytes;
+    const content = isWithin ? await this.#files.read(place.path, (place.part?.offset ?? 0) + at, bytes) : undefined;
+    if (content?.length !== bytes) {
+      throw refuseDamaged(CUT_OFF);
+    }
+    return content;
+  }
+}

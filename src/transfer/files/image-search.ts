@@ -1,0 +1,215 @@
+/**
+ * The files that are imported, looked at without trust. First their headers and descriptors: that is quick, and enough to plan the
+ * guest. Then their content, which may take long.
+ */
+import { parseSize } from "../../lib/size-flag.ts";
+import { ImageFailure } from "../core/image-failure.ts";
+import {
+  assertDiskSize,
+  IMAGE_FORMATS,
+  type ImageFormat,
+  type ImageHeader,
+  parseImageHeader,
+} from "../core/image-header.ts";
+import { DISKS_MAX, HEAD_BYTES, writeBytes } from "../core/image-limits.ts";
+import { type OvfDisk, type OvfMachine, parseOvf } from "../core/ovf.ts";
+import { isTar } from "../core/tar-index.ts";
+import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
+import { type FileSource, type ImagePlace } from "./file-source.ts";
+import {
+  assertSums,
+  type Checking,
+  isDescriptor,
+  openArchive,
+  openFolder,
+  type OvfPackage,
+  type PackedFile,
+  readDescriptor,
+  requireFile,
+} from "./ova-reader.ts";
+
+export type FoundDisk = {
+  /** The name by which the user knows the disk. */
+  readonly name: string;
+  /** Undefined for the blank disk of an OVF, which has no file. */
+  readonly place: ImagePlace | undefined;
+  readonly header: ImageHeader;
+  readonly fileBytes: number;
+  /** Identifies the content: it is the same for the same file as long as the file does not change. */
+  readonly identity: string;
+};
+
+export type SourceDisk = FoundDisk & {
+  /** How much content the disk has, as far as its tables tell without reading it. */
+  readonly contentBytes: number;
+};
+
+export type ImageSource = {
+  readonly disks: readonly FoundDisk[];
+  readonly machine: OvfMachine | undefined;
+  readonly ovfPackage: OvfPackage | undefined;
+};
+
+export type Looking = {
+  readonly wanted: ImageFormat | undefined;
+  readonly virtualBytesMax: number | undefined;
+  /** The size that the user wants of those that an OVF offers. */
+  readonly configuration: string | undefined;
+};
+
+/** Throws UsageWrong. */
+export function parseLooking(texts: {
+  get(flag: "format" | "max-size" | "configuration"): string | undefined;
+}): Looking {
+  const format = texts.get("format");
+  const wanted = IMAGE_FORMATS.find((each) => each === format);
+  if (format !== undefined && wanted === undefined) {
+    throw usageWrong(`--format must be ${IMAGE_FORMATS.join(" or ")}, not ${format}`);
+  }
+  const virtualBytesMax = parseSize("max-size", texts.get("max-size"));
+  return { wanted, virtualBytesMax, configuration: texts.get("configuration") };
+}
+
+/** The quick look. Throws a CliFailure that names the file. */
+export async function searchImages(
+  files: FileSource,
+  paths: readonly string[],
+  looking: Looking,
+): Promise<ImageSource> {
+  if (paths.length > DISKS_MAX) {
+    throw new CliFailure("UsageWrong", `a guest has at most ${DISKS_MAX} disks, and ${paths.length} files are given`);
+  }
+  const parts = await Promise.all(paths.map((path) => explainFailure(path, () => findOne(files, path, looking))));
+  const [described] = parts.filter(({ machine }) => machine !== undefined);
+  if (described !== undefined && parts.length > 1) {
+    throw new CliFailure("UsageWrong", "an OVA or OVF is a whole machine: import it by itself");
+  }
+  if (described === undefined && looking.configuration !== undefined) {
+    throw new CliFailure("UsageWrong", "--configuration chooses among the sizes of an OVF, and a disk has none");
+  }
+  return described ?? { disks: parts.flatMap(({ disks }) => disks), machine: undefined, ovfPackage: undefined };
+}
+
+/**
+ * The long look, at the content: checksums, then `measure`, which checks a disk and says how much is in it. Throws a CliFailure that
+ * names the file.
+ */
+export async function checkImages(
+  { disks, ovfPackage }: ImageSource,
+  checking: Checking,
+  measure: (disk: FoundDisk) => Promise<number>,
+): Promise<readonly SourceDisk[]> {
+  if (ovfPackage !== undefined) {
+    const used = ovfPackage.files.filter(({ name }) =>
+      disks.some((disk) => disk.place !== undefined && disk.name === name),
+    );
+    await explainFailure(ovfPackage.path, () => assertSums(ovfPackage, used, checking));
+  }
+  const inspected: SourceDisk[] = [];
+  for (const disk of disks) {
+    const contentBytes = await explainFailure(ovfPackage?.path ?? disk.name, () => measure(disk));
+    inspected.push({ ...disk, contentBytes });
+  }
+  return inspected;
+}
+
+/** One line for a user. */
+export function describeDisk({ name, place, header, contentBytes }: SourceDisk): string {
+  const format = place === undefined ? "blank" : header.format;
+  return `${name}: ${format}, a disk of ${writeBytes(header.virtualBytes)} with ${writeBytes(contentBytes)} in it`;
+}
+
+async function findOne(files: FileSource, path: string, looking: Looking): Promise<ImageSource> {
+  const found = await files.find(path);
+  const head = await files.read(found.path, 0, Math.min(HEAD_BYTES, found.bytes));
+  if (isTar(head)) {
+    return findPacked(await openArchive(files, path, found), looking);
+  }
+  if (isDescriptor(head)) {
+    return findPacked(await openFolder(files, path, found), looking);
+  }
+  const disk = await lookAt(files, { name: path, place: { path: found.path }, bytes: found.bytes }, looking);
+  return { disks: [disk], machine: undefined, ovfPackage: undefined };
+}
+
+/** Puts the name of the file before what is wrong with the file. */
+export async function explainFailure<Result>(path: string, attempt: () => Promise<Result>): Promise<Result> {
+  try {
+    return await attempt();
+  } catch (cause) {
+    if (cause instanceof ImageFailure) {
+      throw new CliFailure("Refused", `${path}: ${cause.message}`, { cause });
+    }
+    const code = (cause as { readonly code?: unknown }).code;
+    // In quotes, so that a blank at either end is seen.
+    throw code === "ENOENT" || code === "EACCES"
+      ? new CliFailure("Failed", `${JSON.stringify(path)} cannot be read (${code})`, { cause })
+      : cause;
+  }
+}
+
+async function findPacked(ovfPackage: OvfPackage, looking: Looking): Promise<ImageSource> {
+  const { source } = ovfPackage;
+  const text = await readDescriptor(ovfPackage);
+  const machine = parseOvf(text, looking.configuration);
+  const disks: FoundDisk[] = [];
+  for (const disk of machine.disks) {
+    disks.push(
+      disk.tag === "blank"
+        ? describeBlank(source, disk, text, looking)
+        : // The OVF names the format of a disk by the address of a specification; the disk's own header is more reliable.
+          await lookAt(source, requireFile(ovfPackage, disk.file), {
+            ...looking,
+            wanted: undefined,
+            isNamedByOvf: true,
+          }),
+    );
+  }
+  return { disks, machine, ovfPackage };
+}
+
+function describeBlank(
+  files: FileSource,
+  { name, bytes }: OvfDisk & { readonly tag: "blank" },
+  ovf: string,
+  looking: Looking,
+): FoundDisk {
+  assertDiskSize(bytes, looking.virtualBytesMax);
+  return {
+    name,
+    place: undefined,
+    header: { format: "raw", virtualBytes: bytes },
+    fileBytes: 0,
+    identity: makeIdentity(files, [name, String(bytes), ovf]),
+  };
+}
+
+function makeIdentity(files: FileSource, parts: readonly (string | Uint8Array)[]): string {
+  const hash = files.startHash("sha256");
+  for (const part of parts) {
+    hash.update(typeof part === "string" ? new TextEncoder().encode(part) : part);
+  }
+  return hash.digest("hex").slice(0, 16);
+}
+
+async function lookAt(
+  files: FileSource,
+  { name, place, bytes: fileBytes }: PackedFile,
+  {
+    wanted,
+    virtualBytesMax,
+    isNamedByOvf = false,
+  }: Omit<Looking, "configuration"> & { readonly isNamedByOvf?: boolean },
+): Promise<FoundDisk> {
+  const offset = place.part?.offset ?? 0;
+  const readPart = (from: number): Promise<Uint8Array> =>
+    files.read(place.path, offset + Math.max(0, from), Math.min(HEAD_BYTES, fileBytes));
+  const [head, end] = [await readPart(0), await readPart(fileBytes - HEAD_BYTES)];
+  const tail = end.subarray(-512);
+  const header = parseImageHeader({ name, head, tail, fileBytes, wanted, virtualBytesMax, isNamedByOvf });
+  const { modifiedMs } = await files.find(place.path);
+  const identity = makeIdentity(files, [[name, offset, fileBytes, modifiedMs, header.format].join("\n"), head, end]);
+  const isShorter = header.format === "raw" && header.virtualBytes < fileBytes;
+  const content = isShorter ? { path: place.path, part: { offset, bytes: header.virtualBytes } } : place;
+  return { name, place: content, fileBytes, header, identity };
+}

@@ -1,0 +1,100 @@
+/**
+ * Makes an image of a disk whose blocks come in any order, and some of them again. Each block is brought into the form that it has in
+ * the file when it comes; at the end the file is these pieces with tables between them, and nothing is copied a second time.
+ */
+import { encodeQcow2Start, WRITTEN_CLUSTER_BYTES } from "../core/qcow2-writer.ts";
+import { type ImageFormat } from "../core/image-header.ts";
+import { encodeGrain, listVmdkParts, type StoredClusters } from "../core/vmdk-writer.ts";
+
+export type ImagePiece = StoredClusters<Blob>;
+
+const ZERO_BYTES = 4 * 2 ** 20;
+
+/** Joins bytes and Blobs without reading the Blobs. */
+export const joinBlobs = (parts: readonly (Uint8Array | Blob)[]): Blob =>
+  new Blob(parts as (Uint8Array<ArrayBuffer> | Blob)[]);
+
+/** `at` is the place of the block in the disk, a multiple of a cluster. Clusters of zeros are left out, except for a raw file. */
+export async function encodePiece(format: ImageFormat, at: number, block: Uint8Array): Promise<ImagePiece> {
+  const first = at / WRITTEN_CLUSTER_BYTES;
+  if (format === "raw") {
+    return { first, sizes: [], content: joinBlobs([block]) };
+  }
+  const clusters = await Promise.all(
+    Array.from({ length: Math.ceil(block.length / WRITTEN_CLUSTER_BYTES) }, async (_, step) => {
+      const content = block.subarray(step * WRITTEN_CLUSTER_BYTES, (step + 1) * WRITTEN_CLUSTER_BYTES);
+      if (isZeros(content)) {
+        return new Uint8Array(0);
+      }
+      return format === "qcow2"
+        ? fillUp(content, WRITTEN_CLUSTER_BYTES)
+        : encodeGrain(first + step, await packZlib(fillUp(content, 512)));
+    }),
+  );
+  return { first, sizes: clusters.map(({ length }) => length), content: joinBlobs(clusters) };
+}
+
+function isZeros(content: Uint8Array): boolean {
+  let at = 0;
+  while (at < content.length && content[at] === 0) {
+    at += 1;
+  }
+  return at === content.length;
+}
+
+function fillUp(content: Uint8Array, unitBytes: number): Uint8Array {
+  if (content.length % unitBytes === 0) {
+    return content;
+  }
+  const filled = new Uint8Array(Math.ceil(content.length / unitBytes) * unitBytes);
+  filled.set(content);
+  return filled;
+}
+
+async function packZlib(content: Uint8Array): Promise<Uint8Array> {
+  const { readable, writable } = new CompressionStream("deflate");
+  const writer = writable.getWriter();
+  const [packed] = await Promise.all([
+    new Response(readable).arrayBuffer(),
+    writer.write(content as Uint8Array<ArrayBuffer>),
+    writer.close(),
+  ]);
+  return new Uint8Array(packed);
+}
+
+/** `pieces` are in rising order. Where there is none, the disk has zeros. */
+export function assembleImage(format: ImageFormat, virtualBytes: number, pieces: readonly ImagePiece[]): Blob {
+  switch (format) {
+    case "raw":
+      return assembleRaw(virtualBytes, pieces);
+    case "qcow2": {
+      const present = pieces.flatMap(({ first, sizes }) =>
+        sizes.flatMap((bytes, step) => (bytes === 0 ? [] : [first + step])),
+      );
+      return joinBlobs([encodeQcow2Start(virtualBytes, present), ...pieces.map(({ content }) => content)]);
+    }
+    case "vmdk":
+      return joinBlobs(listVmdkParts(virtualBytes, pieces));
+  }
+}
+
+/** All gaps share one Blob of zeros, so they take no room before the file is saved. */
+function assembleRaw(virtualBytes: number, pieces: readonly ImagePiece[]): Blob {
+  const zeros = joinBlobs([new Uint8Array(ZERO_BYTES)]);
+  const parts: Blob[] = [];
+  let at = 0;
+  const fillTo = (end: number): void => {
+    while (at < end) {
+      const bytes = Math.min(ZERO_BYTES, end - at);
+      parts.push(bytes === ZERO_BYTES ? zeros : zeros.slice(0, bytes));
+      at += bytes;
+    }
+  };
+  for (const { first, content } of pieces) {
+    fillTo(first * WRITTEN_CLUSTER_BYTES);
+    parts.push(content);
+    at += content.size;
+  }
+  fillTo(virtualBytes);
+  return joinBlobs(parts);
+}

@@ -1,0 +1,174 @@
+/** Reads the files of an OVA, or those that lie beside an OVF descriptor, as vSphere's client exports them. */
+import { findFileNamed } from "../core/file-names.ts";
+import { ImageFailure } from "../core/image-failure.ts";
+import { MANIFEST_BYTES_MAX, OVA_FILES_MAX, OVF_BYTES_MAX } from "../core/image-limits.ts";
+import { type Digest, parseManifest } from "../core/ova-manifest.ts";
+import { parseTarExtension, parseTarHeader, TAR_BLOCK_BYTES, type TarExtension, tarStride } from "../core/tar-index.ts";
+import { decodeText, decodeXml } from "../../lib/decode-text.ts";
+import { type FileSource, type FoundFile, type ImagePlace } from "./file-source.ts";
+
+export type PackedFile = { readonly name: string; readonly place: ImagePlace; readonly bytes: number };
+export type OvfPackage = {
+  /** As the user named it. */
+  readonly path: string;
+  readonly source: FileSource;
+  readonly descriptor: PackedFile;
+  readonly files: readonly PackedFile[];
+};
+
+/** Whether the file is a descriptor without an archive, whatever it is called. */
+export function isDescriptor(head: Uint8Array): boolean {
+  const text = decodeXml(head);
+  return /^\s*</.test(text) && /<([\w.-]+:)?Envelope\s/.test(text);
+}
+
+/** Throws an {@link ImageFailure}. */
+export async function openArchive(source: FileSource, path: string, archive: FoundFile): Promise<OvfPackage> {
+  const files = await listPacked(source, archive);
+  const descriptors = files.filter(({ name }) => /[.]ovf$/i.test(name));
+  const [descriptor] = descriptors;
+  if (descriptor === undefined || descriptors.length > 1) {
+    throw new ImageFailure(
+      "FormatRefused",
+      `it is an archive with ${descriptors.length} OVF descriptors, and an OVA has one`,
+    );
+  }
+  return { path, source, descriptor, files };
+}
+
+/** The package of a descriptor whose files lie beside it. */
+export async function openFolder(source: FileSource, path: string, found: FoundFile): Promise<OvfPackage> {
+  const describe = ({ name, path, bytes }: FoundFile): PackedFile => ({ name, place: { path }, bytes });
+  const descriptor = describe(found);
+  return { path, source, descriptor, files: [descriptor, ...(await source.listBeside(found)).map(describe)] };
+}
+
+async function listPacked(source: FileSource, { path, bytes: fileBytes }: FoundFile): Promise<readonly PackedFile[]> {
+  const files: PackedFile[] = [];
+  let extension: TarExtension = {};
+  for (let at = 0; at < fileBytes;) {
+    const entry = parseTarHeader(await source.read(path, at, TAR_BLOCK_BYTES), extension);
+    if (entry.tag === "end") {
+      return files;
+    }
+    const offset = at + TAR_BLOCK_BYTES;
+    if (offset + entry.bytes > fileBytes) {
+      throw new ImageFailure("Damaged", "the archive is cut off; fetch it again");
+    }
+    if (entry.tag === "pax" || entry.tag === "longName") {
+      const content = await source.read(path, offset, Math.min(entry.bytes, OVF_BYTES_MAX));
+      extension = { ...extension, ...parseTarExtension(entry.tag, content) };
+    } else {
+      extension = {};
+    }
+    if (entry.tag === "file") {
+      addFile(files, {
+        name: entry.name,
+        place: { path, part: { offset, bytes: entry.bytes } },
+        bytes: entry.bytes,
+      });
+    }
+    at += tarStride(entry.bytes);
+  }
+  return files;
+}
+
+function addFile(files: PackedFile[], added: PackedFile): void {
+  if (files.some(({ name }) => name === added.name)) {
+    throw new ImageFailure("FormatRefused", `the archive holds ${added.name} twice`);
+  }
+  if (files.length >= OVA_FILES_MAX) {
+    throw new ImageFailure("TooLarge", `the archive holds more than ${OVA_FILES_MAX} files`);
+  }
+  files.push(added);
+}
+
+export async function readDescriptor({ source, descriptor }: OvfPackage): Promise<string> {
+  return decodeXml(await readContent(source, descriptor, OVF_BYTES_MAX));
+}
+
+/** The file that the descriptor names so. */
+export function requireFile({ files, descriptor }: OvfPackage, name: string): PackedFile {
+  const found = findFileNamed(files, name, descriptor);
+  if (found === undefined) {
+    const where = descriptor.place.part === undefined ? "beside it" : "in the archive";
+    throw new ImageFailure("Damaged", `the OVF names ${JSON.stringify(name.slice(0, 80))}, which is not ${where}`);
+  }
+  return found;
+}
+
+async function readContent(
+  source: FileSource,
+  { name, place, bytes }: PackedFile,
+  bytesMax: number,
+): Promise<Uint8Array> {
+  if (bytes > bytesMax) {
+    throw new ImageFailure("TooLarge", `${name} is longer than ${bytesMax} bytes`);
+  }
+  return source.read(place.path, place.part?.offset ?? 0, bytes);
+}
+
+export type Checking = {
+  readonly signal: AbortSignal;
+  readonly say: (line: string) => void;
+  /** Is told how far the check of a file is, from 0 to 1. */
+  readonly onShare?: (name: string, share: number) => void;
+};
+
+/** Whatever is used must be in the manifest and be what it says; without one that is said. Reads all of these files. */
+export async function assertSums(
+  { path, source, descriptor, files }: OvfPackage,
+  used: readonly PackedFile[],
+  checking: Checking,
+): Promise<void> {
+  const { say } = checking;
+  const isOfDescriptor = ({ name }: PackedFile): boolean => name === descriptor.name.replace(/([.]ovf)?$/i, ".mf");
+  const inArchive = descriptor.place.part === undefined ? [] : files.filter(({ name }) => /[.]mf$/i.test(name));
+  const manifest = files.find(isOfDescriptor) ?? inArchive[0];
+  if (manifest === undefined) {
+    say(`${path} has no manifest: its files are not checked against checksums`);
+    return;
+  }
+  const lines = parseManifest(decodeText(await readContent(source, manifest, MANIFEST_BYTES_MAX)));
+  const digests = new Map(
+    lines.flatMap(({ name, digest }) => {
+      const file = findFileNamed(files, name, manifest);
+      return file === undefined ? [] : [[file, digest] as const];
+    }),
+  );
+  // All are looked up first, because hashing one disk may take an hour.
+  const listed = [descriptor, ...used].map((file) => {
+    const digest = digests.get(file);
+    if (digest === undefined) {
+      throw new ImageFailure("Damaged", `${file.name} is not in the manifest ${manifest.name}`);
+    }
+    return { file, digest };
+  });
+  for (const { file, digest } of listed) {
+    say(`checking ${file.name}`);
+    if ((await hashFile(source, file, digest, checking)) !== digest.hex) {
+      throw new ImageFailure(
+        "Damaged",
+        `${file.name} is not what the manifest says (${digest.algorithm}); fetch it again`,
+      );
+    }
+  }
+}
+
+const PART_BYTES = 4 * 2 ** 20;
+
+async function hashFile(
+  source: FileSource,
+  { name, place, bytes }: PackedFile,
+  { algorithm }: Digest,
+  { signal, onShare }: Checking,
+): Promise<string> {
+  const hash = source.startHash(algorithm);
+  const start = place.part?.offset ?? 0;
+  for (let at = 0; at < bytes; at += PART_BYTES) {
+    signal.throwIfAborted();
+    onShare?.(name, at / bytes);
+    hash.update(await source.read(place.path, start + at, Math.min(PART_BYTES, bytes - at)));
+  }
+  return hash.digest("hex");
+}

@@ -1,0 +1,90 @@
+/**
+ * The files of this machine that are imported. After the look of image-search.ts, qemu-img looks at everything again,
+ * under limits. Nothing is written and nothing leaves this machine.
+ */
+import { createHash } from "node:crypto";
+import { open, readdir, stat } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
+import { type FileSource, type FoundFile } from "../files/file-source.ts";
+import {
+  checkImages,
+  type FoundDisk,
+  type ImageSource,
+  type Looking,
+  searchImages,
+  type SourceDisk,
+} from "../files/image-search.ts";
+import { type Checking } from "../files/ova-reader.ts";
+import { ImageFailure } from "../core/image-failure.ts";
+import { assertReport, parseContentBytes } from "../core/image-report.ts";
+import { askQemuImg, assertQemuImg, encodeNode, LOOK_LIMITS, readSecondsMax, READ_MEMORY_BYTES } from "./qemu-img.ts";
+
+const IS_FOLDER = "it is no file but a folder: name the OVF or the disks in it";
+
+async function findLocal(given: string): Promise<FoundFile> {
+  const path = resolve(given);
+  const found = await stat(given);
+  if (!found.isFile()) {
+    throw new ImageFailure("FormatRefused", found.isDirectory() ? IS_FOLDER : "it is no file");
+  }
+  return { name: basename(path), path, bytes: found.size, modifiedMs: found.mtimeMs };
+}
+
+/** The files of this machine. */
+export const localFiles: FileSource = {
+  find: findLocal,
+  // Links are left out: one could lead to any file of this machine, whose content would become the guest's.
+  listBeside: async ({ name, path }) => {
+    const all = await readdir(dirname(path), { withFileTypes: true });
+    const others = all.filter((each) => each.isFile() && each.name !== name);
+    return Promise.all(others.map((each) => findLocal(join(dirname(path), each.name))));
+  },
+  read: async (path, offset, bytes) => {
+    const file = await open(path, "r");
+    try {
+      const { buffer, bytesRead } = await file.read(Buffer.alloc(bytes), 0, bytes, offset);
+      return buffer.subarray(0, bytesRead);
+    } finally {
+      await file.close();
+    }
+  },
+  startHash: (algorithm) => createHash(algorithm),
+};
+
+/** The quick look. Throws a CliFailure that names the file. */
+export const findImages = (paths: readonly string[], looking: Looking): Promise<ImageSource> =>
+  searchImages(localFiles, paths, looking);
+
+/** The long look, at the content. Throws a CliFailure that names the file. */
+export async function inspectImages(source: ImageSource, checking: Checking): Promise<readonly SourceDisk[]> {
+  if (source.disks.some(({ header }) => header.format !== "raw")) {
+    await assertQemuImg(checking.signal); // Checksums come first, and take long.
+  }
+  return checkImages(source, checking, (disk) => readContentBytes(disk, checking.signal));
+}
+
+/** The header was read before: qemu-img never sees what was refused by it. */
+async function readContentBytes({ place, header, fileBytes }: FoundDisk, signal: AbortSignal): Promise<number> {
+  if (place === undefined || header.format === "raw") {
+    return fileBytes;
+  }
+  const node = encodeNode(place, header.format);
+  const look = { ...LOOK_LIMITS, signal };
+  assertReport(await askQemuImg({ ...look, args: ["info", "--output=json", node] }), header);
+  const measured = await askQemuImg({ ...look, args: ["measure", "--output=json", "-O", "qcow2", node] });
+  const contentBytes = parseContentBytes(measured, fileBytes);
+  await assertWhole(node, contentBytes, signal);
+  return contentBytes;
+}
+
+/** A part that was cut off would otherwise be read as zeros. Leaked clusters (status 3) only waste room. */
+async function assertWhole(node: string, contentBytes: number, signal: AbortSignal): Promise<void> {
+  const limits = { cpuSeconds: readSecondsMax(contentBytes), memoryBytes: READ_MEMORY_BYTES };
+  await askQemuImg({ ...limits, signal, args: ["check", "--output=json", node] }).catch((error: unknown) => {
+    if (error instanceof ImageFailure && error.detail.code === "Damaged") {
+      const remedy = "fetch it again, or repair a copy of it";
+      throw new ImageFailure("Damaged", `it is cut off or damaged: ${error.message}; ${remedy}`, { cause: error });
+    }
+    throw error;
+  });
+}

@@ -1,0 +1,7 @@
+/** A tar file from texts in memory. */
+import { listTarParts, type TarFile } from "../core/tar-writer.ts";
+
+export { type TarFile };
+
+export const encodeTar = (files: readonly TarFile[], modifiedMs: number): Buffer =>
+  Buffer.concat(listTarParts(files, modifiedMs));

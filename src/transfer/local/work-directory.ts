@@ -1,0 +1,119 @@
+/** Converts images to raw disks before they are sent, and keeps the results for the next attempt. */
+import { lstat, mkdir, rename, rm, stat, statfs, truncate, writeFile } from "node:fs/promises";
+import { tmpdir, userInfo } from "node:os";
+import { join } from "node:path";
+import { type SourceDisk } from "../files/image-search.ts";
+import { writeBytes } from "../core/image-limits.ts";
+import { assertQemuImg, encodeNode, parseProgress, READ_MEMORY_BYTES, readSecondsMax, runQemuImg } from "./qemu-img.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+
+/** The room that is left free on the file system. */
+const SPARE_BYTES = 256 * 2 ** 20;
+/** The unit in which stat counts the blocks of a file. */
+const BLOCK_BYTES = 512;
+
+export type RawDisk = {
+  readonly path: string;
+  /** It was made here and goes when it is not needed any more. */
+  readonly isOurs: boolean;
+};
+
+/** The directory must be writable for nobody else, because files in it are taken for results of an earlier attempt. */
+export async function openWorkDirectory(given: string | undefined): Promise<string> {
+  const { uid } = userInfo();
+  const path = given ?? join(tmpdir(), `twinrun-${uid}`);
+  await mkdir(path, { recursive: true, mode: 0o700 });
+  const found = await lstat(path);
+  const isOurs = uid < 0 || (found.uid === uid && (found.mode & 0o022) === 0);
+  if (!found.isDirectory() || !isOurs) {
+    throw new CliFailure("Refused", `others may write to ${path}: name a directory of your own with --work-dir`);
+  }
+  return path;
+}
+
+const isRawFile = ({ header, place }: SourceDisk): boolean =>
+  header.format === "raw" && place !== undefined && place.part === undefined;
+
+const rawPathOf = (directory: string, { identity }: SourceDisk): string => join(directory, `${identity}.raw`);
+
+/**
+ * Disks are converted and sent one after the other, so what stops the last one would show only when all others are sent. Room that
+ * the results of an earlier attempt take is free again in time.
+ */
+export async function assertConvertible(
+  disks: readonly SourceDisk[],
+  directory: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const images = disks.filter((disk) => disk.place !== undefined && !isRawFile(disk));
+  const kept = await Promise.all(images.map((disk) => stat(rawPathOf(directory, disk)).catch(() => undefined)));
+  const left = images.filter((_, index) => kept[index] === undefined);
+  if (left.length > 0) {
+    const parts = await Promise.all(
+      left.map((disk) => stat(`${rawPathOf(directory, disk)}.part`).catch(() => undefined)),
+    );
+    const keptBytes = [...kept, ...parts].reduce((total, file) => total + (file?.blocks ?? 0) * BLOCK_BYTES, 0);
+    await assertRoom(directory, Math.max(...left.map(({ contentBytes }) => contentBytes)), keptBytes);
+    await assertQemuImg(signal);
+  }
+}
+
+export type Conversion = {
+  readonly disk: SourceDisk;
+  readonly directory: string;
+  readonly signal: AbortSignal;
+  readonly onPercent: (percent: number) => void;
+};
+
+/** The disk as a raw file: itself, where it is one; else what is left of an earlier attempt, or a new one. */
+export async function provideRawDisk({ disk, directory, signal, onPercent }: Conversion): Promise<RawDisk> {
+  const { place, header, contentBytes } = disk;
+  if (place !== undefined && isRawFile(disk)) {
+    return { path: place.path, isOurs: false };
+  }
+  const path = rawPathOf(directory, disk);
+  const before = await stat(path).catch(() => undefined);
+  if (before?.size === header.virtualBytes) {
+    return { path, isOurs: true };
+  }
+  const part = `${path}.part`;
+  await rm(part, { force: true });
+  if (place === undefined) {
+    await writeFile(part, "", { mode: 0o600 });
+    await truncate(part, header.virtualBytes);
+    await rename(part, path);
+    return { path, isOurs: true };
+  }
+  await assertRoom(directory, contentBytes);
+  await runQemuImg({
+    cpuSeconds: readSecondsMax(header.virtualBytes),
+    memoryBytes: READ_MEMORY_BYTES,
+    signal,
+    args: ["convert", "-p", "-O", "raw", "-S", "64k", encodeNode(place, header.format), part],
+    onOutput: (text) => {
+      const percent = parseProgress(text);
+      if (percent !== undefined) {
+        onPercent(percent);
+      }
+    },
+  });
+  await rename(part, path);
+  return { path, isOurs: true };
+}
+
+async function assertRoom(directory: string, bytes: number, freedBytes = 0): Promise<void> {
+  const { bavail, bsize } = await statfs(directory);
+  if (bavail * bsize + freedBytes < bytes + SPARE_BYTES) {
+    throw new CliFailure(
+      "Refused",
+      `${directory} has room for ${writeBytes(bavail * bsize)}, and the disk needs ${writeBytes(bytes + SPARE_BYTES)}: ` +
+        "name another directory with --work-dir",
+    );
+  }
+}
+
+export async function removeRawDisk({ path, isOurs }: RawDisk): Promise<void> {
+  if (isOurs) {
+    await rm(path, { force: true });
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * Makes one disk equal to another, block by block: hashes are compared, and only what differs is sent. So it may be broken off at any
+ * moment and started again: what arrived stays, and what did not is found.
+ */
+import { createHash } from "node:crypto";
+import { VOLUME_BLOCK_BYTES } from "../core/volume-frames.ts";
+
+export type BlockStore = {
+  readonly bytes: number;
+  /** Whether nothing was ever written to it. */
+  readonly isEmpty: boolean;
+  /** Hashes `count` blocks from `offset` on, or fewer at the end. */
+  hash(offset: number, count: number): Promise<readonly Buffer[]>;
+  read(offset: number, bytes: number): Promise<Uint8Array>;
+  write(offset: number, content: Uint8Array): Promise<void>;
+  flush(): Promise<void>;
+};
+
+export type BlockSource = Pick<BlockStore, "bytes" | "hash" | "read">;
+export type BlockTarget = Omit<BlockStore, "read">;
+
+export type BlockCopy = {
+  readonly source: BlockSource;
+  /** The target has at least the size of the source. */
+  readonly target: BlockTarget;
+  readonly signal: AbortSignal;
+  readonly onProgress: (progress: CopyProgress) => void;
+};
+
+export type CopyProgress = {
+  readonly doneBytes: number;
+  readonly allBytes: number;
+  /** Bytes that were sent because they differed. */
+  readonly sentBytes: number;
+};
+
+/** How many blocks one request covers, and how many requests are under way: this limits the memory, and hides the round trip. */
+const BATCH_BLOCKS = 8;
+const BATCH_BYTES = BATCH_BLOCKS * VOLUME_BLOCK_BYTES;
+const BATCHES_UNDER_WAY = 3;
+/** Progress is told after each batch, and this often on a line so slow that a batch takes longer. */
+const TELL_EVERY_MS = 2_000;
+
+const hashOf = (content: Uint8Array): Buffer => createHash("sha256").update(content).digest();
+const hashZeros = (bytes: number): Buffer => hashOf(Buffer.alloc(bytes));
+const BLOCK_OF_ZEROS = hashZeros(VOLUME_BLOCK_BYTES);
+
+/** How much was sent. When it comes back everything is on the target's disk. */
+export async function copyBlocks({ source, target, signal, onProgress }: BlockCopy): Promise<CopyProgress> {
+  let [nextAt, doneBytes, sentBytes] = [0, 0, 0];
+  const allBytes = source.bytes;
+  let toldAtMs = performance.now();
+  const tell = (): void => {
+    toldAtMs = performance.now();
+    onProgress({ doneBytes, allBytes, sentBytes });
+  };
+  const countBlock = (bytes: number, isSent: boolean): void => {
+    doneBytes += bytes;
+    sentBytes += isSent ? bytes : 0;
+    if (isSent && performance.now() - toldAtMs >= TELL_EVERY_MS) {
+      tell();
+    }
+  };
+  const copyBatches = async (): Promise<void> => {
+    while (nextAt < allBytes) {
+      signal.throwIfAborted();
+      const at = nextAt;
+      nextAt += BATCH_BYTES;
+      await copyBatch(source, target, at, countBlock);
+      tell();
+    }
+  };
+  await Promise.all(Array.from({ length: BATCHES_UNDER_WAY }, copyBatches));
+  await target.flush();
+  return { doneBytes, allBytes, sentBytes };
+}
+
+async function copyBatch(
+  source: BlockSource,
+  target: BlockTarget,
+  batchAt: number,
+  onBlock: (bytes: number, isSent: boolean) => void,
+): Promise<void> {
+  const wanted = await source.hash(batchAt, BATCH_BLOCKS);
+  const present = target.isEmpty ? [] : await target.hash(batchAt, BATCH_BLOCKS);
+  for (const [index, hash] of wanted.entries()) {
+    const at = batchAt + index * VOLUME_BLOCK_BYTES;
+    const bytes = Math.min(VOLUME_BLOCK_BYTES, source.bytes - at);
+    const isWhole = bytes === VOLUME_BLOCK_BYTES;
+    const zeros = isWhole ? BLOCK_OF_ZEROS : hashZeros(bytes);
+    // The target's last block may be longer than the source's, and then its hash says nothing: it is sent.
+    const has = target.isEmpty ? zeros : isWhole || target.bytes === source.bytes ? present[index] : undefined;
+    const differs = has?.equals(hash) !== true;
+    if (differs) {
+      await target.write(at, await source.read(at, bytes));
+    }
+    onBlock(bytes, differs);
+  }
+}

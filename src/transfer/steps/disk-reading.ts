@@ -1,0 +1,221 @@
+/**
+ * Copies the disks of a guest out of their volumes.
+ *
+ * Read is the volume of the side that runs the guest, or ran it last: its disk holds every write, the other's what was acknowledged.
+ * Of a guest that runs the disk is copied until little is left, then the guest is paused, compared from end to end, and let go.
+ */
+import { machineNameOf } from "../../api/recover-from.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { writeBytes } from "../core/image-limits.ts";
+import { findObject, kinds } from "../../platform/kube/cluster-reading.ts";
+import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
+import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+import { type Json, readObject, readPath } from "../../lib/json-merge.ts";
+import { valueOr } from "../../lib/known.ts";
+import { type BlockTarget, copyBlocks, type CopyProgress } from "./block-copy.ts";
+import {
+  assertUntouched,
+  chooseDisks,
+  type CurrentSide,
+  decideCurrentSide,
+  type EndedGuest,
+  type GuestDisk,
+  listGuestDisks,
+} from "./export-plan.ts";
+import { askPair, readVm } from "../../cluster/informers/guest-reading.ts";
+import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
+import { type TransferSession } from "./transfer-session.ts";
+import { transfer } from "./volume-transfer.ts";
+
+export type FoundExport = {
+  readonly vm: ShownVm;
+  readonly side: CurrentSide;
+  /** The guest's spec, written as in a VirtualMachine. */
+  readonly machine: Json;
+  /** The disks that are wanted. */
+  readonly disks: readonly GuestDisk[];
+};
+
+/** Finds the volumes to read. Throws a CliFailure that says what to do. */
+export async function findExport(
+  session: TransferSession,
+  { namespace, name }: { readonly namespace: string; readonly name: string },
+  isOva: boolean,
+): Promise<FoundExport> {
+  const { switches, texts } = session.invocation;
+  const vm = await readVm(session, namespace, name);
+  const pair = await askPair(session, vm);
+  const side = decideCurrentSide(vm, pair, switches.has("live"));
+  const machine = await readMachine(session, vm);
+  const all = listGuestDisks({ vm, pair: valueOr(pair, undefined), side, machine });
+  return { vm, side, machine, disks: chooseDisks(all, texts.get("disk"), isOva) };
+}
+
+async function readMachine(session: TransferSession, { metadata, spec }: ShownVm): Promise<Json> {
+  const name = machineNameOf({ metadata, spec });
+  if (name === undefined) {
+    return readObject(spec, "virtualMachineTemplate", "spec");
+  }
+  const { namespace } = metadata;
+  const found = await findObject<KubeObject & { readonly spec?: Json }>(session, {
+    kind: kinds.virtualMachine,
+    namespace,
+    name,
+  });
+  return found?.spec ?? {};
+}
+
+/** Calls `copy` with the place where a disk of that size is kept, which has whatever arrived in earlier passes and attempts. */
+export type DiskKeeper = (
+  disk: string,
+  bytes: number,
+  copy: (target: BlockTarget) => Promise<CopyProgress>,
+) => Promise<CopyProgress>;
+
+export type Copying = FoundExport & {
+  /** The image of the pods that hold the volumes. */
+  readonly image: string;
+  readonly keep: DiskKeeper;
+  /** Is told when the guest has been paused, and when it runs again. */
+  readonly onPause?: (isPaused: boolean) => void;
+};
+
+/** Comes back when the keeper has all disks as they were at one moment. */
+export async function copyDisks(session: TransferSession, copying: Copying): Promise<void> {
+  const { vm, side, disks } = copying;
+  const targets: OneCopy[] = [];
+  try {
+    const rest = side.isRunning ? undefined : await readRest(session, side);
+    for (const disk of disks) {
+      const target = await prepareCopy(session, copying, disk);
+      targets.push(target);
+      await copyOnce(session, target);
+    }
+    if (rest === undefined) {
+      await copyPaused(session, copying, targets);
+    } else {
+      const now = await readVm(session, vm.metadata.namespace ?? "", vm.metadata.name);
+      const sideNow = decideCurrentSide(now, await askPair(session, now), false);
+      assertUntouched(vm.metadata.name, rest, await readRest(session, sideNow));
+    }
+  } finally {
+    for (const { pod } of targets) {
+      await removeTransferPod(session, pod.volume);
+    }
+  }
+}
+
+async function readRest(session: TransferSession, side: CurrentSide): Promise<EndedGuest> {
+  const instance = await findObject(session, { kind: kinds.vmi, ...side.vmi });
+  return { side, instance: instance?.metadata.uid };
+}
+
+type OneCopy = { readonly disk: string; readonly pod: TransferPod; readonly keep: DiskKeeper };
+
+async function prepareCopy(
+  session: TransferSession,
+  { side, image, keep }: Copying,
+  { disk, namespace, claim }: GuestDisk,
+): Promise<OneCopy> {
+  const found = await findObject(session, { kind: kinds.claim, namespace, name: claim });
+  if (found === undefined) {
+    throw new CliFailure(
+      "Failed",
+      `there is no claim ${namespace}/${claim}, on which ${disk} should be; see: kubectl twinrun doctor`,
+    );
+  }
+  const volume = { namespace, claim, isBlock: readPath(found, "spec", "volumeMode") === "Block" };
+  // While the guest runs, a volume that only one node can use is read on that node.
+  return { disk, keep, pod: { volume, access: "read", image, node: side.isRunning ? side.node : undefined } };
+}
+
+function copyOnce(session: TransferSession, { disk, pod, keep }: OneCopy): Promise<CopyProgress> {
+  return transfer(session, {
+    pod,
+    bytes: 0,
+    copy: (source, onProgress) =>
+      keep(disk, source.bytes, (target) => copyBlocks({ source, target, signal: session.signal, onProgress })),
+  });
+}
+
+/** A running guest's disk is copied in passes, until a pass finds few changes, or no fewer than the pass before. */
+const PASSES_MAX = 4;
+const LITTLE_BYTES = 64 * 2 ** 20;
+
+async function copyPaused(session: TransferSession, copying: Copying, targets: readonly OneCopy[]): Promise<void> {
+  const { side } = copying;
+  const { terminal, signal } = session;
+  for (let [pass, before] = [1, Infinity]; pass < PASSES_MAX; pass += 1) {
+    const changed = await copyAll(session, targets);
+    terminal.say(`${writeBytes(changed)} had changed meanwhile`);
+    if (changed <= LITTLE_BYTES || changed > before / 2) {
+      break;
+    }
+    before = changed;
+  }
+  await command(session, side, "pause").catch(async (error: unknown) => {
+    await assertSameSide(session, copying);
+    throw error;
+  });
+  copying.onPause?.(true);
+  const pausedAtMs = performance.now();
+  try {
+    signal.throwIfAborted();
+    await copyAll(session, targets);
+  } finally {
+    await resume(session, copying);
+    copying.onPause?.(false);
+  }
+  await assertSameSide(session, copying);
+  terminal.say(`the guest stood still for ${((performance.now() - pausedAtMs) / 1_000).toFixed(1)} s`);
+}
+
+async function copyAll(session: TransferSession, targets: readonly OneCopy[]): Promise<number> {
+  let bytes = 0;
+  for (const target of targets) {
+    bytes += (await copyOnce(session, target)).sentBytes;
+  }
+  return bytes;
+}
+
+/** Resumes the guest also after ^C: the guest would otherwise stay paused. */
+async function resume(session: TransferSession, copying: Copying): Promise<void> {
+  const patient = { ...session, call: {} };
+  const { side, vm } = copying;
+  await command(patient, side, "unpause").catch(async (cause: unknown) => {
+    // A takeover has let it go on.
+    await assertSameSide(patient, copying);
+    const { namespace, name } = side.vmi;
+    const says = `${vm.metadata.name} is still paused: let it go on with: virtctl unpause vmi ${name} -n ${namespace}`;
+    throw new CliFailure("Failed", says, { cause });
+  });
+}
+
+/** Lets a guest go on that an earlier attempt may have left paused. KubeVirt refuses that for one that is not paused. */
+export async function endPause(session: TransferSession, side: CurrentSide): Promise<void> {
+  await command(session, side, "unpause").catch((error: unknown) => {
+    if (!hasKubeCode(error, "Conflict", "Refused", "NotFound")) {
+      throw error;
+    }
+  });
+}
+
+/** All blocks must come from the same side, from the first to the last. */
+async function assertSameSide(session: TransferSession, { vm: { metadata, status }, side }: Copying): Promise<void> {
+  const now = await readVm(session, metadata.namespace ?? "", metadata.name);
+  const node = now.status?.primary?.node;
+  if (node !== side.node || now.status?.term !== status?.term) {
+    const says = `${metadata.name} has changed sides while its disk was read (it is on ${node ?? "none"} now)`;
+    throw new CliFailure("Refused", `${says}: start the same command again, which reads what differs`);
+  }
+}
+
+async function command(
+  { cluster, call }: Pick<TransferSession, "cluster" | "call">,
+  { vmi }: CurrentSide,
+  verb: "pause" | "unpause",
+): Promise<void> {
+  const ref: ObjectRef = { kind: { ...kinds.vmi, apiVersion: "subresources.kubevirt.io/v1" }, ...vmi };
+  await cluster.putSubresource(ref, verb, {}, call);
+}

@@ -1,0 +1,221 @@
+/** Finds the volume that has the present content of a guest's disk, and decides whether it may be read. */
+import { completeInstance } from "../../api/kubevirt-defaults.ts";
+import { isWrittenDisk } from "../../api/written-disk.ts";
+import { isOfSide, sideMark, sideName } from "../../api/guest-names.ts";
+import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
+import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
+import { parseQuantity } from "../../lib/quantity.ts";
+import { type OvaMachine } from "../core/ova-writer.ts";
+import { type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
+import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
+import { type Known, valueOr } from "../../lib/known.ts";
+import { findVmCondition, isAdopted, type ShownPair, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type Question } from "../../lib/confirmation.ts";
+
+export type CurrentSide = {
+  readonly node: string;
+  readonly vmi: { readonly namespace: string; readonly name: string };
+  readonly isRunning: boolean;
+};
+
+export type GuestDisk = {
+  readonly disk: string;
+  readonly namespace: string;
+  readonly claim: string;
+  /** The node of this side, if the disk is read-only and so was never copied there. */
+  readonly mayBeEmptyOn?: string;
+};
+
+/** The side that runs the guest, or the one that it ran on last. Throws Refused with what to do. */
+export function decideCurrentSide(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): CurrentSide {
+  const { name } = vm.metadata;
+  const primary = vm.status?.primary;
+  if (primary !== undefined) {
+    if (!isLive) {
+      const says = `${name} runs on ${primary.node}, and its disk changes while it is read`;
+      throw new CliFailure(
+        "Refused",
+        `${says}: shut the guest down from inside, or say --live (help export says what that means)`,
+      );
+    }
+    return { ...primary, isRunning: true };
+  }
+  if (pair.tag === "unknown") {
+    const says = `which side ${name} ran on last stands in its GuestPair, which you may not read (${pair.why})`;
+    throw new CliFailure("Refused", `${says}: let an administrator export it, or start it and export it with --live`);
+  }
+  const found = findEndedSide(valueOr(pair, undefined));
+  if (found === undefined) {
+    const ready = findVmCondition(vm, "Ready");
+    const says = `${name} neither runs nor was shut down in order (${ready?.message ?? "nothing is known of it"})`;
+    throw new CliFailure("Refused", `${says}; see: kubectl twinrun describe ${name}`);
+  }
+  return { ...found, isRunning: false };
+}
+
+/** What a user confirms before a guest that runs is exported. */
+export const askPause = (name: string, { vmi }: CurrentSide): Question => ({
+  explains: [
+    `${name} runs. It is paused while its disk is compared from end to end for the last time, then it goes on.`,
+    "What is written is what a loss of power at that moment would leave: the guest's file systems were not asked to be ready.",
+    `Should this program be killed meanwhile: virtctl unpause vmi ${vmi.name} -n ${vmi.namespace}`,
+  ],
+  asks: `Pause ${name} for that long?`,
+});
+
+/** If both sides say in the same term that the guest has ended, the owner in the quorum's record had it last. */
+function findEndedSide(pair: ShownPair | undefined): Pick<CurrentSide, "node" | "vmi"> | undefined {
+  const reports = pair?.status?.sides ?? [];
+  const term = Math.max(0, ...reports.map((report) => report.term));
+  const ended = reports.filter((report) => report.role === "ended" && report.term === term);
+  const owner =
+    ended.flatMap(({ primaryNode }) => primaryNode ?? [])[0] ?? (ended.length === 1 ? ended[0]?.node : undefined);
+  return pair?.spec?.sides?.find(({ node }) => node === owner);
+}
+
+/** The side on which a guest ended, and the uid of its instance. No instance runs a guest twice. */
+export type EndedGuest = { readonly side: CurrentSide; readonly instance: string | undefined };
+
+/** Throws Refused where a guest that was shut down has run since, even if it has ended again. */
+export function assertUntouched(name: string, before: EndedGuest, now: EndedGuest): void {
+  const isStarted = now.instance !== undefined && now.instance !== before.instance;
+  if (isStarted || now.side.node !== before.side.node) {
+    const says = `${name} was started while its disk was read`;
+    throw new CliFailure("Refused", `${says}: start the same command again, which reads what differs`);
+  }
+}
+
+export type DiskQuestion = {
+  readonly vm: ShownVm;
+  readonly pair: ShownPair | undefined;
+  readonly side: CurrentSide;
+  /** The spec of the template, or of the adopted VirtualMachine. */
+  readonly machine: Json;
+};
+
+/**
+ * The guest's disks on volumes, on this side, in the order in which it tries to boot from them: the machine of an OVA boots from its
+ * first disk. Only the side that the guest was started from is sure to have the read-only ones.
+ */
+export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): readonly GuestDisk[] {
+  const { uid = "", namespace = "" } = vm.metadata;
+  const instance = completeInstance(readObject(machine, "template", "spec"));
+  const disks = readObjects(instance, "domain", "devices", "disks").filter((disk) => disk["cdrom"] === undefined);
+  const templates = readObjects(machine, "dataVolumeTemplates").map((each) => readText(each, "metadata", "name"));
+  const isOrigin = isOriginSide(side, pair, vm);
+  /** Whether the operator made the volume, under a name of its own. */
+  const isMade = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
+  const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readText(volume, "name"), volume]));
+  return disks.toSorted(byBootOrder).flatMap((attached) => {
+    const disk = readText(attached, "name") ?? "";
+    const given = readClaim(volumes.get(disk) ?? {});
+    if (given === undefined) {
+      return [];
+    }
+    const doubt = isOrigin || isWrittenDisk(attached) ? {} : { mayBeEmptyOn: side.node };
+    return isMade(given)
+      ? [{ disk, claim: sideName(disk, sideMark(uid, side.node)), namespace: side.vmi.namespace, ...doubt }]
+      : [{ disk, claim: given, namespace }];
+  });
+}
+
+const readBootOrder = ({ bootOrder }: Json): number =>
+  typeof bootOrder === "number" ? bootOrder : Number.MAX_SAFE_INTEGER;
+const byBootOrder = (one: Json, other: Json): number => readBootOrder(one) - readBootOrder(other);
+
+const readClaim = (volume: Json): string | undefined =>
+  readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
+
+/**
+ * Whether the guest was started from this side's volumes. Who may not read the notes goes by the namespace, as the operator does.
+ * A side that replaced the origin is in that namespace, too. Only an adopted VirtualMachine's name tells them apart.
+ */
+function isOriginSide({ node, vmi }: CurrentSide, pair: ShownPair | undefined, vm: ShownVm): boolean {
+  const { uid = "", namespace = "" } = vm.metadata;
+  const isReplacement = isAdopted(vm) && isOfSide(vmi.name, sideMark(uid, node));
+  const notes = pair === undefined ? undefined : parseNotes(pair);
+  return notes === undefined ? vmi.namespace === namespace && !isReplacement : notes.origin === node;
+}
+
+/** The ones that are wanted: all for an OVA, else one. Throws Refused if zeros might be exported in the place of one of them. */
+export function chooseDisks(
+  disks: readonly GuestDisk[],
+  wanted: string | undefined,
+  isOva: boolean,
+): readonly GuestDisk[] {
+  const chosen = findWantedDisks(disks, wanted, isOva);
+  const { disk, mayBeEmptyOn } = chosen.find((each) => each.mayBeEmptyOn !== undefined) ?? {};
+  if (disk !== undefined) {
+    const says = `disk ${disk} is read-only, so it was not copied to ${mayBeEmptyOn ?? ""} and may be empty there`;
+    const remedy =
+      "export the guest on the node that it was first started on; if that side was replaced, " +
+      "export the other disks with --disk, and take this one from where it came from";
+    throw new CliFailure("Refused", `${says}: ${remedy}`);
+  }
+  return chosen;
+}
+
+function findWantedDisks(
+  disks: readonly GuestDisk[],
+  wanted: string | undefined,
+  isOva: boolean,
+): readonly GuestDisk[] {
+  const names = disks.map(({ disk }) => disk).join(", ");
+  if (disks.length === 0) {
+    throw new CliFailure("Refused", "the guest has no disk on a volume; what lives in its pods cannot be exported");
+  }
+  if (wanted === undefined) {
+    if (disks.length > 1 && !isOva) {
+      throw usageWrong(`the guest has several disks (${names}): name one with --disk, or write an OVA`);
+    }
+    return disks;
+  }
+  const found = disks.find(({ disk }) => disk === wanted);
+  if (found === undefined) {
+    throw usageWrong(`--disk must be one of ${names}, not ${wanted}`);
+  }
+  return [found];
+}
+
+const EXPORT_FORMATS = ["raw", "qcow2", "vmdk", "ova"] as const;
+export type ExportFormat = (typeof EXPORT_FORMATS)[number];
+
+const ENDS: Readonly<Record<string, ExportFormat>> = {
+  raw: "raw",
+  img: "raw",
+  qcow2: "qcow2",
+  vmdk: "vmdk",
+  ova: "ova",
+};
+
+export function parseExportFormat(path: string, given: string | undefined): ExportFormat {
+  const end = /[.]([a-z0-9]+)$/i.exec(path)?.[1]?.toLowerCase() ?? "";
+  const format = given === undefined ? ENDS[end] : EXPORT_FORMATS.find((each) => each === given);
+  if (format === undefined) {
+    throw usageWrong(`--format must be ${EXPORT_FORMATS.join(" or ")}, or the file must end in one of them`);
+  }
+  return format;
+}
+
+/** What an OVF says of a guest. `machine` is the guest's spec, written as in a VirtualMachine. */
+export function describeOvaMachine(name: string, machine: Json): OvaMachine {
+  const instance = completeInstance(readObject(machine, "template", "spec"));
+  const domain = readObject(instance, "domain");
+  return {
+    name,
+    cores: countCores(instance),
+    memoryBytes: parseQuantity(readMemorySize(instance) ?? "1Gi") ?? 2 ** 30,
+    isEfi: readPath(domain, "firmware", "bootloader", "efi") !== undefined,
+    networks: listNetworks(instance),
+  };
+}
+
+function countCores(instance: Json): number {
+  return ["cores", "threads"].reduce((product, part) => {
+    const count = readPath(instance, "domain", "cpu", part);
+    return typeof count === "number" && count > 0 ? product * count : product;
+  }, readSockets(instance));
+}
+
+const listNetworks = (instance: Json): readonly string[] =>
+  readObjects(instance, "networks").map((network) => readText(network, "multus", "networkName") ?? "pod");

@@ -1,0 +1,91 @@
+/**
+ * What a guest's disks and network cards are attached to. A system finds its disk by the drivers and names that it had, so the disk
+ * stays on the bus of the OVF where KubeVirt has that bus.
+ */
+import { type OvfExtra } from "../core/ovf-extras.ts";
+import { type OvfMachine } from "../core/ovf.ts";
+import { usageWrong } from "../../lib/cli-failure.ts";
+
+const BUSES = ["virtio", "sata", "scsi"] as const;
+const MODELS = ["virtio", "e1000e"] as const;
+export type DiskBus = (typeof BUSES)[number];
+export type NicModel = (typeof MODELS)[number];
+
+type GivenHardware = { readonly diskBus: string | undefined; readonly nicModel: string | undefined };
+type Hardware = {
+  readonly diskBus: DiskBus;
+  readonly nicModel: NicModel;
+  /** What of the OVF's machine becomes otherwise here. */
+  readonly notes: readonly string[];
+};
+
+/** A system that needs one of these fails only when it boots, after the copy, and does not say why. */
+const LEFT_OUT: Readonly<Record<OvfExtra, string>> = {
+  tpm: "the OVF's machine has a TPM, and a protected guest has none: a disk that the TPM unlocks (BitLocker) asks for its recovery key",
+  secureBoot: "the OVF's machine has Secure Boot, which is off here",
+  cdImage:
+    "the CD in the drive of the OVF's machine is not imported: if the guest needs it, add it as a volume in a --template",
+  properties:
+    "the OVF asks for properties, such as addresses or passwords, and the guest is not given them: set them in the guest, or by " +
+    "cloud-init in a --template",
+  macAddresses:
+    "the cards get other MAC addresses than the OVF names: to keep those, write the interfaces into a --template",
+};
+
+/** Throws UsageWrong for what `given` names and KubeVirt does not have. */
+export function chooseHardware(given: GivenHardware, machine: OvfMachine | undefined): Hardware {
+  const ofOvf = chooseDiskBus(machine);
+  const isWindows = machine?.isWindows === true;
+  const hasCards = isWindows && machine.networks.length > 0;
+  return {
+    diskBus: parseChoice("disk-bus", given.diskBus, BUSES, ofOvf.bus),
+    nicModel: parseChoice("nic-model", given.nicModel, MODELS, isWindows ? "e1000e" : "virtio"),
+    notes: [
+      ...(given.diskBus === undefined && ofOvf.note !== undefined ? [ofOvf.note] : []),
+      ...(given.nicModel === undefined && hasCards
+        ? [
+            "the network cards are e1000e, for which Windows has a driver (--nic-model virtio is faster, with virtio drivers)",
+          ]
+        : []),
+      ...(machine?.extras ?? []).map((extra) => LEFT_OUT[extra]),
+    ],
+  };
+}
+
+type ChosenBus = { readonly bus: DiskBus; readonly note?: string };
+
+function chooseDiskBus(machine: OvfMachine | undefined): ChosenBus {
+  const faster = "--disk-bus virtio is faster, for a guest with virtio drivers";
+  const isMissing = "the OVF has its disks on an adapter that KubeVirt does not have";
+  switch (machine?.diskController) {
+    case "sata":
+      return { bus: "sata", note: `the disks are on SATA, as in the OVF (${faster})` };
+    case "virtio-scsi":
+      return { bus: "scsi" };
+    case "another":
+    case undefined:
+      if (machine?.isWindows === true) {
+        return { bus: "sata", note: `the disks are on SATA, for which Windows has a driver (${faster})` };
+      }
+      return machine?.diskController === undefined
+        ? { bus: "virtio" }
+        : {
+            bus: "virtio",
+            note: `${isMissing}: they are on virtio (--disk-bus sata is for a guest without virtio drivers)`,
+          };
+  }
+}
+
+/** Throws UsageWrong. */
+export function parseChoice<Value extends string>(
+  flag: string,
+  given: string | undefined,
+  choices: readonly Value[],
+  otherwise: Value,
+): Value {
+  const chosen = choices.find((choice) => choice === (given ?? otherwise));
+  if (chosen === undefined) {
+    throw usageWrong(`--${flag} must be ${choices.join(" or ")}, not ${given ?? ""}`);
+  }
+  return chosen;
+}

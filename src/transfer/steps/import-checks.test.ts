@@ -1,0 +1,135 @@
+/** What an import asks of the cluster before it reads a disk. */
+import { expect, test } from "@jest/globals";
+import { buildObject, buildWorkload } from "../../../test/fixtures/ui/doctor-facts.ts";
+import { KubeFailure } from "../../platform/kube/kube-failure.ts";
+import { type ResourceKind } from "../../platform/kube/kube-object.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { type Session } from "../../ui/cli/shell/session.ts";
+import { assertAcceptable } from "./import-checks.ts";
+import { parseImportWish, planImport } from "./import-plan.ts";
+
+type Case = {
+  readonly when: string;
+  readonly flags?: readonly string[];
+  readonly template?: Json;
+  /** Objects beside the usual ones. */
+  readonly objects?: readonly KubeObject[];
+  /** Kinds that the user may not list. */
+  readonly hidden?: readonly string[];
+  /** What the API server says when an object of a kind is made. */
+  readonly refusals?: Readonly<Record<string, KubeFailure>>;
+  readonly says: RegExp;
+};
+
+const usual = [
+  buildObject("Node", "node-a"),
+  buildObject("Node", "node-b"),
+  buildObject("NetworkAttachmentDefinition", "lan"),
+  buildObject("StorageClass", "local"),
+];
+
+const refuse = (code: "Forbidden" | "Refused" | "AlreadyExists", message: string = code): KubeFailure =>
+  new KubeFailure({ code } as KubeFailure["detail"], message);
+
+/** "taken", or the message of the refusal. */
+async function judge({ flags = [], template = {}, objects = [], hidden = [], refusals = {} }: Case): Promise<string> {
+  const nodes = flags.includes("--nodes") ? [] : ["--nodes", "node-a,node-b"];
+  const invocation = parseCommandLine(["import", "a.qcow2", "--name", "web", "--memory", "1Gi", ...nodes, ...flags]);
+  const cluster = {
+    list: ({ kind }: ResourceKind) =>
+      hidden.includes(kind)
+        ? Promise.reject(refuse("Forbidden"))
+        : Promise.resolve({ items: [...usual, ...objects].filter((each) => each.kind === kind) }),
+    create: (object: KubeObject, { dryRun }: { readonly dryRun?: boolean }) => {
+      const refusal = dryRun === true ? refusals[object.kind] : new Error("a check has made something");
+      return refusal === undefined ? Promise.resolve(object) : Promise.reject(refusal);
+    },
+  };
+  const session = { invocation, cluster, call: {}, systemNamespace: "twinrun" } as unknown as Session;
+  try {
+    const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template });
+    await assertAcceptable(session, wish, planImport(wish, [{ virtualBytes: 2 ** 30, identity: "a" }], false));
+    return "taken";
+  } catch (error) {
+    return (error as Error).message;
+  }
+}
+
+const taken = /^taken$/;
+const fast = ["--storage-class", "fast"];
+const madeByHand = { ...buildObject("PersistentVolume", "one"), spec: { storageClassName: "fast" } };
+const asBinding = buildWorkload("operator", { args: ["--hook-mode=NetworkBinding"] });
+const inOffice = {
+  domain: { devices: { interfaces: [{ name: "lan", bridge: {} }] } },
+  networks: [{ name: "lan", multus: { networkName: "office" } }],
+};
+const templateWith = (spec: Json, metadata: Json = {}): Json => ({
+  spec: { virtualMachineTemplate: { spec: { template: { metadata, spec: { domain: {} } } } }, ...spec },
+});
+
+test.each<Case>([
+  { when: "all is there", flags: ["--network", "lan", "--storage-class", "local"], says: taken },
+  {
+    when: "a node is missing",
+    flags: ["--nodes", "node-a,node-x"],
+    says: /^there is no node node-x; the nodes are: node-a, node-b/,
+  },
+  { when: "nodes cannot be seen", flags: ["--nodes", "node-a,node-x"], hidden: ["Node"], says: taken },
+  {
+    when: "a network is missing",
+    flags: ["--network", "other/office"],
+    says: /^there is no NetworkAttachmentDefinition office in namespace other \(there are: lan\)/,
+  },
+  {
+    when: "a network of the template is missing",
+    template: templateWith({ virtualMachineTemplate: { spec: { template: { spec: inOffice } } } }),
+    says: /^there is no NetworkAttachmentDefinition office in namespace shop/,
+  },
+  {
+    when: "networks cannot be seen",
+    flags: ["--network", "office"],
+    hidden: ["NetworkAttachmentDefinition"],
+    says: taken,
+  },
+  { when: "the storage class is missing", flags: fast, says: /^there is no StorageClass fast \(there are: local\)/ },
+  {
+    when: "the template's class for the second side is missing",
+    template: templateWith({ storage: { second: { storageClassName: "far" } } }),
+    says: /^there is no StorageClass far/,
+  },
+  { when: "only a volume that was made by hand names the class", flags: fast, objects: [madeByHand], says: taken },
+  { when: "classes cannot be seen", flags: fast, hidden: ["StorageClass"], says: taken },
+  { when: "volumes cannot be seen", flags: fast, hidden: ["PersistentVolume"], says: taken },
+  {
+    when: "the hook is a network binding, and the guest gets no bridge",
+    objects: [asBinding],
+    says: /^the guest could not be protected: it has no interface with bridge binding/,
+  },
+  { when: "the hook is a network binding", flags: ["--network", "lan"], objects: [asBinding], says: taken },
+  { when: "the operator cannot be seen", objects: [asBinding], hidden: ["Deployment"], says: taken },
+  {
+    when: "the template has a hook sidecar with a ConfigMap",
+    template: templateWith({}, { annotations: { "hooks.kubevirt.io/hookSidecars": '[{"configMap":{}}]' } }),
+    says: /^the guest could not be protected: a hook sidecar of its own names a ConfigMap/,
+  },
+  {
+    when: "a quota leaves no room for the claim",
+    refusals: { PersistentVolumeClaim: refuse("Forbidden", "exceeded quota") },
+    says: /^exceeded quota/,
+  },
+  {
+    when: "an earlier import has made the claim",
+    refusals: { PersistentVolumeClaim: refuse("AlreadyExists") },
+    says: taken,
+  },
+  {
+    when: "KubeVirt refuses the instance",
+    refusals: { VirtualMachineInstance: refuse("Refused", "too many cores") },
+    says: /^KubeVirt would not take the guest: too many cores/,
+  },
+  { when: "the user may not make instances", refusals: { VirtualMachineInstance: refuse("Forbidden") }, says: taken },
+])("before a disk is read: $when", async (given) => {
+  expect(await judge(given)).toMatch(given.says);
+});

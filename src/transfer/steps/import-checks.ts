@@ -1,0 +1,125 @@
+/** Asks the cluster whether it would take what an import is to make, before anything is read or copied. */
+import { type Workload } from "../../cluster/core/objects/pod-views.ts";
+import { listFlagValues } from "../../cluster/core/objects/workloads.ts";
+import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
+import { readObject, readObjects, readText } from "../../lib/json-merge.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { valueOr } from "../../lib/known.ts";
+import { ask, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { type TransferSession } from "./transfer-session.ts";
+import { type ImportPlan, type ImportSpec, judgeGuest, type PlannedVolume } from "./import-plan.ts";
+
+/** Throws a CliFailure, or the refusal of the API server. */
+export async function assertAcceptable(session: TransferSession, wish: ImportSpec, plan: ImportPlan): Promise<void> {
+  await assertNodes(session, wish.nodes);
+  await assertNetworks(session, plan.vm, wish.namespace);
+  await assertStorageClasses(
+    session,
+    ["first", "second"].flatMap((side) => readText(plan.vm, "spec", "storage", side, "storageClassName") ?? []),
+  );
+  judgeGuest(plan.vm, await findHookMode(session));
+  for (const object of [plan.vm, ...plan.volumes.map((volume) => volume.object)]) {
+    await tryCreating(session, object);
+  }
+  await tryInstance(session, plan.vm);
+}
+
+/** The same for a volume without a machine, which is made for `node` if one is given. */
+export async function assertVolumeAcceptable(
+  session: TransferSession,
+  { object }: PlannedVolume,
+  node: string | undefined,
+): Promise<void> {
+  const storageClass = session.invocation.texts.get("storage-class");
+  await assertNodes(session, node === undefined ? [] : [node]);
+  await assertStorageClasses(session, storageClass === undefined ? [] : [storageClass]);
+  await tryCreating(session, object);
+}
+
+/** Who may not list nodes is believed. */
+async function assertNodes(session: TransferSession, names: readonly string[]): Promise<void> {
+  const nodes = valueOr(await ask(listObjects<KubeObject>(session, kinds.node)), []).map(
+    ({ metadata }) => metadata.name,
+  );
+  const missing = names.filter((name) => !nodes.includes(name));
+  if (nodes.length > 0 && missing.length > 0) {
+    throw new CliFailure("Refused", `there is no node ${missing.join(", no ")}; the nodes are: ${nodes.join(", ")}`);
+  }
+}
+
+async function assertNetworks(session: TransferSession, vm: KubeObject, own: string): Promise<void> {
+  const networks = readObjects(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec", "networks");
+  for (const network of new Set(networks.flatMap((each) => readText(each, "multus", "networkName") ?? []))) {
+    const [name = "", namespace = own] = network.split("/").toReversed();
+    const found = await ask(listObjects<KubeObject>(session, kinds.network, { namespace }));
+    const there = valueOr(found, []).map(({ metadata }) => metadata.name);
+    if (found.tag !== "unknown" && !there.includes(name)) {
+      const others = there.length === 0 ? "none is there" : `there are: ${there.join(", ")}`;
+      throw new CliFailure(
+        "Refused",
+        `there is no NetworkAttachmentDefinition ${name} in namespace ${namespace} (${others}): create it, or name another ` +
+          "network with --network",
+      );
+    }
+  }
+}
+
+/**
+ * An API server takes a claim of any class, which then waits for ever. A class need not be an object if volumes that
+ * were made by hand name it; a user who may not list both is believed.
+ */
+async function assertStorageClasses(session: TransferSession, wanted: readonly string[]): Promise<void> {
+  if (wanted.length === 0) {
+    return;
+  }
+  const classes = await ask(listObjects<KubeObject>(session, kinds.storageClass));
+  const names = valueOr(classes, []).map(({ metadata }) => metadata.name);
+  const others = wanted.filter((name) => !names.includes(name));
+  if (classes.tag !== "known" || others.length === 0) {
+    return;
+  }
+  const volumes = await ask(listObjects<KubeObject>(session, kinds.volume));
+  const ofVolumes = valueOr(volumes, []).map((volume) => readText(volume, "spec", "storageClassName"));
+  const missing = others.find((name) => !ofVolumes.includes(name));
+  if (volumes.tag === "known" && missing !== undefined) {
+    const there = names.length === 0 ? "none is there" : `there are: ${names.join(", ")}`;
+    throw new CliFailure(
+      "Refused",
+      `there is no StorageClass ${missing} (${there}): name another with --storage-class`,
+    );
+  }
+}
+
+/** Undefined for a user who may not see the operator. */
+async function findHookMode(session: TransferSession): Promise<string | undefined> {
+  const found = await ask(listObjects<Workload>(session, kinds.deployment, { namespace: session.systemNamespace }));
+  return listFlagValues(valueOr(found, []), "operator", "hook-mode")[0];
+}
+
+/** What is there already is looked at where it is used, and a kind that is missing where it is made. */
+async function tryCreating({ cluster, call, invocation }: TransferSession, object: KubeObject): Promise<void> {
+  await cluster.create(object, { ...call, dryRun: true }).catch((error: unknown) => {
+    const isDry = invocation.switches.has("dry-run");
+    if (!hasKubeCode(error, "AlreadyExists") && !(isDry && hasKubeCode(error, "NotFound", "Forbidden"))) {
+      throw error;
+    }
+  });
+}
+
+/** KubeVirt judges the instance that the operator will make. Only its refusal counts: users need no right to make instances. */
+async function tryInstance({ cluster, call }: TransferSession, vm: KubeObject): Promise<void> {
+  const spec = readObject(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec");
+  const { name, namespace } = vm.metadata;
+  const instance = {
+    apiVersion: kinds.vmi.apiVersion,
+    kind: kinds.vmi.kind,
+    metadata: { name, namespace },
+    spec,
+  };
+  await cluster.create(instance, { ...call, dryRun: true }).catch((error: unknown) => {
+    if (hasKubeCode(error, "Refused") && !/dry.?run/i.test(error.message)) {
+      throw new CliFailure("Refused", `KubeVirt would not take the guest: ${error.message}`, { cause: error });
+    }
+  });
+}

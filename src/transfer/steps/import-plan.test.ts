@@ -1,0 +1,441 @@
+import { describe, expect, test } from "@jest/globals";
+import { type OvfMachine } from "../core/ovf.ts";
+import { type Json, readPath } from "../../lib/json-merge.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
+import { decideCopy, type FoundVolume, parseImportWish, planImport } from "./import-plan.ts";
+import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
+
+const MIB = 2 ** 20;
+const GIB = 2 ** 30;
+const disk = { virtualBytes: 10 * GIB, identity: "0a1b2c3d" };
+const ovf: OvfMachine = {
+  name: "Web Server 01",
+  cores: 4,
+  memoryBytes: 2 * GIB,
+  isEfi: true,
+  isWindows: false,
+  networks: ["VM Network"],
+  disks: [{ tag: "file", file: "a.vmdk" }],
+  diskController: undefined,
+  extras: [],
+  configuration: undefined,
+};
+
+type Given = {
+  readonly flags?: readonly string[];
+  readonly machine?: OvfMachine;
+  readonly template?: Json;
+  readonly disksCount?: number;
+  readonly hasDataVolumes?: boolean;
+};
+
+function plan({
+  flags = [],
+  machine,
+  template = {},
+  disksCount = 1,
+  hasDataVolumes = false,
+}: Given): ReturnType<typeof planImport> {
+  const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...flags]);
+  const wish = parseImportWish(invocation, { namespace: "shop", machine, template });
+  return planImport(
+    wish,
+    Array.from({ length: disksCount }, () => disk),
+    hasDataVolumes,
+  );
+}
+
+const said = (given: Given): string => sayOf(() => (plan(given), "taken"));
+
+const sayOf = (attempt: () => string): string => {
+  try {
+    return attempt();
+  } catch (error) {
+    if (error instanceof CliFailure) {
+      return `${error.detail.code}: ${error.message}`;
+    }
+    throw error;
+  }
+};
+
+const named = ["--name", "web", "--memory", "2Gi"];
+const instancePath = ["spec", "virtualMachineTemplate", "spec", "template", "spec"];
+
+test("a disk and a command line", () => {
+  const { volumes, vm, notes } = plan({ flags: named });
+  expect(volumes.map(({ object }) => object)).toEqual([
+    {
+      apiVersion: "v1",
+      kind: "PersistentVolumeClaim",
+      metadata: { name: "web-disk", namespace: "shop", annotations: { "twinrun.dev/import-of": "0a1b2c3d" } },
+      spec: {
+        accessModes: ["ReadWriteOnce"],
+        resources: { requests: { storage: String(Math.ceil(10240 * 1.06) * MIB) } },
+      },
+    },
+  ]);
+  expect(vm).toEqual({
+    apiVersion: "twinrun.dev/v1alpha1",
+    kind: "ProtectedVM",
+    metadata: { name: "web", namespace: "shop" },
+    spec: {
+      mode: "FaultTolerant",
+      placement: { nodes: ["node-a", "node-b"] },
+      virtualMachineTemplate: {
+        spec: {
+          template: {
+            spec: {
+              domain: {
+                cpu: { cores: 1 },
+                memory: { guest: "2Gi" },
+                devices: {
+                  disks: [{ name: "disk", bootOrder: 1, disk: { bus: "virtio" } }],
+                  interfaces: [{ name: "net1", masquerade: {} }],
+                },
+              },
+              volumes: [{ name: "disk", persistentVolumeClaim: { claimName: "web-disk" } }],
+              networks: [{ name: "net1", pod: {} }],
+            },
+          },
+        },
+      },
+    },
+  });
+  expect(notes).toEqual([expect.stringContaining("its address is the pod's")]);
+});
+
+test("where CDI is, it makes the volume, and adds the file system's share itself", () => {
+  const flags = [...named, "--storage-class", "fast", "--size", "20Gi"];
+  const { volumes, vm } = plan({ flags, hasDataVolumes: true });
+  expect(volumes[0]?.object).toMatchObject({
+    kind: "DataVolume",
+    spec: {
+      source: { blank: {} },
+      storage: { storageClassName: "fast", resources: { requests: { storage: String(20 * GIB) } } },
+    },
+  });
+  expect(readPath(vm, ...instancePath, "volumes")).toEqual([{ name: "disk", dataVolume: { name: "web-disk" } }]);
+  expect(readPath(vm, "spec", "storage", "second")).toEqual({ storageClassName: "fast" });
+});
+
+test("what an OVF says, and what the command line says against it", () => {
+  const flags = ["--network", "lan", "--cpus", "2", "--disk-bus", "sata", "--nic-model", "e1000e"];
+  const { vm, volumes } = plan({ machine: ovf, flags, disksCount: 2 });
+  expect(volumes.map(({ claim }) => claim)).toEqual(["web-server-01-disk", "web-server-01-disk2"]);
+  expect(readPath(vm, ...instancePath)).toMatchObject({
+    domain: {
+      cpu: { cores: 2 },
+      memory: { guest: "2048Mi" },
+      firmware: { bootloader: { efi: { secureBoot: false } } },
+      devices: {
+        disks: [
+          { name: "disk", bootOrder: 1, disk: { bus: "sata" } },
+          { name: "disk2", disk: { bus: "sata" } },
+        ],
+        interfaces: [{ name: "net1", model: "e1000e", bridge: {} }],
+      },
+    },
+    networks: [{ name: "net1", multus: { networkName: "lan" } }],
+  });
+});
+
+describe("hardware that the OVF names", () => {
+  test.each<{ what: string; machine: Partial<OvfMachine>; flags?: readonly string[]; bus: string; says?: RegExp }>([
+    { what: "nothing", machine: {}, bus: "virtio" },
+    {
+      what: "SATA",
+      machine: { diskController: "sata" },
+      bus: "sata",
+      says: /on SATA, as in the OVF.*--disk-bus virtio/,
+    },
+    { what: "virtio-scsi", machine: { diskController: "virtio-scsi" }, bus: "scsi" },
+    { what: "another adapter", machine: { diskController: "another" }, bus: "virtio", says: /--disk-bus sata/ },
+    {
+      what: "another, for Windows",
+      machine: { diskController: "another", isWindows: true },
+      bus: "sata",
+      says: /Windows/,
+    },
+    { what: "what the user says", machine: { diskController: "sata" }, flags: ["--disk-bus", "virtio"], bus: "virtio" },
+  ])("$what: $bus", ({ machine, flags = [], bus, says }) => {
+    const { vm, notes } = plan({ machine: { ...ovf, ...machine }, flags: ["--network", "lan", ...flags] });
+    expect(readPath(vm, ...instancePath, "domain", "devices", "disks")).toMatchObject([{ disk: { bus } }]);
+    const said = notes.filter((note) => /disk/.test(note));
+    expect(said).toEqual(says === undefined ? [] : [expect.stringMatching(says)]);
+  });
+
+  test("Windows gets a card that it has a driver for", () => {
+    const { vm } = plan({ machine: { ...ovf, isWindows: true }, flags: ["--network", "lan"] });
+    expect(readPath(vm, ...instancePath, "domain", "devices", "interfaces")).toMatchObject([{ model: "e1000e" }]);
+  });
+
+  test("what the guest will not have is said", () => {
+    const { notes } = plan({ machine: { ...ovf, extras: ["tpm", "properties"] }, flags: ["--network", "lan"] });
+    expect(notes).toEqual([
+      expect.stringMatching(/TPM.*recovery key/),
+      expect.stringMatching(/properties.*--template/),
+    ]);
+  });
+
+  test("cards that get no network are said", () => {
+    const { notes } = plan({ machine: { ...ovf, networks: ["Office", "Backup"] }, flags: ["--network", "lan"] });
+    expect(notes).toEqual([expect.stringMatching(/2 network cards \(Office, Backup\), and the guest gets 1/)]);
+  });
+
+  test("the size that was taken of several is said", () => {
+    const configuration = { chosen: "usual", all: ["tiny", "usual"] };
+    const { notes } = plan({ machine: { ...ovf, configuration }, flags: ["--network", "lan"] });
+    expect(notes).toEqual([expect.stringMatching(/tiny, usual: taken is usual \(--configuration/)]);
+  });
+});
+
+test("a name with letters that names of objects cannot have", () => {
+  const { vm } = plan({ machine: { ...ovf, name: "Prüfstand Nº 1" }, flags: ["--network", "lan"] });
+  expect(vm.metadata.name).toBe("prufstand-no-1");
+});
+
+/** The least volume in which ext4 (mkfs.ext4 -m0) leaves room for the disk, in MiB, as measured. */
+test.each([
+  { disk: 1, least: 3 },
+  { disk: 64, least: 74 },
+  { disk: 112, least: 126 },
+  { disk: 300, least: 331 },
+  { disk: 400, least: 439 },
+  { disk: 512, least: 538 },
+])("a disk of $disk MiB gets a volume of $least MiB at least, with CDI or without", ({ disk: mib, least }) => {
+  const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...named]);
+  const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template: {} });
+  const [claim, dataVolume] = [false, true].map((hasDataVolumes) => {
+    const [volume] = planImport(wish, [{ virtualBytes: mib * MIB, identity: "a" }], hasDataVolumes).volumes;
+    return volume?.object;
+  });
+  const asked = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
+  const askedOfCdi = Number(readPath(dataVolume, "spec", "storage", "resources", "requests", "storage")) / MIB;
+  expect(asked).toBeGreaterThanOrEqual(least);
+  expect(Math.ceil(askedOfCdi / 0.94)).toBeGreaterThanOrEqual(least);
+});
+
+const template = {
+  kind: "ProtectedVM",
+  metadata: { name: "old", labels: { team: "blue" } },
+  spec: {
+    placement: { nodes: ["node-b", "node-c"] },
+    checkpoint: { maxAddedLatencyMs: 20 },
+    virtualMachineTemplate: {
+      spec: {
+        template: {
+          spec: {
+            domain: {
+              cpu: { sockets: 2 },
+              memory: { guest: "4Gi" },
+              devices: { disks: [{ name: "settings", disk: {} }], interfaces: [{ name: "lan", bridge: {} }] },
+            },
+            networks: [{ name: "lan", multus: { networkName: "lan" } }],
+            volumes: [{ name: "settings", cloudInitNoCloud: { userData: "#cloud-config" } }],
+          },
+        },
+      },
+    },
+  },
+};
+
+test("a template keeps what the command line does not say", () => {
+  const { vm } = plan({ template, flags: ["--name", "new"] });
+  expect(vm.metadata).toEqual({ name: "new", namespace: "shop", labels: { team: "blue" } });
+  expect(readPath(vm, "spec", "checkpoint")).toEqual({ maxAddedLatencyMs: 20 });
+  expect(readPath(vm, ...instancePath)).toEqual({
+    domain: {
+      cpu: { sockets: 2 },
+      memory: { guest: "4Gi" },
+      devices: {
+        disks: [
+          { name: "disk", bootOrder: 1, disk: { bus: "virtio" } },
+          { name: "settings", disk: {} },
+        ],
+        interfaces: [{ name: "lan", bridge: {} }],
+      },
+    },
+    networks: [{ name: "lan", multus: { networkName: "lan" } }],
+    volumes: [
+      { name: "disk", persistentVolumeClaim: { claimName: "new-disk" } },
+      { name: "settings", cloudInitNoCloud: { userData: "#cloud-config" } },
+    ],
+  });
+});
+
+describe("the command line wins over the template, and the template over the OVF", () => {
+  const efi = { efi: { secureBoot: false } };
+  const small = { requests: { cpu: "2", memory: "1Gi" } };
+  const onSata = { disks: [{ name: "disk", serial: "S1", disk: { bus: "sata" } }] };
+  const cards = { interfaces: [{ name: "lan", bridge: {}, model: "virtio" }] };
+  test.each<{ what: string; own: Json; flags?: readonly string[]; hasOvf?: false; path: string; is: unknown }>([
+    {
+      what: "--cpus counts all processors",
+      own: { cpu: { sockets: 2, threads: 2, model: "Haswell" } },
+      flags: ["--cpus", "6"],
+      path: "cpu",
+      is: { cores: 6, model: "Haswell" },
+    },
+    {
+      what: "a model is no count",
+      own: { cpu: { model: "Haswell" } },
+      path: "cpu",
+      is: { cores: 4, model: "Haswell" },
+    },
+    { what: "processors as resources", own: { resources: small }, hasOvf: false, path: "cpu", is: undefined },
+    { what: "memory as a resource", own: { resources: small }, path: "memory", is: undefined },
+    {
+      what: "the most memory is not the memory",
+      own: { memory: { maxGuest: "2Gi" } },
+      path: "memory.guest",
+      is: "2048Mi",
+    },
+    {
+      what: "--firmware bios",
+      own: { firmware: { bootloader: efi } },
+      flags: ["--firmware", "bios"],
+      path: "firmware.bootloader.efi",
+      is: undefined,
+    },
+    {
+      what: "--firmware efi",
+      own: { firmware: { bootloader: { bios: {} } } },
+      flags: ["--firmware", "efi"],
+      path: "firmware.bootloader",
+      is: efi,
+    },
+    {
+      what: "the template's BIOS",
+      own: { firmware: { bootloader: { bios: {} } } },
+      path: "firmware.bootloader",
+      is: { bios: {} },
+    },
+    {
+      what: "what the template says of an imported disk",
+      own: { devices: onSata },
+      path: "devices.disks",
+      is: [{ name: "disk", serial: "S1", disk: { bus: "sata" }, bootOrder: 1 }],
+    },
+    {
+      what: "--disk-bus",
+      own: { devices: onSata },
+      flags: ["--disk-bus", "scsi"],
+      path: "devices.disks",
+      is: [{ name: "disk", serial: "S1", disk: { bus: "scsi" }, bootOrder: 1 }],
+    },
+    {
+      what: "--nic-model",
+      own: { devices: cards },
+      flags: ["--nic-model", "e1000e"],
+      path: "devices.interfaces",
+      is: [{ name: "lan", bridge: {}, model: "e1000e" }],
+    },
+  ])("$what", ({ own, flags = [], hasOvf = true, path, is }) => {
+    const spec = { virtualMachineTemplate: { spec: { template: { spec: { domain: own } } } } };
+    const { vm } = plan({
+      template: { spec },
+      flags: ["--name", "web", ...flags],
+      ...(hasOvf ? { machine: ovf } : {}),
+    });
+    expect(readPath(vm, ...instancePath, "domain", ...path.split("."))).toEqual(is);
+  });
+});
+
+describe("a volume of an earlier import of the same image", () => {
+  const [volume] = plan({ flags: named }).volumes;
+  const claimOf = (annotations: Readonly<Record<string, string>>): FoundVolume["claim"] => ({
+    apiVersion: "v1",
+    kind: "PersistentVolumeClaim",
+    metadata: { name: "web-disk", namespace: "shop", annotations },
+  });
+  const begun = claimOf({ "twinrun.dev/import-of": "0a1b2c3d" });
+  const whole = claimOf({ "twinrun.dev/import-of": "0a1b2c3d", "twinrun.dev/imported": "0a1b2c3d" });
+  const podOn = (claimName: string, phase = "Running", labels = {}): ShownPod => ({
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { name: "virt-launcher-web", namespace: "shop", labels },
+    spec: {
+      volumes: [
+        { name: "scratch", emptyDir: {} },
+        { name: "disk", persistentVolumeClaim: { claimName } },
+      ],
+    },
+    status: { phase },
+  });
+
+  test.each<{ what: string; given: Partial<FoundVolume>; does: string }>([
+    { what: "there is none yet", given: {}, does: "copies" },
+    { what: "it was broken off", given: { claim: begun }, does: "copies" },
+    { what: "it is whole: a guest may have written to it", given: { claim: whole }, does: "keeps" },
+    { what: "it is whole and to be written over", given: { claim: whole, isOverwriting: true }, does: "copies" },
+    { what: "it holds another image", given: { claim: claimOf({ "twinrun.dev/imported": "ffff" }) }, does: "copies" },
+    { what: "a pod uses another volume", given: { claim: begun, pods: [podOn("db-disk")] }, does: "copies" },
+    {
+      what: "a pod that used it has ended",
+      given: { claim: begun, pods: [podOn("web-disk", "Failed")] },
+      does: "copies",
+    },
+    {
+      what: "CDI still makes it",
+      given: { claim: begun, pods: [podOn("web-disk", "Running", { app: "containerized-data-importer" })] },
+      does: "copies",
+    },
+    {
+      what: "a pod uses it",
+      given: { claim: whole, isOverwriting: true, pods: [podOn("web-disk")] },
+      does: "Refused: pod virt-launcher-web uses volume web-disk: give another --name, or end what it belongs to first",
+    },
+  ])("$what", ({ given, does }) => {
+    if (volume === undefined) {
+      throw new Error("a disk has a volume");
+    }
+    const found = { volume, claim: undefined, pods: [], isOverwriting: false, ...given };
+    expect(sayOf(() => (decideCopy(found) ? "copies" : "keeps"))).toBe(does);
+  });
+});
+
+describe("refused", () => {
+  test.each<{ what: string; given: Given; says: RegExp }>([
+    { what: "no name", given: { flags: ["--memory", "1Gi"] }, says: /^UsageWrong: import needs --name/ },
+    { what: "no memory", given: { flags: ["--name", "web"] }, says: /^UsageWrong: import needs --memory/ },
+    {
+      what: "one node",
+      given: { flags: [...named, "--nodes", "node-a"] },
+      says: /^UsageWrong: import needs --nodes A,B/,
+    },
+    {
+      what: "an OVF's networks unnamed",
+      given: { machine: ovf },
+      says: /1 network cards \(VM Network\): name a network/,
+    },
+    ...["2GB", "0", "512", "2 Gi"].map((memory) => ({
+      what: `a memory of ${memory}`,
+      given: { flags: ["--name", "web", "--memory", memory] },
+      says: /^UsageWrong: the guest's memory must be a size such as 2Gi or 512Mi, and .*: give --memory/,
+    })),
+    {
+      what: "a network that cannot be",
+      given: { flags: [...named, "--network", "Office-LAN"] },
+      says: /^UsageWrong: --network must name networks of this cluster.*"Office-LAN" cannot be one/,
+    },
+    { what: "no size", given: { flags: [...named, "--size", "large"] }, says: /--size must be a size such as 20Gi/ },
+    {
+      what: "no bus",
+      given: { flags: [...named, "--disk-bus", "ide"] },
+      says: /--disk-bus must be virtio or sata or scsi/,
+    },
+    {
+      what: "a template that cannot be protected",
+      given: {
+        flags: named,
+        template: {
+          spec: { virtualMachineTemplate: { spec: { template: { spec: { domain: { devices: { tpm: {} } } } } } } },
+        },
+      },
+      says: /^Refused: the guest could not be protected: the state of a TPM/,
+    },
+  ])("$what", ({ given, says }) => {
+    expect(said(given)).toMatch(says);
+  });
+});

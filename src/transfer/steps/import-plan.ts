@@ -1,0 +1,432 @@
+/** Plans the objects of `import`: a volume for each disk, and the ProtectedVM that uses the volumes. */
+import { API_VERSION } from "../../api/custom-resource.ts";
+import { parseProtectedVm } from "../../api/protected-vm.ts";
+import { readMemorySize } from "../../cluster/core/objects/guest-size.ts";
+import { parseQuantity } from "../../lib/quantity.ts";
+import { listTemplateObstacles, sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
+import { addRoom, FILE_SYSTEM_SHARE } from "../../cluster/core/objects/volume-overhead.ts";
+import { parseSize } from "../../lib/size-flag.ts";
+import { type OvfMachine } from "../core/ovf.ts";
+import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
+import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
+import { type TransferFlags } from "./transfer-session.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
+import { chooseHardware, type DiskBus, type NicModel, parseChoice } from "./guest-hardware.ts";
+
+/** Names the image for which a volume was made, so that no import writes over the volume of another one. */
+export const IMPORT_ANNOTATION = "twinrun.dev/import-of";
+/** Has the same value on the claim as soon as the whole image is in it. From then on a guest may write to the volume. */
+export const IMPORTED_ANNOTATION = "twinrun.dev/imported";
+
+const INSTANCE_PATH = ["spec", "virtualMachineTemplate", "spec", "template", "spec"];
+const MIB = 2 ** 20;
+/** KubeVirt's own limit. */
+const MEMORY_BYTES_MIN = 1_000_000;
+
+export type ImportSpec = {
+  readonly name: string;
+  readonly namespace: string;
+  /** The two, the first of which gets the volumes. */
+  readonly nodes: readonly string[];
+  readonly cores: number | undefined;
+  readonly memory: string | undefined;
+  /** `pod`, or a NetworkAttachmentDefinition; undefined where nothing was said. */
+  readonly networks: readonly string[] | undefined;
+  /** Undefined where the template's counts. */
+  readonly firmware: "bios" | "efi" | undefined;
+  readonly diskBus: DiskBus;
+  readonly nicModel: NicModel;
+  /** Whether the command line names them, so that they replace those of the template. */
+  readonly isBusGiven: boolean;
+  readonly isModelGiven: boolean;
+  readonly storageClass: string | undefined;
+  readonly sizeBytes: number | undefined;
+  /** What of the OVF's machine becomes otherwise here. */
+  readonly notes: readonly string[];
+  /** The manifest of a ProtectedVM to start from. */
+  readonly template: Json;
+};
+
+export type PlannedDisk = { readonly virtualBytes: number; readonly identity: string };
+export type PlannedVolume = {
+  readonly disk: string;
+  readonly claim: string;
+  readonly bytes: number;
+  readonly object: KubeObject;
+};
+export type ImportPlan = {
+  readonly volumes: readonly PlannedVolume[];
+  readonly vm: KubeObject;
+  readonly notes: readonly string[];
+};
+
+/** What is known besides the command line: the machine of the OVF, and the template. */
+export type ImportBasis = {
+  readonly namespace: string;
+  readonly machine: OvfMachine | undefined;
+  readonly template: Json;
+};
+
+/** `object` is the content of the file `path`. Throws UsageWrong. */
+export function parseTemplate(object: unknown, path: string): Json {
+  if (
+    !isJson(object) ||
+    object["kind"] !== "ProtectedVM" ||
+    readPath(object, "spec", "virtualMachineTemplate") === undefined
+  ) {
+    throw usageWrong(`--template must be a ProtectedVM with virtualMachineTemplate; ${path} is none`);
+  }
+  return object;
+}
+
+/** Throws UsageWrong with what is missing. The command line wins over the template, the template over the OVF. */
+export function parseImportWish({ texts, numbers }: TransferFlags, basis: ImportBasis): ImportSpec {
+  const { namespace, machine, template } = basis;
+  const [diskBus, nicModel] = [texts.get("disk-bus"), texts.get("nic-model")];
+  const ownBus = readText(findOwnDisk(template, "disk"), "disk", "bus");
+  const hardware = chooseHardware({ diskBus: diskBus ?? ownBus, nicModel }, machine);
+  const firmware = parseFirmware(texts.get("firmware"), basis);
+  return {
+    name: requireName(texts.get("name"), basis),
+    namespace,
+    template,
+    nodes: parseNodes(texts.get("nodes"), template),
+    ...parseSizeOfMachine({ cores: numbers.get("cpus"), memory: texts.get("memory") }, basis),
+    networks: parseNetworks(texts.get("network"), machine, template),
+    firmware,
+    diskBus: hardware.diskBus,
+    nicModel: hardware.nicModel,
+    isBusGiven: diskBus !== undefined,
+    isModelGiven: nicModel !== undefined,
+    storageClass: texts.get("storage-class"),
+    sizeBytes: parseSize("size", texts.get("size")),
+    notes: [...describeConfiguration(machine), ...describeLostCards(texts.get("network"), machine), ...hardware.notes],
+  };
+}
+
+function parseFirmware(given: string | undefined, { machine, template }: ImportBasis): ImportSpec["firmware"] {
+  const own = readObject(template, ...INSTANCE_PATH, "domain", "firmware", "bootloader");
+  return given === undefined && Object.keys(own).length > 0
+    ? undefined
+    : parseChoice("firmware", given, ["bios", "efi"] as const, machine?.isEfi === true ? "efi" : "bios");
+}
+
+/** What the template says of the hard disk of this name. */
+const findOwnDisk = (template: Json, name: string): Json | undefined =>
+  readObjects(template, ...INSTANCE_PATH, "domain", "devices", "disks").find(
+    (own) => own["name"] === name && (own["cdrom"] ?? own["lun"]) === undefined,
+  );
+
+function describeLostCards(given: string | undefined, machine: OvfMachine | undefined): readonly string[] {
+  const [count, cards] = [given?.split(",").length ?? Infinity, machine?.networks ?? []];
+  return count < cards.length
+    ? [
+        `the OVF's machine has ${cards.length} network cards (${cards.join(", ")}), and the guest gets ${count}: ` +
+          "--network takes a network for each",
+      ]
+    : [];
+}
+
+function describeConfiguration(machine: OvfMachine | undefined): readonly string[] {
+  const configuration = machine?.configuration;
+  if (configuration === undefined || configuration.all.length < 2) {
+    return [];
+  }
+  const { chosen, all } = configuration;
+  return [`the OVF has the configurations ${all.join(", ")}: taken is ${chosen} (--configuration takes another)`];
+}
+
+function requireName(given: string | undefined, { machine, template }: ImportBasis): string {
+  const name = given ?? readText(template, "metadata", "name") ?? makeName(machine?.name);
+  if (name === undefined) {
+    throw usageWrong("import needs --name NAME, what the ProtectedVM is to be called");
+  }
+  return name;
+}
+
+type SizeOfMachine = Pick<ImportSpec, "cores" | "memory">;
+
+/** A field that is undefined is taken from the template. */
+function parseSizeOfMachine({ cores, memory }: SizeOfMachine, { machine, template }: ImportBasis): SizeOfMachine {
+  const own = readObject(template, ...INSTANCE_PATH);
+  const ovfBytes = machine?.memoryBytes;
+  const ovfMemory = ovfBytes === undefined ? undefined : `${Math.ceil(ovfBytes / MIB)}Mi`;
+  return {
+    cores: cores ?? chooseCores(readObject(own, "domain"), machine?.cores),
+    memory: memory ?? (readMemorySize(own) === undefined ? requireMemory(ovfMemory) : undefined),
+  };
+}
+
+/** KubeVirt counts processors by the resources only where nothing else names a number. */
+function chooseCores(domain: Json, ofOvf: number | undefined): number | undefined {
+  if (["sockets", "cores", "threads"].some((part) => readPath(domain, "cpu", part) !== undefined)) {
+    return undefined;
+  }
+  const hasResource = ["requests", "limits"].some((kind) => readPath(domain, "resources", kind, "cpu") !== undefined);
+  return ofOvf ?? (hasResource ? undefined : 1);
+}
+
+/** Makes a valid object name from the name of the OVF's machine. */
+function makeName(given: string | undefined): string | undefined {
+  const name = given
+    ?.normalize("NFKD")
+    .replaceAll(/\p{M}/gu, "")
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9-]+/g, "-")
+    .slice(0, 40)
+    .replaceAll(/^-+|-+$/g, "");
+  return name === "" ? undefined : name;
+}
+
+function requireMemory(memory: string | undefined): string {
+  if (memory === undefined) {
+    throw usageWrong("import needs --memory SIZE, as in --memory 2Gi: a disk does not say how much its machine had");
+  }
+  return memory;
+}
+
+/** The volume is made where the guest starts, so both nodes must be known. */
+function parseNodes(given: string | undefined, template: Json): readonly string[] {
+  const own = readPath(template, "spec", "placement", "nodes");
+  const names = given?.split(",").map((node) => node.trim()) ?? (Array.isArray(own) ? (own as string[]) : []);
+  if (names.length !== 2 || names.includes("") || names[0] === names[1]) {
+    throw usageWrong(
+      `import needs --nodes A,B, two different nodes: the volumes are made for the first; found "${names.join(",")}"`,
+    );
+  }
+  return names;
+}
+
+const NETWORK_NAME = /^([a-z0-9]([a-z0-9-]*[a-z0-9])?\/)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/;
+
+function assertNetworkNames(names: readonly string[]): void {
+  const impossible = names.find((network) => !NETWORK_NAME.test(network));
+  if (impossible !== undefined) {
+    throw usageWrong(
+      `--network must name networks of this cluster (a NetworkAttachmentDefinition, NAMESPACE/NAME, or pod), and "${impossible}" ` +
+        "cannot be one: kubectl get network-attachment-definitions -A shows them",
+    );
+  }
+}
+
+function parseNetworks(
+  given: string | undefined,
+  machine: OvfMachine | undefined,
+  template: Json,
+): readonly string[] | undefined {
+  const names = given?.split(",").map((network) => network.trim());
+  assertNetworkNames(names ?? []);
+  const hasOwn = readPath(template, "spec", "virtualMachineTemplate") !== undefined;
+  const wanted = machine?.networks ?? [];
+  if (names === undefined && !hasOwn && wanted.length > 0) {
+    throw usageWrong(
+      `the OVF's machine has ${wanted.length} network cards (${wanted.join(", ")}): name a network of this cluster for each ` +
+        "with --network NAME,... (a NetworkAttachmentDefinition, or pod)",
+    );
+  }
+  return names ?? (hasOwn ? undefined : ["pod"]);
+}
+
+/** Pure: the same wish makes the same objects. */
+export function planImport(wish: ImportSpec, disks: readonly PlannedDisk[], hasDataVolumes: boolean): ImportPlan {
+  const volumes = disks.map((planned, index) => {
+    const disk = index === 0 ? "disk" : `disk${index + 1}`;
+    return planVolume(wish, planned, { disk, claim: `${wish.name}-${disk}`, hasDataVolumes });
+  });
+  const vm = buildProtectedVm(wish, volumes, hasDataVolumes);
+  const instance = readObject(vm["spec"], "virtualMachineTemplate", "spec", "template", "spec");
+  assertMemory(instance);
+  return { volumes, vm, notes: [...wish.notes, ...judgeGuest(vm, undefined)] };
+}
+
+/** Returns what limits the protection of the planned guest. Throws Refused for what the operator would refuse. */
+export function judgeGuest(vm: KubeObject, hookMode: string | undefined): readonly string[] {
+  const obstacles = listTemplateObstacles(
+    readObject(vm, "spec", "virtualMachineTemplate", "spec", "template"),
+    hookMode,
+  );
+  const refusal = sayRefusal(obstacles);
+  if (refusal !== undefined) {
+    throw new CliFailure("Refused", `the guest could not be protected: ${refusal}`);
+  }
+  return obstacles.map(({ message, remedy }) => `${message}; ${remedy}`);
+}
+
+/** Of the command line or the template: KubeVirt would refuse the guest only once its disks are copied. */
+function assertMemory(instance: Json): void {
+  const memory = readText(instance, "domain", "memory", "guest");
+  const bytes = memory === undefined ? undefined : parseQuantity(memory);
+  if (memory !== undefined && (bytes === undefined || bytes < MEMORY_BYTES_MIN)) {
+    const says = bytes === undefined ? "is no size" : `is ${bytes} bytes`;
+    throw usageWrong(`the guest's memory must be a size such as 2Gi or 512Mi, and ${memory} ${says}: give --memory`);
+  }
+}
+
+export type FoundVolume = {
+  readonly volume: PlannedVolume;
+  /** Undefined while the claim does not exist. */
+  readonly claim: KubeObject | undefined;
+  /** All pods of the namespace except the one that fills the volume. */
+  readonly pods: readonly ShownPod[];
+  readonly isOverwriting: boolean;
+};
+
+/** Whether the image is copied into the volume; without it the volume is used as it is. Throws Refused where a pod uses it. */
+export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume): boolean {
+  const user = pods.find((pod) => isUsing(pod, volume.claim));
+  if (user !== undefined) {
+    throw new CliFailure(
+      "Refused",
+      `pod ${user.metadata.name} uses volume ${volume.claim}: give another --name, or end what it belongs to first`,
+    );
+  }
+  const imported = claim?.metadata.annotations?.[IMPORTED_ANNOTATION];
+  return (
+    isOverwriting || imported === undefined || imported !== volume.object.metadata.annotations?.[IMPORT_ANNOTATION]
+  );
+}
+
+/** CDI's own pods make the volume, and end by themselves. */
+const isUsing = ({ metadata, spec, status }: ShownPod, claim: string): boolean =>
+  !["Succeeded", "Failed"].includes(status?.phase ?? "") &&
+  metadata.labels?.["app"] !== "containerized-data-importer" &&
+  (spec?.volumes ?? []).some((volume) => readPath(volume, "persistentVolumeClaim", "claimName") === claim);
+
+type LoneVolume = {
+  readonly namespace: string;
+  readonly disks: readonly PlannedDisk[];
+  readonly hasDataVolumes: boolean;
+};
+
+/** A volume without a machine, as for an ISO. Throws UsageWrong. */
+export function planLoneVolume(
+  { texts }: TransferFlags,
+  { namespace, disks, hasDataVolumes }: LoneVolume,
+): PlannedVolume {
+  const [claim = "", [disk]] = [texts.get("name"), disks];
+  if (!/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/.test(claim)) {
+    throw usageWrong(
+      `--name must be that of the volume, at most 63 lower-case letters, digits and "-"; found "${claim}"`,
+    );
+  }
+  if (disk === undefined || disks.length > 1) {
+    throw usageWrong(`a volume holds one disk, and ${disks.length} are given`);
+  }
+  const wish = { namespace, storageClass: texts.get("storage-class"), sizeBytes: parseSize("size", texts.get("size")) };
+  return planVolume(wish, disk, { disk: "disk", claim, hasDataVolumes });
+}
+
+type VolumeWish = Pick<ImportSpec, "namespace" | "storageClass" | "sizeBytes">;
+type Place = { readonly disk: string; readonly claim: string; readonly hasDataVolumes: boolean };
+
+function planVolume(wish: VolumeWish, { virtualBytes, identity }: PlannedDisk, place: Place): PlannedVolume {
+  const { namespace, storageClass, sizeBytes = 0 } = wish;
+  const { disk, claim } = place;
+  const bytes = Math.ceil(Math.max(virtualBytes, sizeBytes) / MIB) * MIB;
+  const metadata = { name: claim, namespace, annotations: { [IMPORT_ANNOTATION]: identity } };
+  const storageClassName = storageClass === undefined ? {} : { storageClassName: storageClass };
+  const request = (size: number): Json => ({ ...storageClassName, resources: { requests: { storage: String(size) } } });
+  const withRoom = addRoom(bytes);
+  const requested = Math.max(bytes, Math.ceil((withRoom * (1 - FILE_SYSTEM_SHARE)) / MIB) * MIB);
+  const object = place.hasDataVolumes
+    ? {
+        apiVersion: "cdi.kubevirt.io/v1beta1",
+        kind: "DataVolume",
+        metadata,
+        spec: { source: { blank: {} }, storage: request(requested) },
+      }
+    : {
+        apiVersion: "v1",
+        kind: "PersistentVolumeClaim",
+        metadata,
+        spec: { accessModes: ["ReadWriteOnce"], ...request(withRoom) },
+      };
+  return { disk, claim, bytes, object };
+}
+
+function buildProtectedVm(
+  wish: ImportSpec,
+  volumes: readonly PlannedVolume[],
+  hasDataVolumes: boolean,
+): KubeObject & Json {
+  const { name, namespace, nodes, template, storageClass } = wish;
+  const own = readObject(template, ...INSTANCE_PATH);
+  const isNew = (item: Json): boolean => !volumes.some(({ disk }) => disk === item["name"]);
+  const devices = {
+    disks: [
+      ...volumes.map(({ disk }, index) => buildDisk(wish, disk, index === 0)),
+      ...readObjects(own, "domain", "devices", "disks").filter(isNew),
+    ],
+    ...buildInterfaces(wish, readObjects(own, "domain", "devices", "interfaces")),
+  };
+  const instance = {
+    domain: { ...buildMachine(wish), devices },
+    volumes: [
+      ...volumes.map(({ disk, claim }) => ({
+        name: disk,
+        ...(hasDataVolumes ? { dataVolume: { name: claim } } : { persistentVolumeClaim: { claimName: claim } }),
+      })),
+      ...readObjects(own, "volumes").filter(isNew),
+    ],
+    ...(wish.networks === undefined ? {} : { networks: wish.networks.map(buildNetwork) }),
+  };
+  const side = storageClass === undefined ? {} : { storageClassName: storageClass };
+  const object = mergeJson(template, {
+    apiVersion: API_VERSION,
+    kind: "ProtectedVM",
+    metadata: { name, namespace },
+    spec: {
+      mode: readText(template, "spec", "mode") ?? "FaultTolerant",
+      placement: { nodes },
+      ...(storageClass === undefined ? {} : { storage: { first: side, second: side } }),
+      virtualMachineTemplate: { spec: { template: { spec: instance } } },
+    },
+  });
+  parseProtectedVm(object, "the ProtectedVM of this command line");
+  return object as KubeObject & Json;
+}
+
+function buildDisk({ template, diskBus, isBusGiven }: ImportSpec, name: string, isFirst: boolean): Json {
+  const bus = { disk: { bus: diskBus } };
+  const disk = mergeJson({ name, ...bus, ...(isFirst ? { bootOrder: 1 } : {}) }, findOwnDisk(template, name) ?? {});
+  return isBusGiven ? mergeJson(disk, bus) : disk;
+}
+
+/** A merge patch for the template's domain: null takes away what would be multiplied with the cores. */
+function buildMachine(wish: ImportSpec): Json {
+  const { cores, memory } = wish;
+  return {
+    ...(cores === undefined ? {} : { cpu: { cores, sockets: null, threads: null } }),
+    ...(memory === undefined ? {} : { memory: { guest: memory } }),
+    ...buildFirmware(wish),
+  };
+}
+
+function buildFirmware({ firmware, template }: ImportSpec): Json {
+  const hasEfi = readPath(template, ...INSTANCE_PATH, "domain", "firmware", "bootloader", "efi") !== undefined;
+  if (firmware === "efi") {
+    return { firmware: { bootloader: { bios: null, efi: { secureBoot: false } } } };
+  }
+  return firmware === "bios" && hasEfi ? { firmware: { bootloader: null } } : {};
+}
+
+const interfaceName = (index: number): string => `net${index + 1}`;
+
+function buildInterfaces({ networks, nicModel, isModelGiven }: ImportSpec, own: readonly Json[]): Json {
+  if (networks === undefined) {
+    return isModelGiven && own.length > 0 ? { interfaces: own.map((card) => ({ ...card, model: nicModel })) } : {};
+  }
+  const model = nicModel === "virtio" ? {} : { model: nicModel };
+  const interfaces = networks.map((network, index) => ({
+    name: interfaceName(index),
+    ...model,
+    ...(network === "pod" ? { masquerade: {} } : { bridge: {} }),
+  }));
+  return { interfaces };
+}
+
+const buildNetwork = (network: string, index: number): Json => ({
+  name: interfaceName(index),
+  ...(network === "pod" ? { pod: {} } : { multus: { networkName: network } }),
+});

@@ -1,0 +1,149 @@
+/**
+ * Import and export in the web console: what a page and the server say to each other over the WebSocket /api/transfer.
+ *
+ * The page opens the images and writes the exported files. The server runs the steps of `kubectl twinrun import` and `export` with
+ * the user's credentials, and asks the page for the blocks of raw disks, or gives it blocks. It keeps no file and opens no image.
+ *
+ *   1. The page sends a TransferRequest.
+ *   2. The server sends TransferMessages. The page answers each BlockQuestion with `{ "tag": "answer" }`, in the order asked.
+ *   3. The server ends with `done` or `failed`.
+ *
+ * Messages are JSON. Content goes before the message that it belongs to, as binary messages of at most CONTENT_PART_BYTES and
+ * together at most a block: hashes or a block before an answer, a block before `write`. So a slow line does not look dead.
+ *
+ * Closing the socket is the command line's ^C. The same request on a new socket, to any replica, goes on with what has not arrived.
+ */
+import { z } from "zod";
+import { type ConsoleError } from "./console-protocol.ts";
+
+export const TRANSFER_PATH = "/api/transfer";
+export const TRANSFER_PROTOCOL = "transfer.twinrun.dev";
+export const CONTENT_PART_BYTES = 256 * 1024;
+
+const text = z.string("a text of at most 1,024 characters").max(1_024, "a text of at most 1,024 characters");
+const NAMESPACE = 'the name of a namespace: at most 63 lower-case letters, digits and "-"';
+const namespace = z.string(NAMESPACE).regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, NAMESPACE);
+const count = z.int("a whole number above 0").min(1, "a whole number above 0");
+const yesOrNo = z.boolean("true or false");
+
+const FLAGS = [
+  "name",
+  "nodes",
+  "memory",
+  "network",
+  "firmware",
+  "disk-bus",
+  "nic-model",
+  "storage-class",
+  "size",
+  "disk",
+  "image",
+  "pull-secret",
+] as const;
+/** The fields of the page, by the names of the flags that they stand for. */
+const texts = z.partialRecord(z.enum(FLAGS), text);
+
+/** What the page has read in an OVF. The user could give all of it by hand, too. */
+const machine = z.strictObject({
+  name: text.optional(),
+  cores: count.optional(),
+  memoryBytes: z.number("a number").positive("a number above 0").optional(),
+  isEfi: yesOrNo,
+  isWindows: yesOrNo,
+  diskController: z.enum(["sata", "virtio-scsi", "another"], "sata, virtio-scsi or another").optional(),
+  networks: z.array(text, "a list").max(64, "at most 64 networks"),
+  extras: z
+    .array(z.enum(["tpm", "secureBoot", "cdImage", "properties", "macAddresses"]), "a list")
+    .max(16, "a short list"),
+  configuration: z
+    .strictObject({ chosen: text, all: z.array(text, "a list").max(256, "at most 256 sizes") })
+    .optional(),
+});
+
+const disk = z.strictObject({
+  virtualBytes: count,
+  identity: z.string("16 hexadecimal digits").regex(/^[0-9a-f]{16}$/, "16 hexadecimal digits"),
+  isBlank: yesOrNo,
+});
+
+const importRequest = z.strictObject({
+  tag: z.literal("import"),
+  /** Each step includes those before it: `check` makes nothing, `copy` fills the volumes, and `protect` makes the ProtectedVM. */
+  step: z.enum(["check", "copy", "protect"], "check, copy or protect"),
+  cluster: text,
+  namespace,
+  texts,
+  cpus: count.optional(),
+  mode: text.optional(),
+  isOverwriting: yesOrNo,
+  /** Makes one volume and no machine, as for an ISO. */
+  isVolumeOnly: yesOrNo,
+  template: z.strictObject({ name: text, content: z.unknown() }).optional(),
+  machine: machine.optional(),
+  disks: z.array(disk, "a list of disks").min(1, "at least one disk").max(8, "at most 8 disks"),
+});
+
+const exportRequest = z.strictObject({
+  tag: z.literal("export"),
+  step: z.enum(["check", "copy"], "check or copy"),
+  cluster: text,
+  namespace,
+  name: z.string("a name").regex(/^[a-z0-9][-.a-z0-9]{0,252}$/, "a name"),
+  texts,
+  isOva: yesOrNo,
+  /** The user has confirmed that a guest that runs is paused. */
+  isLive: yesOrNo,
+  /** The connection broke while this export had the guest paused, perhaps because the server died. */
+  wasPaused: yesOrNo,
+});
+
+export const transferRequest = z.discriminatedUnion("tag", [importRequest, exportRequest], "import or export");
+export type ImportRequest = z.output<typeof importRequest>;
+export type ExportRequest = z.output<typeof exportRequest>;
+export type TransferRequest = ImportRequest | ExportRequest;
+
+/** `disk` is its place in the list of an import, or its name in an export. */
+export type BlockQuestion = { readonly disk: string; readonly diskBytes: number; readonly offset: number } & (
+  | { readonly tag: "hash"; readonly count: number }
+  | { readonly tag: "read"; readonly bytes: number }
+  | { readonly tag: "write" }
+);
+
+export type ImportResult = {
+  /** The name of the ProtectedVM, or of the only volume. */
+  readonly name: string;
+  /** All objects that the import makes. */
+  readonly objects: readonly object[];
+  readonly notes: readonly string[];
+};
+
+export type ExportResult = {
+  /** `bytes` is known after the copy. */
+  readonly disks: readonly { readonly disk: string; readonly bytes: number }[];
+  /** What has to be confirmed, if the guest runs. */
+  readonly question?: { readonly asks: string; readonly explains: readonly string[] };
+  /** The description of the machine for the OVF. */
+  readonly machine: {
+    readonly name: string;
+    readonly cores: number;
+    readonly memoryBytes: number;
+    readonly isEfi: boolean;
+    readonly networks: readonly string[];
+  };
+};
+
+export type TransferNews =
+  | { readonly tag: "beat" }
+  | { readonly tag: "said"; readonly line: string }
+  | { readonly tag: "progress"; readonly line: string; readonly share?: number | undefined }
+  | { readonly tag: "paused"; readonly isPaused: boolean };
+
+export type TransferMessage =
+  | TransferNews
+  | BlockQuestion
+  | { readonly tag: "done"; readonly result: ImportResult | ExportResult }
+  /** `isPassing`: the same request may succeed a moment later. */
+  | ({ readonly tag: "failed"; readonly isPassing: boolean } & ConsoleError);
+
+/** What a page sends after its request. A beat tells that a page is there while it has nothing to answer yet. */
+export type PageMessage = { readonly tag: "answer" | "beat" };

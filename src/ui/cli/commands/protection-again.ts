@@ -1,0 +1,84 @@
+/** `protect` for a VM whose ProtectedVM is there already: it takes a remedy after a refusal, and follows a guest that migrates. */
+import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
+import { awaitsRestart } from "../../core/guest-changes.ts";
+import { findMaxPauseMs } from "../../core/live-progress.ts";
+import { findMigration, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { hasJson, type Json, mergeJson } from "../../../lib/json-merge.ts";
+import { type Invocation } from "../shell/command-line.ts";
+import { kinds, type Session } from "../shell/session.ts";
+import { parseLivePauseMs, parseSettings } from "./protection-draft.ts";
+import { addCommands, decideReady } from "./protection-wait.ts";
+import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+
+/**
+ * Gives the ProtectedVM what --allow-restart and --max-pause say, or else has a migration that failed tried again. Throws Refused
+ * if it is past these, if the command line asks for another protection, or if an obstacle stands that it does not answer.
+ */
+export async function amendProtection(session: Session, vm: ShownVm): Promise<void> {
+  const { invocation, cluster, terminal, call } = session;
+  const { name, namespace = "default", uid } = vm.metadata;
+  assertAmendable(invocation, vm);
+  const remedy = encodeRemedy(invocation, vm) ?? encodeRetry(vm);
+  if (remedy === undefined) {
+    const step = addCommands(decideReady(vm), vm, invocation);
+    if (step.tag === "refused") {
+      throw new CliFailure("Refused", step.says);
+    }
+    terminal.print([`protectedvm.twinrun.dev/${name} unchanged`]);
+    return;
+  }
+  const dryRun = invocation.switches.has("dry-run");
+  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, mergeJson(remedy, { metadata: { uid } }), {
+    ...call,
+    fieldManager: CLI_FIELD_MANAGER,
+    dryRun,
+  });
+  terminal.print([`protectedvm.twinrun.dev/${name} configured${dryRun ? " (dry run)" : ""}`]);
+}
+
+/** The operator would refuse a second ProtectedVM too, in a condition of that one. */
+function assertAmendable(invocation: Invocation, vm: ShownVm): void {
+  const { name, namespace = "default", deletionTimestamp } = vm.metadata;
+  const machine = `VirtualMachine ${invocation.names[0] ?? ""}`;
+  const look = `kubectl twinrun describe ${name} -n ${namespace}`;
+  const isOpen = deletionTimestamp === undefined && (awaitsRestart(vm) || findMigration(vm) !== undefined);
+  if (!isOpen) {
+    throw new CliFailure("Refused", `${machine} is protected by ProtectedVM ${name} already: ${look}`);
+  }
+  const others = Object.entries(parseSettings(invocation)).flatMap(([field, value]) =>
+    hasJson(vm.spec, { [field]: value }) ? [] : [`spec.${field}`],
+  );
+  const differing = (invocation.texts.get("name") ?? name) === name ? others : ["name", ...others];
+  if (differing.length > 0) {
+    throw new CliFailure(
+      "Refused",
+      `${machine} has ProtectedVM ${name} already, with another ${differing.join(" and ")}; only --allow-restart and ` +
+        `--max-pause change it. Leave out the other flags, or begin anew after: kubectl twinrun unprotect ${name} -n ${namespace}`,
+    );
+  }
+}
+
+/** The ProtectedVM has waited for a restart since a release without migrations. Any change of its spec starts one. */
+const wasNeverAsked = (vm: ShownVm): boolean =>
+  awaitsRestart(vm) && vm.status?.liveProtection === undefined && vm.spec?.liveProtection === undefined;
+
+/** Undefined if the command line changes nothing. */
+function encodeRemedy(invocation: Invocation, vm: ShownVm): Json | undefined {
+  const maxPauseMs = parseLivePauseMs(invocation) ?? findMaxPauseMs(vm);
+  const annotations = { [ALLOW_RESTART_ANNOTATION]: "true" };
+  const mayRestart = invocation.switches.has("allow-restart");
+  const isChanged = maxPauseMs !== findMaxPauseMs(vm) || (!mayRestart && wasNeverAsked(vm));
+  const remedy = {
+    ...(mayRestart ? { metadata: { annotations } } : {}),
+    ...(isChanged ? { spec: { liveProtection: { maxPauseMs } } } : {}),
+  };
+  return Object.keys(remedy).length === 0 ? undefined : remedy;
+}
+
+/** Undefined unless an attempt was refused. The operator judges every other refusal anew by itself. */
+function encodeRetry({ status }: ShownVm): Json | undefined {
+  const { phase, generation, since } = status?.liveProtection ?? {};
+  const isHeld = phase === "Refused" && generation !== undefined && since !== undefined;
+  return isHeld ? { metadata: { annotations: { [TRY_AGAIN_ANNOTATION]: since } } } : undefined;
+}

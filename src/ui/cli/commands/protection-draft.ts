@@ -1,0 +1,85 @@
+/** The ProtectedVM that `protect` makes, from the command line. */
+import { API_VERSION } from "../../../api/custom-resource.ts";
+import { parseProtectedVm } from "../../../api/protected-vm.ts";
+import { type Invocation } from "../shell/command-line.ts";
+import { findPauseTrouble } from "../../core/live-progress.ts";
+import { encodeProtection, parseLabelPairs } from "../../core/new-protection.ts";
+import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { usageWrong } from "../../../lib/cli-failure.ts";
+
+export type ProtectionDraft = {
+  /** The object as it is sent: without fields that have their default. */
+  readonly object: KubeObject & { readonly spec: Readonly<Record<string, unknown>> };
+  /** The object with its defaults, for checks. */
+  readonly vm: ShownVm;
+};
+
+/** Throws UsageWrong, or an InputFailure that names the field. */
+export function parseDraft(invocation: Invocation, namespace: string): ProtectionDraft {
+  const { names, texts, switches } = invocation;
+  const [virtualMachine = ""] = names;
+  const maxPauseMs = parseLivePauseMs(invocation);
+  const object = {
+    apiVersion: API_VERSION,
+    kind: "ProtectedVM",
+    ...encodeProtection({
+      namespace,
+      name: texts.get("name") ?? virtualMachine,
+      virtualMachine,
+      mode: texts.get("mode") ?? "FaultTolerant",
+      placement: parsePlacement(texts.get("nodes"), texts.get("selector")),
+      mayRestart: switches.has("allow-restart"),
+      more: { ...parseSettings(invocation), ...(maxPauseMs === undefined ? {} : { liveProtection: { maxPauseMs } }) },
+    }),
+  };
+  const { apiVersion, kind, metadata, spec } = parseProtectedVm(object, "the ProtectedVM of this command line");
+  return { object, vm: { apiVersion, kind, metadata, spec } };
+}
+
+/** The fields of the spec that the command line gives, apart from the pause of a live protection. */
+export function parseSettings({ texts, numbers }: Invocation): Readonly<Record<string, unknown>> {
+  const [mode, nodes, selector] = [texts.get("mode"), texts.get("nodes"), texts.get("selector")];
+  const [maxAddedLatencyMs, detectionTimeoutMs] = [numbers.get("max-added-latency"), numbers.get("detection-timeout")];
+  return {
+    ...(mode === undefined ? {} : { mode }),
+    ...((nodes ?? selector) === undefined ? {} : { placement: parsePlacement(nodes, selector) }),
+    ...(maxAddedLatencyMs === undefined ? {} : { checkpoint: { maxAddedLatencyMs } }),
+    ...(detectionTimeoutMs === undefined ? {} : { failover: { detectionTimeoutMs } }),
+  };
+}
+
+/** The value of --max-pause in milliseconds; throws UsageWrong if no ProtectedVM may have it. */
+export function parseLivePauseMs({ numbers }: Invocation): number | undefined {
+  const pauseMs = numbers.get("max-pause");
+  const trouble = pauseMs === undefined ? undefined : findPauseTrouble(pauseMs);
+  if (trouble !== undefined) {
+    throw usageWrong(`--max-pause, in milliseconds, ${trouble}; found ${pauseMs ?? ""}`);
+  }
+  return pauseMs;
+}
+
+export function parsePlacement(
+  nodes: string | undefined,
+  selector: string | undefined,
+): Readonly<Record<string, unknown>> {
+  if (nodes !== undefined && selector !== undefined) {
+    throw usageWrong("--nodes and --selector do not go together: name the two nodes, or labels to choose them by");
+  }
+  if (selector !== undefined) {
+    return { nodeSelector: parseSelector(selector) };
+  }
+  const names = (nodes ?? "").split(",").map((name) => name.trim());
+  if (names.length !== 2 || names.includes("") || names[0] === names[1]) {
+    throw usageWrong(`--nodes must name two different nodes, as in --nodes node-a,node-b; found "${nodes ?? ""}"`);
+  }
+  return { nodes: names };
+}
+
+function parseSelector(text: string): Readonly<Record<string, string>> {
+  const parsed = parseLabelPairs(text);
+  if ("wrong" in parsed) {
+    throw usageWrong(`--selector must be KEY=VALUE,..., and "${parsed.wrong}" is no such pair`);
+  }
+  return parsed.labels;
+}

@@ -1,0 +1,109 @@
+import { describe, expect, test } from "@jest/globals";
+import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { judgeTakeover, judgeTestRun } from "../../core/new-recovery.ts";
+import { draftRecovery } from "./recovery-requests.ts";
+import { parseCommandLine } from "../shell/command-line.ts";
+
+const draft = (line: string): unknown => {
+  const invocation = parseCommandLine(["recovery", ...line.split(" ")]);
+  const verb = invocation.names[0] as "test" | "start" | "move";
+  return draftRecovery(invocation, { guest: invocation.names[1] ?? "", namespace: "shop", verb });
+};
+
+describe("the ProtectedVM", () => {
+  test("of a test has a name of its own, and any two nodes", () => {
+    expect(draft("test web")).toMatchObject({
+      metadata: { name: "web-recovery-test", namespace: "shop" },
+      spec: {
+        recoverFrom: { guest: "shop/web", use: "Test" },
+        placement: { nodeSelector: { "kubernetes.io/os": "linux" } },
+      },
+    });
+  });
+
+  test("of a start has the guest's, and what the command line says", () => {
+    const line = "start store/web --at 17 --reason fire --nodes a,b --mode HighAvailability";
+    expect(draft(line)).toMatchObject({
+      metadata: { name: "web" },
+      spec: {
+        mode: "HighAvailability",
+        recoverFrom: { guest: "store/web", use: "Takeover", at: "17", reason: "fire" },
+        placement: { nodes: ["a", "b"] },
+      },
+    });
+  });
+
+  test("of a move is that of a start whose source still runs", () => {
+    expect(draft("move web --reason repair")).toMatchObject({
+      metadata: { name: "web" },
+      spec: { recoverFrom: { guest: "shop/web", use: "Takeover", source: "Running", reason: "repair" } },
+    });
+  });
+
+  test("of a point that is none is refused with the field's name", () => {
+    expect(() => draft("test web --at yesterday")).toThrow(/spec[.]recoverFrom[.]at: must be Latest, a time/);
+  });
+});
+
+const disks = [{ name: "system", claim: "web-system", bytes: 200, filledBytes: 50 }];
+const recovery: RecoveryStatus = {
+  request: "",
+  guest: "shop/web",
+  uid: "1",
+  site: "far",
+  point: 17,
+  at: "2026-01-31T08:30:00Z",
+  disks,
+  use: "Test",
+};
+
+const show = (status: ShownVm["status"] & object): ShownVm => ({
+  apiVersion: "twinrun.dev/v1alpha1",
+  kind: "ProtectedVM",
+  metadata: { name: "web", namespace: "shop" },
+  status,
+});
+const condition = (type: string, status: "True" | "False", message: string) => ({
+  type,
+  status,
+  message,
+  reason: "Because",
+  lastTransitionTime: "2026-01-31T08:30:00Z",
+});
+
+describe("the user is told", () => {
+  test("how far the volumes are", () => {
+    const conditions = [condition("Ready", "False", "waiting for disk system")];
+    expect(judgeTestRun(show({ recovery, conditions }))).toEqual({
+      tag: "waiting",
+      says: "waiting for disk system (disks 25%)",
+    });
+  });
+
+  test("what the operator waits for", () => {
+    const conditions = [condition("Stalled", "True", "there is no vault")];
+    expect(judgeTakeover(show({ conditions }))).toEqual({
+      tag: "refused",
+      says: "it waits for you (Because): there is no vault",
+    });
+    expect(judgeTakeover(undefined)).toMatchObject({ tag: "refused" });
+  });
+
+  test.each([
+    ["Passed", "done", "passed: shop/web, point 17"],
+    ["Failed", "refused", "failed: shop/web, point 17"],
+    ["Unproven", "refused", "not proven: shop/web, point 17"],
+  ] as const)("how a test ended: %s", (result, tag, says) => {
+    const judged = judgeTestRun(show({ recovery: { ...recovery, test: { result, message: "it", at: recovery.at } } }));
+    expect(judged).toEqual({ tag, says: expect.stringContaining(says) });
+  });
+
+  test("where the guest runs", () => {
+    const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
+    expect(judgeTakeover(show({ recovery, primary }))).toMatchObject({
+      tag: "done",
+      says: expect.stringContaining("shop/web runs on node-a, from point 17"),
+    });
+  });
+});

@@ -1,0 +1,40 @@
+/** `doctor`: reads, checks, says. */
+import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
+import { EXIT_STATUSES } from "../shell/cli-failure.ts";
+import { encodeReport, hasFailure, writeFindings } from "../../doctor/core/findings.ts";
+import { type Known } from "../../../lib/known.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { examine } from "../../doctor/examine.ts";
+import { readClusterFacts } from "../../doctor/read-facts.ts";
+import { ask, readNamespace, readScope, readVms, type Session } from "../shell/session.ts";
+
+export async function runDoctor(session: Session): Promise<number> {
+  const { terminal, invocation } = session;
+  // Whether there is a cluster at all is no finding among others.
+  await session.cluster.readServerVersion(session.call).catch((error: unknown) => {
+    if (!hasKubeCode(error, "Forbidden")) {
+      throw error;
+    }
+  });
+  const vms = await askVms(session);
+  const groups = await examine(session, await readClusterFacts(session, { readsSecrets: true }), vms);
+  const output = invocation.texts.get("output") ?? "table";
+  if (output === "json" || output === "yaml") {
+    terminal.print([encodeOutput(encodeReport(groups), output)]);
+  } else {
+    terminal.print(writeFindings(groups, terminal.paint, output === "wide"));
+  }
+  return hasFailure(groups) ? EXIT_STATUSES.Failed.status : 0;
+}
+
+/** Asks for all protected VMs if no namespace is given. Users who may not list all get those of their own namespace. */
+async function askVms(session: Session): Promise<Known<readonly ShownVm[]>> {
+  const { texts, names } = session.invocation;
+  if (texts.has("namespace") || names.length > 0) {
+    const vms = readVms(session, await readScope(session));
+    return names.length > 0 ? { tag: "known", value: await vms } : ask(vms);
+  }
+  const all = await ask(readVms(session, undefined));
+  return all.tag === "unknown" ? ask(readVms(session, await readNamespace(session))) : all;
+}

@@ -1,0 +1,148 @@
+/** `export`: a guest's disks become files. src/transfer/steps/disk-reading.ts copies them into raw files, which qemu-img converts. */
+import { access, constants, open, rename, rm, stat } from "node:fs/promises";
+import { basename, dirname, resolve } from "node:path";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { copyDisks, type DiskKeeper, findExport } from "../../../transfer/steps/disk-reading.ts";
+import { askPause, type ExportFormat, parseExportFormat } from "../../../transfer/steps/export-plan.ts";
+import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
+import { confirm } from "../shell/confirm.ts";
+import { readNamespace, type Session } from "../shell/session.ts";
+import { LocalVolume } from "../../../transfer/local/local-volume.ts";
+import { writeOva } from "../../../transfer/local/ova-export.ts";
+import {
+  assertQemuImg,
+  encodeNode,
+  parseProgress,
+  READ_MEMORY_BYTES,
+  readSecondsMax,
+  roundPercent,
+  runQemuImg,
+} from "../../../transfer/local/qemu-img.ts";
+import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+
+type Exported = { readonly disk: string; readonly rawPath: string };
+
+export async function runExport(session: Session): Promise<number> {
+  const { invocation, terminal, signal } = session;
+  const { texts, names } = invocation;
+  const given = texts.get("file");
+  if (given === undefined || given === "-") {
+    throw usageWrong("export needs --file FILE, as in -f web.qcow2");
+  }
+  const format = parseExportFormat(given, texts.get("format"));
+  await assertWritable(given, format, signal);
+  const place = { namespace: await readNamespace(session), name: names[0] ?? "" };
+  const found = await findExport(session, place, format === "ova");
+  const { vm, side, machine, disks } = found;
+  if (side.isRunning) {
+    await confirm(session, askPause(vm.metadata.name, side));
+  }
+  const path = resolve(given);
+  const rawPathOf = (disk: string): string => `${path}.${disk}.part`;
+  const image = await readTransferImage(session);
+  await copyDisks(session, { ...found, image, keep: keepInFiles(rawPathOf) }).catch((error: unknown) => {
+    terminal.say("what has arrived stays: start the same command again to go on");
+    throw error;
+  });
+  const copies = disks.map(({ disk }) => ({ disk, rawPath: rawPathOf(disk) }));
+  await writeFiles(session, { vm, machine, format, path, copies });
+  for (const { rawPath } of copies) {
+    await rm(rawPath, { force: true });
+  }
+  terminal.print([`${given} written (${format}, ${copies.map(({ disk }) => disk).join(", ")})`]);
+  return 0;
+}
+
+/** Copying may take hours: what would keep the file from being written is found before. */
+async function assertWritable(given: string, format: ExportFormat, signal: AbortSignal): Promise<void> {
+  const folder = dirname(resolve(given));
+  await access(folder, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
+    const { code = "" } = cause as NodeJS.ErrnoException;
+    throw new CliFailure("Failed", `${given} cannot be written: ${folder} is not there or not yours (${code})`, {
+      cause,
+    });
+  });
+  if ((await stat(given).catch(() => undefined))?.isDirectory() === true) {
+    throw new CliFailure("Failed", `${given} cannot be written: it is a folder; name a file in it`);
+  }
+  if (format !== "raw") {
+    await assertQemuImg(signal);
+  }
+}
+
+function keepInFiles(rawPathOf: (disk: string) => string): DiskKeeper {
+  return async (disk, bytes, copy) => {
+    await prepareFile(rawPathOf(disk), bytes);
+    const target = await LocalVolume.open(rawPathOf(disk), "write", bytes);
+    try {
+      return await copy(target);
+    } finally {
+      await target.close();
+    }
+  };
+}
+
+/**
+ * The file is readable for its owner only, because a disk contains secrets. A file of an earlier attempt may be longer than the
+ * disk.
+ */
+async function prepareFile(path: string, bytesMax: number): Promise<void> {
+  const file = await open(path, "a", 0o600);
+  try {
+    const { size } = await file.stat();
+    if (size > bytesMax) {
+      await file.truncate(bytesMax);
+    }
+  } finally {
+    await file.close();
+  }
+}
+
+type Writing = {
+  readonly vm: ShownVm;
+  readonly machine: Json;
+  readonly format: ExportFormat;
+  readonly path: string;
+  readonly copies: readonly Exported[];
+};
+
+/** Under another name until it is whole. */
+async function writeFiles(session: Session, { vm, machine, format, path, copies }: Writing): Promise<void> {
+  const { terminal, signal } = session;
+  const [first] = copies;
+  if (first === undefined) {
+    return;
+  }
+  const part = `${path}.part`;
+  const convert = async (from: Exported, to: string, options: readonly string[]): Promise<void> => {
+    await prepareFile(to, 0);
+    await runQemuImg({
+      cpuSeconds: readSecondsMax(2 ** 40),
+      memoryBytes: READ_MEMORY_BYTES,
+      signal,
+      args: ["convert", "-p", ...options, encodeNode({ path: from.rawPath }, "raw"), to],
+      onOutput: (text) => {
+        const percent = parseProgress(text);
+        if (percent !== undefined) {
+          terminal.showProgress(`writing ${basename(to)}: ${roundPercent(percent)}%`);
+        }
+      },
+    });
+  };
+  switch (format) {
+    case "raw":
+      await rename(first.rawPath, part);
+      break;
+    case "qcow2":
+      await convert(first, part, ["-O", "qcow2"]);
+      break;
+    case "vmdk":
+      await convert(first, part, ["-O", "vmdk", "-o", "subformat=streamOptimized"]);
+      break;
+    case "ova":
+      await writeOva({ name: vm.metadata.name, machine, path: part, directory: dirname(path), copies, convert });
+      break;
+  }
+  await rename(part, path);
+}

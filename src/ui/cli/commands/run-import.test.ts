@@ -1,0 +1,116 @@
+/** `import` and `export` against a played API server, up to where something long would begin. */
+import { afterAll, afterEach, beforeAll, expect, jest, test } from "@jest/globals";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { buildSampleCluster } from "../../../../test/console/sample-clusters.ts";
+import { PlayedApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { listOvaParts } from "../../../transfer/core/ova-writer.ts";
+import { listVmdkParts } from "../../../transfer/core/vmdk-writer.ts";
+import { plainPaint } from "../../../lib/colors.ts";
+import { run } from "../run.ts";
+import { type Terminal } from "../shell/terminal.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "twinrun-import-"));
+const write = (name: string, content: string | Uint8Array): string => {
+  writeFileSync(join(directory, name), content);
+  return join(directory, name);
+};
+const disk = write("disk.raw", Buffer.alloc(1024));
+let api: PlayedApiServer;
+
+beforeAll(async () => {
+  api = await PlayedApiServer.open({ "": "alice" });
+  api.put(...buildSampleCluster({ nowMs: Date.now() }));
+  const config = {
+    "current-context": "lab",
+    contexts: [{ name: "lab", context: { cluster: "lab", namespace: "shop" } }],
+    clusters: [{ name: "lab", cluster: { server: api.url.origin } }],
+  };
+  write("config", JSON.stringify(config));
+});
+afterEach(() => {
+  jest.restoreAllMocks();
+});
+afterAll(async () => {
+  await api.close();
+  rmSync(directory, { recursive: true });
+});
+
+async function twinrun(...words: readonly string[]) {
+  const [said, printed]: [string[], string[]] = [[], []];
+  const say = (text: string): void => void said.push(text);
+  const print = (texts: readonly string[]): void => void printed.push(...texts);
+  const terminal = { paint: plainPaint, saysPaint: plainPaint, canAsk: false, print, say, showProgress: say };
+  const status = await run(words, {
+    terminal: terminal as Partial<Terminal> as Terminal,
+    environment: { KUBECONFIG: join(directory, "config") },
+    ownVersion: "0.1.0",
+    signal: new AbortController().signal,
+  });
+  return { status, said: said.join("\n"), printed: printed.join("\n") };
+}
+
+const GUEST = ["--name", "imported", "--nodes", "node-a,node-b", "--memory", "1Gi"];
+
+test("what a dry run prints is a template that makes the same", async () => {
+  const first = await twinrun("import", disk, ...GUEST, "--disk-bus", "sata", "--dry-run");
+  expect(first).toMatchObject({ status: 0, printed: expect.stringContaining("bus: sata") });
+  const second = await twinrun("import", disk, "--template", write("dry.yaml", first.printed), "--dry-run");
+  expect(second).toEqual(first);
+});
+
+test.each([
+  {
+    what: "no YAML",
+    text: "spec: [\n",
+    says: /^error: --template must be YAML, and .*template.yaml is not \(.*line 2/,
+  },
+  { what: "empty", text: "", says: /^error: --template must be a ProtectedVM/ },
+  {
+    what: "of two guests",
+    text: "kind: ProtectedVM\n---\nkind: ProtectedVM\n",
+    says: /^error: --template must be one ProtectedVM, and .*template.yaml has 2/,
+  },
+])("a template that is $what is refused in words", async ({ text, says }) => {
+  const { said } = await twinrun("import", disk, ...GUEST, "--template", write("template.yaml", text));
+  expect(said).toMatch(says);
+});
+
+test.each([
+  { flags: ["--memory", "2GB"], says: /^error: the guest's memory must be a size/ },
+  { flags: ["--network", "Office-LAN"], says: /^error: --network must name networks/ },
+  { flags: ["--nodes", "node-a,node-x"], says: /^error: there is no node node-x/ },
+])("an import with $flags is refused before a disk is read or a volume is made", async ({ flags, says }) => {
+  const before = api.objects.length;
+  const { said } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
+  expect(said).toMatch(says);
+  expect(api.objects).toHaveLength(before);
+});
+
+test("a folder is refused with what to name instead", async () => {
+  expect((await twinrun("import", directory, ...GUEST)).said).toMatch(/it is no file but a folder: name the OVF/);
+});
+
+test.each([
+  { what: "a VMDK, before checksums", content: Buffer.concat(listVmdkParts<Uint8Array>(2 ** 20, [])), hasSums: true },
+  { what: "a raw disk, before a volume is made", content: Buffer.alloc(1024), hasSums: false },
+])("qemu-img is missed for an OVA with $what", async ({ content, hasSums }) => {
+  const machine = { name: "web", cores: 1, memoryBytes: 2 ** 30, isEfi: false, networks: [] };
+  const disks = [{ content, fileBytes: content.length, virtualBytes: 2 ** 20, sum: "0".repeat(64) }];
+  const parts = listOvaParts(machine, disks, 0);
+  // The descriptor and the manifest are three parts each: header, content and padding.
+  const ova = write("web.ova", Buffer.concat(hasSums ? parts : parts.toSpliced(3, 3)));
+  jest.replaceProperty(process, "env", { ...process.env, PATH: directory });
+  const { said } = await twinrun("import", ova, ...GUEST, "--work-dir", directory, "--image", "twinrun");
+  expect(said).toMatch(/^error: .*need qemu-img on this machine/m);
+  expect(said).not.toMatch(/checking|what has arrived stays/);
+});
+
+test.each([
+  { what: "is a folder", name: "exports.ova", says: /cannot be written: it is a folder/ },
+  { what: "lies in no folder", name: "missing/web.ova", says: /cannot be written: .*missing is not there/ },
+])("an export to a file that $what is refused at once", async ({ name, says }) => {
+  mkdirSync(join(directory, "exports.ova"), { recursive: true });
+  expect((await twinrun("export", "imported", "-f", join(directory, name))).said).toMatch(says);
+});

@@ -1,0 +1,122 @@
+/**
+ * `import`: disk images become the volumes of a ProtectedVM.
+ *
+ * An image is looked at and made raw on the machine of whoever imports it, under limits; what goes into the cluster are the bytes of
+ * a disk, which nobody there has to understand. An attempt finds the raw file that an earlier one left, and
+ * src/transfer/steps/volume-filling.ts finds what had arrived.
+ */
+import { readFile } from "node:fs/promises";
+import { describeDisk, type ImageSource, parseLooking, type SourceDisk } from "../../../transfer/files/image-search.ts";
+import { findTemplate } from "../../../transfer/files/template-file.ts";
+import { present } from "../../../lib/assert.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { assertAcceptable } from "../../../transfer/steps/import-checks.ts";
+import { type ImportPlan, parseImportWish, parseTemplate, planImport } from "../../../transfer/steps/import-plan.ts";
+import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
+import { assertFillable, assertNew, fillVolumes, type SentDisk } from "../../../transfer/steps/volume-filling.ts";
+import { isToWait } from "../shell/follow.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { kinds, readNamespace, type Session } from "../shell/session.ts";
+import { findImages, inspectImages } from "../../../transfer/local/image-source.ts";
+import { LocalVolume } from "../../../transfer/local/local-volume.ts";
+import { roundPercent } from "../../../transfer/local/qemu-img.ts";
+import {
+  assertConvertible,
+  openWorkDirectory,
+  provideRawDisk,
+  removeRawDisk,
+} from "../../../transfer/local/work-directory.ts";
+import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import { waitForReady } from "./protection-wait.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+
+export async function runImport(session: Session): Promise<number> {
+  const { invocation, terminal, cluster, call } = session;
+  const namespace = await readNamespace(session);
+  const template = await readTemplate(invocation.texts.get("template"));
+  const source = await findImages(invocation.names, parseLooking(invocation.texts));
+  const wish = parseImportWish(invocation, { namespace, machine: source.machine, template });
+  const planned = source.disks.map(({ header, identity }) => ({ virtualBytes: header.virtualBytes, identity }));
+  const plan = planImport(wish, planned, await cluster.hasResource(kinds.dataVolume));
+  const isDry = invocation.switches.has("dry-run");
+  // What would be refused in the end is refused here: reading and copying the disks may take hours.
+  await assertAcceptable(session, wish, plan);
+  const image = isDry ? "" : await prepareFilling(session, plan);
+  const disks = await inspectSource(session, source);
+  for (const note of plan.notes) {
+    terminal.say(note);
+  }
+  if (isDry) {
+    const objects = [...plan.volumes.map(({ object }) => object), plan.vm];
+    terminal.print([objects.map((object) => encodeOutput(object, "yaml")).join("\n---\n")]);
+    terminal.say("dry run: nothing was made");
+    return 0;
+  }
+  await assertConvertible(disks, await openWorkDirectory(invocation.texts.get("work-dir")), session.signal);
+  await fillVolumes(session, {
+    volumes: plan.volumes,
+    image,
+    node: wish.nodes[0],
+    fieldManager: CLI_FIELD_MANAGER,
+    openDisk: (index) => openRawDisk(session, present(disks[index], "a disk for each volume")),
+  }).catch((error: unknown) => {
+    terminal.say("what has arrived stays: start the same command again to go on");
+    throw error;
+  });
+  await cluster.create(plan.vm, { ...call, fieldManager: CLI_FIELD_MANAGER });
+  terminal.print([`protectedvm.twinrun.dev/${wish.name} created`]);
+  if (isToWait(session)) {
+    terminal.print([await waitForReady(session, { namespace, name: wish.name })]);
+  } else {
+    terminal.say(`follow it with: kubectl twinrun status -n ${namespace} ${wish.name} --watch`);
+  }
+  return 0;
+}
+
+async function inspectSource({ terminal, signal }: Session, source: ImageSource): Promise<readonly SourceDisk[]> {
+  const say = (line: string): void => {
+    terminal.say(line);
+  };
+  const disks = await inspectImages(source, { signal, say });
+  for (const disk of disks) {
+    say(describeDisk(disk));
+  }
+  return disks;
+}
+
+async function readTemplate(path: string | undefined): Promise<Json> {
+  if (path === undefined) {
+    return {};
+  }
+  const content = await readFile(path).catch((cause: unknown) => {
+    throw new CliFailure("Failed", `${path} cannot be read`, { cause });
+  });
+  return parseTemplate(await findTemplate(content, path), path);
+}
+
+/** Checks what is in the way of the copy, and returns the image of the pod that makes it. */
+async function prepareFilling(session: Session, { volumes, vm }: ImportPlan): Promise<string> {
+  await assertNew(session, vm);
+  await assertFillable(session, volumes);
+  await openWorkDirectory(session.invocation.texts.get("work-dir"));
+  return readTransferImage(session);
+}
+
+async function openRawDisk({ invocation, terminal, signal }: Session, disk: SourceDisk): Promise<SentDisk> {
+  const raw = await provideRawDisk({
+    disk,
+    directory: await openWorkDirectory(invocation.texts.get("work-dir")),
+    signal,
+    onPercent: (percent) => {
+      terminal.showProgress(`making ${disk.name} raw: ${roundPercent(percent)}%`);
+    },
+  });
+  const source = await LocalVolume.open(raw.path, "read");
+  const close = async (isSent: boolean): Promise<void> => {
+    await source.close();
+    if (isSent) {
+      await removeRawDisk(raw);
+    }
+  };
+  return { source, isBlank: disk.place === undefined, close };
+}

@@ -1,0 +1,117 @@
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import { type AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { parseWatchdogConfig, type WatchdogConfig } from "../../../monitoring/api/watchdog-config.ts";
+import { startWatch, type WatchState } from "../../../monitoring/watchdog/core/watch-state.ts";
+import { plainPaint } from "../../../lib/colors.ts";
+import { runWatchdogVerb } from "../../../monitoring/watchdog/run-watchdog-verb.ts";
+import { parseWatchdogCommand } from "../../../monitoring/watchdog/watchdog-command.ts";
+import { writeWatchFile } from "../../../monitoring/watchdog/watch-file.ts";
+import { parseCommandLine } from "../shell/command-line.ts";
+import { type Session } from "../shell/session.ts";
+import { runIncidents, runNotify } from "./run-incidents.ts";
+
+const stateDirectory = mkdtempSync(join(tmpdir(), "twinrun-incidents-"));
+afterAll(() => {
+  receiver.close();
+  rmSync(stateDirectory, { recursive: true });
+});
+
+/** Takes nothing. */
+const receiver = createServer((_request, response) => response.writeHead(503).end());
+let config: WatchdogConfig;
+beforeAll(async () => {
+  await new Promise<void>((resolve) => {
+    receiver.listen(0, "127.0.0.1", resolve);
+  });
+  const webhook = { url: `http://127.0.0.1:${(receiver.address() as AddressInfo).port}` };
+  config = parseWatchdogConfig({ listen: { host: "::1" }, tls, stateDirectory, webhook }, "the test");
+});
+
+const tls = { certPath: "/none", keyPath: "/none", caPath: "/none" };
+
+/** Carries out in this process what a pod would be asked for. */
+function runInPod(command: readonly string[]): unknown {
+  const [node, program, ...args] = command;
+  expect([node, program]).toEqual(["node", "src/main/watchdog.ts"]);
+  let take: (part: Buffer) => void = () => undefined;
+  const print = (line: string): void => {
+    take(Buffer.from(`${line}\n`));
+  };
+  return {
+    onOutput: (taker: typeof take): void => {
+      take = taker;
+    },
+    get ended(): Promise<number> {
+      return runWatchdogVerb(parseVerb(args), config, { paint: plainPaint, print, say: print });
+    },
+  };
+}
+
+function parseVerb(args: readonly string[]): Parameters<typeof runWatchdogVerb>[0] {
+  const verb = parseWatchdogCommand(args);
+  if (verb.tag === "serve") {
+    throw new Error("nobody starts a second watchdog");
+  }
+  return verb;
+}
+
+async function type(
+  line: string,
+  pods: readonly object[] = [{ metadata: { name: "w" }, status: { phase: "Running" } }],
+) {
+  const printed: string[] = [];
+  const session = {
+    invocation: parseCommandLine(line.split(" ")),
+    systemNamespace: "twinrun",
+    call: {},
+    terminal: { paint: plainPaint, print: (lines: readonly string[]) => printed.push(...lines), say: () => undefined },
+    cluster: {
+      list: () => Promise.resolve({ items: pods }),
+      openPodStream: ({ command }: { readonly command: readonly string[] }) => Promise.resolve(runInPod(command)),
+    },
+  } as unknown as Session;
+  await (line.startsWith("notify") ? runNotify(session) : runIncidents(session));
+  return printed.join("\n");
+}
+
+test("shows what is open with its remedy, as the watchdog in the pod tells it", async () => {
+  const nowMs = Date.now();
+  const state: WatchState = {
+    ...startWatch(nowMs),
+    incidents: [
+      {
+        subject: "node/node-a",
+        code: "NodeLost",
+        severity: "critical",
+        labels: {},
+        notice: {
+          users: "All 5 guests run on.",
+          failed: "node-a is lost",
+          done: "d",
+          remedy: "see to it",
+          details: [],
+        },
+        startedAtMs: nowMs - 60_000,
+        openedAtMs: nowMs - 50_000,
+      },
+    ],
+  };
+  writeWatchFile(stateDirectory, { version: 1, state, notices: [] });
+  const shown = await type("incidents");
+  expect(shown).toMatch(/node\/node-a +critical +6\ds +All 5 guests run on[.] node-a is lost/);
+  expect(shown).toContain("to do: see to it");
+  expect(JSON.parse(await type("incidents -o json"))).toMatchObject({ open: [{ incident: "node/node-a" }], over: [] });
+});
+
+test("ack and notify test are verbs that the watchdog takes", async () => {
+  await expect(type("incidents ack node/node-a --for 30m")).rejects.toThrow("only an Alertmanager can be asked to");
+  expect(await type("notify test")).toContain("does not take it (it answers 503)");
+});
+
+test("says how to get a watchdog where there is none", async () => {
+  await expect(type("incidents", [])).rejects.toThrow("watchdog.enabled");
+});

@@ -1,0 +1,48 @@
+/** `incidents`, `incidents ack` and `notify test`: the watchdog's incidents and notices. */
+import { findStaleness, writeIncidents } from "../../../monitoring/watchdog/core/incident-report.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { type Session } from "../shell/session.ts";
+import { askWatchdog, readIncidents } from "../../doctor/watchdog-pod.ts";
+import { usageWrong } from "../../../lib/cli-failure.ts";
+
+const DEFAULT_ACK_MS = 2 * 3_600_000;
+
+export async function runIncidents(session: Session): Promise<number> {
+  const [word, incident, ...more] = session.invocation.names;
+  if (word === undefined) {
+    return showIncidents(session);
+  }
+  if (word !== "ack" || incident === undefined || more.length > 0) {
+    throw usageWrong("incidents takes nothing, or ack and one INCIDENT such as node/node-a");
+  }
+  const seconds = Math.round((session.invocation.numbers.get("for") ?? DEFAULT_ACK_MS) / 1_000);
+  return printAnswer(session, ["ack", incident, `--for=${seconds}s`, "--by=kubectl-twinrun"]);
+}
+
+export async function runNotify(session: Session): Promise<number> {
+  if (session.invocation.names[0] !== "test") {
+    throw usageWrong("notify takes the word test, and sends a test message");
+  }
+  return printAnswer(session, ["notify", "test"]);
+}
+
+async function printAnswer(session: Session, words: readonly string[]): Promise<number> {
+  session.terminal.print((await askWatchdog(session, words)).trimEnd().split("\n"));
+  return 0;
+}
+
+async function showIncidents(session: Session): Promise<number> {
+  const { invocation, terminal } = session;
+  const report = await readIncidents(session);
+  const output = invocation.texts.get("output");
+  if (output === "json" || output === "yaml") {
+    terminal.print([encodeOutput(report, output)]);
+    return 0;
+  }
+  const stale = findStaleness(report, Date.now());
+  if (stale !== undefined) {
+    terminal.say(stale);
+  }
+  terminal.print(writeIncidents(report, terminal.paint, Date.now()));
+  return 0;
+}

@@ -1,0 +1,255 @@
+/** `protect`, `status`, `describe` and `failover` for a VM that runs, against a played API server; the test is the operator. */
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  buildRunningInstance,
+  buildSampleCluster,
+  changeSample,
+  findSample,
+} from "../../../../test/console/sample-clusters.ts";
+import { PlayedApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { plainPaint } from "../../../lib/colors.ts";
+import { run } from "../run.ts";
+import { type Terminal } from "../shell/terminal.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "twinrun-protect-"));
+const kubeconfig = join(directory, "config");
+const stop = new AbortController();
+let api: PlayedApiServer;
+
+beforeAll(async () => {
+  // As kubectl does, the command sends no token without TLS.
+  api = await PlayedApiServer.open({ "": "alice" });
+  const config = {
+    "current-context": "lab",
+    contexts: ["lab", "my lab"].map((name) => ({
+      name,
+      context: { cluster: "lab", user: "alice", namespace: "shop" },
+    })),
+    clusters: [{ name: "lab", cluster: { server: api.url.origin } }],
+    users: [{ name: "alice", user: {} }],
+  };
+  writeFileSync(kubeconfig, JSON.stringify(config));
+});
+afterAll(async () => {
+  stop.abort();
+  await api.close();
+  rmSync(directory, { recursive: true });
+});
+beforeEach(() => {
+  api.clear();
+  api.put(...buildSampleCluster({ nowMs: Date.now() }), buildRunningInstance("shop/billing", "node-b"));
+});
+
+type Ran = { readonly status: number; readonly said: string };
+
+/** `said` has results, progress and errors in their order. */
+function start(line: string, ...words: readonly string[]) {
+  const lines: string[] = [];
+  const say = (text: string): void => void lines.push(text);
+  const print = (texts: readonly string[]): void => void lines.push(...texts);
+  const terminal = { paint: plainPaint, saysPaint: plainPaint, canAsk: false, print, say, showProgress: say };
+  const ended = run([...line.split(" "), ...words], {
+    terminal: terminal as Partial<Terminal> as Terminal,
+    environment: { KUBECONFIG: kubeconfig },
+    ownVersion: "0.1.0",
+    signal: stop.signal,
+  }).then((status): Ran => ({ status, said: lines.join("\n") }));
+  const see = async (text: string): Promise<void> => {
+    while (!lines.includes(text)) {
+      expect(await Promise.race([ended, sleep(10)])).toBeUndefined();
+    }
+  };
+  return { ended, see };
+}
+const twinrun = (line: string, ...words: readonly string[]): Promise<Ran> => start(line, ...words).ended;
+
+const PROTECT = "protect billing --nodes node-b,node-c";
+const nodes = { sourceNode: "node-b", targetNode: "node-c" };
+const DISKS = "waiting for the copy of the disks from node-b to node-c";
+const creating = [buildCondition("Ready", "False", "Creating", "the pair is being made")];
+const ready = [buildCondition("Ready", "True", "Protected", "the standby on node-b is in sync")];
+const side = (node: string): Json => ({ node, vmi: { namespace: "shop", name: "billing" } });
+
+function report(liveProtection: Json, status: Json = {}): void {
+  changeSample(api, "ProtectedVM", "billing", { status: { liveProtection: null } });
+  changeSample(api, "ProtectedVM", "billing", {
+    status: { conditions: creating, liveProtection: { ...nodes, ...liveProtection }, ...status },
+  });
+}
+
+function refuse(more: Json = {}): void {
+  const conditions = [buildCondition("Stalled", "True", "RestartNeeded", "its memory changes too fast")];
+  changeSample(api, "ProtectedVM", "billing", { metadata: { generation: 1 } });
+  report({ phase: "Refused", reason: "MemoryTooBusy", ...more }, { conditions, observedGeneration: 1 });
+}
+
+test("a VM with an instance type is refused at once, and nothing is made", async () => {
+  changeSample(api, "VirtualMachine", "billing", { spec: { instancetype: { name: "u1.medium" } } });
+  const before = api.objects.length;
+  const { status, said } = await twinrun(`${PROTECT} --allow-restart`);
+  expect([status, api.objects.length]).toEqual([3, before]);
+  expect(said).toContain("its processors and memory stand in instance type u1.medium");
+});
+
+describe("protect of a VM that runs", () => {
+  test("shows the progress, the pause, and the way back", async () => {
+    const { ended, see } = start(`${PROTECT} --max-pause 1s --wait`, "--context", "my lab");
+    await see("protectedvm.twinrun.dev/billing created");
+    expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({
+      spec: { liveProtection: { maxPauseMs: 1_000 } },
+    });
+    report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 150 });
+    await see(`${DISKS}: 43 %, about 2m30s left`);
+    report({ phase: "Memory", percent: 97 });
+    await see("phase Memory: 97 %");
+    report({ phase: "Switch", message: "waiting for the quorum" });
+    await see("the guest stands still, waiting for the quorum");
+    const arrival = "the guest has moved to node-c without a restart, and stood still for 212 ms";
+    report({ phase: "Moved", pauseMs: 212 });
+    await see(`${arrival}; the pair is being made`);
+    report({ phase: "Moved", pauseMs: 212 }, { conditions: ready, primary: side("node-c"), standby: side("node-b") });
+    const { status, said } = await ended;
+    expect(status).toBe(0);
+    expect(said).toContain("the VM runs and needs no restart");
+    expect(said.split("\n").slice(-3)).toEqual([
+      arrival,
+      "virtctl on VirtualMachine billing now shows the standby on node-b; to run the guest there again, after another short pause:",
+      "  kubectl twinrun switchover billing -n shop --to node-b --context 'my lab'",
+    ]);
+  });
+
+  test.each<[string, Json, string]>([
+    ["is paused", { status: { conditions: [{ type: "Paused", status: "True" }] } }, "it is paused"],
+    ["has lost a disk", { spec: { volumes: [] } }, "it runs without volume system (billing-system)"],
+    [
+      "has other cores than its VirtualMachine",
+      { spec: { domain: { cpu: { cores: 7 } } } },
+      "its processors or its memory were changed",
+    ],
+    [
+      "was given back",
+      { metadata: { annotations: { "twinrun.dev/guest": "old" } } },
+      "it was started under an earlier",
+    ],
+    [
+      "runs on a third node",
+      { status: { nodeName: "node-d" } },
+      "it runs on node-d, which is neither node-b nor node-c",
+    ],
+  ])("that %s makes nothing, and offers the restart", async (_what, change, why) => {
+    changeSample(api, "VirtualMachineInstance", "billing", change);
+    const before = api.objects.length;
+    const { status, said } = await twinrun(PROTECT);
+    expect([status, api.objects.length]).toEqual([3, before]);
+    expect(said).toContain(`the VM cannot be protected while it runs: ${why}`);
+    expect(said.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
+    expect([(await twinrun(`${PROTECT} --allow-restart`)).status, api.objects.length]).toEqual([0, before + 1]);
+  });
+
+  test("offers commands after a refusal, and they work on the ProtectedVM that is there", async () => {
+    const first = start(`${PROTECT} --wait --timeout 5m`);
+    await first.see("protectedvm.twinrun.dev/billing created");
+    refuse({ neededPauseMs: 1_800 });
+    const { status, said } = await first.ended;
+    expect([status, said]).toEqual([3, expect.stringContaining("RestartNeeded: its memory changes too fast")]);
+    const [longer = "", restart = ""] = [...said.matchAll(/^ {2}kubectl twinrun (.*)$/gm)].map(([, line]) => line);
+    const given = `${PROTECT} --timeout 300000ms --wait`;
+    expect([longer, restart]).toEqual([`${given} --max-pause 1800ms`, `${given} --allow-restart`]);
+
+    changeSample(api, "ProtectedVM", "billing", { metadata: { generation: 2 } }); // A real API server counts the patch.
+    const second = start(longer);
+    await second.see("waiting for the operator");
+    expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({
+      spec: { liveProtection: { maxPauseMs: 1_800 } },
+    });
+    refuse({ neededPauseMs: 90_000 });
+    const again = await second.ended;
+    expect([again.status, again.said.includes("longer"), again.said.includes("90000")]).toEqual([3, false, false]);
+
+    const third = start(restart);
+    await third.see("waiting for the operator");
+    expect(findSample(api, "ProtectedVM", "billing").metadata).toMatchObject({
+      annotations: { "twinrun.dev/allow-restart": "true" },
+    });
+    changeSample(api, "ProtectedVM", "billing", { status: { conditions: ready, liveProtection: null } });
+    expect((await third.ended).status).toBe(0);
+  });
+
+  test("tries a refused migration again when it is repeated, and tells how that one ends", async () => {
+    await twinrun(PROTECT);
+    refuse({ generation: 1, since: "2026-11-27T12:00:00Z" });
+    const { see, ended } = start("protect billing --wait");
+    await see("waiting for the operator");
+    expect(findSample(api, "ProtectedVM", "billing").metadata).toMatchObject({
+      annotations: { "twinrun.dev/try-again": "2026-11-27T12:00:00Z" },
+    });
+    refuse({ generation: 1, since: "2026-11-27T23:00:00Z" });
+    expect(await ended).toEqual({ status: 3, said: expect.stringContaining("its memory changes too fast") });
+  });
+
+  test("starts the migration of a guest that has waited for its restart since an earlier release", async () => {
+    await twinrun(PROTECT);
+    refuse();
+    changeSample(api, "ProtectedVM", "billing", { status: { liveProtection: null } });
+    expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("configured") });
+    expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({ spec: { liveProtection: { maxPauseMs: 300 } } });
+  });
+
+  test.each([
+    ["protect billing", 3, "kubectl twinrun protect billing --allow-restart"],
+    ["protect billing --max-pause 300ms", 3, "its memory changes too fast"],
+    ["protect billing --max-pause 2m", 2, "--max-pause, in milliseconds, must be a whole number from 10 to 60000"],
+    ["protect billing --nodes node-b,node-d --allow-restart", 3, "with another spec.placement;"],
+    ["protect billing --name other --mode HighAvailability --allow-restart", 3, "with another name and spec.mode;"],
+    ["protect billing --allow-restart --dry-run", 0, "configured (dry run)"],
+    ["protect web --allow-restart", 3, "VirtualMachine web is protected by ProtectedVM web already"],
+  ])("after a refusal, %s changes nothing", async (line, status, says) => {
+    await twinrun(PROTECT);
+    refuse();
+    const before = JSON.stringify(api.objects);
+    expect(await twinrun(line)).toEqual({ status, said: expect.stringContaining(says) });
+    expect(JSON.stringify(api.objects)).toBe(before);
+  });
+});
+
+describe("a guest on its way", () => {
+  beforeEach(async () => {
+    await twinrun("protect billing --selector kubevirt.io/schedulable=true --force");
+  });
+
+  test("has its progress in status, describe and doctor", async () => {
+    report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 74, leftBytes: 3 * 2 ** 30 });
+    const says = `${DISKS}: 43 %, about 74s left`;
+    expect((await twinrun("status billing -o wide")).said).toMatch(
+      new RegExp(`False +Creating,Disks .* 43% .*${says}`),
+    );
+    const { said } = await twinrun("describe billing");
+    expect(said).toMatch(new RegExp(`Live protection:\n +Phase: +Disks\n +Says: +${says}\n.*\n +Left to copy: +3 GiB`));
+    expect((await twinrun("doctor billing")).said).toMatch(new RegExp(`note +LiveProtection: ${says}`));
+    expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("unchanged") });
+  });
+
+  test("fails doctor when it stands still for longer than it may", async () => {
+    report({ phase: "Switch", since: new Date(Date.now() - 60 * 60_000).toISOString() });
+    expect((await twinrun("doctor billing")).said).toMatch(
+      /FAIL +LiveProtection: for 60m the guest stands still[^]*--force-owner NODE/,
+    );
+  });
+
+  test.each([
+    ["Switch", "node-b", 3, "the guest goes on there in its ordinary instance, unprotected"],
+    ["Switch", "node-c", 3, "goes on with the guest if all of it has arrived there"],
+    ["Switch", "node-d", 2, "must be a node of one of its sides (node-b, node-c)"],
+    ["Disks", "node-c", 3, "node-c has no whole copy of billing"],
+  ])("in phase %s is told what a forced owner %s means", async (phase, node, status, says) => {
+    report({ phase });
+    const ran = await twinrun(`failover billing --force-owner ${node} --reason fire`);
+    expect(ran).toEqual({ status, said: expect.stringContaining(says) });
+  });
+});

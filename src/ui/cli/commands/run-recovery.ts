@@ -1,0 +1,113 @@
+/** `recovery`: a word that says what is wanted of recovery points, and what that word does. */
+import { RECOVERY_VERBS, type RecoveryVerb } from "../shell/command-table.ts";
+import { type CsvRow, writeCsv } from "../../../lib/csv.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { readNamespace, readScope, readVm, readVms, type Session } from "../shell/session.ts";
+import { writeTable } from "../../../lib/table.ts";
+import {
+  encodePoint,
+  encodeLatenessRow,
+  listPointColumns,
+  listReportColumns,
+  summarizeVms,
+} from "../../core/recovery-table.ts";
+import { hasPolicy } from "../../core/recovery-text.ts";
+import { printSiteCredentials } from "./recovery-credentials.ts";
+import { moveRecovery, startRecovery, testRecovery } from "./recovery-requests.ts";
+import { returnRecovery } from "./recovery-return.ts";
+import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+
+/** The names of the command line are those after the word. */
+const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>> = {
+  points: showPoints,
+  report: showReport,
+  test: testRecovery,
+  start: startRecovery,
+  move: moveRecovery,
+  return: returnRecovery,
+  credentials: printSiteCredentials,
+};
+
+export async function runRecovery(session: Session): Promise<number> {
+  const [word, ...names] = session.invocation.names;
+  const verb = RECOVERY_VERBS.find((each) => each === word);
+  if (verb === undefined) {
+    const verbs = new Intl.ListFormat("en", { type: "disjunction" }).format(RECOVERY_VERBS);
+    throw usageWrong(`recovery takes ${verbs}, not ${word ?? ""}`);
+  }
+  if (verb !== "return" && session.invocation.switches.has("call-off")) {
+    throw usageWrong(`recovery ${verb} takes no --call-off: only a return is called off`);
+  }
+  return RUN[verb]({ ...session, invocation: { ...session.invocation, names } });
+}
+
+async function showPoints(session: Session): Promise<number> {
+  const { invocation, terminal } = session;
+  const vm = await readOnlyVm(session);
+  const { name } = vm.metadata;
+  const { points = [], policy, objectiveSeconds } = vm.status?.disasterRecovery ?? {};
+  const rows = points.map(encodePoint);
+  if (printForPrograms(session, { protectedVm: name, policy, objectiveSeconds, points: rows }, rows)) {
+    return 0;
+  }
+  if (points.length === 0) {
+    const why = findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not looked yet";
+    terminal.say(`No recovery point of ${name} is known: ${why}`);
+    return 0;
+  }
+  const headless = invocation.switches.has("no-headers");
+  terminal.print(writeTable(listPointColumns(Date.now()), points, { paint: terminal.paint, headless }));
+  return 0;
+}
+
+/** Reads the protected VM that the command names, which must have a DRPolicy. */
+async function readOnlyVm(session: Session): Promise<ShownVm> {
+  const { names, switches, numbers } = session.invocation;
+  const [name, ...more] = names;
+  if (name === undefined || more.length > 0) {
+    throw usageWrong("recovery points needs one NAME, as in: kubectl twinrun recovery points web");
+  }
+  if (switches.has("all-namespaces") || numbers.has("since")) {
+    throw usageWrong("recovery points is for one protected VM: leave out --all-namespaces and --since");
+  }
+  const vm = await readVm(session, await readNamespace(session), name);
+  if (!hasPolicy(vm)) {
+    const remedy = "name a DRPolicy in spec.disasterRecovery.policyRef";
+    throw new CliFailure("Failed", `no recovery points are made of ${name}: ${remedy}`);
+  }
+  return vm;
+}
+
+async function showReport(session: Session): Promise<number> {
+  const { invocation, terminal } = session;
+  const namespace = await readScope(session);
+  const nowMs = Date.now();
+  const vms = (await readVms(session, namespace)).filter(hasPolicy);
+  const rows = summarizeVms(vms, { nowMs, sinceMs: invocation.numbers.get("since") });
+  const encoded = rows.map(encodeLatenessRow);
+  if (printForPrograms(session, { protectedVms: encoded }, encoded)) {
+    return 0;
+  }
+  if (rows.length === 0) {
+    const where = namespace === undefined ? "in any namespace" : `in namespace ${namespace}; -A looks in all`;
+    terminal.say(`No recovery points are made of any protected VM ${where}.`);
+    return 0;
+  }
+  const headless = invocation.switches.has("no-headers");
+  const columns = listReportColumns({ withNamespace: namespace === undefined, nowMs });
+  terminal.print(writeTable(columns, rows, { paint: terminal.paint, headless }));
+  return 0;
+}
+
+/** False where a table is wanted. */
+function printForPrograms({ invocation, terminal }: Session, value: unknown, rows: readonly CsvRow[]): boolean {
+  const output = invocation.texts.get("output") ?? "table";
+  if (output === "json" || output === "yaml") {
+    terminal.print([encodeOutput(value, output)]);
+  } else if (output === "csv") {
+    const [heads, ...lines] = writeCsv(rows);
+    terminal.print(heads === undefined ? [] : invocation.switches.has("no-headers") ? lines : [heads, ...lines]);
+  }
+  return output !== "table";
+}

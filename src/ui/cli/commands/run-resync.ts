@@ -1,0 +1,20 @@
+/** `resync`: the standby is given a whole copy once more, whatever both sides believe to have in common. */
+import { askResync, encodeResync } from "../../core/confirmations.ts";
+import { confirm } from "../shell/confirm.ts";
+import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
+
+export async function runResync(session: Session): Promise<number> {
+  const { cluster, terminal, call, invocation } = session;
+  const [given = ""] = invocation.names;
+  const namespace = await readNamespace(session);
+  const vm = await readVm(session, namespace, given);
+  const { name } = vm.metadata;
+  await confirm(session, askResync(vm));
+  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, encodeResync(vm, new Date().toISOString()), {
+    ...call,
+    fieldManager: CLI_FIELD_MANAGER,
+  });
+  terminal.print([`a whole copy of ${name} is asked for; follow it with: kubectl twinrun status ${name} --watch`]);
+  return 0;
+}

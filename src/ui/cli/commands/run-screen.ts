@@ -1,0 +1,209 @@
+/** `screen`: a port of this machine that leads to the guest's screen, and a VNC viewer that connects to it. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { createServer, type Server, type Socket } from "node:net";
+import { basename, delimiter, join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { createWebSocketStream } from "ws";
+import { decideReturn } from "../../../api/guest-streams.ts";
+import {
+  type ConnectionEnd,
+  connectGuest,
+  type GuestWindow,
+  openWindow,
+  PATIENCE_MS,
+} from "../shell/guest-connection.ts";
+import { untilAborted } from "../shell/follow.ts";
+import { type Session } from "../shell/session.ts";
+import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+
+const HOST = "127.0.0.1";
+const PORT_MAX = 65_535;
+const VIEWERS = ["remote-viewer", "vncviewer"];
+
+export async function runScreen(session: Session): Promise<number> {
+  const { invocation, terminal, signal } = session;
+  const wanted = invocation.numbers.get("port") ?? 0;
+  if (wanted > PORT_MAX) {
+    throw usageWrong(`--port must be at most ${PORT_MAX}, not ${wanted}`);
+  }
+  const isProxyOnly = invocation.switches.has("proxy-only");
+  const program = isProxyOnly ? undefined : chooseViewer(invocation.texts.get("viewer"));
+  const window = await openWindow(session, "screen");
+  // Says at once what would keep the viewer from connecting.
+  const takesOver = invocation.switches.has("take-over");
+  const trial = await connectGuest(session, window, { patienceMs: PATIENCE_MS.first, signal, takesOver });
+  trial.terminate();
+  const proxy = new ScreenProxy(session, window);
+  const port = await proxy.listen(wanted);
+  try {
+    if (program === undefined) {
+      terminal.print([String(port)]);
+      terminal.say(`Connect a VNC viewer to ${HOST}::${port}. Press Ctrl+C to end.`);
+      await Promise.race([proxy.refused, untilAborted(signal)]);
+      return 0;
+    }
+    return await showInViewer(session, proxy, [program, addressFor(program, port)]);
+  } finally {
+    proxy.close();
+  }
+}
+
+function chooseViewer(wanted: string | undefined): string {
+  const folders = (process.env["PATH"] ?? "").split(delimiter);
+  const found = wanted ?? VIEWERS.find((name) => folders.some((folder) => existsSync(join(folder, name))));
+  if (found === undefined) {
+    throw new CliFailure(
+      "Failed",
+      `there is no ${VIEWERS.join(" and no ")} on this machine: install one, name another viewer with --viewer, or use --proxy-only`,
+    );
+  }
+  return found;
+}
+
+/** Two colons stand before a port; after one colon viewers expect the number of a display. */
+const addressFor = (program: string, port: number): string =>
+  basename(program) === "remote-viewer" ? `vnc://${HOST}:${port}` : `${HOST}::${port}`;
+
+/** Most viewers end with their connection. Then they are started again, unless it was the user who ended them. */
+async function showInViewer(
+  { terminal, signal }: Session,
+  proxy: ScreenProxy,
+  [program, address]: readonly [string, string],
+): Promise<number> {
+  for (;;) {
+    const viewer = spawn(program, [address], { stdio: "ignore" });
+    const stop = (): void => {
+      viewer.kill();
+    };
+    signal.addEventListener("abort", stop);
+    let status: number | null;
+    try {
+      status = await Promise.race([untilEnded(viewer, program), proxy.refused]);
+    } finally {
+      signal.removeEventListener("abort", stop);
+      stop();
+    }
+    if (status !== 0 && !proxy.hasServed && !signal.aborted) {
+      const says = `${program} ended with status ${status ?? "unknown"} before it connected`;
+      throw new CliFailure("Failed", `${says}: name another viewer with --viewer, or use --proxy-only`);
+    }
+    if (signal.aborted || !proxy.isWanted) {
+      return 0;
+    }
+    terminal.say("Opening the viewer again.");
+  }
+}
+
+/** Resolves with the exit status; null if a signal ended it. */
+function untilEnded(viewer: ChildProcess, program: string): Promise<number | null> {
+  return new Promise((resolve, reject) => {
+    viewer.once("error", (cause) => {
+      reject(
+        new CliFailure("Failed", `${program} cannot be started (${cause.message}); name another with --viewer`, {
+          cause,
+        }),
+      );
+    });
+    viewer.once("exit", resolve);
+  });
+}
+
+/** Joins each connection of a viewer to one of the guest's screen, one at a time. */
+class ScreenProxy {
+  readonly #session: Session;
+  readonly #window: GuestWindow;
+  readonly #server: Server;
+  #viewer: Socket | undefined;
+  #refuse: (failure: unknown) => void = () => undefined;
+  hasServed = false;
+  /** Whether the last connection was ended by the guest's side, so that the user still wants to see the screen. */
+  isWanted = false;
+  /** Rejects when the screen cannot be had any more. */
+  readonly refused: Promise<never>;
+
+  constructor(session: Session, window: GuestWindow) {
+    this.#session = session;
+    this.#window = window;
+    this.refused = new Promise<never>((_resolve, reject) => {
+      this.#refuse = reject;
+    });
+    this.refused.catch(() => undefined);
+    this.#server = createServer({ pauseOnConnect: true }, (viewer) => {
+      void this.#serve(viewer);
+    });
+  }
+
+  listen(wanted: number): Promise<number> {
+    return new Promise((resolve, reject) => {
+      this.#server.once("error", (cause) => {
+        reject(
+          new CliFailure("Failed", `port ${wanted} cannot be used (${cause.message}); choose another --port`, {
+            cause,
+          }),
+        );
+      });
+      this.#server.listen(wanted, HOST, () => {
+        const address = this.#server.address();
+        resolve(typeof address === "object" && address !== null ? address.port : wanted);
+      });
+    });
+  }
+
+  close(): void {
+    this.#viewer?.destroy();
+    this.#server.close();
+  }
+
+  async #serve(viewer: Socket): Promise<void> {
+    viewer.on("error", () => undefined); // A close event follows every error.
+    if (this.#viewer !== undefined) {
+      viewer.destroy();
+      return;
+    }
+    this.#viewer = viewer;
+    try {
+      await this.#join(viewer);
+    } catch (error) {
+      this.#refuse(error);
+    } finally {
+      this.#viewer = undefined;
+      viewer.destroy();
+    }
+  }
+
+  /** Resolves when the viewer or the guest's side has ended the connection. */
+  async #join(viewer: Socket): Promise<void> {
+    const { signal, terminal } = this.#session;
+    this.isWanted = false;
+    const socket = await connectGuest(this.#session, this.#window, { patienceMs: PATIENCE_MS.again, signal });
+    if (viewer.destroyed) {
+      socket.terminate();
+      return;
+    }
+    this.hasServed = true;
+    const broken = new Promise<ConnectionEnd>((resolve) => {
+      socket.once("close", (code, reason) => {
+        resolve({ code, says: reason.toString() });
+      });
+    });
+    const left = new Promise<undefined>((resolve) => {
+      viewer.once("close", () => {
+        resolve(undefined);
+      });
+    });
+    const stream = createWebSocketStream(socket);
+    pipeline(stream, viewer, stream).catch(() => undefined); // What ended it is in the close code.
+    const end = await Promise.race([broken, left]);
+    socket.terminate();
+    if (end === undefined) {
+      return;
+    }
+    const { code, says } = end;
+    if (decideReturn(code) === "never") {
+      throw new CliFailure("Refused", says);
+    }
+    this.isWanted = true;
+    terminal.say(says === "" ? "The connection to the screen broke off." : `${says}.`);
+  }
+}

@@ -1,0 +1,78 @@
+/** `serial`: this terminal becomes that of the guest. */
+import { type WebSocket } from "ws";
+import { decideReturn } from "../../../api/guest-streams.ts";
+import { type ConnectionEnd, connectGuest, openWindow, PATIENCE_MS } from "../shell/guest-connection.ts";
+import { type Session } from "../shell/session.ts";
+import { type Terminal } from "../shell/terminal.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+
+/** Ctrl+], as telnet and virtctl have it. */
+const LEAVE_KEY = 0x1d;
+
+export async function runSerial(session: Session): Promise<number> {
+  const { terminal, invocation } = session;
+  const window = await openWindow(session, "serial");
+  const takesOver = invocation.switches.has("take-over");
+  const first = await connectGuest(session, window, {
+    patienceMs: PATIENCE_MS.first,
+    signal: session.signal,
+    takesOver,
+  });
+  terminal.say(`Connected to the serial line of ${window.name}. Press Ctrl+] to leave, Enter if you see nothing.`);
+  const leaving = new AbortController();
+  const signal = AbortSignal.any([session.signal, leaving.signal]);
+  let socket = first;
+  const release = terminal.takeKeys((keys) => {
+    const end = keys.indexOf(LEAVE_KEY);
+    const typed = end === -1 ? keys : keys.subarray(0, end);
+    if (typed.length > 0 && socket.readyState === socket.OPEN) {
+      socket.send(typed, { binary: true });
+    }
+    if (end !== -1) {
+      leaving.abort();
+    }
+  });
+  try {
+    for (;;) {
+      const end = await showLine(socket, terminal, signal);
+      signal.throwIfAborted();
+      if (decideReturn(end.code) === "never") {
+        throw new CliFailure("Refused", end.says);
+      }
+      terminal.say(`${end.says}; connecting again`);
+      socket = await connectGuest(session, window, { patienceMs: PATIENCE_MS.again, signal });
+      terminal.say("Connected again.");
+    }
+  } catch (error) {
+    if (leaving.signal.aborted) {
+      return 0;
+    }
+    throw error;
+  } finally {
+    release();
+    socket.terminate();
+  }
+}
+
+/** Shows what the guest writes until the connection ends. */
+function showLine(socket: WebSocket, terminal: Terminal, signal: AbortSignal): Promise<ConnectionEnd> {
+  return new Promise((resolve) => {
+    const leave = (): void => {
+      socket.terminate();
+    };
+    signal.addEventListener("abort", leave);
+    socket.on("message", (data, isBinary) => {
+      const content = data as Buffer;
+      if (isBinary) {
+        void terminal.write(content);
+      } else {
+        terminal.say(`[${content.toString()}]`);
+      }
+    });
+    socket.on("close", (code, reason) => {
+      signal.removeEventListener("abort", leave);
+      resolve({ code, says: reason.length === 0 ? "the connection broke off" : reason.toString() });
+    });
+    socket.resume();
+  });
+}

@@ -1,0 +1,114 @@
+/** `slow`: how the services of guests answer, and why they are slow; `advise`: what to change of a guest for good. */
+import { adviseVm } from "../../core/advice-text.ts";
+import { buildServiceMap } from "../../core/service-map.ts";
+import { isProbed, rankServices, summarizeService } from "../../core/service-summary.ts";
+import { encodeService, listServiceColumns } from "../../core/service-tables.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { writeTable } from "../../../lib/table.ts";
+import {
+  type ReportStyle,
+  writeAdvice,
+  writeFirstProbe,
+  writeServiceNotes,
+  writeServiceReport,
+} from "../display/slow-report.ts";
+import { ask, kinds, listObjects, readScope, readVms, type Session } from "../shell/session.ts";
+
+type Asked = {
+  readonly namespace: string | undefined;
+  readonly vms: readonly ShownVm[];
+  /** The guest that the command line names, if it names one. */
+  readonly named: ShownVm | undefined;
+  readonly style: ReportStyle;
+};
+
+async function readAsked(session: Session): Promise<Asked> {
+  const namespace = await readScope(session);
+  const vms = await readVms(session, namespace);
+  const style = { paint: session.terminal.paint, nowMs: Date.now(), withNamespace: namespace === undefined };
+  return { namespace, vms, named: session.invocation.names.length > 0 ? vms[0] : undefined, style };
+}
+
+/** Prints `value` if -o asks for JSON or YAML, and says whether it did. */
+function printForPrograms({ invocation, terminal }: Session, value: unknown): boolean {
+  const output = invocation.texts.get("output");
+  if (output !== "json" && output !== "yaml") {
+    return false;
+  }
+  terminal.print([encodeOutput(value, output)]);
+  return true;
+}
+
+function sayNoProbes({ terminal }: Session, namespace: string | undefined): void {
+  const where = namespace === undefined ? "" : ` in namespace ${namespace}; -A looks in all`;
+  terminal.say(`No protected VM has probes${where}. \`kubectl twinrun slow NAME\` shows how to add one.`);
+}
+
+export async function runSlow(session: Session): Promise<number> {
+  const asked = await readAsked(session);
+  if (asked.named === undefined) {
+    showServices(session, asked);
+  } else {
+    await showService(session, asked.named, asked);
+  }
+  return 0;
+}
+
+function showServices(session: Session, { namespace, vms, style }: Asked): void {
+  const { invocation, terminal } = session;
+  const services = rankServices(vms, style.nowMs);
+  if (printForPrograms(session, { services: services.map(encodeService) })) {
+    return;
+  }
+  if (services.length === 0) {
+    sayNoProbes(session, namespace);
+    return;
+  }
+  const headless = invocation.switches.has("no-headers");
+  terminal.print(writeTable(listServiceColumns(style.withNamespace), services, { paint: style.paint, headless }));
+  if (!headless) {
+    terminal.print(writeServiceNotes(services, buildServiceMap(vms, { nowMs: style.nowMs, isComplete: true }), style));
+  }
+}
+
+async function showService(session: Session, vm: ShownVm, { namespace, style }: Asked): Promise<void> {
+  const { nowMs } = style;
+  const service = { vm, summary: summarizeService(vm, nowMs) };
+  if (printForPrograms(session, encodeService(service))) {
+    return;
+  }
+  // A user who may read only this guest still sees what its own status says of its dependencies.
+  const all = await ask(listObjects<ShownVm>(session, kinds.protectedVm, { namespace }));
+  const map = buildServiceMap(valueOr(all, [vm]), { nowMs, isComplete: all.tag === "known" });
+  session.terminal.print(writeServiceReport(service, map, style));
+}
+
+const ADVICE_ORDER = ["step", "fits", "tooEarly"] as const;
+
+export async function runAdvise(session: Session): Promise<number> {
+  const { namespace, vms, named, style } = await readAsked(session);
+  const advised = vms
+    .filter(isProbed)
+    .map((vm) => ({ vm, advice: adviseVm(vm, style.nowMs) }))
+    .sort((one, other) => ADVICE_ORDER.indexOf(one.advice.tag) - ADVICE_ORDER.indexOf(other.advice.tag));
+  const encoded = advised.map(({ vm: { metadata }, advice: { tag, ...rest } }) => ({
+    namespace: metadata.namespace,
+    protectedVm: metadata.name,
+    verdict: tag,
+    ...rest,
+  }));
+  if (printForPrograms(session, { advice: encoded })) {
+    return 0;
+  }
+  if (advised.length > 0) {
+    const texts = advised.map(({ vm, advice }) => writeAdvice(vm, advice, style));
+    session.terminal.print(texts.flatMap((lines) => ["", ...lines]).slice(1));
+  } else if (named === undefined) {
+    sayNoProbes(session, namespace);
+  } else {
+    session.terminal.print(["Usage is recorded only of guests with probes.", ...writeFirstProbe(named)]);
+  }
+  return 0;
+}

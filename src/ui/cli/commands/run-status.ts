@@ -1,0 +1,230 @@
+/** `status`, `describe` and `events`: what is to be seen. */
+import { keyOf } from "../../../platform/kube/kube-object.ts";
+import { writeDescription } from "../display/description.ts";
+import { sortEvents, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
+import { listEventColumns } from "../display/event-table.ts";
+import { isEventOf, listEventSubjects } from "../../core/event-subjects.ts";
+import { listEvents } from "../../doctor/guest-events.ts";
+import { followObjects } from "../shell/follow.ts";
+import { encodeOutput, type ObjectForm } from "../../../platform/kube/object-text.ts";
+import { encodeObjects } from "../shell/output.ts";
+import { findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import {
+  ask,
+  askPair,
+  kinds,
+  readNamespace,
+  readScope,
+  readVm,
+  readVms,
+  type Session,
+  sortObjects,
+} from "../shell/session.ts";
+import { hasPolicy } from "../../core/recovery-text.ts";
+import { isProbed } from "../../core/service-summary.ts";
+import { listStatusColumns, type StatusTable } from "../display/status-table.ts";
+import { type Column, measureTable, writeTable } from "../../../lib/table.ts";
+
+const formOf = ({ invocation }: Session): ObjectForm | undefined => {
+  const output = invocation.texts.get("output");
+  return output === "json" || output === "yaml" ? output : undefined;
+};
+
+export async function runStatus(session: Session): Promise<number> {
+  const namespace = await readScope(session);
+  const { invocation, terminal } = session;
+  if (invocation.switches.has("watch")) {
+    await watchStatus(session, namespace);
+    return 0;
+  }
+  const vms = await readVms(session, namespace);
+  const form = formOf(session);
+  if (form !== undefined) {
+    terminal.print([encodeOutput(encodeObjects(vms, invocation.names.length === 1), form)]);
+  } else if (invocation.texts.get("output") === "name") {
+    terminal.print(vms.map(({ metadata }) => `protectedvm.twinrun.dev/${metadata.name}`));
+  } else {
+    printStatus(session, vms, namespace);
+  }
+  return 0;
+}
+
+function printStatus(session: Session, vms: readonly ShownVm[], namespace: string | undefined): void {
+  const { terminal, invocation } = session;
+  if (vms.length === 0) {
+    const where = namespace === undefined ? "in any namespace" : `in namespace ${namespace}; -A shows all namespaces`;
+    terminal.say(`No protected VMs ${where}.`);
+    return;
+  }
+  terminal.print(
+    writeTable(
+      listColumns(session, namespace, {
+        nowMs: Date.now(),
+        withRecovery: vms.some(hasPolicy),
+        withProbes: vms.some(isProbed),
+      }),
+      vms,
+      {
+        paint: terminal.paint,
+        headless: invocation.switches.has("no-headers"),
+      },
+    ),
+  );
+}
+
+const listColumns = (
+  { invocation }: Session,
+  namespace: string | undefined,
+  table: Pick<StatusTable, "nowMs" | "withRecovery" | "withProbes">,
+): readonly Column<ShownVm>[] =>
+  listStatusColumns({
+    ...table,
+    withNamespace: namespace === undefined,
+    isWide: invocation.texts.get("output") === "wide",
+  });
+
+/** A line for each change that is to be seen in it; ages alone are none. */
+async function watchStatus(session: Session, namespace: string | undefined): Promise<void> {
+  const { terminal, invocation } = session;
+  const isWanted = ({ metadata }: ShownVm): boolean =>
+    invocation.names.length === 0 || invocation.names.includes(metadata.name);
+  const startedMs = Date.now();
+  const shown = new Map<string, string>();
+  let widths: readonly number[] = [];
+  let headless = invocation.switches.has("no-headers");
+  let withRecovery = false;
+  let withProbes = false;
+  const show = (vms: readonly ShownVm[]): void => {
+    const form = formOf(session);
+    if (form !== undefined) {
+      terminal.print(vms.map((vm) => (form === "yaml" ? "---\n" : "") + encodeOutput(encodeObjects([vm], true), form)));
+      return;
+    }
+    const columns = listColumns(session, namespace, { nowMs: Date.now(), withRecovery, withProbes });
+    widths = measureTable(columns, vms, widths);
+    terminal.print(writeTable(columns, vms, { paint: terminal.paint, headless, widths }));
+    headless = true;
+  };
+  const isNews = (vm: ShownVm): boolean => {
+    const columns = listColumns(session, namespace, { nowMs: startedMs, withRecovery: false, withProbes: true });
+    const text = [
+      ...writeTable(columns, [vm], { headless: true }),
+      findVmCondition(vm, "RecoveryPointFresh")?.reason,
+    ].join();
+    const before = shown.get(keyOf(vm.metadata));
+    shown.set(keyOf(vm.metadata), text);
+    return before !== text || formOf(session) !== undefined;
+  };
+  await followObjects<ShownVm>(session, {
+    kind: kinds.protectedVm,
+    scope: { namespace },
+    onFirst: (vms) => {
+      const first = sortObjects(vms.filter(isWanted));
+      first.forEach(isNews);
+      withRecovery = first.some(hasPolicy);
+      withProbes = first.some(isProbed);
+      if (first.length > 0) {
+        show(first);
+      }
+    },
+    onChange: ({ key, after }) => {
+      if (after === undefined) {
+        if (shown.delete(key)) {
+          terminal.say(`${key} is gone`);
+        }
+      } else if (isWanted(after) && isNews(after)) {
+        show([after]);
+      }
+    },
+  });
+}
+
+export async function runDescribe(session: Session): Promise<number> {
+  const [name = ""] = session.invocation.names;
+  const vm = await readVm(session, await readNamespace(session), name);
+  const [pair, events] = await Promise.all([askPair(session, vm), ask(listEvents(session, [vm]))]);
+  session.terminal.print(writeDescription({ vm, pair, events, nowMs: Date.now() }, session.terminal.paint));
+  return 0;
+}
+
+export async function runEvents(session: Session): Promise<number> {
+  const namespace = await readScope(session);
+  const vms = await readVms(session, namespace);
+  if (session.invocation.switches.has("watch")) {
+    await watchEvents(session, namespace, vms);
+    return 0;
+  }
+  const events = sortEvents(await listEvents(session, vms));
+  const form = formOf(session);
+  if (form !== undefined) {
+    session.terminal.print([encodeOutput(encodeObjects(events, false), form)]);
+  } else if (events.length === 0) {
+    session.terminal.say(
+      "No events of protected VMs. (Kubernetes forgets events after an hour, unless told otherwise.)",
+    );
+  } else {
+    printEvents(session, events, { namespace, headless: session.invocation.switches.has("no-headers") });
+  }
+  return 0;
+}
+
+type EventStyle = {
+  readonly namespace: string | undefined;
+  readonly headless: boolean;
+  readonly widths?: readonly number[];
+};
+
+/** Returns the widths, for more of the same table. */
+function printEvents({ terminal }: Session, events: readonly KubeEvent[], style: EventStyle): readonly number[] {
+  const { namespace, headless, widths = [] } = style;
+  const columns = listEventColumns({ withNamespace: namespace === undefined, withObject: true, nowMs: Date.now() });
+  const wider = measureTable(columns, events, widths);
+  terminal.print(writeTable(columns, events, { paint: terminal.paint, headless, widths: wider }));
+  return wider;
+}
+
+/**
+ * Of the namespace of the ProtectedVMs, or of all: events of a standby or a GuestPair elsewhere are followed only with -A. Whose
+ * sides have moved meanwhile is asked anew at each event.
+ */
+async function watchEvents(session: Session, namespace: string | undefined, vms: readonly ShownVm[]): Promise<void> {
+  const { invocation } = session;
+  const current = new Map(vms.map((vm) => [keyOf(vm.metadata), vm]));
+  let widths: readonly number[] | undefined;
+  const show = (events: readonly KubeEvent[]): void => {
+    const subjects = listEventSubjects([...current.values()], session.systemNamespace);
+    const wanted = sortEvents(events.filter((event) => isEventOf(event, subjects)));
+    if (wanted.length === 0) {
+      return;
+    }
+    const form = formOf(session);
+    if (form !== undefined) {
+      session.terminal.print(wanted.map((event) => encodeOutput(encodeObjects([event], true), form)));
+      return;
+    }
+    const headless = widths !== undefined || invocation.switches.has("no-headers");
+    widths = printEvents(session, wanted, { namespace, headless, ...(widths === undefined ? {} : { widths }) });
+  };
+  const followVms = followObjects<ShownVm>(session, {
+    kind: kinds.protectedVm,
+    scope: { namespace },
+    onFirst: () => undefined,
+    onChange: ({ key, after }) => {
+      const isWanted = invocation.names.length === 0 || invocation.names.includes(after?.metadata.name ?? "");
+      if (after !== undefined && isWanted) {
+        current.set(key, after);
+      }
+    },
+  });
+  const followEvents = followObjects<KubeEvent>(session, {
+    kind: kinds.event,
+    scope: { namespace },
+    onFirst: show,
+    onChange: ({ after }) => {
+      if (after !== undefined) {
+        show([after]);
+      }
+    },
+  });
+  await Promise.all([followVms, followEvents]);
+}

@@ -1,0 +1,63 @@
+/** `version`: the versions of this program, of Twinrun in the cluster, of KubeVirt and of Kubernetes. */
+import { componentOf } from "../../../cluster/core/objects/workloads.ts";
+import { type Known } from "../../../lib/known.ts";
+import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { OURS } from "../../doctor/read-facts.ts";
+import { ask, kinds, listObjects, type Session } from "../shell/session.ts";
+
+type Versions = Readonly<Record<string, string>>;
+
+export async function runVersion(session: Session): Promise<number> {
+  const { invocation, terminal, ownVersion } = session;
+  const versions: Versions = {
+    kubectlTwinrun: ownVersion,
+    node: process.version,
+    ...(invocation.switches.has("client") ? {} : await readVersions(session)),
+  };
+  const output = invocation.texts.get("output");
+  if (output === "json" || output === "yaml") {
+    terminal.print([encodeOutput(versions, output)]);
+  } else {
+    const width = Math.max(...Object.keys(versions).map((name) => name.length));
+    terminal.print(Object.entries(versions).map(([name, version]) => `${`${name}:`.padEnd(width + 2)} ${version}`));
+  }
+  return 0;
+}
+
+async function readVersions(session: Session): Promise<Versions> {
+  const { cluster, call, systemNamespace: namespace } = session;
+  // Asked first, and without a fallback: if there is no cluster, the user should hear that.
+  const { gitVersion } = await cluster.readServerVersion(call);
+  const [kubevirts, deployments, daemonSets] = await Promise.all([
+    ask(listObjects<KubeVirt>(session, kinds.kubevirt)),
+    ask(listObjects<Workload>(session, kinds.deployment, { namespace, labelSelector: OURS })),
+    ask(listObjects<Workload>(session, kinds.daemonSet, { namespace, labelSelector: OURS })),
+  ]);
+  return {
+    kubernetes: gitVersion,
+    kubevirt: write(kubevirts, ([first]) => first?.status?.observedKubeVirtVersion),
+    operator: writePart(deployments, "operator"),
+    agent: writePart(daemonSets, "agent"),
+    quorum: writePart(deployments, "quorum"),
+  };
+}
+
+function write<Value>(fact: Known<Value>, make: (value: Value) => string | undefined): string {
+  return fact.tag === "unknown"
+    ? "unknown (it may not be read)"
+    : fact.tag === "absent"
+      ? "none"
+      : (make(fact.value) ?? "none");
+}
+
+/** The version label of a component and its image. */
+function writePart(fact: Known<readonly Workload[]>, component: string): string {
+  return write(fact, (workloads) => {
+    const found = workloads.find((each) => componentOf(each) === component);
+    return found && `${found.metadata.labels?.["app.kubernetes.io/version"] ?? "unknown"} (${findImage(found)})`;
+  });
+}
+
+const findImage = ({ spec }: Workload): string => spec?.template?.spec?.containers?.[0]?.image ?? "image unknown";

@@ -1,0 +1,102 @@
+/** The table of `status`. */
+import { writeAgeOf } from "../../../lib/age.ts";
+import { type Paint } from "../../../lib/colors.ts";
+import { writeMigration } from "../../core/live-progress.ts";
+import {
+  findMigration,
+  findVmCondition,
+  findSyncPercent,
+  type ShownVm,
+} from "../../../cluster/core/objects/vm-views.ts";
+import { isProbed, summarizeService } from "../../core/service-summary.ts";
+import { round } from "../../../lib/round.ts";
+import { type Column } from "../../../lib/table.ts";
+import { writeRecoveryPoint } from "../../core/recovery-text.ts";
+import { writeVerified } from "../../core/verification-text.ts";
+
+export type StatusTable = {
+  readonly withNamespace: boolean;
+  /** Whether recovery points are made of any VM. */
+  readonly withRecovery: boolean;
+  /** Whether any VM has probes. */
+  readonly withProbes?: boolean;
+  readonly isWide: boolean;
+  readonly nowMs: number;
+};
+
+const none = "<none>";
+const orNone = (value: string | number | undefined): string => (value === undefined ? none : String(value));
+
+const ready = (vm: ShownVm): string => findVmCondition(vm, "Ready")?.status ?? "Unknown";
+
+/** Red is for a person to mend; yellow mends itself. */
+function paintReady(vm: ShownVm): keyof Paint | undefined {
+  if (findVmCondition(vm, "Stalled")?.status === "True" || findVmCondition(vm, "QuorumReachable")?.status === "False") {
+    return "bad";
+  }
+  return ready(vm) === "True" ? "good" : "doubtful";
+}
+
+/** A guest that stands still is as well protected as one that runs. One that migrates has the phase of that beside the reason. */
+function writeReason(vm: ShownVm): string {
+  const reason = orNone(findVmCondition(vm, "Ready")?.reason);
+  const state = findMigration(vm)?.phase ?? vm.status?.guestState;
+  return state === undefined ? reason : `${reason},${state}`;
+}
+
+/** `yes`, or how far the copy is. */
+function writeSync(vm: ShownVm): string {
+  const inSync = findVmCondition(vm, "InSync");
+  if (inSync?.status === "True") {
+    return "yes";
+  }
+  const percent = findSyncPercent(vm);
+  const isCopied = inSync?.reason === "Synchronising" || findMigration(vm) !== undefined;
+  return isCopied && percent !== undefined ? `${Math.floor(percent)}%` : "no";
+}
+
+export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[] {
+  const { withNamespace, withRecovery, withProbes = false, isWide, nowMs } = table;
+  const latency = (vm: ShownVm): string => {
+    const figures = vm.status?.checkpoint?.addedLatency;
+    return figures === undefined ? none : `${round(figures.p50Ms)}/${round(figures.p99Ms)} ms`;
+  };
+  return [
+    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ metadata }: ShownVm) => orNone(metadata.namespace) }] : []),
+    { head: "NAME", cell: ({ metadata }) => metadata.name },
+    { head: "READY", cell: ready, paint: paintReady },
+    { head: "REASON", cell: writeReason, paint: paintReady },
+    { head: "PRIMARY", cell: ({ status }) => orNone(status?.primary?.node) },
+    { head: "STANDBY", cell: ({ status }) => orNone(status?.standby?.node) },
+    { head: "IN-SYNC", cell: writeSync },
+    {
+      head: "LAST-FAILOVER",
+      cell: ({ status }) => (status?.lastFailover === undefined ? "never" : writeAgeOf(status.lastFailover.at, nowMs)),
+    },
+    ...(withRecovery ? [{ head: "RECOVERY-POINT", cell: (vm: ShownVm) => writeRecoveryPoint(vm, nowMs) }] : []),
+    ...(withProbes ? [{ head: "SERVICES", cell: (vm: ShownVm) => writeServices(vm, nowMs) }] : []),
+    { head: "AGE", cell: ({ metadata }) => writeAgeOf(metadata.creationTimestamp, nowMs) },
+    ...(isWide
+      ? [
+          { head: "GROUP", cell: ({ spec }: ShownVm) => orNone(spec?.failover?.group) },
+          { head: "TERM", cell: ({ status }: ShownVm) => orNone(status?.term) },
+          { head: "ADDED-LATENCY", cell: latency },
+          { head: "CHECKPOINTS", cell: ({ status }: ShownVm) => writeRate(status?.checkpoint?.perSecond) },
+          { head: "VERIFIED", cell: ({ status }: ShownVm) => writeVerified(status?.verification, nowMs) },
+          { head: "GUEST", cell: ({ status }: ShownVm) => orNone(status?.guest) },
+          { head: "MESSAGE", cell: writeMessage },
+        ]
+      : []),
+  ];
+}
+
+const writeServices = (vm: ShownVm, nowMs: number): string => (isProbed(vm) ? summarizeService(vm, nowMs).state : none);
+
+const writeRate = (perSecond: number | undefined): string => (perSecond === undefined ? none : `${round(perSecond)}/s`);
+
+/** What a person has to do is shown before the state of the guest. */
+function writeMessage(vm: ShownVm): string {
+  const stalled = findVmCondition(vm, "Stalled");
+  const state = writeMigration(vm) ?? findVmCondition(vm, "Ready")?.message;
+  return (stalled?.status === "True" ? stalled.message : state) ?? none;
+}

@@ -1,0 +1,158 @@
+/** Follows objects of the API server until something is true of one, or for as long as somebody watches. */
+import { type ListScope } from "../../../platform/kube/cluster.ts";
+import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
+import { type KubeObject, type ResourceKind } from "../../../platform/kube/kube-object.ts";
+import { type Change, Reflector } from "../../../platform/kube/reflector.ts";
+import { sleep as rest } from "../../../platform/telemetry/sleep.ts";
+import { present } from "../../../lib/assert.ts";
+import { COMMANDS } from "./command-table.ts";
+import { kinds, type Session } from "./session.ts";
+import { type WaitStep } from "../../core/requests.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { writeAge } from "../../../lib/age.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+
+export type Followed<T extends KubeObject> = {
+  readonly kind: ResourceKind;
+  readonly scope: ListScope;
+  /** Is called once, with all objects that exist. */
+  readonly onFirst: (objects: readonly T[]) => void;
+  readonly onChange: (change: Change<T>) => void;
+};
+
+/** Ends only with ^C. An API server that is away for a while is waited for. */
+export async function followObjects<T extends KubeObject>(session: Session, followed: Followed<T>): Promise<void> {
+  const { cluster, signal, call } = session;
+  const { kind, scope } = followed;
+  // A mistake is told at once, instead of being tried again for ever.
+  await cluster.list(kind, scope, call);
+  const reflector = new Reflector<T>({ cluster, kind, scope });
+  reflector.start();
+  try {
+    await Promise.race([reflector.synced(), untilAborted(signal)]);
+    followed.onFirst(reflector.list());
+    reflector.onChange(followed.onChange);
+    await untilAborted(signal);
+  } finally {
+    await reflector.stop();
+  }
+}
+
+export function untilAborted(signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    if (signal.aborted) {
+      resolve();
+    }
+    signal.addEventListener("abort", () => {
+      resolve();
+    });
+  });
+}
+
+/** Whether the command waits for the operator, as the command line or else the command table says. */
+export const isToWait = ({ invocation: { command, switches, refused } }: Pick<Session, "invocation">): boolean =>
+  switches.has("wait") || (COMMANDS[command].waits?.isDefault === true && !refused.has("wait"));
+
+export const readTimeLimitMs = ({ invocation: { command, numbers } }: Pick<Session, "invocation">): number =>
+  numbers.get("timeout") ?? present(COMMANDS[command].waits, `how long ${command} waits`).timeoutMs;
+
+export type Wait = {
+  readonly namespace: string;
+  readonly name: string;
+  /** What goes on after the time limit, and how to take it back. */
+  readonly stays: string;
+  readonly decide: (vm: ShownVm | undefined) => Promise<WaitStep> | WaitStep;
+};
+
+/** `decide` is asked at every change and once in this time, for what it reads besides. */
+const LOOK_EVERY_MS = 1_000;
+
+/** Says what happens until it is done, for as long as --timeout allows; returns the last words. Throws Refused or TimedOut. */
+export async function waitForVm(session: Session, wait: Wait): Promise<string> {
+  const { cluster, terminal, signal } = session;
+  const { namespace, name } = wait;
+  const timeoutMs = readTimeLimitMs(session);
+  const scope = { namespace, fieldSelector: `metadata.name=${name}` };
+  const reflector = new Reflector<ShownVm>({ cluster, kind: kinds.protectedVm, scope });
+  reflector.start();
+  const untilMs = performance.now() + timeoutMs;
+  try {
+    await Promise.race([reflector.synced(), untilAborted(signal), sleep(timeoutMs)]);
+    for (;;) {
+      signal.throwIfAborted();
+      const step: WaitStep = reflector.isSynced
+        ? await wait.decide(reflector.get(`${namespace}/${name}`))
+        : { tag: "waiting", says: "the API server does not answer" };
+      if (isDone(step, { stays: wait.stays, timeoutMs, untilMs })) {
+        return step.says;
+      }
+      terminal.showProgress(step.says);
+      await untilChange(reflector, Math.min(LOOK_EVERY_MS, untilMs - performance.now()), signal);
+    }
+  } finally {
+    await reflector.stop();
+  }
+}
+
+type Look = Pick<Wait, "stays"> & { readonly look: () => Promise<WaitStep> };
+
+/**
+ * Waits for something that depends on many objects: `look` is called once a second. It goes on while the API server does not
+ * answer.
+ */
+export async function waitUntil(session: Session, { stays, look }: Look): Promise<string> {
+  const { terminal, signal } = session;
+  const timeoutMs = readTimeLimitMs(session);
+  const untilMs = performance.now() + timeoutMs;
+  for (;;) {
+    signal.throwIfAborted();
+    const step = await look().catch((error: unknown): WaitStep => {
+      if (hasKubeCode(error, "Unreachable", "TimedOut")) {
+        return { tag: "waiting", says: "the API server does not answer" };
+      }
+      throw error;
+    });
+    if (isDone(step, { timeoutMs, stays, untilMs })) {
+      return step.says;
+    }
+    terminal.showProgress(step.says);
+    await rest(Math.min(LOOK_EVERY_MS, untilMs - performance.now()), signal);
+  }
+}
+
+type Limit = Pick<Wait, "stays"> & { readonly timeoutMs: number; readonly untilMs: number };
+
+/** Throws Refused, or TimedOut when the time for what is not done is up. */
+function isDone(step: WaitStep, { timeoutMs, stays, untilMs }: Limit): boolean {
+  if (step.tag === "refused") {
+    throw new CliFailure("Refused", step.says);
+  }
+  if (step.tag === "waiting" && performance.now() >= untilMs) {
+    throw new CliFailure("TimedOut", `not done after ${writeAge(timeoutMs)} (${step.says}); ${stays}`);
+  }
+  return step.tag === "done";
+}
+
+function untilChange(reflector: Reflector<ShownVm>, timeoutMs: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const forget = reflector.onChange(() => {
+      end();
+    });
+    const timer = setTimeout(() => {
+      end();
+    }, timeoutMs);
+    const end = (): void => {
+      clearTimeout(timer);
+      forget();
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    signal.addEventListener("abort", end);
+  });
+}
+
+function sleep(durationMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    setTimeout(resolve, durationMs).unref();
+  });
+}

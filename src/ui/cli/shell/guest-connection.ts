@@ -1,0 +1,87 @@
+/** Connections to the screen or the serial line of a guest, made again for as long as that makes sense. */
+import { randomUUID } from "node:crypto";
+import { type WebSocket } from "ws";
+import { STREAM_API_VERSION, STREAM_PROTOCOL, type StreamKind } from "../../../api/guest-streams.ts";
+import { hasKubeCode, type KubeFailure } from "../../../platform/kube/kube-failure.ts";
+import { keepPulse } from "../../../platform/kube/keepalive.ts";
+import { sleep } from "../../../platform/telemetry/sleep.ts";
+import { kinds, readNamespace, type Session } from "./session.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+
+/** What the connections of one command have in common. */
+export type GuestWindow = {
+  readonly kind: StreamKind;
+  readonly namespace: string;
+  readonly name: string;
+  /** The id tells the operator that a new connection replaces the one before. */
+  readonly id: string;
+};
+
+export type ConnectionEnd = { readonly code: number; readonly says: string };
+
+/** At first the guest may be changing sides at this very moment; later its node may have to boot. */
+export const PATIENCE_MS = { first: 15_000, again: 300_000 } as const;
+const PAUSE_MIN_MS = 500;
+const PAUSE_MAX_MS = 10_000;
+
+type ConnectOptions = {
+  readonly patienceMs: number;
+  readonly signal: AbortSignal;
+  /** Only where the user has just asked for it, and not when a connection is made again. */
+  readonly takesOver?: boolean;
+};
+
+export async function openWindow(session: Session, kind: StreamKind): Promise<GuestWindow> {
+  const [name = ""] = session.invocation.names;
+  return { kind, namespace: await readNamespace(session), name, id: randomUUID() };
+}
+
+/** Resolves with an open WebSocket that is paused. Tries again while what stands in the way may pass. */
+export async function connectGuest(
+  session: Session,
+  { kind, namespace, name, id }: GuestWindow,
+  { patienceMs, signal, takesOver = false }: ConnectOptions,
+): Promise<WebSocket> {
+  const { cluster, call, terminal } = session;
+  const ref = { kind: { ...kinds.protectedVm, apiVersion: STREAM_API_VERSION }, namespace, name };
+  const query = { session: id, preserveSession: String(!takesOver) };
+  const untilMs = performance.now() + patienceMs;
+  for (let pauseMs = PAUSE_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
+    try {
+      const socket = await cluster.openStream(ref, kind, { query, protocol: STREAM_PROTOCOL }, { ...call, signal });
+      socket.on("error", () => undefined); // A close event follows every error.
+      keepPulse(socket);
+      return socket;
+    } catch (error) {
+      const mayPass = hasKubeCode(error, "ServerTrouble", "TooManyRequests", "Unreachable", "TimedOut");
+      if (!mayPass || performance.now() + pauseMs >= untilMs) {
+        throw explain(error, { kind, name });
+      }
+      terminal.showProgress(`waiting for the ${kind} of ${name}: ${saysOf(error)}`);
+    }
+    await sleep(pauseMs, signal);
+    signal.throwIfAborted();
+  }
+}
+
+const saysOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);
+
+function explain(error: unknown, { kind, name }: Pick<GuestWindow, "kind" | "name">): unknown {
+  if (hasKubeCode(error, "Conflict")) {
+    return new CliFailure("Refused", `${saysOf(error)}; --take-over takes it over`, { cause: error });
+  }
+  if (hasKubeCode(error, "ServerTrouble")) {
+    return new CliFailure("Failed", `the ${kind} of ${name} cannot be opened: ${saysOf(error)}`, { cause: error });
+  }
+  if (!hasKubeCode(error, "NotFound")) {
+    return error;
+  }
+  const says = saysOf(error);
+  return new CliFailure(
+    "Failed",
+    says.includes("ProtectedVM")
+      ? `${says}; \`kubectl twinrun status -A\` shows all, -n names another namespace`
+      : `this cluster does not offer the ${kind} of protected guests: install Twinrun's chart with screens.enabled=true`,
+    { cause: error },
+  );
+}

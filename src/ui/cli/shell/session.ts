@@ -1,0 +1,56 @@
+/** What every command gets: the parsed command line, the cluster, the terminal, and functions to read from the cluster. */
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { ask, findObject, kinds, listObjects } from "../../../platform/kube/cluster-reading.ts";
+import { type CallOptions, type Cluster } from "../../../platform/kube/cluster.ts";
+import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import { askPair, readVm } from "../../../cluster/informers/guest-reading.ts";
+import { type Invocation } from "./command-line.ts";
+import { type Terminal } from "./terminal.ts";
+import { usageWrong } from "../../../lib/cli-failure.ts";
+
+export { ask, askPair, findObject, kinds, listObjects, readVm };
+
+export type Session = {
+  readonly invocation: Invocation;
+  readonly cluster: Cluster;
+  readonly terminal: Terminal;
+  readonly ownVersion: string;
+  readonly systemNamespace: string;
+  /** Aborted by ^C. */
+  readonly signal: AbortSignal;
+  /** Options for every request: the signal, and how long it may take. */
+  readonly call: CallOptions;
+};
+
+/** The namespace of -n, else that of the context, else `default`. */
+export async function readNamespace({ invocation, cluster }: Session): Promise<string> {
+  return invocation.texts.get("namespace") ?? (await cluster.readOwnNamespace()) ?? "default";
+}
+
+/** The namespace to look in; undefined for all. */
+export async function readScope(session: Session): Promise<string | undefined> {
+  const { switches, texts, names } = session.invocation;
+  if (!switches.has("all-namespaces")) {
+    return readNamespace(session);
+  }
+  if (texts.has("namespace") || names.length > 0) {
+    throw usageWrong(
+      `--all-namespaces does not go with ${names.length > 0 ? "names" : "--namespace"}: leave out one of them`,
+    );
+  }
+  return undefined;
+}
+
+/** The ProtectedVMs that were named, in that order, or all in the namespace, sorted by namespace and name. */
+export async function readVms(session: Session, namespace: string | undefined): Promise<readonly ShownVm[]> {
+  const { names } = session.invocation;
+  if (names.length > 0) {
+    return Promise.all(names.map((name) => readVm(session, namespace ?? "default", name)));
+  }
+  return sortObjects(await listObjects<ShownVm>(session, kinds.protectedVm, { namespace }));
+}
+
+export function sortObjects<T extends KubeObject>(objects: readonly T[]): readonly T[] {
+  const key = ({ metadata }: T): string => `${metadata.namespace ?? ""}\n${metadata.name}`;
+  return objects.toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
+}

@@ -1,0 +1,144 @@
+/**
+ * An OpenID Connect provider, as the console uses it: the authorization code flow with state, nonce and PKCE, renewal by a refresh
+ * token, and its revocation. The ID token is what the user shows to the API server, which checks its signature.
+ *
+ * The provider is first asked when somebody signs in, so the console starts, and takes pasted tokens, while the provider is away.
+ */
+import * as openid from "openid-client";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { openProviderFetch } from "./provider-fetch.ts";
+import { type ProviderTokens } from "./session-times.ts";
+import { ConsoleRefusal, refuse } from "./authenticator.ts";
+
+export type IdentityProviderOptions = {
+  readonly issuer: string;
+  readonly clientId: string;
+  /** Is read for each use, so that a new secret needs no restart. Undefined for a public client. */
+  readonly readSecret: (() => string) | undefined;
+  readonly scopes: readonly string[];
+  readonly ca: Buffer | undefined;
+  /** Where the provider sends the browser back to. */
+  readonly returnAddress: string;
+  readonly log: Log;
+};
+
+/** What ties the provider's answer to the browser that has asked. */
+export type SignInSecrets = { readonly state: string; readonly nonce: string; readonly verifier: string };
+
+type Granted = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
+
+const TIMEOUT_SECONDS = 10;
+const REASON_LENGTH_MAX = 300;
+
+export class IdentityProvider {
+  readonly #options: IdentityProviderOptions;
+  #configuration: Promise<openid.Configuration> | undefined;
+
+  constructor(options: IdentityProviderOptions) {
+    this.#options = options;
+  }
+
+  /** The provider's host, by which users know it. */
+  get name(): string {
+    return new URL(this.#options.issuer).host;
+  }
+
+  /** The address to send the browser to, and what the browser has to keep meanwhile. Throws a ConsoleRefusal. */
+  begin(): Promise<{ readonly address: string; readonly secrets: SignInSecrets }> {
+    return this.#ask(async (configuration) => {
+      const [state, nonce, verifier] = [openid.randomState(), openid.randomNonce(), openid.randomPKCECodeVerifier()];
+      const address = openid.buildAuthorizationUrl(configuration, {
+        redirect_uri: this.#options.returnAddress,
+        scope: [...new Set(["openid", ...this.#options.scopes])].join(" "),
+        state,
+        nonce,
+        code_challenge: await openid.calculatePKCECodeChallenge(verifier),
+        code_challenge_method: "S256",
+      });
+      return { address: address.href, secrets: { state, nonce, verifier } };
+    });
+  }
+
+  /** `answer` is the query with which the browser came back. Throws a ConsoleRefusal. */
+  finish(answer: string, { state, nonce, verifier }: SignInSecrets): Promise<ProviderTokens> {
+    return this.#ask(async (configuration) => {
+      const address = new URL(this.#options.returnAddress);
+      address.search = answer;
+      const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier, idTokenExpected: true };
+      return this.#readTokens(await openid.authorizationCodeGrant(configuration, address, checks));
+    });
+  }
+
+  /** Throws a ConsoleRefusal: with status 401 if the provider has ended the session, and another one if it may work later. */
+  renew(refreshToken: string, subject: string): Promise<ProviderTokens> {
+    return this.#ask(async (configuration) => {
+      const tokens = this.#readTokens(await openid.refreshTokenGrant(configuration, refreshToken));
+      if (tokens.subject !== subject) {
+        throw refuse(401, "Unauthorized", `${this.name} has sent the token of another user; sign in again`);
+      }
+      return { ...tokens, refreshToken: tokens.refreshToken ?? refreshToken };
+    });
+  }
+
+  /** Never fails: a user who signs out is signed out of the console in any case, and the log says what the provider did. */
+  async revoke(refreshToken: string): Promise<void> {
+    await this.#ask(async (configuration) => {
+      if (configuration.serverMetadata().revocation_endpoint !== undefined) {
+        await openid.tokenRevocation(configuration, refreshToken, { token_type_hint: "refresh_token" });
+      }
+    }).catch(() => undefined);
+  }
+
+  #readTokens(granted: Granted): ProviderTokens {
+    const { id_token: idToken, refresh_token: refreshToken } = granted;
+    const subject = granted.claims()?.sub;
+    if (idToken === undefined || subject === undefined) {
+      throw refuse(401, "Unauthorized", `${this.name} has sent no ID token; sign in again`);
+    }
+    return { idToken, refreshToken, subject };
+  }
+
+  async #ask<T>(question: (configuration: openid.Configuration) => Promise<T>): Promise<T> {
+    try {
+      this.#configuration ??= this.#discover();
+      return await question(await this.#configuration);
+    } catch (error) {
+      const refusal = error instanceof ConsoleRefusal ? error : this.#explain(error);
+      // The library's errors hold whole answers, with tokens, so only the sentence is logged.
+      this.#options.log.warn({ says: refusal.message }, "the identity provider did not do what it was asked for");
+      throw refusal;
+    }
+  }
+
+  async #discover(): Promise<openid.Configuration> {
+    const { issuer, clientId, readSecret, ca } = this.#options;
+    const authenticate: openid.ClientAuth = (server, ...rest) => {
+      const takesBasic = server.token_endpoint_auth_methods_supported?.includes("client_secret_basic") ?? true;
+      const withSecret = takesBasic ? openid.ClientSecretBasic : openid.ClientSecretPost;
+      (readSecret === undefined ? openid.None() : withSecret(readSecret()))(server, ...rest);
+    };
+    const options = { timeout: TIMEOUT_SECONDS, [openid.customFetch]: openProviderFetch(ca) };
+    try {
+      return await openid.discovery(new URL(issuer), clientId, undefined, authenticate, options);
+    } catch (error) {
+      this.#configuration = undefined;
+      throw error;
+    }
+  }
+
+  #explain(error: unknown): ConsoleRefusal {
+    if (error instanceof openid.AuthorizationResponseError || error instanceof openid.ResponseBodyError) {
+      const reason = [error.error, error.error_description].filter(Boolean).join(": ").slice(0, REASON_LENGTH_MAX);
+      return error instanceof openid.AuthorizationResponseError || error.error === "invalid_grant"
+        ? refuse(401, "Unauthorized", `${this.name} has refused the sign-in (${reason})`)
+        : refuse(
+            502,
+            "ProviderRefuses",
+            `${this.name} refuses the console (${reason}); check its client id and secret`,
+          );
+    }
+    const { message, cause } = error as Error;
+    const reason = (cause instanceof Error ? cause.message : message).slice(0, REASON_LENGTH_MAX);
+    return refuse(502, "ProviderFailed", `${this.name} gives no usable answer (${reason}); a token still signs you in`);
+  }
+}

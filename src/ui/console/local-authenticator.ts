@@ -1,0 +1,90 @@
+/**
+ * The one visitor of `kubectl twinrun console`: the user who has started it. The kubeconfig's credentials stay in this process. A
+ * browser shows who it is by a key, which it gets for the ticket in the address that was opened.
+ */
+import { randomBytes, timingSafeEqual } from "node:crypto";
+import { type IncomingMessage } from "node:http";
+import {
+  type ConsoleClusters,
+  CONSOLE_KEY_HEADER,
+  KEY_PROTOCOL_PREFIX,
+  type SignInRequest,
+} from "../api/console-protocol.ts";
+import { type AccessSource } from "../../platform/kube/access.ts";
+import { noSuchCluster, refuse, type SignedIn, type Visitors } from "./authenticator.ts";
+
+export type LocalClusters = Pick<ConsoleClusters, "current" | "systemNamespace"> & {
+  /** The access to each cluster, by the name of its context. Nothing is read before the first request. */
+  readonly accesses: ReadonlyMap<string, AccessSource>;
+};
+
+export class LocalAuthenticator implements Visitors {
+  readonly #clusters: LocalClusters;
+  readonly #key = randomBytes(32).toString("base64url");
+  /** Whether each can be used once more after its first use. */
+  readonly #tickets = new Map<string, boolean>();
+
+  constructor(clusters: LocalClusters) {
+    this.#clusters = clusters;
+  }
+
+  /** `isLasting`: for a terminal that only the user sees. What other programs may see is good for once. */
+  makeTicket(isLasting: boolean): string {
+    const ticket = randomBytes(32).toString("base64url");
+    this.#tickets.set(ticket, isLasting);
+    return ticket;
+  }
+
+  listClusters(request: IncomingMessage): Promise<ConsoleClusters> {
+    const { accesses, current, systemNamespace } = this.#clusters;
+    const isSignedIn = this.#isKnown(request);
+    const clusters = isSignedIn ? [...accesses.keys()].map((name) => ({ name, isSignedIn })) : [];
+    return Promise.resolve({ signsInWith: "address", clusters, current: clusters[0] && current, systemNamespace });
+  }
+
+  findAccess(request: IncomingMessage, cluster: string): AccessSource {
+    if (!this.#isKnown(request)) {
+      throw refuse(401, "Unauthorized", "open the address that `kubectl twinrun console` has printed");
+    }
+    const access = this.#clusters.accesses.get(cluster);
+    if (access === undefined) {
+      throw noSuchCluster();
+    }
+    return access;
+  }
+
+  /** The session ends with this process. */
+  followSessions(request: IncomingMessage): (() => void) | undefined {
+    return this.#isKnown(request) ? () => undefined : undefined;
+  }
+
+  signIn(_request: IncomingMessage, asked: SignInRequest): Promise<SignedIn> {
+    const ticket = "ticket" in asked ? asked.ticket : "";
+    const isLasting = this.#tickets.get(ticket);
+    if (isLasting === undefined) {
+      const says =
+        "this address was used already, or is of an earlier `kubectl twinrun console`; open the one it has printed";
+      return Promise.reject(refuse(401, "Unauthorized", says));
+    }
+    if (!isLasting) {
+      this.#tickets.delete(ticket);
+    }
+    return Promise.resolve({ body: { key: this.#key }, headers: {} });
+  }
+
+  renew(): Promise<SignedIn> {
+    return Promise.resolve({ body: {}, headers: {} });
+  }
+
+  signOut(): Promise<SignedIn> {
+    throw refuse(400, "NotSignedIn", "end `kubectl twinrun console` to end the session");
+  }
+
+  #isKnown({ headers }: IncomingMessage): boolean {
+    const offered = (headers["sec-websocket-protocol"] ?? "").split(/, */);
+    const ofSocket = offered.find((each) => each.startsWith(KEY_PROTOCOL_PREFIX))?.slice(KEY_PROTOCOL_PREFIX.length);
+    const given = Buffer.from(String(headers[CONSOLE_KEY_HEADER] ?? ofSocket ?? ""));
+    const key = Buffer.from(this.#key);
+    return given.length === key.length && timingSafeEqual(given, key);
+  }
+}

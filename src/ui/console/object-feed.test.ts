@@ -1,0 +1,38 @@
+import { afterEach, expect, jest, test } from "@jest/globals";
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { timedOut } from "../../platform/kube/kube-failure.ts";
+import { kindOf } from "../../platform/kube/kube-object.ts";
+import { ListLimiter } from "./list-limiter.ts";
+import { feedObjects } from "./object-feed.ts";
+
+afterEach(() => {
+  jest.restoreAllMocks();
+});
+
+test("a watch in which nothing ever happens is no lost API server, and is made again without a pause", async () => {
+  let nowMs = 0;
+  jest.spyOn(performance, "now").mockImplementation(() => nowMs);
+  const stopping = new AbortController();
+  const tags: string[] = [];
+  const watch: Cluster["watch"] = async (_kind, { timeoutSeconds, silenceMs }) => {
+    nowMs += Math.min(1_000 * timeoutSeconds, silenceMs);
+    if (nowMs > 3_600_000) {
+      stopping.abort();
+    }
+    if (silenceMs < 1_000 * timeoutSeconds) {
+      stopping.abort();
+      throw timedOut("the watch", silenceMs);
+    }
+  };
+  await feedObjects({
+    cluster: { listPages: async () => "1", watch },
+    kind: kindOf("events.k8s.io/v1", "Event"),
+    scope: {},
+    id: 1,
+    signal: stopping.signal,
+    send: ({ tag }) => tags.push(tag),
+    backlog: { isBehind: false, whenCaughtUp: async () => undefined },
+    turns: new ListLimiter(),
+  });
+  expect([tags, nowMs > 3_600_000]).toEqual([["listed"], true]);
+});

@@ -1,0 +1,146 @@
+/**
+ * Tells a page of all objects of one kind, and then of each change, until the signal is aborted. Nothing is kept here: the page has
+ * the copy. An API server that is away is tried again; a refusal is final, and the page may ask anew.
+ */
+import { type FeedMessage, type ShownObject } from "../api/console-protocol.ts";
+import { type Cluster, type ListPage, type ListScope, type WatchEvent } from "../../platform/kube/cluster.ts";
+import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
+import { type ResourceKind } from "../../platform/kube/kube-object.ts";
+import { doubtOf } from "../../platform/kube/reflector.ts";
+import {
+  initialProgress,
+  nextStep,
+  type Progress,
+  type ReflectorEvent,
+} from "../../platform/kube/reflector-progress.ts";
+import { sleep } from "../../platform/telemetry/sleep.ts";
+import { type ListLimiter } from "./list-limiter.ts";
+import { type PageBacklog } from "./page-backlog.ts";
+
+type Feed = {
+  readonly cluster: Pick<Cluster, "listPages" | "watch">;
+  readonly kind: ResourceKind;
+  readonly scope: ListScope;
+  readonly id: number;
+  readonly signal: AbortSignal;
+  readonly send: (message: FeedMessage) => void;
+  readonly backlog: Pick<PageBacklog, "isBehind" | "whenCaughtUp">;
+  readonly turns: ListLimiter;
+  readonly backoffMinMs?: number;
+};
+
+const BACKOFF_MAX_MS = 30_000;
+/** Small pages keep the memory small when all tabs come at once, after the loss of the other replica. */
+const PAGE_SIZE = 25;
+/** A page hears nothing while one message is on its way, and on a slow line it would take a long one for silence. */
+const OBJECTS_PER_MESSAGE = 25;
+/** The server ends a watch before its silence counts as a fault, because a watch of events gets no bookmarks. */
+const WATCH_TIMES = { timeoutSeconds: 60, answerMs: 15_000, silenceMs: 90_000 };
+
+/** A watch that has lasted so long was no failure, even if nothing happened in it. */
+const LASTED_MS = 1_000;
+
+export async function feedObjects(feed: Feed): Promise<void> {
+  const { id, signal, send, backoffMinMs = 1_000 } = feed;
+  let progress = initialProgress;
+  let isAway = false;
+  while (!signal.aborted) {
+    const event = await takeStep(feed, progress);
+    const error = event.tag === "failed" || event.tag === "watchFailed" ? event.error : undefined;
+    if (hasKubeCode(error, "Forbidden", "Unauthorized", "NotFound", "AccessUnusable")) {
+      send({ tag: "refused", id, code: error.detail.code, says: error.message });
+      return;
+    }
+    if (isSilence(error) && !isAway && !isAborted(signal)) {
+      send({ tag: "away", id, says: (error as Error).message });
+    }
+    isAway = isSilence(error);
+    const next = nextStep(progress, event, { backoffMinMs, backoffMaxMs: BACKOFF_MAX_MS });
+    // A list tells the page at once that the API server is back; a watch would when something changes.
+    progress = isAway ? { ...next, step: { tag: "list" } } : next;
+    await sleep(progress.delayMs, signal);
+  }
+}
+
+/** A call keeps the compiler from assuming that the signal is still as the loop's condition saw it. */
+const isAborted = (signal: AbortSignal): boolean => signal.aborted;
+
+/** A version that is too old, and a watch in which nothing happened, are no trouble. */
+const isSilence = (error: unknown): boolean => error !== undefined && !hasKubeCode(error, "Expired", "Aborted");
+
+async function takeStep(feed: Feed, { step, hasExpired }: Progress): Promise<ReflectorEvent> {
+  try {
+    return step.tag === "list"
+      ? { tag: "listed", resourceVersion: await listObjects(feed, hasExpired) }
+      : await watchObjects(feed, step.resourceVersion);
+  } catch (error) {
+    if (!(error instanceof KubeFailure)) {
+      throw error;
+    }
+    return { tag: "failed", error, isExpired: hasKubeCode(error, "Expired") };
+  }
+}
+
+async function listObjects(feed: Feed, hasExpired: boolean): Promise<string> {
+  const { cluster, kind, scope, id, signal, send, backlog, turns } = feed;
+  let endTurn = (): void => undefined;
+  const whenReady = async (): Promise<void> => {
+    endTurn();
+    await backlog.whenCaughtUp();
+    endTurn = await turns.take();
+  };
+  const take = ({ items }: ListPage<ShownObject>): void => {
+    for (let first = 0; first < items.length; first += OBJECTS_PER_MESSAGE) {
+      const objects = items.slice(first, first + OBJECTS_PER_MESSAGE).map(withoutManagers);
+      send({ tag: "listed", id, objects, isLast: false });
+    }
+  };
+  try {
+    const what = { kind, ...scope, pageSize: hasExpired ? 0 : PAGE_SIZE, whenReady };
+    const resourceVersion = await cluster.listPages(what, take, { signal });
+    send({ tag: "listed", id, objects: [], isLast: true });
+    return resourceVersion;
+  } finally {
+    endTurn();
+  }
+}
+
+/** A watch cannot be held up, so it is ended while the page is behind; the next one goes on from the last change that was sent. */
+async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
+  const { cluster, kind, scope, id, signal, send, backlog } = feed;
+  await backlog.whenCaughtUp();
+  const behind = new AbortController();
+  let resourceVersion = from;
+  const startedAtMs = performance.now();
+  const readResult = (): { readonly resourceVersion: string; readonly isFruitful: boolean } => ({
+    resourceVersion,
+    isFruitful: resourceVersion !== from || performance.now() - startedAtMs > LASTED_MS,
+  });
+  const take = (event: WatchEvent<ShownObject>): void => {
+    if (event.tag === "bookmark") {
+      resourceVersion = event.resourceVersion;
+      return;
+    }
+    resourceVersion = event.object.metadata.resourceVersion ?? "";
+    const tag = event.tag === "deleted" ? "deleted" : "changed";
+    send({ tag, id, object: withoutManagers(event.object) });
+    if (backlog.isBehind) {
+      behind.abort();
+    }
+  };
+  try {
+    const either = AbortSignal.any([signal, behind.signal]);
+    await cluster.watch<ShownObject>(kind, { ...scope, ...WATCH_TIMES, resourceVersion: from, signal: either }, take);
+    return { tag: "watchEnded", ...readResult() };
+  } catch (error) {
+    return behind.signal.aborted
+      ? { tag: "watchEnded", ...readResult() }
+      : { tag: "watchFailed", ...readResult(), error, doubt: doubtOf(error) };
+  }
+}
+
+/** managedFields are often longer than the rest of the object. */
+const withoutManagers = (object: ShownObject): ShownObject => ({
+  ...object,
+  metadata: { ...object.metadata, managedFields: undefined } as ShownObject["metadata"],
+});

@@ -1,0 +1,99 @@
+/** Carries out what a page asks for, with the visitor's own credentials. */
+import { type CallRequest } from "../api/console-protocol.ts";
+import { API_VERSION } from "../../api/custom-resource.ts";
+import { Cluster } from "../../platform/kube/cluster.ts";
+import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { ask, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+import { refuse } from "./authenticator.ts";
+import { type AccessSource } from "../../platform/kube/access.ts";
+
+const FIELD_MANAGER = "twinrun-console";
+const TIMEOUT_MS = 20_000;
+
+const API_VERSIONS = {
+  ProtectedVM: API_VERSION,
+  Node: "v1",
+  PersistentVolumeClaim: "v1",
+  StorageClass: "storage.k8s.io/v1",
+  VirtualMachine: "kubevirt.io/v1",
+  VirtualMachineInstance: "kubevirt.io/v1",
+  DataVolume: "cdi.kubevirt.io/v1beta1",
+  NetworkAttachmentDefinition: "k8s.cni.cncf.io/v1",
+  SelfSubjectAccessReview: "authorization.k8s.io/v1",
+  SelfSubjectReview: "authentication.k8s.io/v1",
+} as const;
+
+/** Throws a ConsoleRefusal with what the API server says. `signal` tells that the page has left, which ends a long inquiry. */
+export async function runCall(access: AccessSource, request: CallRequest, signal: AbortSignal): Promise<object> {
+  const cluster = new Cluster(access);
+  try {
+    if ("kind" in request) {
+      return await send(cluster, request);
+    }
+    // A server that nobody asks for doctor stays smaller without its code.
+    const options = { timeoutMs: TIMEOUT_MS, signal, fieldManager: FIELD_MANAGER };
+    return await (await import("./run-inquiry.ts")).runInquiry(cluster, request, options);
+  } catch (error) {
+    if (error instanceof KubeFailure) {
+      throw refuse(statusOf(error), error.detail.code, saysOf(error));
+    }
+    throw error instanceof CliFailure ? refuse(409, error.detail.code, error.message) : error;
+  } finally {
+    cluster.close();
+  }
+}
+
+async function send(cluster: Cluster, request: Extract<CallRequest, { kind: string }>): Promise<object> {
+  const options = { timeoutMs: TIMEOUT_MS, fieldManager: FIELD_MANAGER };
+  const { namespace } = request;
+  const apiVersion = API_VERSIONS[request.kind];
+  const kind = kindOf(apiVersion, request.kind);
+  if (kind.namespaced !== (namespace !== undefined)) {
+    const says = namespace === undefined ? `must be given for a ${kind.kind}` : `a ${kind.kind} has none; leave it out`;
+    throw refuse(400, "WrongNamespace", `namespace: ${says}`);
+  }
+  switch (request.verb) {
+    case "create": {
+      if (request.kind === "SelfSubjectAccessReview") {
+        // An API server refuses this kind if its metadata say anything, and a client insists on a name or a way to make one.
+        const metadata = { name: "", generateName: "" };
+        return cluster.create({ apiVersion, kind: request.kind, metadata, spec: request.spec } as KubeObject, options);
+      }
+      const { name = "self", labels, annotations, spec, isDry: dryRun } = request;
+      const metadata = { name, namespace, labels, annotations };
+      return cluster.create({ apiVersion, kind: kind.kind, metadata, spec } as KubeObject, { ...options, dryRun });
+    }
+    case "patch": {
+      const { name, patch, isDry: dryRun } = request;
+      return cluster.patch<KubeObject>({ kind, namespace, name }, patch, { ...options, dryRun });
+    }
+    case "remove": {
+      const { name, uid } = request;
+      await cluster.remove({ kind, namespace, name }, { timeoutMs: TIMEOUT_MS, uid });
+      return {};
+    }
+    case "list":
+      return ask(listObjects({ cluster, call: { timeoutMs: TIMEOUT_MS } }, kind, { namespace }));
+    case "pause":
+    case "unpause": {
+      const ref = { kind: { ...kind, apiVersion: "subresources.kubevirt.io/v1" }, namespace, name: request.name };
+      await cluster.putSubresource(ref, request.verb, {}, { timeoutMs: TIMEOUT_MS });
+      return {};
+    }
+  }
+}
+
+function statusOf(error: KubeFailure): number {
+  if (hasKubeCode(error, "Unauthorized")) {
+    return 401;
+  }
+  if (hasKubeCode(error, "Forbidden")) {
+    return 403;
+  }
+  return hasKubeCode(error, "Unreachable", "TimedOut", "Untrusted", "ServerTrouble", "AccessUnusable") ? 502 : 409;
+}
+
+/** In the API server's own words where it has said something. */
+const saysOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);

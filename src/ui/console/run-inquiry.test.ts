@@ -1,0 +1,44 @@
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { PlayedApiServer } from "../../../test/fixtures/cluster/fake-api-server.ts";
+import { openToken } from "./known-cluster.ts";
+import { runCall } from "./run-call.ts";
+
+let api: PlayedApiServer;
+beforeAll(async () => {
+  api = await PlayedApiServer.open({ token: "anna" });
+});
+afterAll(() => api.close());
+
+const askBundle = (fields: object = {}, signal = new AbortController().signal): Promise<object> =>
+  runCall(
+    openToken({ name: "berlin", server: api.url, ca: undefined }, "token"),
+    { verb: "bundle", cluster: "berlin", systemNamespace: "twinrun", ...fields },
+    signal,
+  );
+
+test("a bundle of a machine that is not there is refused", async () => {
+  await expect(askBundle({ namespace: "shop", name: "wbe" })).rejects.toThrow("there is no ProtectedVM wbe");
+});
+
+test("one bundle is made at a time, and a page that leaves makes room for the next", async () => {
+  const left = new AbortController();
+  const second = Promise.withResolvers<object>();
+  let listsCount = 0;
+  api.admit = ({ path }) => {
+    if (path.includes("/storageclasses") && (listsCount += 1) === 1) {
+      second.resolve(askBundle());
+    }
+    return undefined;
+  };
+  const [, refused] = await Promise.allSettled([askBundle(), second.promise]);
+  expect(refused).toMatchObject({ reason: { detail: { status: 429 } } });
+  api.admit = ({ path }) => {
+    if (path.includes("/storageclasses")) {
+      left.abort();
+    }
+    return undefined;
+  };
+  await expect(askBundle({}, left.signal)).rejects.toMatchObject({ detail: { code: "Aborted" } });
+  api.admit = () => undefined;
+  expect(await askBundle()).toHaveProperty("files");
+});

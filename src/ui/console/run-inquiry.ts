@@ -1,0 +1,109 @@
+/**
+ * Doctor, the watchdog and support bundles for a page. They run here, with the visitor's credentials, because doctor reads Secrets
+ * for the dates of their certificates. The only Secret that reaches a browser is the one that its user asks for, for another site.
+ */
+import { readFileSync } from "node:fs";
+import { BUNDLE_LINES_MAX, type CallRequest } from "../api/console-protocol.ts";
+import { parseProtectedVm } from "../../api/protected-vm.ts";
+import { CARRIED_SECRET_NAME } from "../../api/site-credentials.ts";
+import { type SupportBundle } from "../api/support-bundle.ts";
+import { examine, examineDraft } from "../doctor/examine.ts";
+import { type Inquiry, listVms } from "../doctor/inquiry.ts";
+import { readClusterFacts } from "../doctor/read-facts.ts";
+import { findCredentials, orderCredentials } from "../doctor/site-secret.ts";
+import { collectBundle } from "../doctor/support-bundle.ts";
+import { askWatchdog, readIncidents } from "../doctor/watchdog-pod.ts";
+import { type CallOptions, type Cluster } from "../../platform/kube/cluster.ts";
+import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
+import { ask } from "../../platform/kube/cluster-reading.ts";
+import { encodeOutput } from "../../platform/kube/object-text.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+import { known } from "../../lib/known.ts";
+import { refuse } from "./authenticator.ts";
+
+const { version: ownVersion } = JSON.parse(readFileSync(new URL("../../../package.json", import.meta.url), "utf8")) as {
+  readonly version: string;
+};
+
+type InquiryRequest = Exclude<CallRequest, { kind: string }>;
+
+/** A bundle is in this server's memory several times while it is made, so it is smaller than that of the command line. */
+const LOGS_BYTES_MAX = 32 * 1024 * 1024;
+const BUNDLE_MS_MAX = 300_000;
+let isBundling = false;
+
+export async function runInquiry(
+  cluster: Cluster,
+  request: InquiryRequest,
+  { fieldManager, ...call }: CallOptions & { readonly signal: AbortSignal; readonly fieldManager: string },
+): Promise<object> {
+  const inquiry = { cluster, call, systemNamespace: request.systemNamespace, ownVersion };
+  switch (request.verb) {
+    case "examine":
+      return { groups: await listFindings(inquiry, request) };
+    case "bundle":
+      return makeBundle(inquiry, request);
+    case "credentials": {
+      await orderCredentials(inquiry, request.site, fieldManager);
+      const secret = await findCredentials(inquiry, request.site, request.secretName ?? CARRIED_SECRET_NAME);
+      return secret === undefined ? {} : { manifest: `${encodeOutput(secret, "yaml")}\n` };
+    }
+    case "incidents":
+      // A cluster without a watchdog is no mistake of the page's, and the sentence says how to get one.
+      return readIncidents(inquiry).then(known, (error: unknown) => {
+        if (error instanceof CliFailure || hasKubeCode(error, "Forbidden")) {
+          return { tag: "unknown", why: error.message };
+        }
+        throw error;
+      });
+    case "acknowledge": {
+      const words = ["ack", request.incident, `--for=${request.seconds}s`, "--by=twinrun-console"];
+      return { says: await askWatchdog(inquiry, words) };
+    }
+    case "notify":
+      return { says: await askWatchdog(inquiry, ["notify", "test"]) };
+  }
+}
+
+async function listFindings(
+  inquiry: Inquiry,
+  request: Extract<InquiryRequest, { verb: "examine" }>,
+): ReturnType<typeof examine> {
+  const { draft } = request;
+  // Whether the cluster answers at all is no finding among others.
+  await inquiry.cluster.readServerVersion(inquiry.call).catch((error: unknown) => {
+    if (!hasKubeCode(error, "Forbidden")) {
+      throw error;
+    }
+  });
+  if (draft !== undefined) {
+    const { apiVersion, kind, metadata, spec } = parseProtectedVm(draft, "the ProtectedVM");
+    const facts = await readClusterFacts(inquiry, { readsSecrets: false });
+    return examineDraft(inquiry, facts, { apiVersion, kind, metadata, spec });
+  }
+  const vms = await ask(listVms(inquiry, request));
+  return examine(inquiry, await readClusterFacts(inquiry, { readsSecrets: true }), vms);
+}
+
+async function makeBundle(
+  inquiry: Inquiry & { readonly call: { readonly signal: AbortSignal } },
+  request: Extract<InquiryRequest, { verb: "bundle" }>,
+): Promise<SupportBundle> {
+  const vms = await listVms(inquiry, request);
+  if (request.name !== undefined && vms.length === 0) {
+    throw refuse(404, "NotFound", `there is no ProtectedVM ${request.name}`);
+  }
+  if (isBundling) {
+    throw refuse(429, "Busy", "the console makes one support bundle at a time; try again in a minute");
+  }
+  isBundling = true;
+  try {
+    const signal = AbortSignal.any([inquiry.call.signal, AbortSignal.timeout(BUNDLE_MS_MAX)]);
+    const call = { ...inquiry.call, signal };
+    const sinceMs = request.sinceSeconds === undefined ? undefined : 1_000 * request.sinceSeconds;
+    const { tailLines = BUNDLE_LINES_MAX } = request;
+    return await collectBundle({ ...inquiry, call }, { tailLines, logsBytesMax: LOGS_BYTES_MAX, vms, sinceMs });
+  } finally {
+    isBundling = false;
+  }
+}

@@ -1,0 +1,183 @@
+/**
+ * Visitors of a console that runs in a cluster. Their credential is a token: one that they paste, for each cluster by itself, or the
+ * ID token of the identity provider, for all clusters that trust this provider.
+ */
+import { randomUUID } from "node:crypto";
+import { type IncomingMessage } from "node:http";
+import { type ConsoleConfig } from "../api/console-config.ts";
+import { type ConsoleClusters, type SignInRequest } from "../api/console-protocol.ts";
+import { type AccessSource } from "../../platform/kube/access.ts";
+import { type IdentityProvider, type SignInSecrets } from "./identity-provider.ts";
+import { type KnownCluster, openToken, TokenCheck } from "./known-cluster.ts";
+import { openCookie, removeCookie, type Sealable, sealCookie } from "./sealed-cookies.ts";
+import { EndedSessions } from "./ended-sessions.ts";
+import { beginTokenSession, planProviderSession, SESSION_MAX_MS, type UserSession } from "./session-times.ts";
+import { ConsoleRefusal, mustSignIn, noSuchCluster, refuse, type SignedIn, type Visitors } from "./authenticator.ts";
+
+type TokenAuthenticatorOptions = Pick<ConsoleConfig, "systemNamespace"> & {
+  readonly clusters: readonly KnownCluster[];
+  /** Reads the key that seals sessions. A new key ends all sessions. */
+  readonly readKey: () => Buffer;
+  /** How long the session of a pasted token lasts at most; by default an hour. */
+  readonly tokenSessionMs?: number;
+  readonly provider?: IdentityProvider | undefined;
+};
+
+/** A sign-in for which the browser is at the provider. */
+type Attempt = SignInSecrets & Sealable & { readonly cluster: string; readonly returnTo: string };
+
+/** The cookie of a pasted token is named after its cluster, and no cluster's name has an underscore. */
+const PROVIDER_COOKIE = "_provider";
+const ATTEMPT_COOKIE = "_attempt";
+const ATTEMPT_MS = 10 * 60_000;
+
+const answerWith = (body: object, ...cookies: readonly (readonly string[])[]): SignedIn => ({
+  body,
+  headers: { "set-cookie": cookies.flat() },
+});
+
+export class TokenAuthenticator implements Visitors {
+  readonly #options: TokenAuthenticatorOptions;
+  readonly #ends = new EndedSessions();
+  readonly #check = new TokenCheck();
+
+  constructor(options: TokenAuthenticatorOptions) {
+    this.#options = options;
+  }
+
+  listClusters(request: IncomingMessage): Promise<ConsoleClusters> {
+    const { clusters, systemNamespace } = this.#options;
+    const shown = clusters.map((cluster) => ({
+      name: cluster.name,
+      isSignedIn: this.#findSession(request, cluster) !== undefined,
+      provider: this.#findProvider(cluster)?.name,
+    }));
+    const current = (shown.find(({ isSignedIn }) => isSignedIn) ?? shown[0])?.name;
+    const renewInMs = findRenewInMs(this.#readSession(request, PROVIDER_COOKIE));
+    return Promise.resolve({ signsInWith: "token", clusters: shown, current, systemNamespace, renewInMs });
+  }
+
+  findAccess(request: IncomingMessage, name: string): AccessSource {
+    const cluster = this.#findCluster(name);
+    const session = this.#findSession(request, cluster);
+    if (session === undefined) {
+      throw mustSignIn(name);
+    }
+    return openToken(cluster, session.token);
+  }
+
+  followSessions(request: IncomingMessage, onEnd: () => void): (() => void) | undefined {
+    const sessions = this.#options.clusters.flatMap((cluster) => this.#findSession(request, cluster) ?? []);
+    return sessions.length === 0 ? undefined : this.#ends.follow(sessions, onEnd);
+  }
+
+  signIn(request: IncomingMessage, asked: SignInRequest): Promise<SignedIn> {
+    if ("token" in asked) {
+      return this.#takeToken(this.#findCluster(asked.cluster), asked.token);
+    }
+    if ("returnTo" in asked) {
+      return this.#beginAtProvider(this.#findCluster(asked.cluster), asked.returnTo);
+    }
+    if ("answer" in asked) {
+      return this.#finishAtProvider(request, asked.answer);
+    }
+    throw refuse(400, "NoToken", "paste a token to sign in");
+  }
+
+  async renew(request: IncomingMessage): Promise<SignedIn> {
+    const { provider, readKey } = this.#options;
+    const session = this.#readSession(request, PROVIDER_COOKIE);
+    const renewInMs = findRenewInMs(session);
+    // Another tab may have renewed it a moment ago, and many providers take a refresh token only once.
+    if (provider === undefined || session?.renewal === undefined || renewInMs !== 0) {
+      return answerWith({ renewInMs });
+    }
+    try {
+      const tokens = await provider.renew(session.renewal.refreshToken, session.renewal.subject);
+      const next = planProviderSession(session, tokens, Date.now());
+      return answerWith({ renewInMs: findRenewInMs(next) }, sealCookie(readKey(), PROVIDER_COOKIE, next));
+    } catch (error) {
+      if (!(error instanceof ConsoleRefusal) || error.detail.status !== 401) {
+        throw error;
+      }
+      this.#ends.end(session);
+      return answerWith({}, removeCookie(PROVIDER_COOKIE));
+    }
+  }
+
+  async signOut(request: IncomingMessage, name: string): Promise<SignedIn> {
+    const cookies = this.#listCookies(this.#findCluster(name));
+    for (const session of cookies.flatMap((cookie) => this.#readSession(request, cookie) ?? [])) {
+      this.#ends.end(session);
+      if (session.renewal !== undefined) {
+        await this.#options.provider?.revoke(session.renewal.refreshToken);
+      }
+    }
+    return answerWith({}, ...cookies.map(removeCookie));
+  }
+
+  async #takeToken(cluster: KnownCluster, token: string): Promise<SignedIn> {
+    const { readKey, tokenSessionMs } = this.#options;
+    await this.#check.assertKnown(cluster, token, "does not know this token, or it has ended");
+    const session = beginTokenSession(randomUUID(), token, Date.now(), tokenSessionMs);
+    return answerWith({}, sealCookie(readKey(), cluster.name, session));
+  }
+
+  async #beginAtProvider(cluster: KnownCluster, returnTo: string): Promise<SignedIn> {
+    const provider = this.#findProvider(cluster);
+    if (provider === undefined) {
+      throw refuse(400, "NoProvider", `${cluster.name} trusts no identity provider; paste a token to sign in`);
+    }
+    const { address, secrets } = await provider.begin();
+    const attempt: Attempt = { ...secrets, cluster: cluster.name, returnTo, untilMs: Date.now() + ATTEMPT_MS };
+    return answerWith({ address }, sealCookie(this.#options.readKey(), ATTEMPT_COOKIE, attempt));
+  }
+
+  async #finishAtProvider(request: IncomingMessage, answer: string): Promise<SignedIn> {
+    const { provider, readKey } = this.#options;
+    const attempt = openCookie(readKey(), ATTEMPT_COOKIE, request) as Attempt | undefined;
+    if (provider === undefined || attempt?.state !== new URLSearchParams(answer).get("state")) {
+      const says = "this sign-in was not begun in this browser, or more than ten minutes ago; begin it again";
+      throw refuse(401, "Unauthorized", says);
+    }
+    const tokens = await provider.finish(answer, attempt);
+    const distrust = `does not take the tokens of ${provider.name}: its API server needs this issuer and client id`;
+    await this.#check.assertKnown(this.#findCluster(attempt.cluster), tokens.idToken, distrust);
+    const nowMs = Date.now();
+    const session = planProviderSession({ id: randomUUID(), untilMs: nowMs + SESSION_MAX_MS }, tokens, nowMs);
+    const cookie = sealCookie(readKey(), PROVIDER_COOKIE, session);
+    return answerWith({ returnTo: attempt.returnTo }, cookie, removeCookie(ATTEMPT_COOKIE));
+  }
+
+  #findCluster(name: string): KnownCluster {
+    const cluster = this.#options.clusters.find((each) => each.name === name);
+    if (cluster === undefined) {
+      throw noSuchCluster();
+    }
+    return cluster;
+  }
+
+  #findProvider({ trustsOidc }: KnownCluster): IdentityProvider | undefined {
+    return trustsOidc === true ? this.#options.provider : undefined;
+  }
+
+  /** An ID token goes only to clusters that are known to trust its provider: any other could use it against those. */
+  #listCookies(cluster: KnownCluster): readonly string[] {
+    return this.#findProvider(cluster) === undefined ? [cluster.name] : [cluster.name, PROVIDER_COOKIE];
+  }
+
+  /** A session whose token can be used now. */
+  #findSession(request: IncomingMessage, cluster: KnownCluster): UserSession | undefined {
+    return this.#listCookies(cluster)
+      .map((cookie) => this.#readSession(request, cookie))
+      .find((session) => session !== undefined && session.tokenUntilMs > Date.now());
+  }
+
+  #readSession(request: IncomingMessage, cookie: string): UserSession | undefined {
+    const session = openCookie(this.#options.readKey(), cookie, request) as UserSession | undefined;
+    return session === undefined || this.#ends.hasEnded(session) ? undefined : session;
+  }
+}
+
+const findRenewInMs = (session: UserSession | undefined): number | undefined =>
+  session?.renewal && Math.max(0, session.renewal.atMs - Date.now());

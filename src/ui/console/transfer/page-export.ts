@@ -1,0 +1,45 @@
+/** `kubectl twinrun export` for a page, which keeps the blocks and makes the file of them. */
+import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
+import { copyDisks, endPause, findExport } from "../../../transfer/steps/disk-reading.ts";
+import { askPause, describeOvaMachine } from "../../../transfer/steps/export-plan.ts";
+import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
+import { type PageSession } from "./page-import.ts";
+import { assertRights } from "./transfer-rights.ts";
+
+/** Throws a CliFailure, or what the API server says. */
+export async function exportToPage(session: PageSession, request: ExportRequest): Promise<ExportResult> {
+  const { page } = session;
+  const found = await findExport(session, request, request.isOva);
+  const { side, machine, disks } = found;
+  const tellPause = (isPaused: boolean): void => {
+    page.tell({ tag: "paused", isPaused });
+  };
+  if (request.wasPaused) {
+    await endPause(session, side);
+    tellPause(false);
+  }
+  for (const namespace of new Set(disks.map((disk) => disk.namespace))) {
+    await assertRights(session, "read", namespace);
+  }
+  if (side.isRunning) {
+    await assertRights(session, "pause", side.vmi.namespace);
+  }
+  const image = await readTransferImage(session, session.ownImage);
+  const sizes = new Map<string, number>();
+  if (request.step === "copy") {
+    await copyDisks(session, {
+      ...found,
+      image,
+      onPause: tellPause,
+      keep: (disk, bytes, copy) => {
+        sizes.set(disk, bytes);
+        return copy(page.openDisk(disk, bytes));
+      },
+    });
+  }
+  return {
+    disks: disks.map(({ disk }) => ({ disk, bytes: sizes.get(disk) ?? 0 })),
+    machine: describeOvaMachine(request.name, machine),
+    ...(side.isRunning ? { question: askPause(request.name, side) } : {}),
+  };
+}

@@ -1,0 +1,95 @@
+/** `kubectl twinrun import` for a page, which has looked at the files and gives their disks raw. */
+import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
+import { type OvfMachine } from "../../../transfer/core/ovf.ts";
+import { kinds } from "../../../platform/kube/cluster-reading.ts";
+import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import { present } from "../../../lib/assert.ts";
+import { mergeJson } from "../../../lib/json-merge.ts";
+import { assertAcceptable, assertVolumeAcceptable } from "../../../transfer/steps/import-checks.ts";
+import {
+  parseImportWish,
+  parseTemplate,
+  planImport,
+  planLoneVolume,
+  type PlannedVolume,
+} from "../../../transfer/steps/import-plan.ts";
+import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
+import { type TransferSession } from "../../../transfer/steps/transfer-session.ts";
+import { assertFillable, assertNew, fillVolumes } from "../../../transfer/steps/volume-filling.ts";
+import { type PageSocket } from "./page-socket.ts";
+import { assertPodAllowed, assertRights } from "./transfer-rights.ts";
+
+const FIELD_MANAGER = "twinrun-console";
+
+export type PageSession = TransferSession & {
+  readonly page: PageSocket;
+  /** The console's own image, for users who may not see the operator's. */
+  readonly ownImage: string | undefined;
+};
+
+type Accepted = {
+  readonly name: string;
+  readonly volumes: readonly PlannedVolume[];
+  readonly vm: KubeObject | undefined;
+  readonly node: string | undefined;
+  readonly notes: readonly string[];
+};
+
+/** Throws a CliFailure, or what the API server says. */
+export async function importFromPage(session: PageSession, request: ImportRequest): Promise<ImportResult> {
+  const { cluster, call, page } = session;
+  const { step, namespace, disks } = request;
+  await assertRights(session, "fill", namespace);
+  const plan = request.isVolumeOnly ? planVolumeOnly : planMachine;
+  const { name, volumes, vm, node, notes } = await plan(session, request, await cluster.hasResource(kinds.dataVolume));
+  await assertFillable(session, volumes);
+  const image = await readTransferImage(session, session.ownImage);
+  const { claim } = present(volumes[0], "a volume");
+  await assertPodAllowed(session, { volume: { namespace, claim, isBlock: false }, access: "write", image, node });
+  if (step !== "check") {
+    await fillVolumes(session, {
+      volumes,
+      image,
+      node,
+      fieldManager: FIELD_MANAGER,
+      openDisk: (index) => {
+        const { virtualBytes, isBlank } = present(disks[index], "a disk for each volume");
+        const source = page.openDisk(String(index), virtualBytes);
+        return Promise.resolve({ source, isBlank, close: () => Promise.resolve() });
+      },
+    });
+  }
+  if (step === "protect" && vm !== undefined) {
+    await cluster.create(vm, { ...call, fieldManager: FIELD_MANAGER });
+  }
+  return { name, notes, objects: [...volumes.map(({ object }) => object), ...(vm === undefined ? [] : [vm])] };
+}
+
+async function planMachine(session: PageSession, request: ImportRequest, hasDataVolumes: boolean): Promise<Accepted> {
+  const { namespace, template: file, mode, disks } = request;
+  const given = file === undefined ? {} : parseTemplate(file.content, file.name);
+  const template = mode === undefined ? given : mergeJson(given, { spec: { mode } });
+  const wish = parseImportWish(session.invocation, { namespace, template, machine: completeMachine(request) });
+  const plan = planImport(wish, disks, hasDataVolumes);
+  await assertAcceptable(session, wish, plan);
+  await assertNew(session, plan.vm);
+  return { ...plan, name: wish.name, node: wish.nodes[0] };
+}
+
+function completeMachine({ machine }: ImportRequest): OvfMachine | undefined {
+  if (machine === undefined) {
+    return undefined;
+  }
+  const { name, cores, memoryBytes, diskController, configuration } = machine;
+  return { ...machine, name, cores, memoryBytes, diskController, configuration, disks: [] };
+}
+
+async function planVolumeOnly(
+  session: PageSession,
+  { namespace, disks, texts }: ImportRequest,
+  hasDataVolumes: boolean,
+): Promise<Accepted> {
+  const volume = planLoneVolume(session.invocation, { namespace, disks, hasDataVolumes });
+  await assertVolumeAcceptable(session, volume, texts.nodes);
+  return { name: volume.claim, volumes: [volume], vm: undefined, node: texts.nodes, notes: [] };
+}

@@ -1,0 +1,318 @@
+/** The server's part of import and export, on loopback: the page is played here, and the cluster by a fixture. */
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { createHash, randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { WebSocket } from "ws";
+import { PlayedVolumes } from "../../../../test/fixtures/ui/fake-volumes.ts";
+import { KEY_PROTOCOL_PREFIX } from "../../api/console-protocol.ts";
+import {
+  type BlockQuestion,
+  CONTENT_PART_BYTES,
+  TRANSFER_PATH,
+  TRANSFER_PROTOCOL,
+  type TransferMessage,
+} from "../../api/transfer-protocol.ts";
+import { readPath } from "../../../lib/json-merge.ts";
+import { VOLUME_BLOCK_BYTES } from "../../../transfer/core/volume-frames.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { ConsoleServer } from "../console-server.ts";
+import { LocalAuthenticator } from "../local-authenticator.ts";
+
+/** Two blocks and a short one. */
+const DISK = randomBytes(2 * VOLUME_BLOCK_BYTES + 2 ** 20);
+/** Each has a context of its own name. */
+const USERS = ["one", "two", "three"];
+
+let directory: string;
+let cluster: PlayedVolumes;
+let server: ConsoleServer;
+let key: string;
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-transfer-"));
+  cluster = await PlayedVolumes.open(directory);
+  const accesses = new Map(USERS.map((user) => [user, cluster.accessOf(user)]));
+  const visitors = new LocalAuthenticator({ accesses, current: "one", systemNamespace: "twinrun" });
+  const transfers = { systemNamespace: "twinrun", ownImage: "twinrun:own" };
+  server = await ConsoleServer.open({
+    host: "127.0.0.1",
+    port: 0,
+    visitors,
+    transfers,
+    files: new Map(),
+    log: silentLog,
+  });
+  const body = JSON.stringify({ ticket: visitors.makeTicket(false) });
+  const answer = await fetch(`${server.address}/api/sign-in`, { method: "POST", headers: { "x-twinrun": "1" }, body });
+  ({ key } = (await answer.json()) as { readonly key: string });
+});
+
+afterEach(async () => {
+  await server.close();
+  await cluster.close();
+  rmSync(directory, { recursive: true });
+});
+
+const importing = (step: string, changes: object = {}, texts: object = {}): object => ({
+  tag: "import",
+  step,
+  cluster: "one",
+  namespace: "shop",
+  texts: { name: "web", nodes: "node-a,node-b", memory: "1Gi", ...texts },
+  isOverwriting: false,
+  isVolumeOnly: false,
+  disks: [{ virtualBytes: DISK.length, identity: "0123456789abcdef", isBlank: false }],
+  ...changes,
+});
+
+const exporting = (changes: object = {}): object => ({
+  tag: "export",
+  step: "copy",
+  cluster: "one",
+  namespace: "shop",
+  name: "db",
+  texts: {},
+  isOva: false,
+  isLive: true,
+  wasPaused: false,
+  ...changes,
+});
+
+function answerFrom(disk: Buffer, question: BlockQuestion, content: Buffer): Buffer {
+  const blockAt = (index: number): Buffer =>
+    disk.subarray(question.offset + index * VOLUME_BLOCK_BYTES).subarray(0, VOLUME_BLOCK_BYTES);
+  if (question.tag === "hash") {
+    return Buffer.concat(
+      Array.from({ length: question.count }, (_, index) => createHash("sha256").update(blockAt(index)).digest()),
+    );
+  }
+  content.copy(disk, question.offset);
+  return question.tag === "read" ? blockAt(0) : Buffer.alloc(0);
+}
+
+type Playing = {
+  readonly disk?: Buffer;
+  readonly answer?: typeof answerFrom;
+  readonly key?: string;
+  readonly origin?: string;
+};
+type Played = {
+  readonly socket: WebSocket;
+  readonly heard: readonly TransferMessage[];
+  readonly last: Promise<unknown>;
+};
+
+function play(
+  request: object,
+  { disk = DISK, answer = answerFrom, origin = server.address, ...given }: Playing = {},
+): Played {
+  const protocols = [TRANSFER_PROTOCOL, KEY_PROTOCOL_PREFIX + (given.key ?? key)];
+  const socket = new WebSocket(server.address.replace("http", "ws") + TRANSFER_PATH, protocols, { origin });
+  const heard: TransferMessage[] = [];
+  const parts: Buffer[] = [];
+  socket.on("open", () => socket.send(JSON.stringify(request)));
+  socket.on("message", (data: Buffer, isBinary) => {
+    if (isBinary) {
+      parts.push(data);
+      return;
+    }
+    const message = JSON.parse(data.toString()) as TransferMessage;
+    heard.push(message);
+    if ("disk" in message) {
+      const content = answer(disk, message, Buffer.concat(parts.splice(0)));
+      for (let at = 0; at < content.length; at += CONTENT_PART_BYTES) {
+        socket.send(content.subarray(at, at + CONTENT_PART_BYTES));
+      }
+      socket.send(JSON.stringify({ tag: "answer" }));
+    }
+  });
+  return { socket, heard, last: once(socket, "close").then(() => heard.at(-1), String) };
+}
+
+const listMade = (): readonly string[] =>
+  ["persistentvolumeclaims", "pods", "protectedvms"].flatMap((plural) => cluster.listNames(plural));
+
+async function waitUntil(holds: () => boolean): Promise<void> {
+  while (!holds()) {
+    await new Promise((resolve) => setTimeout(resolve, 5));
+  }
+}
+
+describe("import", () => {
+  test("a check makes nothing, a copy fills the volume, and only the last step makes the machine, all as the user", async () => {
+    const objects = [{ kind: "PersistentVolumeClaim" }, { kind: "ProtectedVM", spec: { mode: "HighAvailability" } }];
+    expect(await play(importing("check", { mode: "HighAvailability" })).last).toMatchObject({
+      tag: "done",
+      result: { name: "web", objects },
+    });
+    expect(listMade()).toEqual([]);
+    expect(await play(importing("copy")).last).toMatchObject({ tag: "done" });
+    expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
+    expect(listMade()).toEqual(["web-disk"]);
+    expect(await play(importing("protect")).last).toMatchObject({ tag: "done" });
+    expect({ made: listMade(), writes: cluster.countFrames("write") }).toEqual({
+      made: ["web-disk", "web"],
+      writes: 3,
+    });
+    expect([...cluster.users]).toEqual(["one"]);
+  });
+
+  test("a page that goes leaves no pod and no mark that the volume is whole, and the next one sends only the rest", async () => {
+    const held = cluster.holdAt((type) => type === "write" && cluster.countFrames("write") === 2);
+    const { socket } = play(importing("copy"));
+    const release = await held;
+    socket.terminate();
+    await waitUntil(() => cluster.listNames("pods").length === 0);
+    release();
+    const claim = cluster.objects.get("persistentvolumeclaims/shop/web-disk");
+    expect(readPath(claim, "metadata", "annotations")).toEqual({ "twinrun.dev/import-of": "0123456789abcdef" });
+    const again = play(importing("copy"));
+    await again.last;
+    expect(again.heard.filter(({ tag }) => tag === "read").length).toBeLessThanOrEqual(1);
+    expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
+  });
+
+  test("an ISO becomes a volume of the name that is given, and no machine", async () => {
+    expect(await play(importing("protect", { isVolumeOnly: true, texts: { name: "setup" } })).last).toMatchObject({
+      tag: "done",
+    });
+    expect(listMade()).toEqual(["setup"]);
+    expect(readFileSync(cluster.pathOf("setup")).equals(DISK)).toBe(true);
+  });
+
+  test.each([
+    {
+      what: "a node that is not there",
+      request: importing("copy", {}, { nodes: "node-a,node-z" }),
+      says: /there is no node node-z/,
+    },
+    { what: "no memory", request: importing("copy", {}, { memory: undefined }), says: /^import needs --memory/ },
+    {
+      what: "a name that is none",
+      request: importing("copy", { isVolumeOnly: true, texts: { name: ".." } }),
+      says: /^--name must be/,
+    },
+    {
+      what: "a namespace that is none",
+      request: importing("copy", { namespace: "a/b" }),
+      says: /namespace: must be the name of/,
+    },
+    {
+      what: "a flag for files of the server",
+      request: importing("copy", {}, { "work-dir": "/tmp" }),
+      says: /work-dir/,
+    },
+    {
+      what: "a template that is none",
+      request: importing("copy", { template: { name: "a.yaml", content: 1 } }),
+      says: /a.yaml is none/,
+    },
+    { what: "another cluster", request: importing("copy", { cluster: "four" }), says: /no cluster of that name/ },
+    {
+      what: "a missing right",
+      request: importing("copy"),
+      denied: "get pods/exec",
+      says: /no right to get pods\/exec in namespace shop/,
+    },
+  ])("$what is refused before anything is made or read", async ({ request, denied = "", says }) => {
+    cluster.denied.add(denied);
+    const { last, heard } = play(request);
+    expect(await last).toMatchObject({ tag: "failed", isPassing: false, says: expect.stringMatching(says) });
+    expect({ made: listMade(), heard: heard.length }).toEqual({ made: [], heard: 1 });
+  });
+
+  test.each([
+    { what: "short", change: (right: Buffer) => right.subarray(32), says: /does not fit the question/ },
+    { what: "long", change: (right: Buffer) => Buffer.concat([right, right]), says: /was not asked for/ },
+  ])("an answer that is too $what ends the import", async ({ change, says }) => {
+    const { last } = play(importing("copy"), { answer: (...asked) => change(answerFrom(...asked)) });
+    expect(await last).toMatchObject({ tag: "failed", says: expect.stringMatching(says) });
+    expect(cluster.countFrames("write")).toBe(0);
+  });
+});
+
+describe("export", () => {
+  beforeEach(() => {
+    cluster.putGuest("db", ["disk"]);
+    writeFileSync(cluster.pathOf("db-disk"), DISK);
+  });
+
+  test("the page gets what a running guest wrote up to its pause, and the guest goes on", async () => {
+    const last = Buffer.from(DISK).fill(7, 100, 200);
+    cluster.onPause = () => writeFileSync(cluster.pathOf("db-disk"), last);
+    const disk = Buffer.alloc(DISK.length);
+    const played = play(exporting(), { disk });
+    expect(await played.last).toMatchObject({ tag: "done", result: { disks: [{ disk: "disk", bytes: DISK.length }] } });
+    expect(disk.equals(last)).toBe(true);
+    expect(played.heard.filter(({ tag }) => tag === "paused")).toMatchObject([{ isPaused: true }, { isPaused: false }]);
+    expect({ isPaused: cluster.isPaused, pods: cluster.listNames("pods") }).toEqual({ isPaused: false, pods: [] });
+  });
+
+  test.each([
+    { what: "without the user's yes", request: exporting({ isLive: false }), says: /db runs on node-a/ },
+    {
+      what: "for a user who could not let it go on",
+      request: exporting(),
+      denied: "update virtualmachineinstances/unpause",
+      says: /no right to update/,
+    },
+  ])("a running guest is not read $what", async ({ request, denied = "", says }) => {
+    cluster.denied.add(denied);
+    expect(await play(request).last).toMatchObject({ tag: "failed", says: expect.stringMatching(says) });
+    expect(cluster.frames).toEqual([]);
+  });
+
+  test("a guest goes on when the page goes during the pause", async () => {
+    const held = cluster.holdAt(() => cluster.isPaused);
+    const { socket } = play(exporting(), { disk: Buffer.from(DISK) });
+    await held;
+    socket.terminate();
+    await waitUntil(() => cluster.listNames("pods").length === 0);
+    expect(cluster.isPaused).toBe(false);
+  });
+
+  test("a server that stops during the pause lets the guest go on first", async () => {
+    const held = cluster.holdAt(() => cluster.isPaused);
+    play(exporting(), { disk: Buffer.from(DISK) });
+    await held;
+    await server.close();
+    expect({ isPaused: cluster.isPaused, pods: cluster.listNames("pods") }).toEqual({ isPaused: false, pods: [] });
+  });
+
+  test.each([true, false])("a page that knows of a pause has it ended, also if it is over: %s", async (isPaused) => {
+    cluster.isPaused = isPaused;
+    expect(await play(exporting({ step: "check", wasPaused: true })).last).toMatchObject({ tag: "done" });
+    expect(cluster.isPaused).toBe(false);
+  });
+});
+
+test("nobody gets in without the key, or from a page of another site", async () => {
+  expect(await play(importing("copy"), { key: "guessed" }).last).toMatchObject({ tag: "failed", code: "Unauthorized" });
+  expect(await play(importing("copy"), { origin: "http://127.0.0.1:1" }).last).toMatch(/403/);
+  expect([...cluster.users]).toEqual([]);
+});
+
+test("a user has two copies at once and the server four; the next is told to wait, and gets a place that becomes free", async () => {
+  void cluster.holdAt(() => true);
+  const begin = (user: string, name: string): Played => play(importing("copy", { cluster: user }, { name }));
+  const waitForPods = (count: number): Promise<void> => waitUntil(() => cluster.listNames("pods").length === count);
+  const first = begin("one", "a");
+  begin("one", "b");
+  await waitForPods(2);
+  expect(await begin("one", "c").last).toMatchObject({ isPassing: true, says: expect.stringMatching(/^you have 2/) });
+  begin("two", "d");
+  begin("two", "e");
+  await waitForPods(4);
+  expect(await begin("three", "f").last).toMatchObject({
+    isPassing: true,
+    says: expect.stringMatching(/^the console carries 4/),
+  });
+  first.socket.terminate();
+  while (!cluster.listNames("persistentvolumeclaims").includes("f-disk")) {
+    const { last, heard } = begin("three", "f");
+    await Promise.race([last, waitUntil(() => heard.length > 0)]);
+  }
+});

@@ -1,0 +1,169 @@
+/** The imports and exports that this server carries, each on a WebSocket of its own and with the credentials of its user. */
+import { type WebSocket } from "ws";
+import { parseInput } from "../../../api/checked-input.ts";
+import {
+  type ExportResult,
+  type ImportResult,
+  type TransferMessage,
+  transferRequest,
+  type TransferRequest,
+} from "../../api/transfer-protocol.ts";
+import { type AccessSource } from "../../../platform/kube/access.ts";
+import { Cluster } from "../../../platform/kube/cluster.ts";
+import { hasKubeCode, KubeFailure } from "../../../platform/kube/kube-failure.ts";
+import { Failure } from "../../../lib/failure.ts";
+import { readText } from "../../../lib/json-merge.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import type { TransferFlags } from "../../../transfer/steps/transfer-session.ts";
+import type { PageSession } from "./page-import.ts";
+import { PageSocket } from "./page-socket.ts";
+
+export type TransferSettings = {
+  readonly systemNamespace: string;
+  /** The console's own image, for the pods of users who may not see the operator's. */
+  readonly ownImage?: string | undefined;
+};
+
+/** A copy holds three blocks on each of its two connections, and the server has 512 MiB. One user cannot take all places. */
+const COPIES_MAX = 4;
+const COPIES_OF_A_USER_MAX = 2;
+const CALL_TIMEOUT_MS = 30_000;
+const BUSY = "Busy";
+
+export class PageTransfers {
+  readonly #settings: TransferSettings;
+  readonly #log: Log;
+  readonly #running = new Set<Promise<void>>();
+  /** The user of each copy that is under way. */
+  readonly #copying: string[] = [];
+
+  constructor(settings: TransferSettings, log: Log) {
+    this.#settings = settings;
+    this.#log = log;
+  }
+
+  /** `findAccess` gives the visitor's own access to a cluster, or throws a Failure. */
+  serve(socket: WebSocket, findAccess: (cluster: string) => AccessSource): void {
+    const page = new PageSocket(socket);
+    const running = this.#run(page, findAccess)
+      .then(
+        (result): TransferMessage => ({ tag: "done", result }),
+        (error: unknown) => this.#explain(page.signal.aborted ? page.signal.reason : error),
+      )
+      .then((last) => {
+        page.tell(last);
+        socket.close();
+        this.#running.delete(running);
+      });
+    this.#running.add(running);
+  }
+
+  /** For a server that stops and has closed its sockets: comes back when guests that were paused run again, and pods are removed. */
+  async finish(): Promise<void> {
+    await Promise.all(this.#running);
+  }
+
+  async #run(page: PageSocket, findAccess: (cluster: string) => AccessSource): Promise<ImportResult | ExportResult> {
+    const asked = await page.request;
+    const access = findAccess(readText(asked, "cluster") ?? "");
+    const request = parseInput(transferRequest, asked, "the form");
+    const cluster = new Cluster(access);
+    const session = openPageSession(page, cluster, request, this.#settings);
+    let leave = (): void => undefined;
+    try {
+      if (request.step !== "check") {
+        leave = this.#takePlace(`${request.cluster} ${await readUser(session)}`);
+      }
+      // Most servers never carry a transfer, and stay smaller without its code.
+      return request.tag === "import"
+        ? await (await import("./page-import.ts")).importFromPage(session, request)
+        : await (await import("./page-export.ts")).exportToPage(session, request);
+    } finally {
+      leave();
+      cluster.close();
+    }
+  }
+
+  /** Returns the way to give the place up. */
+  #takePlace(user: string): () => void {
+    const isOwnFault = this.#copying.filter((each) => each === user).length >= COPIES_OF_A_USER_MAX;
+    if (isOwnFault || this.#copying.length >= COPIES_MAX) {
+      const says = isOwnFault
+        ? `you have ${COPIES_OF_A_USER_MAX} imports or exports under way`
+        : `the console carries ${COPIES_MAX} imports and exports`;
+      throw new Failure({ code: BUSY }, `${says}, which is the limit; this one begins when another has ended`);
+    }
+    this.#copying.push(user);
+    return () => {
+      this.#copying.splice(this.#copying.indexOf(user), 1);
+    };
+  }
+
+  #explain(error: unknown): TransferMessage {
+    if (!(error instanceof Failure)) {
+      this.#log.error({ error }, "an import or export failed");
+      return { tag: "failed", code: "Failed", says: "the console has a fault; its log says more", isPassing: false };
+    }
+    const { code } = (error as Failure<{ readonly code: string }>).detail;
+    const says = error instanceof KubeFailure && "says" in error.detail ? error.detail.says : error.message;
+    return {
+      tag: "failed",
+      code,
+      says,
+      isPassing: code === BUSY || hasKubeCode(error, "Unreachable", "TimedOut", "TooManyRequests"),
+    };
+  }
+}
+
+function openPageSession(
+  page: PageSocket,
+  cluster: Cluster,
+  request: TransferRequest,
+  { systemNamespace, ownImage }: TransferSettings,
+): PageSession {
+  const { signal } = page;
+  return {
+    page,
+    cluster,
+    systemNamespace,
+    ownImage,
+    signal,
+    call: { signal, timeoutMs: CALL_TIMEOUT_MS },
+    invocation: listFlagsOf(request),
+    terminal: {
+      say: (line) => {
+        page.tell({ tag: "said", line });
+      },
+      showProgress: (line, share) => {
+        page.tell({ tag: "progress", line, share });
+      },
+    },
+  };
+}
+
+function listFlagsOf(request: TransferRequest): TransferFlags {
+  const isImport = request.tag === "import";
+  const switches = {
+    "dry-run": false,
+    overwrite: isImport && request.isOverwriting,
+    live: !isImport && request.isLive,
+  };
+  return {
+    texts: { get: (flag) => request.texts[flag] },
+    numbers: { get: () => (isImport ? request.cpus : undefined) },
+    switches: { has: (flag) => switches[flag] },
+  };
+}
+
+/** The API server says who asks. One before Kubernetes 1.28 cannot, and then all its users count as one. */
+async function readUser({ cluster, call }: PageSession): Promise<string> {
+  const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview", metadata: { name: "self" } };
+  try {
+    return readText(await cluster.create(review, call), "status", "userInfo", "username") ?? "";
+  } catch (error) {
+    if (hasKubeCode(error, "NotFound")) {
+      return "";
+    }
+    throw error;
+  }
+}

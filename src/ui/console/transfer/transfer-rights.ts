@@ -1,0 +1,80 @@
+/** Asks for the rights that a transfer needs only late, when a user would have waited for a long time already. */
+import { findObject, kinds } from "../../../platform/kube/cluster-reading.ts";
+import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+import { readPath } from "../../../lib/json-merge.ts";
+import { buildTransferPod, type TransferPod } from "../../../transfer/steps/transfer-pod.ts";
+import { type TransferSession } from "../../../transfer/steps/transfer-session.ts";
+
+type NeededRight = {
+  readonly verb: string;
+  readonly resource: string;
+  readonly subresource?: string;
+  readonly group?: string;
+};
+
+const FOR_PODS: readonly NeededRight[] = [
+  ...["get", "create", "delete"].map((verb) => ({ verb, resource: "pods" })),
+  { verb: "get", resource: "pods", subresource: "exec" },
+  { verb: "get", resource: "persistentvolumeclaims" },
+];
+
+const NEEDED_RIGHTS = {
+  fill: [...FOR_PODS, { verb: "patch", resource: "persistentvolumeclaims" }],
+  read: FOR_PODS,
+  pause: ["pause", "unpause"].map((subresource) => ({
+    verb: "update",
+    group: "subresources.kubevirt.io",
+    resource: "virtualmachineinstances",
+    subresource,
+  })),
+} as const;
+
+/** Throws Refused with all rights that the user lacks for this in the namespace. */
+export async function assertRights(
+  { cluster, call }: TransferSession,
+  need: keyof typeof NEEDED_RIGHTS,
+  namespace: string,
+): Promise<void> {
+  const rights: readonly NeededRight[] = NEEDED_RIGHTS[need];
+  const missing = await Promise.all(
+    rights.map(async (right) => {
+      const review = {
+        apiVersion: "authorization.k8s.io/v1",
+        kind: "SelfSubjectAccessReview",
+        // An API server refuses this kind if its metadata say anything, and the client insists on a name or a way to make one.
+        metadata: { name: "", generateName: "" },
+        spec: { resourceAttributes: { ...right, namespace } },
+      };
+      const isAllowed = readPath(await cluster.create(review, call), "status", "allowed") === true;
+      return isAllowed ? [] : [`${right.verb} ${[right.resource, right.subresource].filter(Boolean).join("/")}`];
+    }),
+  );
+  if (missing.flat().length > 0) {
+    throw new CliFailure(
+      "Refused",
+      `you have no right to ${missing.flat().join(", ")} in namespace ${namespace}: ask an administrator for the ClusterRole twinrun-transfer there`,
+    );
+  }
+}
+
+/** A quota or a policy may refuse the pod that holds a volume. Throws what the API server says. */
+export async function assertPodAllowed(
+  { cluster, call, invocation }: TransferSession,
+  pod: TransferPod,
+): Promise<void> {
+  const wanted = buildTransferPod(pod, invocation.texts.get("pull-secret"));
+  // The pod of an earlier attempt is used again, and a quota would count it twice.
+  if (
+    (await findObject(
+      { cluster, call },
+      { kind: kinds.pod, namespace: pod.volume.namespace, name: wanted.metadata.name },
+    )) === undefined
+  ) {
+    await cluster.create(wanted, { ...call, dryRun: true }).catch((error: unknown) => {
+      if (!hasKubeCode(error, "AlreadyExists")) {
+        throw error;
+      }
+    });
+  }
+}

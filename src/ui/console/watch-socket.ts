@@ -1,0 +1,170 @@
+/** The one WebSocket of a tab, with all that it watches: in any cluster, each as the visitor himself. */
+import { type IncomingMessage } from "node:http";
+import { type WebSocket } from "ws";
+import {
+  BEAT_MS,
+  CHANGING_LABEL,
+  consoleRequests,
+  type FeedMessage,
+  type WatchedKind,
+  type WatchRequest,
+} from "../api/console-protocol.ts";
+import { API_VERSION } from "../../api/custom-resource.ts";
+import { type AccessSource } from "../../platform/kube/access.ts";
+import { Cluster, type ListScope } from "../../platform/kube/cluster.ts";
+import { kindOf, type ResourceKind } from "../../platform/kube/kube-object.ts";
+import { Failure } from "../../lib/failure.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { ListLimiter } from "./list-limiter.ts";
+import { feedObjects } from "./object-feed.ts";
+import { PageBacklog } from "./page-backlog.ts";
+import { ConsoleRefusal, refuse, type Visitors } from "./authenticator.ts";
+
+const AGENTS = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
+
+const KINDS: Readonly<Record<WatchedKind, { readonly kind: ResourceKind; readonly scope: ListScope }>> = {
+  ProtectedVM: { kind: kindOf(API_VERSION, "ProtectedVM"), scope: {} },
+  GuestPair: { kind: kindOf(API_VERSION, "GuestPair"), scope: {} },
+  Node: { kind: kindOf("v1", "Node"), scope: {} },
+  VirtualMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: {} },
+  ChangingMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: { labelSelector: CHANGING_LABEL } },
+  AgentPod: { kind: kindOf("v1", "Pod"), scope: { labelSelector: AGENTS } },
+  SplitSitePair: { kind: kindOf(API_VERSION, "SplitSitePair"), scope: {} },
+  DRPolicy: { kind: kindOf(API_VERSION, "DRPolicy"), scope: {} },
+  Event: { kind: kindOf("events.k8s.io/v1", "Event"), scope: { fieldSelector: "regarding.kind=ProtectedVM" } },
+};
+
+type Watch = Extract<WatchRequest, { tag: "watch" }>;
+
+/** A value must stay one value of a field selector. A name has no backslash. */
+const escapeValue = (value: string): string => value.replaceAll(/[,=]/g, "\\$&");
+
+function findScope({ kind, namespace, name, regarding }: Watch): ListScope {
+  const scope = { ...KINDS[kind].scope, namespace };
+  if (kind === "Event" && regarding !== undefined) {
+    const fieldSelector = `regarding.kind=${escapeValue(regarding.kind)},regarding.name=${escapeValue(regarding.name)}`;
+    return { ...scope, fieldSelector };
+  }
+  return name === undefined ? scope : { ...scope, fieldSelector: `metadata.name=${escapeValue(name)}` };
+}
+
+const WATCHES_MAX = 32;
+/** A tab that takes nothing any more would fill the memory; it connects again by itself. */
+const UNSENT_BYTES_MAX = 64 * 1024 * 1024;
+const TRY_AGAIN_LATER = 1_013;
+const WRONG_MESSAGE = 1_008;
+
+/** All tabs share the turns of a cluster. Its name is one of the configuration by then, so this cannot grow. */
+const turnsByCluster = new Map<string, ListLimiter>();
+
+function findTurns(cluster: string): ListLimiter {
+  const turns = turnsByCluster.get(cluster) ?? new ListLimiter();
+  turnsByCluster.set(cluster, turns);
+  return turns;
+}
+
+export function serveWatches(socket: WebSocket, request: IncomingMessage, visitors: Visitors, log: Log): void {
+  const tab = new TabWatches(socket, (cluster) => visitors.findAccess(request, cluster), log);
+  const beat = setInterval(() => {
+    tab.send({ tag: "beat" });
+  }, BEAT_MS);
+  socket.on("message", (data, isBinary) => {
+    const message = isBinary ? undefined : parseWatchRequest((data as Buffer).toString());
+    if (message === undefined) {
+      socket.close(WRONG_MESSAGE, "no such request");
+    } else {
+      tab.take(message);
+    }
+  });
+  socket.on("close", () => {
+    clearInterval(beat);
+    tab.stop();
+  });
+}
+
+class TabWatches {
+  readonly #socket: WebSocket;
+  readonly #backlog: PageBacklog;
+  /** The visitor's own access; throws a Refusal. */
+  readonly #findAccess: (cluster: string) => AccessSource;
+  readonly #log: Log;
+  readonly #watches = new Map<number, AbortController>();
+  readonly #clusters = new Map<string, Cluster>();
+
+  constructor(socket: WebSocket, findAccess: (cluster: string) => AccessSource, log: Log) {
+    this.#socket = socket;
+    this.#backlog = new PageBacklog(socket);
+    this.#findAccess = findAccess;
+    this.#log = log;
+  }
+
+  send(message: FeedMessage): void {
+    if (this.#socket.bufferedAmount > UNSENT_BYTES_MAX) {
+      this.#socket.close(TRY_AGAIN_LATER, "the page does not keep up");
+    } else if (this.#socket.readyState === this.#socket.OPEN) {
+      this.#backlog.send(JSON.stringify(message));
+    }
+  }
+
+  take(message: WatchRequest): void {
+    const { id } = message;
+    this.#watches.get(id)?.abort();
+    this.#watches.delete(id);
+    if (message.tag === "stop") {
+      return;
+    }
+    this.#watch(message).catch((error: unknown) => {
+      const code = error instanceof ConsoleRefusal ? error.detail.code : "Failed";
+      const says = error instanceof Failure ? error.message : "the console has a fault; its log says more";
+      if (!(error instanceof Failure)) {
+        this.#log.error({ error }, "a watch failed");
+      }
+      this.send({ tag: "refused", id, code, says });
+    });
+  }
+
+  stop(): void {
+    for (const stopping of this.#watches.values()) {
+      stopping.abort();
+    }
+    for (const cluster of this.#clusters.values()) {
+      cluster.close();
+    }
+  }
+
+  async #watch(watch: Watch): Promise<void> {
+    const { id, cluster, kind } = watch;
+    if (this.#watches.size >= WATCHES_MAX) {
+      throw refuse(429, "TooManyWatches", `a page may watch ${WATCHES_MAX} things at most`);
+    }
+    const stopping = new AbortController();
+    this.#watches.set(id, stopping);
+    await feedObjects({
+      cluster: this.#openCluster(cluster),
+      kind: KINDS[kind].kind,
+      scope: findScope(watch),
+      id,
+      signal: stopping.signal,
+      backlog: this.#backlog,
+      turns: findTurns(cluster),
+      send: (message) => {
+        this.send(message);
+      },
+    });
+  }
+
+  #openCluster(name: string): Cluster {
+    const access = this.#findAccess(name);
+    const cluster = this.#clusters.get(name) ?? new Cluster(access);
+    this.#clusters.set(name, cluster);
+    return cluster;
+  }
+}
+
+function parseWatchRequest(text: string): WatchRequest | undefined {
+  try {
+    return consoleRequests.watchRequest.safeParse(JSON.parse(text)).data;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,46 @@
+/** The advice for a protected VM, as `advise` and the console show it. */
+import { machineNameOf } from "../../api/recover-from.ts";
+import { type Advice, decideAdvice } from "../../monitoring/core/slowdown/advice.ts";
+import { type DescribedField } from "./described-fields.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+export function adviseVm(vm: ShownVm, nowMs: number): Advice {
+  const { metadata, spec = {}, status = {} } = vm;
+  return decideAdvice(
+    {
+      namespace: metadata.namespace ?? "default",
+      name: metadata.name,
+      mode: spec.mode ?? "FaultTolerant",
+      machine: machineNameOf(vm),
+      spec: spec.monitoring ?? {},
+      status: status.monitoring,
+      primary: status.primary?.node,
+      standby: status.standby?.node,
+      movedAtMs: findMoveTime(status),
+      holdMs: status.checkpoint?.addedLatency.p50Ms,
+    },
+    nowMs,
+  );
+}
+
+/** The history begins with the latest turn. */
+function findMoveTime({ history = [], primary }: NonNullable<ShownVm["status"]>): number | undefined {
+  const elsewhere = history.findIndex((turn) => turn.primary !== undefined && turn.primary !== primary?.node);
+  const arrival = elsewhere < 0 ? undefined : history[Math.max(0, elsewhere - 1)];
+  return arrival && Date.parse(arrival.at);
+}
+
+/** What stands below the sentence of the advice, but for the command. */
+export function listAdviceFields(advice: Advice): readonly DescribedField[] {
+  if (advice.tag !== "step") {
+    return [];
+  }
+  const { step, later } = advice;
+  const afterwards = `Take this step alone, and ask again. It may settle these as well: ${later.map(({ says }) => says).join(" ")}`;
+  return [
+    ["Why", step.evidence],
+    ["Cost to protection", step.cost],
+    ["How", step.how],
+    ["Afterwards", later.length === 0 ? undefined : afterwards],
+  ];
+}

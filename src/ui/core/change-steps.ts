@@ -1,0 +1,78 @@
+/**
+ * The steps by which a protected VirtualMachine gets other hardware:
+ *
+ *   begun --the ProtectedVM is deleted--> ending --it is gone--> unprotected --the spec is patched--> changed
+ *   --a new ProtectedVM may restart it--> restarting --it runs--> protecting --its standby is in sync--> done
+ */
+import { CHANGE_TASK_ANNOTATION, type ChangeTask, parseChangeTask } from "../api/change-task.ts";
+import { CHANGING_LABEL } from "../api/console-protocol.ts";
+import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
+import { type Json, mergeJson } from "../../lib/json-merge.ts";
+import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
+import { type HardwareFields } from "./hardware-change.ts";
+import { keepOwnAnnotations } from "./manifests.ts";
+import { type NewProtectedVm } from "./new-protection.ts";
+import { type ObjectHead } from "../../cluster/core/objects/object-views.ts";
+import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+export type ChangeStage = "begun" | "ending" | "unprotected" | "changed" | "restarting" | "protecting" | "done";
+
+export const findChangeTask = ({ metadata }: ObjectHead): ChangeTask | undefined =>
+  parseChangeTask(metadata.annotations?.[CHANGE_TASK_ANNOTATION]);
+
+export function beginChangeTask({ metadata, spec = {} }: ShownVm, fields: HardwareFields): ChangeTask {
+  const { name, uid = "", labels = {} } = metadata;
+  return {
+    fields,
+    isChanged: false,
+    protection: { name, uid, labels, annotations: keepOwnAnnotations(metadata), spec },
+  };
+}
+
+/** The patch of the VirtualMachine that keeps the task there, or removes it. */
+export const encodeChangeTask = (task: ChangeTask | undefined): { readonly metadata: Json } => ({
+  metadata: {
+    labels: { [CHANGING_LABEL]: task === undefined ? null : "true" },
+    annotations: { [CHANGE_TASK_ANNOTATION]: task === undefined ? null : JSON.stringify(task) },
+  },
+});
+
+/** `vm` is the ProtectedVM of the task's name, if there is one. */
+export function findChangeStage(task: ChangeTask, machine: ObjectHead, vm: ShownVm | undefined): ChangeStage {
+  if (vm === undefined) {
+    const isGivenBack = machine.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
+    return task.isChanged ? "changed" : isGivenBack ? "unprotected" : "ending";
+  }
+  if (vm.metadata.uid === task.protection.uid) {
+    return vm.metadata.deletionTimestamp === undefined ? "begun" : "ending";
+  }
+  return findLateStage(vm);
+}
+
+function findLateStage(vm: ShownVm): ChangeStage {
+  if (findVmCondition(vm, "Ready")?.status === "True") {
+    return "done";
+  }
+  return vm.status?.primary === undefined ? "restarting" : "protecting";
+}
+
+/**
+ * The protection as it was, of this machine and no other, whatever the annotation says. A guest that came from a recovery point is a
+ * VirtualMachine by now, and must not be made from the point once more.
+ */
+export function encodeProtectionAgain({ protection }: ChangeTask, { metadata }: ObjectHead): NewProtectedVm {
+  const { name, labels, annotations, spec } = protection;
+  return {
+    metadata: {
+      name,
+      namespace: metadata.namespace ?? "",
+      labels,
+      annotations: { ...annotations, [ALLOW_RESTART_ANNOTATION]: "true" },
+    },
+    spec: mergeJson(spec, {
+      recoverFrom: null,
+      virtualMachineTemplate: null,
+      virtualMachineRef: { name: metadata.name },
+    }),
+  };
+}

@@ -1,0 +1,73 @@
+/** What a person has to know about a SplitSitePair or a DRPolicy, in one word and one sentence: the worst of its conditions. */
+import { type DrPolicyConditionType, type SplitSitePairConditionType } from "../../api/conditions.ts";
+import { type Tone, TONES, toSentence } from "./protection-summary.ts";
+import {
+  type KubeCondition,
+  type ObjectHead,
+  type ShownPolicy,
+  type ShownSites,
+} from "../../cluster/core/objects/object-views.ts";
+
+export type ConditionSummary = { readonly tone: Tone; readonly word: string; readonly sentence: string };
+
+type Rule<Type> = readonly [type: Type, bad: "True" | "False", tone: Tone, word: string];
+
+/** The worst first. */
+const SITE_RULES: readonly Rule<SplitSitePairConditionType>[] = [
+  ["Stalled", "True", "needsYou", "The sites overlap"],
+  ["Ready", "False", "needsYou", "A site has no node"],
+  ["QuorumReachable", "False", "needsYou", "No failover now"],
+  ["RoundTripWithinBound", "False", "needsYou", "Too far apart"],
+  ["LinksHealthy", "False", "needsYou", "A link is down"],
+];
+
+const POLICY_RULES: readonly Rule<DrPolicyConditionType>[] = [
+  ["Stalled", "True", "needsYou", "Cannot be used"],
+  ["TargetReachable", "False", "needsYou", "The vault is not reached"],
+  ["StorageSufficient", "False", "needsYou", "The vault runs out of room"],
+  ["RecoveryTested", "False", "needsYou", "A test has not passed"],
+  ["RecoveryPointsFresh", "False", "mending", "Points are late"],
+];
+
+function findWorst(
+  conditions: readonly KubeCondition[] | undefined,
+  rules: readonly Rule<string>[],
+): ConditionSummary | undefined {
+  if (conditions === undefined) {
+    return { tone: "mending", word: "Not looked at yet", sentence: "The operator has not seen it yet." };
+  }
+  return rules.flatMap(([type, bad, tone, word]) =>
+    conditions
+      .filter((each) => each.type === type && each.status === bad)
+      .map(({ message = "" }) => ({ tone, word, sentence: toSentence(message) })),
+  )[0];
+}
+
+export function summarizeSites({ status }: ShownSites): ConditionSummary {
+  const sentence =
+    (status?.guestsCount ?? 0) === 0
+      ? "Each site has a node for a guest. No guest is placed on them yet."
+      : "If either site is lost now, the protected guests go on in the other one.";
+  return findWorst(status?.conditions, SITE_RULES) ?? { tone: "good", word: "Ready", sentence };
+}
+
+export function summarizePolicy({ status }: ShownPolicy): ConditionSummary {
+  const well: ConditionSummary =
+    (status?.guests?.count ?? 0) === 0
+      ? { tone: "off", word: "Not used", sentence: "No guest sends recovery points by it." }
+      : { tone: "good", word: "Up to date", sentence: "Every guest has a point that is new enough." };
+  return findWorst(status?.conditions, POLICY_RULES) ?? well;
+}
+
+export type Summarized<T> = { readonly object: T; readonly summary: ConditionSummary };
+
+/** The worst first, and among equals by name. */
+export function sortWorstFirst<T extends ObjectHead>(
+  objects: readonly T[],
+  summarize: (object: T) => ConditionSummary,
+): readonly Summarized<T>[] {
+  const key = ({ object, summary }: Summarized<T>): string => `${TONES.indexOf(summary.tone)} ${object.metadata.name}`;
+  return objects
+    .map((object) => ({ object, summary: summarize(object) }))
+    .toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
+}

@@ -1,0 +1,146 @@
+/**
+ * What a person can ask of a protected VM: whether it makes sense now, what will happen, and the change of the object that asks for
+ * it. The command line and the web console ask with these words.
+ */
+import { FULL_RESYNC_ANNOTATION } from "../../api/requests.ts";
+import { machineNameOf } from "../../api/recover-from.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { isMeantBy } from "../../cluster/core/faults/component-faults.ts";
+import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
+import { findVmCondition, isAdopted, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type Question } from "../../lib/confirmation.ts";
+
+export type Offer =
+  | { readonly tag: "refused"; readonly says: string }
+  | { readonly tag: "possible"; readonly question: Question; readonly request: Request };
+
+/** The patch that asks for it. It names the uid, so that another object of that name is refused, and no version. */
+export const encodeRequest = ({ metadata }: ShownVm, request: Request): Json => ({
+  metadata: { uid: metadata.uid, annotations: { [annotationOf(request)]: valueOfRequest(request) } },
+});
+
+export const encodeResync = ({ metadata }: ShownVm, at: string): Json => ({
+  metadata: { uid: metadata.uid, annotations: { [FULL_RESYNC_ANNOTATION]: at } },
+});
+
+export const askResync = ({ metadata }: ShownVm): Question => ({
+  explains: ["The guest runs on, without protection until the copy is whole."],
+  asks: `Copy all of ${metadata.name} once more?`,
+});
+
+const refuse = (says: string): Offer => ({ tag: "refused", says });
+
+export function offerSwitchover(vm: ShownVm): Offer {
+  const { name } = vm.metadata;
+  const [from, to] = [vm.status?.primary?.node, vm.status?.standby?.node];
+  if (to === undefined) {
+    return refuse(`${name} has no standby to switch over to`);
+  }
+  if (findVmCondition(vm, "InSync")?.status !== "True") {
+    return refuse(`the standby of ${name} does not have a whole copy yet`);
+  }
+  return {
+    tag: "possible",
+    request: { tag: "switchover", to },
+    question: {
+      explains: [
+        `${name} goes on there, usually within a second. Open connections stay open.`,
+        ...(from === undefined ? [] : [`${from} is the standby from then on.`]),
+      ],
+      asks: `Switch ${name} over to ${to}?`,
+    },
+  };
+}
+
+export function offerFailover(vm: ShownVm): Offer {
+  const { name } = vm.metadata;
+  const from = vm.status?.primary?.node;
+  if (from === undefined) {
+    return refuse(`nobody knows which node runs ${name}; see: kubectl twinrun describe ${name}`);
+  }
+  const standby = vm.status?.standby?.node;
+  if (standby === undefined || findVmCondition(vm, "InSync")?.status !== "True") {
+    const why = standby === undefined ? "it has no standby" : "its standby is not in sync";
+    return refuse(`${name} cannot fail over: ${why}, and killing its primary would only stop the guest`);
+  }
+  return {
+    tag: "possible",
+    request: { tag: "failover", from },
+    question: {
+      explains: [
+        `The QEMU of ${name} on ${from} is killed. ${standby} goes on from the last acknowledged checkpoint; clients see a pause.`,
+        "The guest is unprotected until a new copy is whole. (switchover does the same without a fault.)",
+      ],
+      asks: `Kill the primary of ${name}?`,
+      word: name,
+    },
+  };
+}
+
+/** `what` is `all`, or a COMPONENT, NODE or NODE/COMPONENT. Refused where there is nothing that it could mean. */
+export function offerClear(vm: ShownVm, what: string): Offer {
+  const faults = vm.status?.faults ?? [];
+  const meant = faults.filter((fault) => isMeantBy(what, fault));
+  const listNames = (records: typeof faults): string =>
+    [...new Set(records.map(({ node, component }) => `${node}/${component}`))].join(", ");
+  if (meant.length === 0) {
+    const has = faults.length === 0 ? "nothing of it has failed" : `what failed of it is ${listNames(faults)}`;
+    return refuse(`${vm.metadata.name} has no ${what === "all" ? "fault" : what} to clear: ${has}`);
+  }
+  const isOut = meant.some(({ repairedAt }) => repairedAt === undefined);
+  return {
+    tag: "possible",
+    request: { tag: "clear", what },
+    question: {
+      explains: [
+        `What failed before of ${listNames(meant)} does not count any more: a new copy of the guest may be made there at once.`,
+        ...(isOut ? ["Some of it does not work yet; see: kubectl twinrun faults"] : []),
+      ],
+      asks: "Use it again?",
+    },
+  };
+}
+
+/** If data would be lost, the user has to type the name. */
+export function encodeFarewell(vm: ShownVm): Question {
+  const { name } = vm.metadata;
+  if (vm.spec?.recoverFrom?.use === "Test") {
+    return {
+      explains: ["The guest of the test is deleted, with all that was made for it. The recovery point stays."],
+      asks: `End the test ${name}?`,
+    };
+  }
+  if (isAdopted(vm)) {
+    const reference = machineNameOf(vm) ?? name;
+    return {
+      explains: [
+        `VirtualMachine ${reference} runs on where it is, unprotected, and gets back the settings it had before.`,
+        "Its copy on the other node is deleted, with the volumes that were made for it.",
+      ],
+      asks: `End the protection of ${name}?`,
+    };
+  }
+  return {
+    explains: [
+      `The guest of ${name} exists only under protection: it is shut off, on both nodes.`,
+      "Its VirtualMachineInstances and the volumes that were made for it are deleted, WITH THEIR CONTENT.",
+      "Claims that were there before it stay. Where the guest has written elsewhere since, it moves back to them first.",
+    ],
+    asks: "Delete the guest?",
+    word: name,
+  };
+}
+
+export function decideFarewell(now: ShownVm | undefined, before: ShownVm): WaitStep {
+  const { name, uid } = before.metadata;
+  if (now === undefined || now.metadata.uid !== uid) {
+    const rest = isAdopted(before)
+      ? `VirtualMachine ${machineNameOf(before) ?? name} is as it was before`
+      : "the guest is gone, with the volumes that were made for it";
+    return { tag: "done", says: `${name} is not protected any more; ${rest}` };
+  }
+  const messages = [findVmCondition(now, "Stalled"), findVmCondition(now, "Reconciling"), findVmCondition(now, "Ready")]
+    .filter((condition) => condition?.status === "True" || condition?.reason === "Deleting")
+    .flatMap(({ message } = { type: "", status: "" }) => (message === undefined || message === "" ? [] : [message]));
+  return { tag: "waiting", says: messages[0] ?? "the pair is being taken apart" };
+}

@@ -1,0 +1,37 @@
+/** What people type into the console's forms, and the sentences that say what is wrong with it. */
+import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
+import { parseQuantity } from "../../lib/quantity.ts";
+
+/** For each field by its name, a sentence that says what it must be instead. A valid field has no sentence. */
+export type FieldErrors = Readonly<Record<string, string | undefined>>;
+
+export const hasFieldErrors = (troubles: FieldErrors): boolean =>
+  Object.values(troubles).some((each) => each !== undefined);
+
+export const validateName = (text: string): string | undefined =>
+  NAME_PATTERN.test(text) && text.length <= NAME_LENGTH_MAX
+    ? undefined
+    : `must be a name of at most ${NAME_LENGTH_MAX} lower-case letters, digits, "-" and "."`;
+
+export const validateCount = (text: string, low: number, high: number): string | undefined =>
+  /^\d+$/.test(text) && Number(text) >= low && Number(text) <= high
+    ? undefined
+    : `must be a whole number from ${low} to ${high}`;
+
+/** A number without a unit would be bytes, which nobody means. */
+const SIZE_BYTES_MIN = 2 ** 20;
+
+export const validateSize = (text: string): string | undefined =>
+  (parseQuantity(text) ?? 0) >= SIZE_BYTES_MIN ? undefined : "must be a size with its unit, such as 512Mi or 20Gi";
+
+/** `pod`, or a NetworkAttachmentDefinition as NAME or NAMESPACE/NAME. */
+export function validateNetwork(text: string): string | undefined {
+  const parts = text.split("/");
+  return parts.length <= 2 && parts.every((part) => NAME_PATTERN.test(part))
+    ? undefined
+    : "must be pod, or a NetworkAttachmentDefinition as NAME or NAMESPACE/NAME";
+}
+
+/** The trouble of a field that may stay empty. */
+export const unlessEmpty = (text: string, find: (text: string) => string | undefined): string | undefined =>
+  text === "" ? undefined : find(text);

@@ -1,0 +1,217 @@
+/**
+ * A change of a machine's hardware, from the fields of a form: what is wrong with them, what will be different, and the patches.
+ *
+ * The fields are `processors`, `memory`, `card NAME` (its network; empty takes the card out), `size NAME` and `detach NAME` of a
+ * disk, and `newCard N` and `newDisk N`, counted from 0. A field that is missing leaves its part as it is.
+ */
+import { type Json, mergeJson, readObjects, readText } from "../../lib/json-merge.ts";
+import { parseQuantity } from "../../lib/quantity.ts";
+import { type FieldErrors, validateCount, validateNetwork, validateSize, unlessEmpty } from "./form-fields.ts";
+import {
+  encodeCard,
+  encodeDataVolume,
+  encodeGuestSize,
+  POD_NETWORK,
+  PROCESSORS_MAX,
+  readHardware,
+  readInstanceSpec,
+  readItemName,
+} from "./machine-hardware.ts";
+
+export type HardwareFields = Readonly<Record<string, string>>;
+
+export type ChangedMachine = {
+  readonly name: string;
+  /** The spec of the VirtualMachine as its owner wrote it, or that of a ProtectedVM's template. */
+  readonly spec: Json;
+  /** The PersistentVolumeClaims of its namespace, as far as they are known. */
+  readonly claims: readonly Json[];
+};
+
+export type HardwareChange = {
+  /** A line for each difference; none if nothing changes. */
+  readonly says: readonly string[];
+  /** A merge patch of the spec. */
+  readonly patch: Json;
+  readonly enlarged: readonly { readonly claim: string; readonly size: string }[];
+};
+
+const findClaim = ({ claims }: ChangedMachine, name: string | undefined): Json | undefined =>
+  claims.find((claim) => readText(claim, "metadata", "name") === name);
+
+/** The fields for the machine as it is. */
+export function proposeHardware(machine: ChangedMachine): HardwareFields {
+  const { processors, memory, cards, disks } = readHardware(machine.spec);
+  const sizes = disks.flatMap(({ name, claim, isCdrom }) => {
+    const size = readText(findClaim(machine, claim), "spec", "resources", "requests", "storage");
+    return size === undefined || isCdrom ? [] : [[`size ${name}`, size] as const];
+  });
+  return {
+    processors: String(processors),
+    memory,
+    ...Object.fromEntries(cards.map(({ name, network }) => [`card ${name}`, network])),
+    ...Object.fromEntries(sizes),
+  };
+}
+
+/** The fields of one sort that are not empty: the whole name of each, and its value. */
+const listFilled = (fields: HardwareFields, sort: string): readonly (readonly [string, string])[] =>
+  Object.entries(fields).filter(([field, value]) => field.startsWith(`${sort} `) && value !== "");
+
+export function findHardwareTroubles(machine: ChangedMachine, given: HardwareFields): FieldErrors {
+  const before = proposeHardware(machine);
+  const fields = { ...before, ...given };
+  const cards = [...listFilled(fields, "card"), ...listFilled(fields, "newCard")];
+  const [, ...onPodToo] = cards.filter(([, network]) => network === POD_NETWORK).map(([field]) => field);
+  const { disks } = readHardware(machine.spec);
+  const detached = listFilled(fields, "detach");
+  const findShrinking = (field: string, size: string): string | undefined =>
+    (parseQuantity(size) ?? 0) < (parseQuantity(before[field] ?? "") ?? 0)
+      ? `must be ${before[field] ?? ""} or more: a disk cannot shrink`
+      : undefined;
+  const ofEach: readonly (readonly [string, string | undefined])[] = [
+    ...cards.map(([field, network]) => [field, validateNetwork(network)] as const),
+    ...onPodToo.map((field) => [field, "must be another network: only one card can be on the pod's"] as const),
+    ...listFilled(fields, "size").map(
+      ([field, size]) => [field, validateSize(size) ?? findShrinking(field, size)] as const,
+    ),
+    ...listFilled(fields, "newDisk").map(([field, size]) => [field, unlessEmpty(size, validateSize)] as const),
+    ...(detached.length < disks.length
+      ? []
+      : detached.slice(0, 1).map(([field]) => [field, "must stay empty: the machine needs a disk"] as const)),
+  ];
+  return {
+    processors: validateCount(fields["processors"] ?? "", 1, PROCESSORS_MAX),
+    memory: validateSize(fields["memory"] ?? ""),
+    ...Object.fromEntries(ofEach),
+  };
+}
+
+/** The fields must have no troubles. */
+export function planHardwareChange(machine: ChangedMachine, given: HardwareFields): HardwareChange {
+  const before = proposeHardware(machine);
+  const fields = { ...before, ...given };
+  const { processors = "", memory = "" } = fields;
+  const domain = encodeGuestSize(machine.spec, { processors: Number(processors), memory });
+  const size = {
+    says: [
+      ...("cpu" in domain ? [`Processors: ${processors} instead of ${before["processors"] ?? ""}.`] : []),
+      ...("memory" in domain ? [`Memory: ${memory} instead of ${before["memory"] ?? ""}.`] : []),
+    ],
+    patch: { template: { spec: { domain } } },
+  };
+  const enlarged = readHardware(machine.spec).disks.flatMap(({ name, claim = "" }) => {
+    const [now = "", wanted = ""] = [before[`size ${name}`], fields[`size ${name}`]];
+    return (parseQuantity(wanted) ?? 0) > (parseQuantity(now) ?? Infinity) ? [{ name, claim, now, size: wanted }] : [];
+  });
+  const parts = [size, planCards(machine, fields), planDisks(machine, fields)].filter(({ says }) => says.length > 0);
+  return {
+    says: [
+      ...parts.flatMap(({ says }) => says),
+      ...enlarged.map(({ name, now, size: wanted }) => `Disk ${name}: ${wanted} instead of ${now}.`),
+    ],
+    // The first patch is taken as it is, because merging it would drop its nulls; the others have none.
+    patch: parts.slice(1).reduce((all, { patch }) => mergeJson(all, patch), parts[0]?.patch ?? {}),
+    enlarged: enlarged.map(({ claim, size: wanted }) => ({ claim, size: wanted })),
+  };
+}
+
+type Part = Pick<HardwareChange, "says" | "patch">;
+
+/** As many names such as `disk2` as are wanted, of those that are not taken. */
+function listFreeNames(prefix: string, count: number, isTaken: (name: string) => boolean): readonly string[] {
+  const names: string[] = [];
+  for (let number = 2; names.length < count; number += 1) {
+    names.push(...[`${prefix}${number}`].filter((name) => !isTaken(name)));
+  }
+  return names;
+}
+
+const pickText = (from: Json | undefined, field: string): Json =>
+  readText(from, field) === undefined ? {} : { [field]: readText(from, field) };
+
+function planCards({ spec }: ChangedMachine, fields: HardwareFields): Part {
+  const instance = readInstanceSpec(spec);
+  const interfaces = readObjects(instance, "domain", "devices", "interfaces");
+  const { cards } = readHardware(spec);
+  const old = cards.map(({ name, network }, index) => {
+    const wanted = fields[`card ${name}`] ?? network;
+    const card = interfaces.find((each) => readItemName(each) === name) ?? { name };
+    if (wanted === network) {
+      return { says: [], items: [{ card, network: readObjects(instance, "networks")[index] }] };
+    }
+    const kept = { ...pickText(card, "model"), ...pickText(card, "macAddress") };
+    return wanted === ""
+      ? { says: [`Card ${name} is taken out.`], items: [] }
+      : { says: [`Card ${name}: on ${wanted} instead of ${network}.`], items: [encodeCard(name, wanted, kept)] };
+  });
+  const networks = listFilled(fields, "newCard").map(([, network]) => network);
+  const added = listFreeNames("net", networks.length, (name) => cards.some((card) => card.name === name)).map(
+    (name, index) => ({
+      says: [`A new card ${name} on ${networks[index] ?? ""}.`],
+      // The guest has a driver for the model of its first card.
+      items: [encodeCard(name, networks[index] ?? "", pickText(interfaces[0], "model"))],
+    }),
+  );
+  const all = [...old, ...added];
+  const items = all.flatMap(
+    (each): readonly { readonly card: Json; readonly network: Json | undefined }[] => each.items,
+  );
+  const devices = {
+    interfaces: items.map(({ card }) => card),
+    ...(items.length === 0 ? { autoattachPodInterface: false } : {}),
+  };
+  return {
+    says: all.flatMap(({ says }) => says),
+    patch: { template: { spec: { domain: { devices }, networks: items.map(({ network }) => network) } } },
+  };
+}
+
+function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
+  const instance = readInstanceSpec(machine.spec);
+  const { disks } = readHardware(machine.spec);
+  const gone = disks.filter(({ name }) => (fields[`detach ${name}`] ?? "") !== "");
+  const stays = (item: Json): boolean => !gone.some(({ name }) => name === readItemName(item));
+  const attached = readObjects(instance, "domain", "devices", "disks");
+  // New disks are like the first one: the guest has a driver for its bus, and its class has volumes on the guest's node.
+  const bus = attached.flatMap((disk) => readText(disk, "disk", "bus") ?? [])[0] ?? "virtio";
+  const storageClass =
+    disks.flatMap(({ claim }) => readText(findClaim(machine, claim), "spec", "storageClassName") ?? [])[0] ?? "";
+  const sizes = listFilled(fields, "newDisk").map(([, size]) => size);
+  const isTaken = (name: string): boolean =>
+    disks.some((disk) => disk.name === name) || findClaim(machine, `${machine.name}-${name}`) !== undefined;
+  const added = listFreeNames("disk", sizes.length, isTaken).map((name, index) => ({
+    name,
+    claim: `${machine.name}-${name}`,
+    size: sizes[index] ?? "",
+  }));
+  const templates = readObjects(machine.spec, "dataVolumeTemplates").filter(
+    (each) => !gone.some(({ claim }) => claim === readText(each, "metadata", "name")),
+  );
+  const volumes = [
+    ...readObjects(instance, "volumes").filter(stays),
+    ...added.map(({ name, claim }) => ({ name, dataVolume: { name: claim } })),
+  ];
+  return {
+    says: [
+      ...gone.map(
+        ({ name, claim }) => `Disk ${name} is taken out${claim === undefined ? "" : `; its volume ${claim} stays`}.`,
+      ),
+      ...added.map(({ name, size }) => `A new, empty disk ${name} of ${size}.`),
+    ],
+    patch: {
+      dataVolumeTemplates: [
+        ...templates,
+        ...added.map(({ claim, size }) => encodeDataVolume({ claim, size, storageClass, source: { blank: {} } })),
+      ],
+      template: {
+        spec: {
+          domain: {
+            devices: { disks: [...attached.filter(stays), ...added.map(({ name }) => ({ name, disk: { bus } }))] },
+          },
+          volumes,
+        },
+      },
+    },
+  };
+}

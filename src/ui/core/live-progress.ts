@@ -1,0 +1,81 @@
+/** What people are shown of a live protection: how far the guest has come, where it went, and what helps after a refusal. */
+import { liveProtection, type LiveProtectionStatus, MAX_PAUSE_MS_DEFAULT } from "../../api/live-protection.ts";
+import { machineNameOf } from "../../api/recover-from.ts";
+import { writeAge, writeAgeOf } from "../../lib/age.ts";
+import { writeSize } from "../../lib/size.ts";
+import { type DescribedField } from "./described-fields.ts";
+import { findMigration, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+/** Says what the pause must be instead; undefined if spec.liveProtection.maxPauseMs may have this value. */
+export function findPauseTrouble(maxPauseMs: number): string | undefined {
+  const wanted = liveProtection.safeParse({ maxPauseMs }).error?.issues[0]?.message;
+  return wanted === undefined ? undefined : `must be ${wanted}`;
+}
+
+export const findMaxPauseMs = ({ spec }: ShownVm): number => spec?.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT;
+
+/** The pause in milliseconds with which a refused guest could move; undefined where no allowed pause would help. */
+export function findLongerPauseMs(vm: ShownVm): number | undefined {
+  const { phase, neededPauseMs = 0 } = vm.status?.liveProtection ?? {};
+  const helps = phase === "Refused" && neededPauseMs > findMaxPauseMs(vm);
+  return helps && findPauseTrouble(neededPauseMs) === undefined ? neededPauseMs : undefined;
+}
+
+/** What the operator waits for while the guest migrates, with percent and estimate; undefined before and after that. */
+export function writeMigration(vm: ShownVm): string | undefined {
+  const migration = findMigration(vm);
+  if (migration === undefined) {
+    return undefined;
+  }
+  const { phase, message = `phase ${phase}` } = migration;
+  return phase === "Switch" ? `the guest stands still, ${message}` : `${message}${writeCopied(migration)}`;
+}
+
+function writeCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
+  const rest = secondsLeft === undefined ? "" : `, about ${writeAge(secondsLeft * 1_000)} left`;
+  return percent === undefined ? rest : `: ${Math.floor(percent)} %${rest}`;
+}
+
+/** Where the guest went and how long it stood still; undefined unless it has moved. */
+export function writeArrival({ status }: ShownVm): string | undefined {
+  const { phase, targetNode = "the second node", pauseMs } = status?.liveProtection ?? {};
+  const pause = pauseMs === undefined ? "; its pause was not measured" : `, and stood still for ${pauseMs} ms`;
+  return phase === "Moved" ? `the guest has moved to ${targetNode} without a restart${pause}` : undefined;
+}
+
+/** The node of the VirtualMachine's own instance, while the guest that has moved away from it runs on its other node. */
+export function findLeftNode({ status = {} }: ShownVm): string | undefined {
+  const { phase, sourceNode } = status.liveProtection ?? {};
+  return phase === "Moved" && status.standby?.node === sourceNode ? sourceNode : undefined;
+}
+
+/** Warns that KubeVirt's tools do not reach the guest by the VirtualMachine's name; `node` is what {@link findLeftNode} found. */
+export const sayLeftNode = (vm: ShownVm, node: string): string =>
+  `virtctl on VirtualMachine ${machineNameOf(vm) ?? vm.metadata.name} now shows the standby on ${node}`;
+
+/** Empty for a guest that was started under protection. */
+export function listLiveFields(vm: ShownVm, nowMs: number): readonly DescribedField[] {
+  const live = vm.status?.liveProtection;
+  if (live === undefined) {
+    return [];
+  }
+  const { phase, reason, since, sourceNode, attempt, leftBytes, message } = live;
+  const age = since === undefined ? "" : `, since ${writeAgeOf(since, nowMs)}`;
+  const migration = writeMigration(vm);
+  return [
+    ["Phase", `${phase}${reason === undefined ? "" : ` (${reason})`}${age}`],
+    ["Says", migration ?? writeArrival(vm) ?? message],
+    ["Ran on", sourceNode],
+    ["Attempt", attempt?.toString()],
+    ["Left to copy", migration === undefined ? undefined : writeLeft(leftBytes)],
+    ["Pause", writePauses(vm)],
+  ];
+}
+
+const writeLeft = (bytes: number | undefined): string | undefined =>
+  bytes === undefined ? undefined : writeSize(bytes);
+
+function writePauses(vm: ShownVm): string {
+  const neededMs = vm.status?.liveProtection?.neededPauseMs;
+  return `${findMaxPauseMs(vm)} ms allowed${neededMs === undefined ? "" : `, ${neededMs} ms needed`}`;
+}

@@ -1,0 +1,88 @@
+/** Processors, memory, network cards and disks in the spec of a VirtualMachine: how they are read and written. */
+import { completeInstance } from "../../api/kubevirt-defaults.ts";
+import { type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
+import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
+import { claimNameOf } from "../../cluster/core/guest/guest-source.ts";
+
+/** The name of the pod's network, where people name networks. */
+export const POD_NETWORK = "pod";
+export const PROCESSORS_MAX = 256;
+
+export type MachineHardware = {
+  readonly processors: number;
+  readonly memory: string;
+  readonly cards: readonly { readonly name: string; readonly network: string }[];
+  /** `claim` is undefined for a disk that lives in the pod. */
+  readonly disks: readonly { readonly name: string; readonly claim: string | undefined; readonly isCdrom: boolean }[];
+};
+
+/** The spec of the instance, with what KubeVirt adds to it. */
+export const readInstanceSpec = (machineSpec: Json): Json =>
+  completeInstance(readObject(machineSpec, "template", "spec"));
+
+export const readItemName = (item: Json): string => readText(item, "name") ?? "";
+
+export function readHardware(machineSpec: Json): MachineHardware {
+  const instance = readInstanceSpec(machineSpec);
+  const count = (part: string): number => Number(readPath(instance, "domain", "cpu", part)) || 1;
+  const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readItemName(volume), volume]));
+  return {
+    processors: readSockets(instance) * count("cores") * count("threads"),
+    memory: readMemorySize(instance) ?? "",
+    cards: readObjects(instance, "networks").map((network) => ({
+      name: readItemName(network),
+      network: readText(network, "multus", "networkName") ?? POD_NETWORK,
+    })),
+    disks: readObjects(instance, "domain", "devices", "disks").map((disk) => ({
+      name: readItemName(disk),
+      claim: claimNameOf(volumes.get(readItemName(disk)) ?? {}),
+      isCdrom: disk["cdrom"] !== undefined,
+    })),
+  };
+}
+
+/** A merge patch of the instance's `domain`. What is as it was stays as it is written, such as two sockets. */
+export function encodeGuestSize(
+  machineSpec: Json,
+  { processors, memory }: Pick<MachineHardware, "processors" | "memory">,
+): Json {
+  const before = readHardware(machineSpec);
+  // KubeVirt refuses a guest whose memory does not fit what its pod asks for.
+  const resources = Object.entries(readObject(machineSpec, "template", "spec", "domain", "resources"))
+    .filter(([, amounts]) => readPath(amounts, "memory") !== undefined)
+    .map(([field]) => [field, { memory }] as const);
+  const withResources = resources.length === 0 ? {} : { resources: Object.fromEntries(resources) };
+  return {
+    ...(processors === before.processors ? {} : { cpu: { sockets: null, threads: null, cores: processors } }),
+    ...(memory === before.memory ? {} : { memory: { guest: memory, maxGuest: null }, ...withResources }),
+  };
+}
+
+/** The item of `interfaces` and that of `networks`. */
+export const encodeCard = (
+  name: string,
+  network: string,
+  more: Json,
+): { readonly card: Json; readonly network: Json } =>
+  network === POD_NETWORK
+    ? { card: { name, ...more, masquerade: {} }, network: { name, pod: {} } }
+    : { card: { name, ...more, bridge: {} }, network: { name, multus: { networkName: network } } };
+
+type NewVolume = {
+  readonly claim: string;
+  readonly source: Json;
+  readonly size?: string;
+  readonly storageClass: string;
+};
+
+/** An item of `dataVolumeTemplates`. A clone without a size is as large as its source. */
+export const encodeDataVolume = ({ claim, source, size, storageClass }: NewVolume): Json => ({
+  metadata: { name: claim },
+  spec: {
+    source,
+    storage: {
+      ...(storageClass === "" ? {} : { storageClassName: storageClass }),
+      ...(size === undefined ? {} : { resources: { requests: { storage: size } } }),
+    },
+  },
+});

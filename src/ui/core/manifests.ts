@@ -1,0 +1,53 @@
+/** Objects as one would keep them in Git: without what the cluster has added, and without requests that were made once. */
+import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
+import { CHANGING_LABEL } from "../api/console-protocol.ts";
+import { type ObjectMeta } from "../../api/object-meta.ts";
+import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
+import {
+  DISCARD_DISKS_ANNOTATION,
+  FULL_RESYNC_ANNOTATION,
+  LAST_OVERRIDE_ANNOTATION,
+  requestAnnotations,
+  VERIFY_ANNOTATION,
+} from "../../api/requests.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
+import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
+
+const LEFT_OUT = new Set<string>([
+  "kubectl.kubernetes.io/last-applied-configuration",
+  "kubevirt.io/latest-observed-api-version",
+  "kubevirt.io/storage-observed-api-version",
+  ...Object.values(requestAnnotations),
+  CHANGE_TASK_ANNOTATION,
+  CHANGING_LABEL,
+  DISCARD_DISKS_ANNOTATION,
+  FULL_RESYNC_ANNOTATION,
+  LAST_OVERRIDE_ANNOTATION,
+  ORIGINAL_ANNOTATION,
+  RECOVERY_ASKED_BY_ANNOTATION,
+  VERIFY_ANNOTATION,
+]);
+
+type Texts = Readonly<Record<string, string>>;
+
+const keepOwn = (marks: Texts = {}): Texts =>
+  Object.fromEntries(Object.entries(marks).filter(([key]) => !LEFT_OUT.has(key)));
+
+export const keepOwnAnnotations = ({ annotations }: ObjectMeta): Texts => keepOwn(annotations);
+
+/** A protected VirtualMachine is shown as its owner wrote it, and not as Twinrun has changed it. */
+export function encodeManifest(object: ClusterObject): Json {
+  const { apiVersion, kind, metadata } = object;
+  const marks = Object.entries({ labels: keepOwn(metadata.labels), annotations: keepOwnAnnotations(metadata) });
+  return {
+    apiVersion,
+    kind,
+    metadata: {
+      name: metadata.name,
+      ...(metadata.namespace === undefined ? {} : { namespace: metadata.namespace }),
+      ...Object.fromEntries(marks.filter(([, texts]) => Object.keys(texts).length > 0)),
+    },
+    spec: kind === "VirtualMachine" ? readOriginalSpec(object) : object.spec,
+  };
+}

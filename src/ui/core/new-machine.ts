@@ -1,0 +1,161 @@
+/**
+ * The VirtualMachine that the console makes: from a disk image, from an ISO to install from, or as a copy of another machine. It is
+ * made switched off, so that its first start is one under protection and needs no restart.
+ */
+import { type Json, mergeJson, readObject, readObjects, readPath } from "../../lib/json-merge.ts";
+import { claimNameOf } from "../../cluster/core/guest/guest-source.ts";
+import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
+import {
+  type FieldErrors,
+  validateCount,
+  validateName,
+  validateNetwork,
+  validateSize,
+  unlessEmpty,
+} from "./form-fields.ts";
+import { encodeCard, encodeDataVolume, encodeGuestSize, PROCESSORS_MAX, readItemName } from "./machine-hardware.ts";
+import { type ShownVirtualMachine } from "../../cluster/core/objects/object-views.ts";
+
+export type MachineFields = {
+  readonly namespace: string;
+  readonly name: string;
+  /** `image`, `iso` or `template`. */
+  readonly source: string;
+  /** Where the image or the ISO is. */
+  readonly address: string;
+  readonly template: string;
+  readonly processors: string;
+  readonly memory: string;
+  readonly diskSize: string;
+  readonly isoSize: string;
+  readonly storageClass: string;
+  readonly network: string;
+  /** `bios` or `efi`. */
+  readonly firmware: string;
+  /** `virtio`, or `plain` for a system without its drivers. */
+  readonly devices: string;
+  readonly userData: string;
+};
+
+const REGISTRY = "docker://";
+/** KubeVirt's limit for user data that stands in the spec. */
+const USER_DATA_BYTES_MAX = 2_048;
+
+/** A disk that a guest writes to while it is cloned would be of no use, and a protected one may have newer data elsewhere. */
+export const canBeTemplate = ({ metadata, status }: ShownVirtualMachine): boolean =>
+  status?.created !== true && metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
+
+/** Whether the ISO is fetched into a volume. One from a registry is in the pods of both sides instead. */
+export const hasIsoVolume = ({ source, address }: MachineFields): boolean =>
+  source === "iso" && !address.startsWith(REGISTRY);
+
+/** `template` is the machine that `fields.template` names, if there is one. */
+export function findMachineTroubles(fields: MachineFields, template: ShownVirtualMachine | undefined): FieldErrors {
+  const common = {
+    namespace: validateName(fields.namespace),
+    name: validateName(fields.name),
+    processors: validateCount(fields.processors, 1, PROCESSORS_MAX),
+    memory: validateSize(fields.memory),
+    storageClass: unlessEmpty(fields.storageClass, validateName),
+  };
+  if (fields.source === "template") {
+    const says = "must be a machine of this namespace that is switched off and not protected";
+    return { ...common, template: template === undefined ? says : undefined };
+  }
+  const isLong = fields.source === "image" && new TextEncoder().encode(fields.userData).length > USER_DATA_BYTES_MAX;
+  return {
+    ...common,
+    address: /^(https?|docker):\/\/[^\s/]\S*$/.test(fields.address)
+      ? undefined
+      : `must begin with https://, http:// or ${REGISTRY}`,
+    diskSize: validateSize(fields.diskSize),
+    isoSize: hasIsoVolume(fields) ? validateSize(fields.isoSize) : undefined,
+    network: validateNetwork(fields.network),
+    userData: isLong ? `must have ${USER_DATA_BYTES_MAX} bytes at most` : undefined,
+  };
+}
+
+/** The spec of the VirtualMachine. */
+export function encodeNewMachine(fields: MachineFields, template: ShownVirtualMachine | undefined): Json {
+  const spec = fields.source === "template" ? encodeCopy(fields, template?.spec ?? {}) : encodeFresh(fields);
+  return { runStrategy: "Halted", ...spec };
+}
+
+type NewDisk = { readonly disk: Json; readonly volume: Json; readonly template?: Json };
+
+function encodeFresh(fields: MachineFields): Json {
+  const disks = listNewDisks(fields);
+  const { card, network } = encodeCard("net1", fields.network, fields.devices === "virtio" ? {} : { model: "e1000e" });
+  const domain = {
+    cpu: { cores: Number(fields.processors) },
+    memory: { guest: fields.memory },
+    ...(fields.firmware === "efi" ? { firmware: { bootloader: { efi: { secureBoot: false } } } } : {}),
+    devices: { disks: disks.map(({ disk }) => disk), interfaces: [card] },
+  };
+  return {
+    dataVolumeTemplates: disks.flatMap(({ template }) => (template === undefined ? [] : [template])),
+    template: { spec: { domain, networks: [network], volumes: disks.map(({ volume }) => volume) } },
+  };
+}
+
+function listNewDisks(fields: MachineFields): readonly NewDisk[] {
+  const { address, storageClass, userData } = fields;
+  const bus = fields.devices === "virtio" ? "virtio" : "sata";
+  const fetched = address.startsWith(REGISTRY) ? { registry: { url: address } } : { http: { url: address } };
+  const onVolume = (disk: Json, source: Json, size: string): NewDisk => {
+    const [name, claim] = [readItemName(disk), `${fields.name}-${readItemName(disk)}`];
+    return {
+      disk,
+      volume: { name, dataVolume: { name: claim } },
+      template: encodeDataVolume({ claim, source, size, storageClass }),
+    };
+  };
+  const system = { name: "disk", disk: { bus }, bootOrder: 1 };
+  if (fields.source === "image") {
+    const settings = {
+      disk: { name: "cloud-init", disk: { bus } },
+      volume: { name: "cloud-init", cloudInitNoCloud: { userData } },
+    };
+    return [onVolume(system, fetched, fields.diskSize), ...(userData.trim() === "" ? [] : [settings])];
+  }
+  // The firmware passes over the empty disk, and boots from it as soon as a system is installed there.
+  const cdrom = { name: "iso", cdrom: { bus: "sata" }, bootOrder: 2 };
+  return [
+    onVolume(system, { blank: {} }, fields.diskSize),
+    hasIsoVolume(fields)
+      ? onVolume(cdrom, fetched, fields.isoSize)
+      : { disk: cdrom, volume: { name: "iso", containerDisk: { image: address.slice(REGISTRY.length) } } },
+  ];
+}
+
+/** Each volume is cloned. Left out is what would make the copy pass for the original: addresses, serial numbers, labels. */
+function encodeCopy(fields: MachineFields, original: Json): Json {
+  const { name, namespace, storageClass, processors, memory } = fields;
+  const instance = readObject(original, "template", "spec");
+  const volumes = readObjects(instance, "volumes").map((volume) => {
+    const [from, claim] = [claimNameOf(volume), `${name}-${readItemName(volume)}`];
+    return from === undefined
+      ? { volume, templates: [] }
+      : {
+          volume: { name: readItemName(volume), dataVolume: { name: claim } },
+          templates: [encodeDataVolume({ claim, source: { pvc: { namespace, name: from } }, storageClass })],
+        };
+  });
+  const interfaces = readObjects(instance, "domain", "devices", "interfaces").map((card) =>
+    mergeJson(card, { macAddress: null }),
+  );
+  const domain = {
+    ...encodeGuestSize(original, { processors: Number(processors), memory }),
+    ...(readPath(instance, "domain", "firmware") === undefined ? {} : { firmware: { uuid: null, serial: null } }),
+    devices: { interfaces },
+  };
+  return mergeJson(original, {
+    running: null,
+    runStrategy: null,
+    dataVolumeTemplates: volumes.flatMap(({ templates }) => templates),
+    template: {
+      metadata: { labels: null },
+      spec: { hostname: null, domain, volumes: volumes.map(({ volume }) => volume) },
+    },
+  });
+}

@@ -1,0 +1,155 @@
+/** The ProtectedVM that makes a guest from a recovery point of the vault here: what it is, what is asked before, how far it is. */
+import { type RecoveryStatus } from "../../api/protected-vm.ts";
+import { type Json, readText } from "../../lib/json-merge.ts";
+import { type ConditionSummary } from "./condition-summary.ts";
+import { toSentence } from "./protection-summary.ts";
+import { type NewProtectedVm } from "./new-protection.ts";
+import { type WaitStep } from "./requests.ts";
+import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type Question } from "../../lib/confirmation.ts";
+
+/** `test`: it boots and goes again. `start`: its site is lost. `move`: it still runs at its site. */
+export type RecoveryDeed = "test" | "start" | "move";
+
+export type NewRecovery = {
+  readonly verb: RecoveryDeed;
+  /** NAME or NAMESPACE/NAME at the site that the guest comes from. */
+  readonly guest: string;
+  readonly namespace: string;
+  readonly name: string | undefined;
+  readonly mode: string;
+  readonly at: string | undefined;
+  readonly reason: string | undefined;
+  readonly placement: Json;
+};
+
+/** The placement of a guest whose owner names none. */
+export const ANY_NODES = { nodeSelector: { "kubernetes.io/os": "linux" } } as const;
+
+/** The name of the ProtectedVM, where its owner gives none. */
+export function nameRecovered(guest: string, verb: RecoveryDeed): string {
+  const own = guest.split("/").at(-1) ?? "";
+  return verb === "test" ? `${own}-recovery-test` : own;
+}
+
+export function encodeRecovery({
+  verb,
+  guest,
+  namespace,
+  name,
+  mode,
+  at,
+  reason,
+  placement,
+}: NewRecovery): NewProtectedVm {
+  return {
+    metadata: { name: name ?? nameRecovered(guest, verb), namespace },
+    spec: {
+      mode,
+      recoverFrom: {
+        guest: guest.includes("/") ? guest : `${namespace}/${guest}`,
+        use: verb === "test" ? "Test" : "Takeover",
+        ...(verb === "move" ? { source: "Running" } : {}),
+        ...(at === undefined ? {} : { at }),
+        ...(reason === undefined ? {} : { reason }),
+      },
+      placement,
+    },
+  };
+}
+
+/** The question before a start or a move. */
+export function askTakeover({
+  metadata: { name, namespace = "" },
+  spec,
+}: Pick<ShownVm, "metadata"> & { readonly spec: Json }): Question {
+  const guest = readText(spec, "recoverFrom", "guest") ?? "";
+  const at = readText(spec, "recoverFrom", "at") ?? "Latest";
+  const explains =
+    readText(spec, "recoverFrom", "source") === "Running"
+      ? [
+          `${guest} is made here as ProtectedVM ${namespace}/${name}. It runs on at its site until its disks are here.`,
+          "Then it is stopped there, what it has written meanwhile follows, and it boots here. Nothing of it is lost.",
+        ]
+      : [
+          `${guest} is made here from recovery point ${at}, as ProtectedVM ${namespace}/${name}. What it wrote after that point is not in it.`,
+          "Its former site is superseded: where the guest still runs there, it is stopped as soon as that site reaches the vault.",
+        ];
+  return { explains, asks: `Run ${guest} here from now on?`, word: name };
+}
+
+export function judgeTestRun(vm: ShownVm | undefined): WaitStep {
+  const known = vm?.status?.recovery;
+  const test = known?.test;
+  if (test === undefined || known === undefined) {
+    return judgeProgress(vm);
+  }
+  const says = `${known.guest}, point ${known.point} of ${known.at}: ${test.message}`;
+  return test.result === "Passed"
+    ? { tag: "done", says: `passed: ${says}` }
+    : { tag: "refused", says: `${test.result === "Failed" ? "failed" : "not proven"}: ${says}` };
+}
+
+export function judgeTakeover(vm: ShownVm | undefined): WaitStep {
+  const { primary, recovery } = vm?.status ?? {};
+  return primary === undefined || recovery === undefined
+    ? judgeProgress(vm)
+    : {
+        tag: "done",
+        says:
+          `${recovery.guest} runs on ${primary.node}, from point ${recovery.point} of ${recovery.at}; it is being protected: ` +
+          `kubectl twinrun status -n ${vm?.metadata.namespace ?? ""} --watch`,
+      };
+}
+
+const ARRIVALS = {
+  Test: {
+    done: ["good", "Test passed"],
+    waiting: ["mending", "Being tested"],
+    refused: ["needsYou", "Test not passed"],
+  },
+  Takeover: { done: ["good", "Runs here"], waiting: ["mending", "On its way"], refused: ["needsYou", "Waits for you"] },
+} as const;
+
+/** How far a guest with `recoverFrom` is, in one word and one sentence. */
+export function summarizeArrival(vm: ShownVm): ConditionSummary {
+  const { recovery } = vm.status ?? {};
+  const use = vm.spec?.recoverFrom?.use ?? "Test";
+  if (use === "Takeover" && recovery?.completedAt !== undefined && !isBeingCreated(vm)) {
+    return summarizeRecovered(recovery);
+  }
+  const { tag, says } = use === "Test" ? judgeTestRun(vm) : judgeTakeover(vm);
+  const [tone, word] = ARRIVALS[use][tag];
+  return { tone, word, sentence: toSentence(says) };
+}
+
+function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryStatus): ConditionSummary {
+  if (known === undefined || known.phase === "CalledOff") {
+    return { tone: "good", word: "Recovered", sentence: `${guest} came from ${site}, from point ${point} of ${at}.` };
+  }
+  const sentence = toSentence(known.obstacle ?? known.message);
+  return known.phase === "Returned"
+    ? { tone: "off", word: "Returned", sentence }
+    : { tone: known.obstacle === undefined ? "mending" : "needsYou", word: "Returning", sentence };
+}
+
+const isBeingCreated = (vm: ShownVm): boolean =>
+  ["Creating", "Stalled"].includes(findVmCondition(vm, "Ready")?.reason ?? "") && vm.status?.primary === undefined;
+
+function judgeProgress(vm: ShownVm | undefined): WaitStep {
+  if (vm === undefined) {
+    return { tag: "refused", says: "the ProtectedVM was deleted meanwhile" };
+  }
+  const [ready, stalled] = [findVmCondition(vm, "Ready"), findVmCondition(vm, "Stalled")];
+  if (stalled?.status === "True") {
+    return { tag: "refused", says: `it waits for you (${stalled.reason}): ${stalled.message}` };
+  }
+  return { tag: "waiting", says: `${ready?.message ?? "waiting for the operator"}${writeFilled(vm.status?.recovery)}` };
+}
+
+function writeFilled(recovery: Pick<RecoveryStatus, "disks"> | undefined): string {
+  const sum = (field: "bytes" | "filledBytes"): number =>
+    (recovery?.disks ?? []).reduce((all, disk) => all + disk[field], 0);
+  const bytes = sum("bytes");
+  return bytes === 0 ? "" : ` (disks ${Math.floor((100 * sum("filledBytes")) / bytes)}%)`;
+}

@@ -1,0 +1,41 @@
+import { expect, test } from "@jest/globals";
+import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
+import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { listLinksToPeers, listNodeComplaints, listNodeHardware } from "./node-hardware.ts";
+
+test("a node's hardware is what its Node tells, and no more", () => {
+  const conditions = [
+    { type: "Ready", status: "True" },
+    { type: "MemoryPressure", status: "False" },
+    { type: "DiskPressure", status: "True", message: "full" },
+  ];
+  const status = {
+    conditions,
+    capacity: { cpu: "8", memory: "16777216Ki" },
+    allocatable: { memory: "15Gi", "devices.kubevirt.io/kvm": "0" },
+  };
+  const node = { ...buildNode("node-a", { labels: { "host-model-cpu.node.kubevirt.io/EPYC": "true" } }), status };
+  expect(Object.fromEntries(listNodeHardware(node))).toEqual({
+    Processors: "8, EPYC",
+    Memory: "16 GiB, 15 GiB for pods",
+    System: "no KVM",
+    "Replication links": "ring at 192.0.2.1, lan at 198.51.100.1",
+  });
+  expect(listNodeComplaints(node)).toEqual(["DiskPressure, full"]);
+});
+
+test("a link to another node is as bad as any guest finds it", () => {
+  const other = buildShownVm({
+    status: {
+      links: [
+        { name: "fast", alive: true, rttMs: 3 },
+        { name: "slow", alive: true },
+      ],
+    },
+  });
+  expect(listLinksToPeers("node-b", [buildShownVm(), other])).toEqual([
+    { peer: "node-a", name: "slow", alive: false, rttMs: undefined },
+    { peer: "node-a", name: "fast", alive: true, rttMs: 3 },
+  ]);
+  expect(listLinksToPeers("node-c", [other])).toEqual([]);
+});

@@ -1,0 +1,104 @@
+/** The hardware of a node, as far as its Node tells it, and its links and faults, as far as the agents of its guests do. */
+import { type FaultStatus } from "../../api/fault.ts";
+import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../api/requests.ts";
+import { writeSize } from "../../lib/size.ts";
+import { readUplinkAnnotation } from "../../cluster/core/objects/node-fitness.ts";
+import { parseQuantity } from "../../lib/quantity.ts";
+import { sayHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
+import { type Node } from "../../cluster/core/objects/object-views.ts";
+import { findBetweenSides, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+const HOST_MODEL_LABEL = "host-model-cpu.node.kubevirt.io/";
+const KVM_DEVICE = "devices.kubevirt.io/kvm";
+
+const joinKnown = (...parts: readonly (string | undefined)[]): string =>
+  parts.filter((part) => part !== undefined && part !== "").join(", ");
+
+function writeRoom({ status }: Node, resource: string): string {
+  const write = (amount: string | undefined, after: string): string | undefined => {
+    const bytes = parseQuantity(amount ?? "");
+    return bytes === undefined ? undefined : `${writeSize(bytes)}${after}`;
+  };
+  return joinKnown(write(status?.capacity?.[resource], ""), write(status?.allocatable?.[resource], " for pods"));
+}
+
+function writeProcessors({ metadata, status }: Node): string {
+  const model = Object.keys(metadata.labels ?? {}).find((label) => label.startsWith(HOST_MODEL_LABEL));
+  return joinKnown(status?.capacity?.["cpu"], model?.slice(HOST_MODEL_LABEL.length), status?.nodeInfo?.architecture);
+}
+
+function writeKvm({ status }: Node): string {
+  const devices = status?.allocatable?.[KVM_DEVICE];
+  return devices === undefined ? "" : devices === "0" ? "no KVM" : "KVM";
+}
+
+function writeLinks({ metadata: { annotations = {} } }: Node): string {
+  const capacity = annotations[LINK_CAPACITY_ANNOTATION];
+  const links =
+    annotations[REPLICATION_LINKS_ANNOTATION]?.split(",").map((link) => link.trim().replace("=", " at ")) ?? [];
+  return joinKnown(...links, capacity === undefined ? undefined : `${capacity} MiB/s together`);
+}
+
+/** Names and values; what the Node does not tell is left out. */
+export function listNodeHardware(node: Node): readonly (readonly [name: string, value: string])[] {
+  const { nodeInfo, addresses = [] } = node.status ?? {};
+  const all = [
+    ["Processors", writeProcessors(node)],
+    ["Memory", writeRoom(node, "memory")],
+    ["System disk", writeRoom(node, "ephemeral-storage")],
+    ["System", joinKnown(nodeInfo?.osImage, nodeInfo?.kernelVersion, writeKvm(node))],
+    ["Address", joinKnown(...addresses.filter(({ type }) => type === "InternalIP").map(({ address }) => address))],
+    ["Replication links", writeLinks(node)],
+    ["Uplinks", joinKnown(...readUplinkAnnotation(node))],
+  ] as const;
+  return all.filter(([, value]) => value !== "");
+}
+
+/** What the kubelet and detectors of problems complain of. All conditions but Ready are True when something is wrong. */
+export const listNodeComplaints = ({ status }: Node): readonly string[] =>
+  (status?.conditions ?? [])
+    .filter(({ type, status: is }) => is === "True" && /Pressure$|Unavailable$|Problem$|Deadlock$|^Readonly/.test(type))
+    .map(({ type, message = "" }) => joinKnown(type, message));
+
+export type LinkToPeer = {
+  readonly peer: string;
+  readonly name: string;
+  readonly alive: boolean;
+  readonly rttMs: number | undefined;
+};
+
+/** Each link to each other node once: down if it is for any guest, with the longest round trip. Those that are down come first. */
+export function listLinksToPeers(node: string, vms: readonly ShownVm[]): readonly LinkToPeer[] {
+  const seen = vms.flatMap((vm) => {
+    const sides = [vm.status?.primary?.node, vm.status?.standby?.node];
+    const peer = sides.includes(node) ? sides.find((each) => each !== node) : undefined;
+    return peer === undefined ? [] : findBetweenSides(vm).links.map((link) => ({ ...link, peer }));
+  });
+  const key = ({ alive, peer, name }: LinkToPeer): string => `${String(alive)} ${peer} ${name}`;
+  return [...Map.groupBy(seen, ({ peer, name }) => `${peer} ${name}`).values()]
+    .map((same) => {
+      const times = same.flatMap(({ rttMs }) => rttMs ?? []);
+      const { peer = "", name = "" } = same[0] ?? {};
+      return {
+        peer,
+        name,
+        alive: same.every(({ alive }) => alive),
+        rttMs: times.length === 0 ? undefined : Math.max(...times),
+      };
+    })
+    .toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
+}
+
+/** The parts of the node's hardware that are not well, each once, with what to do. */
+export function listAilingParts(node: string, vms: readonly ShownVm[]): readonly string[] {
+  const faults = vms.flatMap(({ status }) => status?.hardwareFaults ?? []).filter((fault) => fault.node === node);
+  return [...new Map(faults.map((fault) => [fault.part, `${sayHardwareFault(fault)}; ${fault.remedy}`])).values()];
+}
+
+/** The components of the node that do not work or are isolated, each once, whichever guest has seen it. */
+export function listFailedComponents(node: string, vms: readonly ShownVm[]): readonly FaultStatus[] {
+  const faults = vms
+    .flatMap(({ status }) => status?.faults ?? [])
+    .filter((fault) => fault.node === node && fault.state !== "InService");
+  return [...new Map(faults.map((fault) => [fault.component, fault])).values()];
+}

@@ -1,0 +1,46 @@
+/** What a node does for protected VMs, and what would happen if it failed now. */
+import { isTrue } from "../../api/conditions.ts";
+import { findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
+import { type ShownMachine } from "./protection-summary.ts";
+import { type Node } from "../../cluster/core/objects/object-views.ts";
+
+export type NodeSummary = {
+  readonly node: Node;
+  readonly isReady: boolean;
+  readonly maintenance: Maintenance | undefined;
+  /** `NAMESPACE/NAME` of the guests that run there, and of those whose standby is there. */
+  readonly running: readonly string[];
+  readonly standingBy: readonly string[];
+  /** What the loss of the node would mean. */
+  readonly sentence: string;
+};
+
+const SHOWN_MAX = 3;
+
+export function summarizeNode(node: Node, machines: readonly ShownMachine[]): NodeSummary {
+  const { name } = node.metadata;
+  const listNames = (of: readonly ShownMachine[]): readonly string[] =>
+    of.map(({ vm: { metadata } }) => `${metadata.namespace ?? ""}/${metadata.name}`).toSorted();
+  const here = machines.filter(({ vm }) => vm.status?.primary?.node === name);
+  const stopping = listNames(here.filter(({ summary }) => summary.tone !== "good"));
+  return {
+    node,
+    isReady: isTrue(node.status?.conditions, "Ready"),
+    maintenance: findMaintenance(node),
+    running: listNames(here),
+    standingBy: listNames(machines.filter(({ vm }) => vm.status?.standby?.node === name)),
+    sentence: sayLoss(here.length, stopping),
+  };
+}
+
+function sayLoss(runningCount: number, stopping: readonly string[]): string {
+  if (runningCount === 0) {
+    return "No guest would stop if it failed now.";
+  }
+  if (stopping.length === 0) {
+    return `If it fails now, ${runningCount === 1 ? "its guest goes" : `all ${runningCount} guests go`} on elsewhere.`;
+  }
+  const rest = stopping.length - SHOWN_MAX;
+  const names = `${stopping.slice(0, SHOWN_MAX).join(", ")}${rest > 0 ? ` and ${rest} more` : ""}`;
+  return `If it fails now, ${stopping.length} of ${runningCount} guests would stop: ${names}.`;
+}

@@ -1,0 +1,44 @@
+/** Which other clusters the list of machines watches, and what it says of each. */
+import { type ConsoleClusters } from "../api/console-protocol.ts";
+import { type ShownMachine, type Tone } from "./protection-summary.ts";
+
+/** Each takes one of the few watches of a tab, and has all its ProtectedVMs sent there. */
+const WATCHED_MAX = 8;
+
+export type OtherCluster = { readonly name: string; readonly tag: "watched" | "unasked" | "signedOut" };
+
+/**
+ * `opened` are the clusters that the user has asked for, the latest first. On a laptop no other is watched, because the first
+ * request to a context of a kubeconfig may start its sign-in program.
+ */
+export function listOtherClusters(
+  { clusters, signsInWith }: ConsoleClusters,
+  shown: string,
+  opened: readonly string[],
+): readonly OtherCluster[] {
+  const others = clusters.filter(({ name }) => name !== shown);
+  const usable = others.filter(({ isSignedIn }) => isSignedIn).map(({ name }) => name);
+  const wanted = new Set([
+    ...opened.filter((name) => usable.includes(name)),
+    ...(signsInWith === "token" ? usable : []),
+  ]);
+  const watched = [...wanted].slice(0, WATCHED_MAX);
+  return others.map(({ name, isSignedIn }) => ({
+    name,
+    tag: watched.includes(name) ? "watched" : isSignedIn ? "unasked" : "signedOut",
+  }));
+}
+
+export function summarizeCluster(machines: readonly ShownMachine[]): { readonly tone: Tone; readonly says: string } {
+  const count = (tone: Tone): number => machines.filter(({ summary }) => summary.tone === tone).length;
+  const [needy, mending, good] = [count("needsYou"), count("mending"), count("good")];
+  const parts = [
+    [needy, needy === 1 ? "needs somebody" : "need somebody"],
+    [mending, "not protected yet"],
+    [count("off"), "not running"],
+    [good, "protected"],
+  ] as const;
+  const said = parts.filter(([number]) => number > 0).map((part) => part.join(" "));
+  const tone = needy > 0 ? "needsYou" : mending > 0 ? "mending" : good > 0 ? "good" : "off";
+  return { tone, says: said.length === 0 ? "No machine is protected" : said.join(", ") };
+}

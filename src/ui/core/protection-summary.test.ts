@@ -1,0 +1,97 @@
+import { describe, expect, test } from "@jest/globals";
+import { buildCondition, buildShownVm, calmConditions } from "../../../test/fixtures/ui/vm-views.ts";
+import { sortMachines, summarizeMachines, summarizeProtection, toSentence } from "./protection-summary.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
+const notReady = buildCondition("Ready", "False", "Unprotected", "no second side can be made");
+const stalled = buildCondition("Stalled", "True", "NodesMissing", "only node-a is ready: switch node-b on again");
+const without = { standby: undefined, resync: undefined, disks: [] };
+
+const cases: readonly (readonly [string, ShownVm, object])[] = [
+  [
+    "a whole pair",
+    buildShownVm(),
+    { tone: "good", word: "Protected", sentence: "If either node fails now, web keeps running and nobody notices." },
+  ],
+  [
+    "a whole pair that boots anew",
+    buildShownVm({ spec: { mode: "HighAvailability" } }),
+    { tone: "good", sentence: "If either node fails now, web boots on the other one with every write." },
+  ],
+  [
+    "a whole pair that could not fail over",
+    buildShownVm({
+      conditions: calmConditions.map((each) =>
+        each.type === "QuorumReachable"
+          ? buildCondition(each.type, "False", "Unreachable", "no replica answers")
+          : each,
+      ),
+    }),
+    { tone: "needsYou", word: "No failover now", remedy: "no replica answers" },
+  ],
+  [
+    "a copy under way",
+    buildShownVm({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
+    {
+      tone: "mending",
+      sentence: "web runs on node-a alone. A copy is being made on node-b: 62 %, about 74s left.",
+      remedy: undefined,
+    },
+  ],
+  [
+    "a guest that waits for a person",
+    buildShownVm({ conditions: [notReady, stalled], status: { ...without, primary } }),
+    {
+      tone: "needsYou",
+      word: "Unprotected",
+      sentence: "web runs on node-a alone. If that node fails, it stops.",
+      remedy: stalled.message,
+    },
+  ],
+  [
+    "a guest that was shut down",
+    buildShownVm({ conditions: [notReady], status: { ...without, primary: undefined } }),
+    { tone: "off", word: "Not running", sentence: "No second side can be made." },
+  ],
+  [
+    "a guest that cannot be protected at all",
+    buildShownVm({ conditions: [notReady, stalled], status: { ...without, primary: undefined } }),
+    { tone: "needsYou", word: "Unprotected" },
+  ],
+  [
+    "a ProtectedVM that nobody has seen yet",
+    { ...buildShownVm(), status: undefined } as unknown as ShownVm,
+    { tone: "mending", sentence: "No node says that it runs web.", since: undefined },
+  ],
+];
+
+describe("what a person has to know", () => {
+  test.each(cases)("%s", (_name, vm, expected) => {
+    expect(summarizeProtection(vm)).toMatchObject(expected);
+  });
+
+  test.each([
+    ["True", "a second side is made", "web runs on node-a alone. A second side is made."],
+    ["False", "the cluster is as the spec wants it", "web runs on node-a alone."],
+  ] as const)("of a guest that runs alone only work under way is told: Reconciling=%s", (status, says, sentence) => {
+    const conditions = [notReady, buildCondition("Reconciling", status, "Any", says)];
+    expect(summarizeProtection(buildShownVm({ conditions, status: { ...without, primary } })).sentence).toBe(sentence);
+  });
+
+  test("the worst comes first, and is counted", () => {
+    const machines = cases.map(([, vm], index) => {
+      const named = { ...vm, metadata: { ...vm.metadata, name: `vm-${index}` } };
+      return { vm: named, summary: summarizeProtection(named) };
+    });
+    const order = sortMachines(machines).map(({ vm }) => vm.metadata.name);
+    expect(order).toEqual(["vm-2", "vm-4", "vm-6", "vm-3", "vm-7", "vm-5", "vm-0", "vm-1"]);
+    expect(summarizeMachines(machines)).toBe("5 of 8 would stop if their node failed now.");
+    expect(summarizeMachines(machines.slice(0, 2))).toBe("All that run survive the loss of any one node.");
+  });
+
+  test("a message becomes a sentence, and a name stays a name", () => {
+    expect(toSentence("the guest runs on node-b")).toBe("The guest runs on node-b.");
+    expect(toSentence("node-b receives a copy!")).toBe("node-b receives a copy!");
+  });
+});

@@ -1,0 +1,20 @@
+import { expect, test } from "@jest/globals";
+import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { listQuorumUses } from "./quorum-summary.ts";
+
+test("guests count for the quorum that is in force for them, and one that is not reached comes first", () => {
+  const quorum = {
+    preferred: [{ host: "one.example.org", port: 1 }],
+    alternate: [{ host: "::1", port: 2 }],
+    inForce: "alternate",
+  };
+  const cutOff = buildShownVm({
+    status: { quorum },
+    conditions: [buildCondition("QuorumReachable", "False", "Unreachable", "")],
+  });
+  const silent = buildShownVm({ conditions: [buildCondition("QuorumReachable", "Unknown", "NotReported", "")] });
+  expect(listQuorumUses([buildShownVm(), buildShownVm(), cutOff, silent])).toEqual([
+    { addresses: "[::1]:2", isAlternate: true, guestsCount: 1, cutOff: [cutOff] },
+    { addresses: "", isAlternate: false, guestsCount: 2, cutOff: [] },
+  ]);
+});

@@ -1,0 +1,82 @@
+/** The form that brings a guest of another site here. */
+import { AT_PATTERN, AT_SAYS } from "../../api/recover-from.ts";
+import { type FieldErrors, validateName } from "./form-fields.ts";
+import { type NewProtectedVm } from "./new-protection.ts";
+import { encodeRecovery, nameRecovered, type RecoveryDeed } from "./new-recovery.ts";
+import {
+  encodeOptions,
+  encodePlacement,
+  findProtectionTroubles,
+  proposeProtection,
+  type ProtectionFields,
+} from "./protection-fields.ts";
+
+type OwnFields = {
+  readonly verb: string;
+  readonly guest: string;
+  readonly at: string;
+  readonly reason: string;
+  readonly namespace: string;
+  readonly name: string;
+  readonly place: string;
+};
+export type RecoveryFields = ProtectionFields & OwnFields;
+
+const REASON_LENGTH_MAX = 1_024;
+
+/** What is not known is a test, which harms nothing. */
+const readDeed = (verb: string): RecoveryDeed => (verb === "start" || verb === "move" ? verb : "test");
+
+/** A guest is recovered in the namespace, and under the name, that it had. */
+export function proposeRecovery({ guest, verb }: Pick<OwnFields, "guest" | "verb">): OwnFields {
+  const [namespace = "", name = ""] = guest.split("/");
+  const deed = readDeed(verb);
+  return {
+    verb: deed,
+    guest,
+    at: "Latest",
+    reason: "",
+    namespace,
+    name: name === "" ? "" : nameRecovered(guest, deed),
+    place: "any",
+  };
+}
+
+/** A test is not protected, so only its place counts. */
+const pickProtection = (fields: RecoveryFields): ProtectionFields => {
+  const { mode, policy, maxAddedLatencyMs, detectionTimeoutMs } = proposeProtection([]);
+  return fields.verb === "test" ? { ...fields, mode, policy, maxAddedLatencyMs, detectionTimeoutMs } : fields;
+};
+
+export function findRecoveryTroubles(fields: RecoveryFields): FieldErrors {
+  const { verb, guest, at, reason } = fields;
+  const parts = guest.split("/");
+  const isGuest = parts.length === 2 && parts.every((part) => validateName(part) === undefined);
+  const hasReason = verb === "test" || (reason !== "" && reason.length <= REASON_LENGTH_MAX);
+  return {
+    ...findProtectionTroubles(pickProtection(fields)),
+    guest: isGuest ? undefined : "must be NAMESPACE/NAME, such as shop/web",
+    at: verb === "move" || AT_PATTERN.test(at) ? undefined : `must be ${AT_SAYS}`,
+    reason: hasReason ? undefined : `must say why the guest is to run here, in ${REASON_LENGTH_MAX} characters at most`,
+    namespace: validateName(fields.namespace),
+    name: validateName(fields.name),
+  };
+}
+
+export function encodeRecoveryFields(fields: RecoveryFields): NewProtectedVm {
+  const { guest, namespace, name } = fields;
+  const [verb, protection] = [readDeed(fields.verb), pickProtection(fields)];
+  const at = verb === "move" || fields.at === "Latest" ? undefined : fields.at;
+  const reason = verb === "test" ? undefined : fields.reason;
+  const { metadata, spec } = encodeRecovery({
+    verb,
+    guest,
+    namespace,
+    name,
+    at,
+    reason,
+    mode: protection.mode,
+    placement: encodePlacement(protection),
+  });
+  return { metadata, spec: { ...spec, ...encodeOptions(protection) } };
+}

@@ -1,0 +1,77 @@
+/** Texts about the recovery points of a protected VM. */
+import { writeAge, writeAgeOf } from "../../lib/age.ts";
+import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { writeSize } from "../../lib/size.ts";
+
+type Recovery = NonNullable<NonNullable<ShownVm["status"]>["disasterRecovery"]>;
+
+export const hasPolicy = ({ spec }: ShownVm): boolean => spec?.disasterRecovery !== undefined;
+
+export const hasFreshPoint = (vm: ShownVm): boolean => findVmCondition(vm, "RecoveryPointFresh")?.status === "True";
+
+/**
+ * Points are listed once a minute, so a guest may have a newer one than the status says. While the points are new enough, the age
+ * is the reported one; later there are no newer ones, and it is counted from the newest point.
+ */
+function writePointAge(vm: ShownVm, { newestPoint, ageSeconds }: Recovery, nowMs: number): string | undefined {
+  if (newestPoint === undefined) {
+    return undefined;
+  }
+  return hasFreshPoint(vm) && ageSeconds !== undefined ? writeAge(1_000 * ageSeconds) : writeAgeOf(newestPoint, nowMs);
+}
+
+/** A cell of a table: `41s`, `5m12s (late)`, `none yet`; `<none>` without a DRPolicy. */
+export function writeRecoveryPoint(vm: ShownVm, nowMs: number): string {
+  const recovery = vm.status?.disasterRecovery;
+  if (!hasPolicy(vm)) {
+    return "<none>";
+  }
+  const age = recovery && writePointAge(vm, recovery, nowMs);
+  return age === undefined ? "none yet" : `${age}${hasFreshPoint(vm) ? "" : " (late)"}`;
+}
+
+type Field = readonly [name: string, value: string | undefined];
+
+export function listRecoveryFields(vm: ShownVm, nowMs: number): readonly Field[] {
+  const recovery = vm.status?.disasterRecovery;
+  return recovery === undefined
+    ? [["Policy", vm.spec?.disasterRecovery?.policyRef.name]]
+    : [
+        ["Policy", `${recovery.policy} (a point is no older than ${recovery.objectiveSeconds} s)`],
+        ...listPointFields(vm, recovery, nowMs),
+        ["Last lapse", writeLapse(recovery.lapses?.[0], nowMs)],
+      ];
+}
+
+function listPointFields(vm: ShownVm, recovery: Recovery, nowMs: number): readonly Field[] {
+  const { newestPoint, backlogBytes, points = [] } = recovery;
+  const listed = `${points.length} listed (kubectl twinrun recovery points ${vm.metadata.name})`;
+  const age = writePointAge(vm, recovery, nowMs);
+  return [
+    ["Newest point", newestPoint === undefined ? "none yet" : `${newestPoint} (${age ?? ""} old)`],
+    ["Not sent yet", backlogBytes === undefined ? undefined : writeSize(backlogBytes)],
+    ["Points", points.length === 0 ? undefined : listed],
+    ["Frozen points", writeFrozen(recovery, nowMs)],
+    ["Group's points", recovery.notTogether && `not of one moment: ${recovery.notTogether.message}`],
+  ];
+}
+
+/** Describes the points with frozen file systems; undefined if no such points are made. */
+function writeFrozen({ points = [], notFrozen }: Recovery, nowMs: number): string | undefined {
+  const newest = points.find(({ kind }) => kind === "Application");
+  const made = newest && `the newest is ${writeAgeOf(newest.at, nowMs)} old`;
+  const failed = notFrozen && `the guest was not frozen ${writeAgeOf(notFrozen.at, nowMs)} ago: ${notFrozen.message}`;
+  return [made, failed].filter((part) => part !== undefined).join("; ") || undefined;
+}
+
+function writeLapse(lapse: NonNullable<Recovery["lapses"]>[number] | undefined, nowMs: number): string | undefined {
+  if (lapse === undefined) {
+    return undefined;
+  }
+  const { from, until, reason } = lapse;
+  const lasts =
+    until === undefined
+      ? `lasts for ${writeAgeOf(from, nowMs)}`
+      : `lasted for ${writeAge(Date.parse(until) - Date.parse(from))}`;
+  return `${from} (${reason}), ${lasts}`;
+}

@@ -1,0 +1,52 @@
+import { expect, test } from "@jest/globals";
+import { RETURN_ANNOTATION, type ReturnStatus } from "../../api/recovery-return.ts";
+import { offerCallOff, offerReturn } from "./return-request.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+const build = (known?: Partial<ReturnStatus>, isAsked = false, use = "Takeover"): ShownVm =>
+  ({
+    metadata: { name: "web", uid: "1", annotations: isAsked ? { [RETURN_ANNOTATION]: "true" } : {} },
+    spec: { recoverFrom: { use } },
+    status: {
+      recovery: { site: "hamburg", completedAt: "then", return: known && { id: "a", message: "so", ...known } },
+    },
+  }) as unknown as ShownVm;
+
+test("only a guest that has come from another site returns, and only a return under way is called off", () => {
+  expect(offerReturn(build(undefined, false, "Test")).refused).toMatch(/has not come from another site/);
+  expect(offerReturn(build()).refused).toBeUndefined();
+  expect(offerCallOff(build()).refused).toMatch(/no return of web is under way/);
+  expect(offerCallOff(build({ phase: "Returned" }, true)).refused).toMatch(/has returned to hamburg already/);
+  expect(offerCallOff(build({ phase: "Finishing" }, true)).refused).toBeUndefined();
+});
+
+test("a return is followed past one that was called off before, and through obstacles that may pass", () => {
+  const earlier = build({ phase: "CalledOff" });
+  const { judge } = offerReturn(earlier);
+  expect(judge(earlier).tag).toBe("waiting");
+  expect(judge(build({ id: "b", phase: "Copying", obstacle: "no host" }, true))).toEqual({
+    tag: "waiting",
+    says: "so; no host",
+  });
+  expect(judge(build({ id: "b", phase: "Asked", obstacle: "no" }, true)).tag).toBe("refused");
+  expect(judge(build({ id: "b", phase: "CalledOff" })).tag).toBe("refused");
+  expect(judge(build({ id: "b", phase: "Returned" }, true)).tag).toBe("done");
+});
+
+test("a call-off that comes too late is refused", () => {
+  const { judge } = offerCallOff(build({ phase: "Finishing" }, true));
+  expect(["Finishing", "CalledOff", "Returned"].map((phase) => judge(build({ phase } as ReturnStatus)).tag)).toEqual([
+    "waiting",
+    "done",
+    "refused",
+  ]);
+});
+
+test("a guest with a DRPolicy is not asked to return, but its return is followed", () => {
+  const withPolicy = (vm: ShownVm): ShownVm => ({
+    ...vm,
+    spec: { ...vm.spec, disasterRecovery: { policyRef: { name: "far" } } },
+  });
+  expect(offerReturn(withPolicy(build())).refused).toMatch(/take spec.disasterRecovery away/);
+  expect(offerReturn(withPolicy(build({ phase: "Copying" }, true))).refused).toBeUndefined();
+});

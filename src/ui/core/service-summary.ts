@@ -1,0 +1,130 @@
+/**
+ * How the services of a protected VM answer, in one word and one sentence. This says nothing about protection: a slow guest may be
+ * protected, and an unprotected one fast.
+ */
+import { type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import { writeAgeOf } from "../../lib/age.ts";
+import { judgeObjective } from "../../monitoring/core/slowdown/objective.ts";
+import { type ConditionSummary } from "./condition-summary.ts";
+import { toSentence } from "./protection-summary.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+
+/**
+ * The worst first. `Slower`: slower than usual, but within its objectives. `Stale`: the figures are too old to say anything of now.
+ * `Missing` and `NoProbes` are said of what another guest depends on.
+ */
+const SERVICE_WORDS = {
+  Failing: { tone: "needsYou", word: "Failing" },
+  Slow: { tone: "needsYou", word: "Slow" },
+  Slower: { tone: "mending", word: "Slower than usual" },
+  Missing: { tone: "needsYou", word: "Missing" },
+  Stale: { tone: "off", word: "Stale" },
+  Unknown: { tone: "off", word: "Not measured" },
+  NoProbes: { tone: "off", word: "No probes" },
+  Met: { tone: "good", word: "In time" },
+} as const;
+
+export type ServiceState = keyof typeof SERVICE_WORDS;
+export type ServiceSummary = ConditionSummary & { readonly state: ServiceState };
+
+export const describeService = (state: ServiceState, sentence = ""): ServiceSummary => ({
+  ...SERVICE_WORDS[state],
+  state,
+  sentence,
+});
+
+/** 0 for the worst state. */
+export const rankService = ({ state }: ServiceSummary): number => Object.keys(SERVICE_WORDS).indexOf(state);
+
+export const isProbed = ({ spec }: ShownVm): boolean => (spec?.monitoring?.probes?.length ?? 0) > 0;
+
+export function findLastingSlowdown({ status }: ShownVm): Slowdown | undefined {
+  const slowdown = status?.monitoring?.slowdown;
+  return slowdown?.until === undefined ? slowdown : undefined;
+}
+
+/** The status of a guest whose figures do not move is written only every few minutes, so a lesser age proves nothing. */
+const STALE_AFTER_MS = 15 * 60_000;
+
+export const hasStaleProbes = ({ status }: ShownVm, nowMs: number): boolean =>
+  status?.monitoring !== undefined && nowMs - Date.parse(status.monitoring.at) > STALE_AFTER_MS;
+
+export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
+  if (!isProbed(vm)) {
+    return describeService("NoProbes", `${vm.metadata.name} has no probes.`);
+  }
+  const found = describeFindings(vm);
+  if (!hasStaleProbes(vm, nowMs)) {
+    return found;
+  }
+  const age = writeAgeOf(vm.status?.monitoring?.at, nowMs);
+  const then = `The figures of ${vm.metadata.name} are ${age} old, and said then: ${found.word.toLowerCase()}.`;
+  return describeService("Stale", `${then} See whether the operator runs: kubectl twinrun doctor.`);
+}
+
+/** A slowdown ends only when the probe has been quick for a while, and meanwhile its latency must not be called slower than usual. */
+function isBackToUsual({ status }: ShownVm, { probe, healthyMs = 0 }: Slowdown): boolean {
+  const { latencyMs = Infinity } = status?.monitoring?.probes.find(({ name }) => name === probe) ?? {};
+  return latencyMs <= healthyMs;
+}
+
+function describeFindings(vm: ShownVm): ServiceSummary {
+  const { reason, message } = judgeObjective(vm.status?.monitoring);
+  const lasting = findLastingSlowdown(vm);
+  if (lasting !== undefined && (reason === "Met" || reason === "Slow")) {
+    // The sentence begins with the name of the guest, which keeps its spelling.
+    const summary = describeService(reason === "Met" ? "Slower" : "Slow", lasting.says);
+    return reason === "Met" && isBackToUsual(vm, lasting) ? { ...summary, word: "Recovering" } : summary;
+  }
+  return describeService(reason === "NotMeasured" ? "Unknown" : reason, toSentence(message));
+}
+
+export type ShownService = { readonly vm: ShownVm; readonly summary: ServiceSummary };
+
+/** The guests with probes, the worst first, and among equals by namespace and name. */
+export function rankServices(vms: readonly ShownVm[], nowMs: number): readonly ShownService[] {
+  const key = ({ vm: { metadata }, summary }: ShownService): string =>
+    `${rankService(summary)} ${metadata.namespace ?? ""}\n${metadata.name}`;
+  return vms
+    .filter(isProbed)
+    .map((vm) => ({ vm, summary: summarizeService(vm, nowMs) }))
+    .sort((one, other) => (key(one) < key(other) ? -1 : 1));
+}
+
+/** The probe that says most about the guest: the one of its slowdown, else the worst, and among equals the slowest. */
+export function findWorstProbe(vm: ShownVm): ProbeStatus | undefined {
+  const slowed = findLastingSlowdown(vm)?.probe;
+  const rank = ({ name, state }: ProbeStatus): number =>
+    2 * rankService(describeService(state)) - (name === slowed ? 1 : 0);
+  return vm.status?.monitoring?.probes.toSorted(
+    (one, other) => rank(one) - rank(other) || (other.latencyMs ?? 0) - (one.latencyMs ?? 0),
+  )[0];
+}
+
+/** One sentence about all of them. */
+export function summarizeServices(services: readonly ShownService[]): string {
+  const count = (...states: readonly ServiceState[]): number =>
+    services.filter(({ summary }) => states.includes(summary.state)).length;
+  const counts = [
+    [count("Failing"), "failing"],
+    [count("Slow", "Slower"), "slow"],
+    [count("Stale", "Unknown"), "not measured"],
+    [count("Met"), "in time"],
+  ] as const;
+  const parts = counts.filter(([some]) => some > 0).map(([some, says]) => `${some} ${says}`);
+  return parts.length === 0 ? "No machine has probes." : `${parts.join(", ")}.`;
+}
+
+/** What to add to a ProtectedVM that has no probes. */
+export const FIRST_PROBE = {
+  says: "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
+  lines: [
+    "spec:",
+    "  monitoring:",
+    "    probes:",
+    "      - name: web",
+    "        port: 80",
+    "        http: { path: / }",
+    "        objective: { latencyMs: 150 }",
+  ],
+} as const;

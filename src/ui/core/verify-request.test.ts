@@ -1,0 +1,73 @@
+import { describe, expect, test } from "@jest/globals";
+import { buildShownVm, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
+import { VERIFY_ANNOTATION } from "../../api/requests.ts";
+import { type VerificationStatus } from "../../api/verification.ts";
+import { decideVerification, explainObstacle } from "./verify-request.ts";
+
+const asked = "2026-01-31T08:30:00.000Z";
+const last = {
+  at: asked,
+  epoch: 812,
+  comparedBytes: 4.5 * 2 ** 30,
+  differingBytes: 0,
+  leftBytes: 0,
+  unknownBytes: 0,
+  asked,
+};
+const earlier = { ...last, asked: "before" };
+
+describe("what comes of a verification", () => {
+  test.each<{
+    when: string;
+    verification?: VerificationStatus;
+    primary?: string;
+    by?: string;
+    tag: string;
+    says: RegExp;
+  }>([
+    { when: "nobody has heard of it", tag: "waiting", says: /waiting for the side/ },
+    { when: "only an earlier one is there", verification: { last: earlier }, tag: "waiting", says: /waiting/ },
+    { when: "it is under way", verification: { percent: 43.7, last: earlier }, tag: "waiting", says: /^43% compared/ },
+    { when: "both sides are equal", verification: { last }, tag: "done", says: /^equal: 4.5 GiB .* checkpoint 812$/ },
+    {
+      when: "something differed",
+      verification: { last: { ...last, differingBytes: 8192 } },
+      tag: "done",
+      says: /^DIFFERED: 8 KiB of 4.5 GiB .*equal since; see: kubectl twinrun faults web/,
+    },
+    {
+      when: "something differs still",
+      verification: { last: { ...last, differingBytes: 8192, leftBytes: 4096 } },
+      tag: "done",
+      says: /and 4 KiB differ still/,
+    },
+    {
+      when: "it is refused",
+      verification: { last: earlier, refusal: { at: asked, asked, message: "upgrade node-b first" } },
+      tag: "refused",
+      says: /upgrade node-b first/,
+    },
+    { when: "the guest has changed sides", primary: "node-b", tag: "refused", says: /went over to node-b/ },
+    { when: "somebody else has asked since", by: "later", tag: "refused", says: /somebody else/ },
+  ])("$when: $tag", ({ verification, primary = "node-a", by = asked, tag, says }) => {
+    const vm = buildShownVm({
+      annotations: { [VERIFY_ANNOTATION]: by },
+      status: { verification, primary: { node: primary, vmi: { namespace: "shop", name: "web" } } },
+    });
+    const step = decideVerification(vm, { asked, node: "node-a" });
+    expect(step).toEqual({ tag, says: expect.stringMatching(says) });
+  });
+
+  test("a ProtectedVM that is gone has no answer", () => {
+    expect(decideVerification(undefined, { asked, node: "node-a" }).tag).toBe("refused");
+  });
+});
+
+test("a guest without a standby in sync is refused at once, with the reason", () => {
+  expect(explainObstacle(buildShownVm())).toBeUndefined();
+  const conditions = [
+    buildCondition("Ready", "False", "Unprotected", "the guest runs on node-a alone: node-b is away"),
+    buildCondition("InSync", "False", "Unprotected", "no standby"),
+  ];
+  expect(explainObstacle(buildShownVm({ conditions }))).toMatch(/node-b is away.*ask again/);
+});

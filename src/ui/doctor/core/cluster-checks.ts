@@ -1,0 +1,254 @@
+/** Doctor's checks of what all guests share: Kubernetes, KubeVirt, and Twinrun's own parts. */
+import { GROUP } from "../../../api/custom-resource.ts";
+import { customResources } from "../../../api/custom-resources.ts";
+import { writeAge } from "../../../lib/age.ts";
+import { type CertificateFact, type ClusterFacts } from "./facts.ts";
+import { componentOf, listFlagValues } from "../../../cluster/core/objects/workloads.ts";
+import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+import { type Known } from "../../../lib/known.ts";
+import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { checkKubeVirt } from "./kubevirt-checks.ts";
+import { listFitNodes } from "./node-checks.ts";
+import { checkPullSecrets } from "./pull-secrets.ts";
+import { isOlder } from "./versions.ts";
+import { checkWatchdog } from "./watchdog-checks.ts";
+
+export function checkCluster(facts: ClusterFacts): FindingGroup {
+  const findings = [
+    checkKubernetes(facts),
+    checkResources(facts),
+    ...checkKubeVirt(facts),
+    ...checkWorkloads(facts),
+    ...checkWatchdog(facts),
+    checkFitNodes(facts),
+    ...checkCertificates(facts),
+    checkMacPool(facts),
+    ...checkPullSecrets(facts, nameOfNamespace(facts.guestsNamespace), facts.guestsAccount),
+    note(
+      "OutputHolding",
+      "what guests send is held by the preloaded shim; no kernel module (sch_plug) is needed on nodes",
+    ),
+  ];
+  return { subject: "Cluster", findings };
+}
+
+function checkKubernetes({ kubernetesVersion }: ClusterFacts): Finding {
+  if (kubernetesVersion.tag !== "known") {
+    return cannotTell("Kubernetes", kubernetesVersion, "the version of the API server");
+  }
+  return isOlder(kubernetesVersion.value, 1, 32)
+    ? failure(
+        "Kubernetes",
+        `${kubernetesVersion.value} does not say on which node the asker of a certificate is, so agents get none`,
+        "upgrade Kubernetes to 1.32 or later",
+      )
+    : ok("Kubernetes", kubernetesVersion.value);
+}
+
+function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
+  if (resources.tag !== "known") {
+    return cannotTell("CustomResources", resources, "the list of CustomResourceDefinitions");
+  }
+  const missing = customResources
+    .map(({ plural }) => `${plural}.${GROUP}`)
+    .filter((name) => !resources.value.has(name));
+  return missing.length === 0
+    ? ok("CustomResources", customResources.map(({ kind }) => kind).join(", "))
+    : failure(
+        "CustomResources",
+        `missing: ${missing.join(", ")}`,
+        "install Twinrun from the registry that has its images (docs/install.md): helm upgrade --install twinrun charts/twinrun " +
+          `-n ${systemNamespace} --create-namespace --set image.repository=REGISTRY/twinrun,hook.image.repository=REGISTRY/twinrun-hook`,
+      );
+}
+
+const PARTS = [
+  { component: "operator", replicasWanted: 2, without: "nothing is protected anew; guests that are protected stay so" },
+  { component: "quorum", replicasWanted: 2, without: "no failover is possible" },
+] as const;
+
+function checkWorkloads(facts: ClusterFacts): readonly Finding[] {
+  const { workloads, systemNamespace } = facts;
+  if (workloads.tag !== "known") {
+    return [cannotTell("Installation", workloads, `the workloads in namespace ${systemNamespace}`)];
+  }
+  const ours = workloads.value.filter((each) => componentOf(each) !== undefined);
+  if (ours.length === 0) {
+    const remedy = "install Twinrun, or name its namespace with --system-namespace or TWINRUN_NAMESPACE";
+    return [failure("Installation", `no part of Twinrun is in namespace ${systemNamespace}`, remedy)];
+  }
+  return [
+    ...PARTS.map((part) => checkPart(part, ours, systemNamespace)),
+    checkAgents(ours, systemNamespace),
+    checkStore(ours),
+    checkVersions(facts, ours),
+  ];
+}
+
+function checkPart(
+  { component, replicasWanted, without }: (typeof PARTS)[number],
+  workloads: readonly Workload[],
+  namespace: string,
+): Finding {
+  const check = component === "operator" ? "Operator" : "Quorum";
+  const found = workloads.filter((each) => componentOf(each) === component && each.kind === "Deployment");
+  const elsewhere = component === "quorum" ? listFlagValues(workloads, "agent", "quorum") : [];
+  if (found.length === 0 && elsewhere.length > 0) {
+    return note(check, `elsewhere, at ${elsewhere.join(", ")}; it cannot be asked from here`);
+  }
+  const ready = found.reduce((sum, { status }) => sum + (status?.readyReplicas ?? 0), 0);
+  const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=${component}`;
+  if (ready === 0) {
+    return failure(check, `no ${component} is ready: ${without}`, remedy);
+  }
+  return ready < replicasWanted
+    ? warning(
+        check,
+        `one replica is ready: while it moves, ${without}`,
+        `have ${component}.replicas at ${replicasWanted} or more, and see: ${remedy}`,
+      )
+    : ok(check, `${ready} replicas ready`);
+}
+
+function checkAgents(workloads: readonly Workload[], namespace: string): Finding {
+  const found = workloads.filter((each) => componentOf(each) === "agent");
+  const wanted = found.reduce((sum, { status }) => sum + (status?.desiredNumberScheduled ?? 0), 0);
+  const ready = found.reduce((sum, { status }) => sum + (status?.numberReady ?? 0), 0);
+  const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=agent -o wide`;
+  if (ready === 0) {
+    return failure("Agents", "no agent is ready on any node: nothing is protected", remedy);
+  }
+  return ready < wanted
+    ? warning("Agents", `${ready} of ${wanted} nodes have an agent that is ready`, remedy)
+    : ok("Agents", `on ${ready} nodes`);
+}
+
+function checkStore(workloads: readonly Workload[]): Finding {
+  const [store] = listFlagValues(workloads, "quorum", "store");
+  const [kind, ...places] = store?.split(":") ?? [];
+  switch (kind) {
+    case "lease":
+      return warning(
+        "QuorumStore",
+        "the quorum keeps its records in Leases: a failover waits while the API server is away",
+        "set quorum.store to etcd in the chart's values, with members on three nodes or at a third site",
+      );
+    case "etcd":
+      return checkEtcd(workloads, places.join(":").split(","));
+    case undefined:
+      return {
+        level: "unknown",
+        check: "QuorumStore",
+        message: "no flag of the quorum's says where it keeps its records",
+      };
+    default:
+      return note("QuorumStore", `the quorum keeps its records in a ${kind}`);
+  }
+}
+
+/** The Service of one of the members that the chart installs. */
+const OWN_MEMBER = /TWINRUN_ETCD_[0-9]+_SERVICE_HOST/;
+
+/**
+ * Members that the chart installed, each in a StatefulSet of its own; a user's own are not seen from here. One that was scaled to
+ * nothing, or deleted, is still a member: the others need a majority with it.
+ */
+function checkEtcd(workloads: readonly Workload[], urls: readonly string[]): Finding {
+  const members = workloads.filter((each) => componentOf(each) === "etcd" && each.kind === "StatefulSet");
+  const asked = urls.filter((url) => OWN_MEMBER.test(url)).length;
+  const installed = members.reduce((sum, { spec }) => sum + Math.max(1, spec?.replicas ?? 1), 0);
+  const wanted = Math.max(asked, installed);
+  if (wanted === 0) {
+    return ok("QuorumStore", "an etcd of your own: a failover needs no API server");
+  }
+  const ready = members.reduce((sum, { status }) => sum + (status?.readyReplicas ?? 0), 0);
+  const says = `etcd, ${ready} of ${wanted} members ready`;
+  const namespace = workloads.find(({ metadata }) => metadata.namespace !== undefined)?.metadata.namespace ?? "";
+  const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=etcd -o wide`;
+  if (ready * 2 <= wanted) {
+    return failure("QuorumStore", `${says}: no majority, so no failover is possible`, remedy);
+  }
+  return ready < wanted
+    ? warning("QuorumStore", `${says}: the loss of another may end failovers`, remedy)
+    : ok("QuorumStore", `${says}: a failover needs no API server`);
+}
+
+const VERSION_LABEL = "app.kubernetes.io/version";
+
+function checkVersions({ ownVersion }: ClusterFacts, workloads: readonly Workload[]): Finding {
+  const versions = new Set(workloads.flatMap(({ metadata }) => metadata.labels?.[VERSION_LABEL] ?? []));
+  const [version] = versions;
+  if (version === undefined) {
+    return note("Versions", `this program is ${ownVersion}; the parts in the cluster do not say theirs`);
+  }
+  if (versions.size > 1) {
+    return warning("Versions", `parts of ${[...versions].join(" and ")} run side by side`, "let the upgrade finish");
+  }
+  return version.replace(/^v/, "") === ownVersion
+    ? ok("Versions", version)
+    : note("Versions", `this program is ${ownVersion}, the parts in the cluster are ${version}`);
+}
+
+function checkFitNodes(facts: ClusterFacts): Finding {
+  if (facts.nodes.tag !== "known") {
+    return cannotTell("FitNodes", facts.nodes, "the list of nodes");
+  }
+  const fit = listFitNodes(facts);
+  if (fit.length < 2) {
+    return failure(
+      "FitNodes",
+      `${fit.length} of ${facts.nodes.value.length} nodes can be one of the two of a guest`,
+      "below, each node says what it lacks",
+    );
+  }
+  return fit.length === 2
+    ? note("FitNodes", "two nodes can have a guest; after the loss of one there is no other to protect it on")
+    : ok("FitNodes", `${fit.length} nodes can be one of the two of a guest`);
+}
+
+/** Twinrun renews at two thirds of a certificate's life; one that is well past that was not renewed. */
+const LATE_FRACTION = 0.8;
+
+function checkCertificates({ certificates, nowMs }: ClusterFacts): readonly Finding[] {
+  if (certificates.tag !== "known") {
+    return [cannotTell("Certificates", certificates, "the Secrets with Twinrun's certificates")];
+  }
+  return certificates.value.map((certificate) => checkCertificate(certificate, nowMs));
+}
+
+function checkCertificate({ name, validFromMs, validUntilMs }: CertificateFact, nowMs: number): Finding {
+  const left = writeAge(Math.max(0, validUntilMs - nowMs));
+  const remedy = "see what the operator's log says of certificates; with cert-manager, what its Certificate says";
+  if (nowMs >= validUntilMs) {
+    return failure(
+      "Certificates",
+      `${name} ended ${writeAge(nowMs - validUntilMs)} ago: engines and quorum refuse each other`,
+      remedy,
+    );
+  }
+  return nowMs > validFromMs + (validUntilMs - validFromMs) * LATE_FRACTION
+    ? warning("Certificates", `${name} ends in ${left} and was not renewed`, remedy)
+    : ok("Certificates", `${name} is good for ${left}`);
+}
+
+const MAC_POOL_LABEL = "mutatevirtualmachines.kubemacpool.io";
+
+function checkMacPool({ hasMacPool, guestsNamespace }: ClusterFacts): Finding {
+  if (hasMacPool.tag !== "known") {
+    return cannotTell("MacPool", hasMacPool, "the list of admission webhooks");
+  }
+  if (!hasMacPool.value) {
+    return ok("MacPool", "no kubemacpool in this cluster");
+  }
+  const name = nameOfNamespace(guestsNamespace);
+  return guestsNamespace.tag === "known" && guestsNamespace.value.metadata.labels?.[MAC_POOL_LABEL] === "ignore"
+    ? ok("MacPool", `kubemacpool leaves out ${name}`)
+    : warning(
+        "MacPool",
+        "kubemacpool takes the two sides of a guest, which have the same MAC address, for a collision and alerts",
+        `kubectl label namespace ${name} ${MAC_POOL_LABEL}=ignore`,
+      );
+}
+
+const nameOfNamespace = (namespace: Known<{ readonly metadata: { readonly name: string } }>): string =>
+  namespace.tag === "known" ? namespace.value.metadata.name : "twinrun-guests";

@@ -1,0 +1,20 @@
+/** Warns of a fault of QEMU's emulation that ends guests with several processors while they boot (docs/tested-with.md). */
+import { valueOr } from "../../../lib/known.ts";
+import { readHardware } from "../../core/machine-hardware.ts";
+import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";
+import { type Finding, warning } from "./findings.ts";
+
+/** With `useEmulation` KubeVirt emulates only on nodes without KVM, so the warning names that condition. */
+export function checkEmulation({ kubevirts }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
+  const [kubevirt] = valueOr(kubevirts, []);
+  const { processors } = readHardware({ template: findGuestTemplate(guest) });
+  return kubevirt?.spec?.configuration?.developerConfiguration?.useEmulation === true && processors > 1
+    ? [
+        warning(
+          "Emulation",
+          `KubeVirt emulates on nodes without KVM, and there QEMU can abort while a guest with ${processors} processors boots`,
+          "give the guest one processor; nothing is to be done if its nodes have KVM",
+        ),
+      ]
+    : [];
+}

@@ -1,0 +1,112 @@
+/** The facts that doctor checks. They are read once; each is known, absent, or unknown with the reason. */
+import { type IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { type Known } from "../../../lib/known.ts";
+import {
+  type ObjectHead,
+  type KubeVirt,
+  type Node,
+  type ServiceAccount,
+  type ShownPolicy,
+  type ShownVirtualMachine,
+  type ShownVmi,
+} from "../../../cluster/core/objects/object-views.ts";
+import { type ShownPod, type Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { type ShownPair, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+
+export type CertificateFact = {
+  /** The Secret it is in, and the entry: `twinrun-ca/ca.crt`. */
+  readonly name: string;
+  readonly validFromMs: number;
+  readonly validUntilMs: number;
+};
+
+export type ClusterFacts = {
+  readonly nowMs: number;
+  readonly ownVersion: string;
+  readonly systemNamespace: string;
+  /** The version of Kubernetes, such as `v1.34.4`. */
+  readonly kubernetesVersion: Known<string>;
+  /** Names of CustomResourceDefinitions. */
+  readonly resources: Known<ReadonlySet<string>>;
+  readonly kubevirts: Known<readonly KubeVirt[]>;
+  /** Deployments, StatefulSets and DaemonSets of the system namespace. */
+  readonly workloads: Known<readonly Workload[]>;
+  /** Pods of the system namespace. */
+  readonly pods: Known<readonly ShownPod[]>;
+  readonly nodes: Known<readonly Node[]>;
+  readonly storageClasses: Known<readonly ObjectHead[]>;
+  readonly drPolicies: Known<readonly ShownPolicy[]>;
+  readonly certificates: Known<readonly CertificateFact[]>;
+  /** The namespace of the second sides of guests. */
+  readonly guestsNamespace: Known<ObjectHead>;
+  /** The default service account there. */
+  readonly guestsAccount: Known<ServiceAccount>;
+  /** Whether kubemacpool watches over MAC addresses. */
+  readonly hasMacPool: Known<boolean>;
+  /** What the watchdog says; undefined where none is installed. */
+  readonly watchdog?: Known<IncidentReport> | undefined;
+  /** Whether Secrets may be read for the facts of guests. A support bundle reads none. */
+  readonly readsSecrets?: boolean;
+};
+
+export type MonitoringFacts = {
+  /** The Secrets that probes name, with the names of their entries. */
+  readonly credentials: readonly { readonly name: string; readonly entries: Known<readonly string[]> }[];
+  readonly dependencies: readonly {
+    readonly kind: "ProtectedVM" | "Service";
+    readonly name: string;
+    readonly object: Known<ObjectHead>;
+  }[];
+  /** The pods of the probers in the guest's namespace. */
+  readonly probers: Known<readonly ShownPod[]>;
+};
+
+export type GuestFacts = {
+  readonly vm: ShownVm;
+  /** absent: the guest comes from a template, or there is no such VirtualMachine. */
+  readonly virtualMachine: Known<ShownVirtualMachine>;
+  /** The VirtualMachineInstance of a VM that is not protected yet, or those of both sides. */
+  readonly vmis: Known<readonly ShownVmi[]>;
+  readonly launchers: Known<readonly ShownPod[]>;
+  /** The default service account of its namespace. */
+  readonly account: Known<ServiceAccount>;
+  readonly pair: Known<ShownPair>;
+  /** Names of the PersistentVolumeClaims and DataVolumes in its namespace. */
+  readonly volumes: Known<ReadonlySet<string>>;
+  /** `NAMESPACE/NAME` of NetworkAttachmentDefinitions in the namespaces its networks name. */
+  readonly networks: Known<ReadonlySet<string>>;
+  /** Undefined for a guest without `spec.monitoring`. */
+  readonly monitoring?: MonitoringFacts | undefined;
+};
+
+type GuestTemplate = { readonly metadata?: unknown; readonly spec?: Json };
+
+/** The template of the VirtualMachineInstances that are protected; undefined while nobody knows it. */
+export function findGuestTemplate({ vm, virtualMachine }: GuestFacts): GuestTemplate | undefined {
+  const template = vm.spec?.virtualMachineTemplate?.spec.template;
+  return template ?? (virtualMachine.tag === "known" ? virtualMachine.value.spec?.template : undefined);
+}
+
+/** Returns the spec in the template that {@link findGuestTemplate} finds. */
+export const findGuestSpec = (guest: GuestFacts): Json | undefined => findGuestTemplate(guest)?.spec;
+
+const LABEL_PREFIXES = { machine: "machine-type.node.kubevirt.io/", model: "cpu-model.node.kubevirt.io/" } as const;
+
+/** Machine types or processor models that a node's labels name. */
+export function listOffers({ metadata }: Node, what: keyof typeof LABEL_PREFIXES): readonly string[] {
+  const prefix = LABEL_PREFIXES[what];
+  return Object.entries(metadata.labels ?? {}).flatMap(([label, value]) =>
+    label.startsWith(prefix) && value === "true" ? [label.slice(prefix.length)] : [],
+  );
+}
+
+/** `pc-q35-rhel9.6.0` always means the same machine; `q35` means another machine in the next QEMU. */
+export const isVersioned = (machine: string): boolean => /[0-9]\.[0-9]/.test(machine);
+
+/** Machine types or processor models that all of the nodes offer. */
+export function listCommonOffers(nodes: readonly Node[], what: keyof typeof LABEL_PREFIXES): readonly string[] {
+  const [first, ...others] = nodes;
+  const offers = first === undefined ? [] : listOffers(first, what);
+  return offers.filter((offer) => others.every((node) => listOffers(node, what).includes(offer)));
+}

@@ -1,0 +1,124 @@
+/** The findings of doctor: one line for each check with its remedy, in groups, and how they are shown. */
+import { type Known } from "../../../lib/known.ts";
+import { oneLine } from "../../../lib/table.ts";
+import { type Paint } from "../../../lib/colors.ts";
+
+/**
+ * ok: as it should be. note: worth knowing, nothing to do. warning: works, but less well than it could. failure: protection or a
+ * failover does not work until it is mended. unknown: could not be looked at.
+ */
+export type Level = "ok" | "note" | "warning" | "failure" | "unknown";
+
+export type Finding = {
+  readonly level: Level;
+  /** The check's name, stable, for scripts. */
+  readonly check: string;
+  readonly message: string;
+  readonly remedy?: string;
+};
+
+/** All findings about one thing: the cluster, a node, a ProtectedVM. */
+export type FindingGroup = { readonly subject: string; readonly findings: readonly Finding[] };
+
+export const ok = (check: string, message: string): Finding => ({ level: "ok", check, message });
+export const note = (check: string, message: string): Finding => ({ level: "note", check, message });
+export const warning = (check: string, message: string, remedy: string): Finding => ({
+  level: "warning",
+  check,
+  message,
+  remedy,
+});
+export const failure = (check: string, message: string, remedy: string): Finding => ({
+  level: "failure",
+  check,
+  message,
+  remedy,
+});
+
+/** The finding that something could not be looked at, where that is so. */
+export function cannotTell(check: string, fact: Exclude<Known<unknown>, { tag: "known" }>, what: string): Finding {
+  return fact.tag === "absent"
+    ? { level: "unknown", check, message: `there is no ${what}` }
+    : { level: "unknown", check, message: `${what}: ${fact.why}`, remedy: "ask as somebody who may read it" };
+}
+
+export type Counts = Readonly<Record<Level, number>>;
+
+export function countFindings(groups: readonly FindingGroup[]): Counts {
+  const findings = groups.flatMap((group) => group.findings);
+  const count = (level: Level): number => findings.filter((finding) => finding.level === level).length;
+  return {
+    ok: count("ok"),
+    note: count("note"),
+    warning: count("warning"),
+    failure: count("failure"),
+    unknown: count("unknown"),
+  };
+}
+
+export const hasFailure = (groups: readonly FindingGroup[]): boolean => countFindings(groups).failure > 0;
+
+const WORST_FIRST: readonly Level[] = ["failure", "warning", "unknown", "note", "ok"];
+const rank = ({ level }: Finding): number => WORST_FIRST.indexOf(level);
+
+/** The worst first; equals keep their order. */
+export const sortFindings = (findings: readonly Finding[]): readonly Finding[] =>
+  findings.toSorted((one, other) => rank(one) - rank(other));
+
+/** Sorts groups by the worst finding of each, the worst first. */
+export function sortGroups(groups: readonly FindingGroup[]): readonly FindingGroup[] {
+  const worst = ({ findings }: FindingGroup): number => Math.min(WORST_FIRST.length, ...findings.map(rank));
+  return groups.toSorted((one, other) => worst(one) - worst(other));
+}
+
+const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: keyof Paint }>> = {
+  ok: { word: "ok", paint: "good" },
+  note: { word: "note", paint: "faint" },
+  warning: { word: "WARN", paint: "doubtful" },
+  failure: { word: "FAIL", paint: "bad" },
+  unknown: { word: "?", paint: "doubtful" },
+};
+
+/** Groups, one after the other, and the sum. What is well is counted instead of listed, unless all is to be shown. */
+export function writeFindings(groups: readonly FindingGroup[], paint: Paint, showsAll: boolean): readonly string[] {
+  return [
+    ...groups.flatMap((group) => [...writeGroup(group, paint, showsAll), ""]),
+    writeSum(countFindings(groups), paint),
+  ];
+}
+
+function writeGroup({ subject, findings }: FindingGroup, paint: Paint, showsAll: boolean): readonly string[] {
+  const shown = showsAll ? findings : findings.filter(({ level }) => level !== "ok");
+  const okCount = findings.length - shown.length;
+  const rest =
+    okCount === 0 ? [] : [`  ${paint.good("ok".padEnd(5))} ${okCount} ${okCount === 1 ? "check" : "checks"}`];
+  return [paint.strong(subject), ...shown.flatMap((finding) => writeFinding(finding, paint)), ...rest];
+}
+
+/** The message, and below it what to do. */
+export function writeFinding({ level, check, message, remedy }: Finding, paint: Paint): readonly string[] {
+  const { word, paint: colour } = MARKS[level];
+  const lines = [`  ${paint[colour](word.padEnd(5))} ${check}: ${oneLine(message)}`];
+  return remedy === undefined ? lines : [...lines, `        -> ${oneLine(remedy)}`];
+}
+
+/** Writes the totals of the findings, such as `12 ok, 1 to mend`. */
+export function writeSum(counts: Counts, paint: Paint): string {
+  const parts = [
+    `${counts.ok} ok`,
+    ...(counts.note > 0 ? [`${counts.note} to note`] : []),
+    ...(counts.warning > 0 ? [paint.doubtful(`${counts.warning} to look at`)] : []),
+    ...(counts.unknown > 0 ? [paint.doubtful(`${counts.unknown} unknown`)] : []),
+    ...(counts.failure > 0 ? [paint.bad(`${counts.failure} to mend`)] : []),
+  ];
+  return parts.join(", ");
+}
+
+/** Stable, for scripts: `findings` is one list with the subject in each. */
+export function encodeReport(groups: readonly FindingGroup[]): unknown {
+  return {
+    healthy: !hasFailure(groups),
+    counts: countFindings(groups),
+    findings: groups.flatMap(({ subject, findings }) => findings.map((finding) => ({ subject, ...finding }))),
+  };
+}

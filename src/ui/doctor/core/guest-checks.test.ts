@@ -1,0 +1,68 @@
+/** Most of doctor's checks of a guest are tested in src/ui/cli/doctor.test.ts. */
+import { expect, test } from "@jest/globals";
+import { buildClusterFacts, buildGuestFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { known } from "../../../lib/known.ts";
+import { NOTES_ANNOTATION } from "../../../cluster/core/objects/guest-notes.ts";
+import { checkGuest } from "./guest-checks.ts";
+
+function listWarnings(check: string, guest: Json, cluster: Json = {}): readonly string[] {
+  const facts = { ...buildClusterFacts(), ...cluster };
+  const { findings } = checkGuest(facts, { ...buildGuestFacts(), ...guest });
+  return findings.filter((found) => found.check === check && found.level === "warning").map(({ message }) => message);
+}
+
+const pairWith = (blank?: readonly string[]): Json =>
+  known({ metadata: { annotations: { [NOTES_ANNOTATION]: JSON.stringify({ first: "node-a", blank }) } } });
+const http = { http: { url: "https://images.example/tools.iso" } };
+const summed = { http: { ...http.http, checksum: "sha256:0a1b" } };
+const image = (end: string): Json => ({ registry: { url: `docker://images.example/tools${end}` } });
+
+test.each([
+  { when: "it was fetched", source: http, pair: pairWith(), says: ["they differ if"] },
+  { when: "it was fetched by a tag", source: image(":1"), pair: pairWith(), says: ["they differ if"] },
+  { when: "it was fetched by a digest", source: image("@sha256:0a1b"), pair: pairWith(), says: [] },
+  { when: "it was fetched with a checksum", source: summed, pair: pairWith(), says: [] },
+  { when: "it is yet to be fetched", source: summed, pair: { tag: "absent" }, says: [] },
+  { when: "it was made empty", source: http, pair: pairWith(["iso"]), says: ["iso was not fetched"] },
+  { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, says: ["unless it could be"] },
+  { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), says: ["reads zeros"] },
+])("a CD on a volume, when $when", ({ source, pair, says }) => {
+  const instance = {
+    domain: { devices: { autoattachPodInterface: false, disks: [{ name: "iso", cdrom: {} }] } },
+    volumes: [{ name: "iso", dataVolume: { name: "web-iso" } }],
+  };
+  const dataVolumeTemplates = [{ metadata: { name: "web-iso" }, spec: { source } }];
+  const virtualMachine = known({ metadata: {}, spec: { dataVolumeTemplates, template: { spec: instance } } });
+  expect(listWarnings("GuestSpec", { virtualMachine, pair })).toEqual(
+    says.map((text) => expect.stringContaining(text)),
+  );
+});
+
+test.each([
+  { own: "LiveMigrate", ofCluster: undefined, says: ["the VM's"] },
+  { own: null, ofCluster: "LiveMigrate", says: ["the cluster's"] },
+  { own: "LiveMigrateIfPossible", ofCluster: "LiveMigrate", says: [] },
+  { own: null, ofCluster: undefined, says: [] },
+])("a later drain, with evictionStrategy $own and $ofCluster in the cluster", ({ own, ofCluster, says }) => {
+  const encodeSpec = (evictionStrategy: string | null): Json => ({ template: { spec: { evictionStrategy } } });
+  const annotations = { "twinrun.dev/original": JSON.stringify(encodeSpec(own)) };
+  const virtualMachine = known({ metadata: { annotations }, spec: encodeSpec("External") });
+  const kubevirts = known([{ metadata: {}, spec: { configuration: { evictionStrategy: ofCluster } } }]);
+  expect(listWarnings("Eviction", { virtualMachine }, { kubevirts })).toEqual(
+    says.map((text) => expect.stringContaining(text)),
+  );
+});
+
+test.each([
+  { useEmulation: true, cpu: { cores: 4 }, says: ["4 processors"] },
+  { useEmulation: true, cpu: { sockets: 2, threads: 2 }, says: ["4 processors"] },
+  { useEmulation: true, cpu: { cores: 1 }, says: [] },
+  { useEmulation: undefined, cpu: { cores: 4 }, says: [] },
+])("QEMU's abort in a boot, with useEmulation $useEmulation and $cpu", ({ useEmulation, cpu, says }) => {
+  const virtualMachine = known({ metadata: {}, spec: { template: { spec: { domain: { cpu } } } } });
+  const kubevirts = known([{ metadata: {}, spec: { configuration: { developerConfiguration: { useEmulation } } } }]);
+  expect(listWarnings("Emulation", { virtualMachine }, { kubevirts })).toEqual(
+    says.map((text) => expect.stringContaining(text)),
+  );
+});

@@ -1,0 +1,401 @@
+/**
+ * Doctor's checks of one ProtectedVM: of one that there is, and of the draft of one before `protect` makes it (which has no
+ * status, so that what concerns a status says nothing).
+ */
+import { machineNameOf } from "../../../api/recover-from.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { findPresetObstacle, type GuestObstacle } from "../../../api/guest-obstacles.ts";
+import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { listTemplateObstacles } from "../../../cluster/core/objects/template-obstacles.ts";
+import { sayHardwareFault } from "../../../cluster/core/faults/hardware-faults.ts";
+import { writeAgeOf } from "../../../lib/age.ts";
+import { type ClusterFacts, findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
+import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
+import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+import {
+  type KubeCondition,
+  type Node,
+  type ShownVirtualMachine,
+  type ShownVmi,
+} from "../../../cluster/core/objects/object-views.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { checkLaterDrain } from "./drain-checks.ts";
+import { checkEmulation } from "./emulation-checks.ts";
+import { checkLiveProtection } from "./live-checks.ts";
+import { checkMonitoring } from "./monitoring-checks.ts";
+import { findGitTool } from "./owners.ts";
+import { checkPullSecrets } from "./pull-secrets.ts";
+import { judgeReadOnlyDisks } from "./read-only-disks.ts";
+import { findVmCondition, isAdopted, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { checkPlacement, checkQuorumPlaces } from "./placement-checks.ts";
+
+const keyOf = ({ namespace = "", name }: ShownVm["metadata"]): string => `${namespace}/${name}`;
+
+export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGroup {
+  const findings = [
+    ...checkConditions(guest.vm),
+    ...checkFaults(guest.vm),
+    ...checkSides(guest, cluster.nowMs),
+    ...checkVirtualMachine(guest),
+    ...checkLiveProtection(cluster, guest),
+    ...checkLaterDrain(cluster, guest),
+    ...checkGuestSpec(cluster, guest),
+    ...checkEmulation(cluster, guest),
+    ...checkPlacement(cluster, guest.vm),
+    ...checkVolumes(cluster, guest),
+    ...checkNetworks(guest),
+    ...checkVmis(guest),
+    ...checkQuorumPlaces(cluster, guest.vm),
+    ...checkPullSecrets(cluster, guest.vm.metadata.namespace ?? "", guest.account),
+    ...checkMonitoring(guest.vm, guest.monitoring),
+  ];
+  return { subject: `ProtectedVM ${keyOf(guest.vm.metadata)}`, findings };
+}
+
+type ConditionRule = {
+  readonly type: Parameters<typeof findVmCondition>[1];
+  readonly bad: "True" | "False";
+  readonly level: "failure" | "warning";
+};
+const CONDITION_RULES: readonly ConditionRule[] = [
+  { type: "Ready", bad: "False", level: "warning" },
+  { type: "Stalled", bad: "True", level: "failure" },
+  { type: "QuorumReachable", bad: "False", level: "failure" },
+  { type: "LatencyWithinBound", bad: "False", level: "warning" },
+  { type: "DisksHealthy", bad: "False", level: "failure" },
+  { type: "LinksHealthy", bad: "False", level: "warning" },
+  { type: "ObjectiveMet", bad: "False", level: "warning" },
+];
+
+/** Repeats what the operator and the engines have found; their messages contain the remedy. */
+function checkConditions(vm: ShownVm): readonly Finding[] {
+  return CONDITION_RULES.flatMap(({ type, bad, level }) => {
+    const found = findVmCondition(vm, type);
+    if (found === undefined) {
+      return [];
+    }
+    return [found.status === bad ? { level, check: type, message: writeCondition(found) } : wellFinding(found)];
+  });
+}
+
+/** Nothing to see where nothing has failed. */
+function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
+  const { name, namespace = "default" } = metadata;
+  const ofHardware = (status?.hardwareFaults ?? []).map((fault) =>
+    (fault.predictsLoss ? failure : warning)("Hardware", sayHardwareFault(fault), fault.remedy),
+  );
+  const ofComponents = (status?.faults ?? []).flatMap(({ node, component, state, message, remedy }) => {
+    switch (state) {
+      case "Isolated": {
+        const clear = `${remedy}; then kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
+        return [
+          failure("Faults", `${component} of ${node} is isolated, for it failed again and again: ${message}`, clear),
+        ];
+      }
+      case "OutOfService":
+        return [warning("Faults", `${component} of ${node} is out of service: ${message}`, remedy)];
+      case "InService":
+        return [];
+    }
+  });
+  return [...ofComponents, ...ofHardware];
+}
+
+export const writeCondition = ({ reason, message }: KubeCondition): string =>
+  [reason, message].filter((part) => part !== undefined && part !== "").join(": ");
+
+const wellFinding = (found: KubeCondition): Finding =>
+  found.status === "Unknown"
+    ? { level: "unknown", check: found.type, message: writeCondition(found) }
+    : ok(found.type, writeCondition(found));
+
+/** Agents write at least every ten seconds while figures change, and at once when a state does. */
+const SILENT_AFTER_MS = 120_000;
+
+function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
+  if (pair.tag !== "known") {
+    return pair.tag === "unknown" ? [cannotTell("Agents", pair, "its GuestPair")] : [];
+  }
+  return (pair.value.status?.sides ?? []).flatMap(
+    ({ node, trouble, reportedAt, role, conditions, traffic, tracker }) => {
+      const isSilent = nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
+      const healthy = conditions.every(({ status }) => status === "True");
+      return [
+        ...(trouble === undefined
+          ? []
+          : [{ level: "warning", check: "Agents", message: `${node}: ${trouble}` } as const]),
+        ...(isSilent && !healthy
+          ? [
+              warning(
+                "Agents",
+                `the agent of ${node} (${role}) reported last ${writeAgeOf(reportedAt, nowMs)} ago`,
+                `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=${node}`,
+              ),
+            ]
+          : []),
+        ...checkShare(node, traffic?.heldToMiBPerSecond),
+        ...checkTracking(node, tracker),
+      ];
+    },
+  );
+}
+
+/** Engines take another method only where the best one does not work, or would miss something. */
+function checkTracking(node: string, tracker: string): readonly Finding[] {
+  return tracker !== "comparison" && tracker !== "softDirty"
+    ? []
+    : [
+        warning(
+          "Tracking",
+          `${node}: the guest's changed pages are found the slow way (${tracker}), which makes each checkpoint longer`,
+          "see Kernel and Seccomp of this node; a guest that an older release started, on a kernel that misses changes in huge pages, " +
+            "is to be restarted",
+        ),
+      ];
+}
+
+function checkShare(node: string, heldToMiBPerSecond: number | undefined): readonly Finding[] {
+  return heldToMiBPerSecond === undefined
+    ? []
+    : [
+        warning(
+          "LinkShare",
+          `${node}: the guest changes more than its share of the node's links carries (${Math.round(heldToMiBPerSecond)} MiB/s), ` +
+            "and is slowed down so that its neighbours are not",
+          "let it change less, move it or its neighbours to other nodes, or give the links more and say how much " +
+            `(annotation ${LINK_CAPACITY_ANNOTATION} of both nodes)`,
+        ),
+      ];
+}
+
+function checkVirtualMachine(guest: GuestFacts): readonly Finding[] {
+  const { vm, virtualMachine } = guest;
+  if (!isAdopted(vm)) {
+    return [];
+  }
+  const name = machineNameOf(vm) ?? "";
+  if (virtualMachine.tag === "unknown") {
+    return [cannotTell("VirtualMachine", virtualMachine, `VirtualMachine ${name}`)];
+  }
+  if (virtualMachine.tag === "absent") {
+    const remedy = `create it, or name another in spec.virtualMachineRef.name: kubectl get vm -n ${vm.metadata.namespace ?? ""}`;
+    return [failure("VirtualMachine", `there is no VirtualMachine ${name}`, remedy)];
+  }
+  return [checkRunStrategy(guest), checkOwnership(guest)].filter((found) => found !== undefined);
+}
+
+/** Any run strategy will do before protection: Twinrun sets Manual, and restores the old one in the end. */
+function checkRunStrategy({ vm, virtualMachine }: GuestFacts): Finding | undefined {
+  const strategy = findRunStrategy(valueOr(virtualMachine, undefined)?.spec);
+  if (strategy === "Manual") {
+    return ok("RunStrategy", "Manual");
+  }
+  return findVmCondition(vm, "Ready")?.status === "True"
+    ? failure(
+        "RunStrategy",
+        `the VM's runStrategy is ${strategy}: KubeVirt would start a second copy of a guest that failed`,
+        `kubectl patch vm ${nameVirtualMachine(vm)} --type=merge -p '{"spec":{"runStrategy":"Manual"}}'; see what sets it back`,
+      )
+    : note("RunStrategy", `${strategy} becomes Manual while the VM is protected, and is given back afterwards`);
+}
+
+/** The older `running` says the same with less. */
+const findRunStrategy = (spec: ShownVirtualMachine["spec"]): string =>
+  spec?.runStrategy ?? (spec?.running === true ? "Always" : "Halted");
+
+const nameVirtualMachine = (vm: ShownVm): string => `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
+
+/** A tool that puts the VM back as Git has it would fight for the fields that Twinrun sets. */
+function checkOwnership({ virtualMachine }: GuestFacts): Finding | undefined {
+  const tool = findGitTool(valueOr(virtualMachine, undefined)?.metadata);
+  return tool === undefined
+    ? ok("GitOps", "neither Argo CD nor Flux owns the VM")
+    : warning(
+        "GitOps",
+        `${tool} owns the VM and would take back what Twinrun sets in it`,
+        `let it ignore spec.runStrategy and spec.template of this VM (${tool === "Flux" ? "kustomize.toolkit.fluxcd.io/ssa: IfNotPresent" : "ignoreDifferences with RespectIgnoreDifferences"})`,
+      );
+}
+
+function checkGuestSpec({ workloads }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
+  const template = findGuestTemplate(guest);
+  if (template?.spec === undefined) {
+    return [];
+  }
+  // Only a guest that is not protected yet is refused for a preset.
+  const own = guest.vm.status?.guest === undefined ? valueOr(guest.virtualMachine, undefined)?.spec : undefined;
+  const preset = findPresetObstacle(own ?? {});
+  if (preset !== undefined) {
+    return [failure("GuestSpec", `${preset.field} of the VM: ${preset.message}`, preset.remedy)];
+  }
+  const [hookMode] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
+  const obstacles = judgeReadOnlyDisks(guest, listTemplateObstacles(template, hookMode));
+  return obstacles.length === 0
+    ? [ok("GuestSpec", "nothing in it that cannot be copied")]
+    : obstacles.map((obstacle) => encodeObstacle(obstacle, isAdopted(guest.vm)));
+}
+
+/** `field` is in the VM, or in the ProtectedVM's own template. */
+function encodeObstacle({ severity, field, message, remedy }: GuestObstacle, adopted: boolean): Finding {
+  const where = adopted ? `spec.template.${field} of the VM` : `spec.virtualMachineTemplate.spec.template.${field}`;
+  return (severity === "refused" ? failure : warning)("GuestSpec", `${where}: ${message}`, remedy);
+}
+
+const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
+
+function checkVolumes({ storageClasses }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
+  return [
+    ...checkClaims(guest),
+    ...(storageClasses.tag === "known" ? checkClasses(storageClasses.value, guest.vm) : []),
+  ];
+}
+
+function checkClasses(
+  classes: readonly { readonly metadata: Node["metadata"] }[],
+  { spec }: ShownVm,
+): readonly Finding[] {
+  const names = classes.map(({ metadata }) => metadata.name);
+  const hasDefault = classes.some(({ metadata }) => metadata.annotations?.[DEFAULT_CLASS] === "true");
+  return (["first", "second"] as const).map((side) => {
+    const wanted = spec?.storage?.[side].storageClassName;
+    if (wanted === undefined) {
+      return hasDefault || side === "first"
+        ? ok(
+            "Storage",
+            `volumes of the ${side} side are of the ${side === "first" ? "template's or the default" : "default"} class`,
+          )
+        : warning(
+            "Storage",
+            "the cluster has no default storage class for volumes of the second side",
+            `set spec.storage.second.storageClassName, to one of: ${names.join(", ")}`,
+          );
+    }
+    return names.includes(wanted)
+      ? ok("Storage", `volumes of the ${side} side are of class ${wanted}`)
+      : failure(
+          "Storage",
+          `spec.storage.${side}.storageClassName names ${wanted}, and there is no such class`,
+          names.length === 0 ? "make a StorageClass" : `name one of: ${names.join(", ")}`,
+        );
+  });
+}
+
+const listOf = (value: unknown): readonly Json[] => (Array.isArray(value) ? (value as readonly Json[]) : []);
+
+/** Claims that the guest's volumes name and nobody makes. */
+function checkClaims(guest: GuestFacts): readonly Finding[] {
+  const { volumes, vm, virtualMachine } = guest;
+  const spec = findGuestSpec(guest);
+  if (spec === undefined || volumes.tag !== "known") {
+    return [];
+  }
+  const template = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
+  const made = new Set(
+    listOf(template?.dataVolumeTemplates).map(({ metadata }) => (metadata as Json | undefined)?.["name"]),
+  );
+  const missing = listClaims(spec).filter((claim) => !made.has(claim) && !volumes.value.has(claim));
+  return missing.length === 0
+    ? [ok("Volumes", "every volume it names is there or is made")]
+    : [
+        failure(
+          "Volumes",
+          `there is no volume ${missing.join(", no ")} in namespace ${vm.metadata.namespace ?? ""}`,
+          "create the PersistentVolumeClaim or DataVolume, or correct the name in the guest's volumes",
+        ),
+      ];
+}
+
+function listClaims(spec: Json): readonly string[] {
+  return listOf(spec["volumes"]).flatMap((volume) => {
+    const claim = (volume["persistentVolumeClaim"] as Json | undefined)?.["claimName"];
+    const dataVolume = (volume["dataVolume"] as Json | undefined)?.["name"];
+    return [claim, dataVolume].filter((name) => typeof name === "string");
+  });
+}
+
+/** Names the definitions of the guest's layer-2 networks; a name without a namespace is in the guest's namespace. */
+export function listNetworkNames(guest: GuestFacts): readonly string[] {
+  const namespace = guest.vm.metadata.namespace ?? "";
+  return listOf(findGuestSpec(guest)?.["networks"]).flatMap((network) => {
+    const name = (network["multus"] as Json | undefined)?.["networkName"];
+    return typeof name !== "string" ? [] : [name.includes("/") ? name : `${namespace}/${name}`];
+  });
+}
+
+function checkNetworks(guest: GuestFacts): readonly Finding[] {
+  const wanted = listNetworkNames(guest);
+  if (wanted.length === 0) {
+    return [];
+  }
+  if (guest.networks.tag !== "known") {
+    return [cannotTell("Networks", guest.networks, "list of NetworkAttachmentDefinitions")];
+  }
+  const there = guest.networks.value;
+  const missing = wanted.filter((name) => !there.has(name));
+  return missing.length === 0
+    ? [ok("Networks", wanted.join(", "))]
+    : [
+        failure(
+          "Networks",
+          `there is no NetworkAttachmentDefinition ${missing.join(", no ")}`,
+          "create it, or correct networkName in the guest's networks",
+        ),
+      ];
+}
+
+const FREE_PAGE_ANNOTATION = "kubevirt.io/free-page-reporting-disabled";
+
+/** Checks instances that were started for protection. */
+function checkVmis({ vmis, launchers }: GuestFacts): readonly Finding[] {
+  const sides = valueOr(vmis, []).filter(({ metadata }) => metadata.annotations?.[vmiAnnotations.guest] !== undefined);
+  return [
+    ...sides.flatMap(checkFreePages),
+    ...checkSharing(sides),
+    ...valueOr(launchers, []).flatMap(({ metadata, spec }) => {
+      const profile = spec?.securityContext?.seccompProfile;
+      return profile?.type === "RuntimeDefault"
+        ? [
+            warning(
+              "Seccomp",
+              `pod ${metadata.name} runs under RuntimeDefault, which refuses userfaultfd: changed pages are found by comparing all of memory`,
+              "let KubeVirt use its own profile (see Seccomp of the cluster)",
+            ),
+          ]
+        : [];
+    }),
+  ];
+}
+
+function checkFreePages(vmi: ShownVmi): readonly Finding[] {
+  return vmi.metadata.annotations?.[FREE_PAGE_ANNOTATION] === "true"
+    ? []
+    : [
+        warning(
+          "FreePageReporting",
+          `${keyOf(vmi.metadata)} reports its free pages all the time, but the node gets none back while the guest is protected`,
+          `annotation ${FREE_PAGE_ANNOTATION}: "true" in the guest's template; Twinrun sets it at the next start`,
+        ),
+      ];
+}
+
+/** Each side must have its own copy: a volume under both sides would be written by both. */
+function checkSharing(sides: readonly ShownVmi[]): readonly Finding[] {
+  const claims = sides.map((side) =>
+    listClaims(side.spec ?? {}).map((claim) => `${side.metadata.namespace ?? ""}/${claim}`),
+  );
+  const [first = [], ...others] = claims;
+  const shared = first.filter((claim) => others.some((other) => other.includes(claim)));
+  if (sides.length < 2) {
+    return [];
+  }
+  return shared.length === 0
+    ? [ok("VolumePerSide", "each side has volumes of its own")]
+    : [
+        failure(
+          "VolumePerSide",
+          `both sides use ${shared.join(", ")}`,
+          "delete the standby's VirtualMachineInstance; Twinrun makes it anew",
+        ),
+      ];
+}

@@ -1,0 +1,166 @@
+/** Doctor's checks of KubeVirt: its version, and what its configuration lets Twinrun do. */
+import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { type ClusterFacts } from "./facts.ts";
+import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
+import { cannotTell, failure, type Finding, ok, warning } from "./findings.ts";
+import { adviseChange } from "./kubevirt-change.ts";
+import { isOlder } from "./versions.ts";
+
+export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: ClusterFacts): readonly Finding[] {
+  if (kubevirts.tag === "unknown") {
+    return [cannotTell("KubeVirt", kubevirts, "KubeVirt's own resource")];
+  }
+  const [kubevirt] = kubevirts.tag === "known" ? kubevirts.value : [];
+  if (kubevirt === undefined) {
+    return [
+      failure(
+        "KubeVirt",
+        "there is no KubeVirt in this cluster",
+        "install KubeVirt 1.4 or later; 1.9 is what was tried",
+      ),
+    ];
+  }
+  return [
+    checkVersion(kubevirt),
+    checkHook(kubevirt, valueOr(workloads, [])),
+    checkSeccomp(kubevirt),
+    ...checkImageVolumes(kubevirt, valueOr(kubernetesVersion, "")),
+  ];
+}
+
+const versionOf = ({ status }: KubeVirt): string => status?.observedKubeVirtVersion ?? "of unknown version";
+
+function checkVersion(kubevirt: KubeVirt): Finding {
+  const { phase = "Deployed" } = kubevirt.status ?? {};
+  const version = versionOf(kubevirt);
+  if (phase !== "Deployed") {
+    return failure("KubeVirt", `KubeVirt ${version} is ${phase}`, "wait, or see what virt-operator says");
+  }
+  return isOlder(version, 1, 4)
+    ? failure(
+        "KubeVirt",
+        `KubeVirt ${version} resumes guests that a checkpoint has stopped`,
+        "upgrade KubeVirt to 1.4 or later",
+      )
+    : ok("KubeVirt", version);
+}
+
+/** Checks how the hook gets access to a guest's domain, which the chart's value hook.mode decides. */
+function checkHook(kubevirt: KubeVirt, workloads: readonly Workload[]): Finding {
+  const [mode] = listFlagValues(workloads, "operator", "hook-mode");
+  if (mode === "Plugin") {
+    return checkPlugin(kubevirt);
+  }
+  const hasBinding = kubevirt.spec?.configuration?.network?.binding?.["twinrun"] !== undefined;
+  if (mode === "NetworkBinding" || (mode === undefined && hasBinding)) {
+    return hasBinding ? checkBindingGate(kubevirt) : adviseBinding(kubevirt, workloads);
+  }
+  return checkSidecarGate(kubevirt);
+}
+
+function checkSidecarGate(kubevirt: KubeVirt): Finding {
+  return hasGate(kubevirt, "Sidecar")
+    ? ok("HookAdmission", "the feature gate Sidecar is on")
+    : failure(
+        "HookAdmission",
+        "KubeVirt lets no hook at its guests: the feature gate Sidecar is off",
+        `${adviseGate(kubevirt, "Sidecar")}; or set hook.mode to NetworkBinding in the chart's values, which needs no gate`,
+      );
+}
+
+function checkPlugin(kubevirt: KubeVirt): Finding {
+  const otherwise = "or set hook.mode to Sidecar or NetworkBinding in the chart's values";
+  if (isOlder(versionOf(kubevirt), 1, 9)) {
+    const says = `hook.mode is Plugin, and KubeVirt ${versionOf(kubevirt)} has no plugins`;
+    return failure("HookAdmission", says, `upgrade KubeVirt to 1.9 or later; ${otherwise}`);
+  }
+  return hasGate(kubevirt, "Plugins")
+    ? ok("HookAdmission", "the feature gate Plugins is on")
+    : failure(
+        "HookAdmission",
+        "hook.mode is Plugin, and the feature gate Plugins is off: the pods of protected guests are refused",
+        `${adviseGate(kubevirt, "Plugins")}; ${otherwise}`,
+      );
+}
+
+/** Since 1.5 network bindings are always on. */
+function checkBindingGate(kubevirt: KubeVirt): Finding {
+  const gate = "NetworkBindingPlugins";
+  return isOlder(versionOf(kubevirt), 1, 5) && !hasGate(kubevirt, gate)
+    ? failure(
+        "HookAdmission",
+        `KubeVirt ${versionOf(kubevirt)} uses the network binding twinrun only with its feature gate ${gate}`,
+        `${adviseGate(kubevirt, gate)}; or upgrade KubeVirt to 1.5 or later`,
+      )
+    : ok("HookAdmission", "the network binding twinrun is registered");
+}
+
+function adviseBinding(kubevirt: KubeVirt, workloads: readonly Workload[]): Finding {
+  const [sidecarImage = "IMAGE_OF_THE_HOOK"] = listFlagValues(workloads, "operator", "hook-image");
+  const value = { sidecarImage, domainAttachmentType: "managedTap" };
+  return failure(
+    "HookAdmission",
+    "hook.mode is NetworkBinding, and KubeVirt knows no network binding twinrun",
+    `${adviseChange(kubevirt, { at: ["network", "binding", "twinrun"], value })}; or set hook.mode to Sidecar`,
+  );
+}
+
+/** Whether KubeVirt has a feature gate that is off unless it is named. */
+function hasGate({ spec }: KubeVirt, gate: string): boolean {
+  const { featureGates = [], disabledFeatureGates = [] } = spec?.configuration?.developerConfiguration ?? {};
+  return featureGates.includes(gate) && !disabledFeatureGates.includes(gate);
+}
+
+const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
+  adviseChange(kubevirt, { at: ["developerConfiguration", "featureGates"], member: gate });
+
+const KUBEVIRT_PROFILE = "kubevirt/kubevirt.json";
+const PROFILE_PATH = ["seccompConfiguration", "virtualMachineInstanceProfile", "customProfile"];
+
+const findSeccompProfile = ({ spec }: KubeVirt) =>
+  spec?.configuration?.seccompConfiguration?.virtualMachineInstanceProfile?.customProfile;
+
+function checkSeccomp(kubevirt: KubeVirt): Finding {
+  const profile = findSeccompProfile(kubevirt);
+  const change = { at: PROFILE_PATH, value: { localhostProfile: KUBEVIRT_PROFILE } };
+  const remedy = `${adviseChange(kubevirt, change)} (feature gate KubevirtSeccompProfile installs this profile)`;
+  if (profile?.runtimeDefaultProfile === true) {
+    return warning(
+      "Seccomp",
+      "guests run under RuntimeDefault, which refuses userfaultfd: changed pages are found by comparing all of memory",
+      remedy,
+    );
+  }
+  const local = profile?.localhostProfile;
+  return local === undefined || local === KUBEVIRT_PROFILE
+    ? ok(
+        "Seccomp",
+        local === undefined ? "KubeVirt sets no profile" : `KubeVirt's own profile, which allows userfaultfd`,
+      )
+    : warning("Seccomp", `guests run under ${local}; whether it allows userfaultfd cannot be seen from here`, remedy);
+}
+
+const IMAGE_GATE = "ImageVolume";
+
+/**
+ * KubeVirt 1.9 mounts containerDisks as image volumes unless told otherwise. Kubernetes before 1.35 drops such volumes without
+ * a word, unless its own gate of the same name is on, which cannot be seen from here.
+ */
+function checkImageVolumes(kubevirt: KubeVirt, kubernetesVersion: string): readonly Finding[] {
+  const { disabledFeatureGates = [] } = kubevirt.spec?.configuration?.developerConfiguration ?? {};
+  const isOnByDefault = !isOlder(versionOf(kubevirt), 1, 9) && !disabledFeatureGates.includes(IMAGE_GATE);
+  if (!isOlder(kubernetesVersion, 1, 35) || !(isOnByDefault || hasGate(kubevirt, IMAGE_GATE))) {
+    return [];
+  }
+  const change = { at: ["developerConfiguration", "disabledFeatureGates"], member: IMAGE_GATE };
+  return [
+    warning(
+      "ImageVolume",
+      `KubeVirt mounts containerDisks as image volumes, which Kubernetes ${kubernetesVersion} has only with its feature gate ` +
+        `${IMAGE_GATE}: without it no guest with a containerDisk or a kernelBoot container starts`,
+      `${adviseChange(kubevirt, change)}; nothing is to be done if the API server and kubelets have the gate`,
+    ),
+  ];
+}

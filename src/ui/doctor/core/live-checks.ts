@@ -1,0 +1,86 @@
+/** Doctor's checks of a VirtualMachine that runs without Twinrun's hook: whether it can move while it runs, and how its move goes. */
+import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
+import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
+import { writeAge } from "../../../lib/age.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { outlineInstance } from "../../../cluster/core/objects/instance-outline.ts";
+import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
+import { findLiveObstacle } from "../../../live-protection/core/plan/live-obstacles.ts";
+import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
+import { findMaxPauseMs, writeMigration } from "../../core/live-progress.ts";
+import { type ShownVmi } from "../../../cluster/core/objects/object-views.ts";
+import { findMigration, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ClusterFacts, type GuestFacts } from "./facts.ts";
+import { failure, type Finding, note } from "./findings.ts";
+
+/** One restart of the VM mends every failure of this check. */
+export const RESTART_CHECK = "Restart";
+
+/** The status may be ten seconds old, so a switch is not stuck before it has lasted this much longer than its pause. */
+const STUCK_AFTER_MS = 15_000;
+
+export function checkLiveProtection(cluster: ClusterFacts, guest: GuestFacts): readonly Finding[] {
+  const { vm, vmis } = guest;
+  const migration = writeMigration(vm);
+  if (migration !== undefined) {
+    return [checkMigration(vm, migration, cluster.nowMs)];
+  }
+  const running = valueOr(vmis, []).find(
+    ({ metadata, status }) => status?.phase === "Running" && metadata.labels?.[GUEST_LABEL] === undefined,
+  );
+  // After a refusal the condition Stalled has the operator's reason and its remedies.
+  return running === undefined || vm.status?.primary !== undefined || awaitsRestart(vm)
+    ? []
+    : [checkRunning(guest, running)];
+}
+
+function checkRunning(guest: GuestFacts, instance: ShownVmi): Finding {
+  if (isRestartAllowed(guest.vm)) {
+    return note(RESTART_CHECK, "the VM runs and is restarted once, to be started in a form that can be copied");
+  }
+  const obstacle = findObstacle(guest, instance) ?? findOtherNode(guest.vm, instance);
+  return obstacle === undefined
+    ? note(
+        RESTART_CHECK,
+        "the VM runs and needs no restart: it is copied to the second node, stands still for a moment, and goes on there",
+      )
+    : failure(
+        RESTART_CHECK,
+        `the VM cannot be protected while it runs: ${obstacle}`,
+        `let Twinrun restart it once: protect --allow-restart, "Restart it once" in the console, or annotation ${ALLOW_RESTART_ANNOTATION}=true`,
+      );
+}
+
+function findObstacle(
+  { virtualMachine }: GuestFacts,
+  { apiVersion, kind, metadata, spec = {}, status = {} }: ShownVmi,
+): string | undefined {
+  if (virtualMachine.tag !== "known") {
+    return undefined;
+  }
+  const machine = virtualMachine.value;
+  const instance = { apiVersion, kind, metadata, outline: outlineInstance(spec, status) };
+  return findLiveObstacle(readGuestSource(machine.spec, machine), instance)?.message;
+}
+
+/** The node that runs the guest becomes one of its two sides. */
+function findOtherNode({ spec }: ShownVm, { status }: ShownVmi): string | undefined {
+  const [nodes, node] = [spec?.placement?.nodes, status?.nodeName];
+  return node === undefined || nodes === undefined || nodes.includes(node)
+    ? undefined
+    : `it runs on ${node}, which is neither ${nodes.join(" nor ")}; name ${node} as one of its two nodes`;
+}
+
+function checkMigration(vm: ShownVm, says: string, nowMs: number): Finding {
+  const { name, namespace = "default" } = vm.metadata;
+  const { phase, since = "" } = findMigration(vm) ?? {};
+  const lastsMs = nowMs - Date.parse(since);
+  return phase === "Switch" && lastsMs > findMaxPauseMs(vm) + STUCK_AFTER_MS
+    ? failure(
+        "LiveProtection",
+        `for ${writeAge(lastsMs)} ${says}`,
+        "bring the quorum or the other node back; if that is lost for good, choose the node that goes on: " +
+          `kubectl twinrun failover ${name} -n ${namespace} --force-owner NODE --reason TEXT`,
+      )
+    : note("LiveProtection", says);
+}

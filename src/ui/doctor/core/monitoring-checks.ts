@@ -1,0 +1,84 @@
+/** Doctor's checks of `spec.monitoring`. None is a failure, because protection works without probes. */
+import { isTrue } from "../../../api/conditions.ts";
+import { type Known } from "../../../lib/known.ts";
+import { isProbed } from "../../core/service-summary.ts";
+import { type ShownPod } from "../../../cluster/core/objects/pod-views.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type MonitoringFacts } from "./facts.ts";
+import { cannotTell, type Finding, ok, warning } from "./findings.ts";
+
+export function checkMonitoring(vm: ShownVm, facts: MonitoringFacts | undefined): readonly Finding[] {
+  if (facts === undefined) {
+    return [];
+  }
+  const { namespace = "default" } = vm.metadata;
+  return [
+    ...facts.credentials.map(({ name, entries }) => checkCredentials(namespace, name, entries)),
+    ...facts.dependencies.map((dependency) => checkDependency(namespace, dependency)),
+    ...checkProbers(vm, facts.probers),
+  ];
+}
+
+function checkCredentials(namespace: string, name: string, entries: Known<readonly string[]>): Finding {
+  if (entries.tag === "unknown") {
+    return cannotTell("ProbeCredentials", entries, `Secret ${name}`);
+  }
+  if (entries.tag === "absent") {
+    return warning(
+      "ProbeCredentials",
+      `there is no Secret ${name} in namespace ${namespace}, so the probes that name it cannot log in`,
+      `kubectl create secret generic ${name} -n ${namespace} --from-literal=username=USER --from-file=password=FILE`,
+    );
+  }
+  return entries.value.includes("password")
+    ? ok("ProbeCredentials", `Secret ${name} is there`)
+    : warning("ProbeCredentials", `Secret ${name} has no entry password`, "give it the entries username and password");
+}
+
+function checkDependency(namespace: string, { kind, name, object }: MonitoringFacts["dependencies"][number]): Finding {
+  if (object.tag === "unknown") {
+    return cannotTell("DependsOn", object, `${kind} ${name}`);
+  }
+  if (object.tag === "absent") {
+    return warning(
+      "DependsOn",
+      `spec.monitoring.dependsOn names ${kind} ${name}, and namespace ${namespace} has none of that name`,
+      `correct the name or take it out: kubectl get ${kind.toLowerCase()}s -n ${namespace}`,
+    );
+  }
+  return kind === "Service" || isProbed(object.value)
+    ? ok("DependsOn", `${kind} ${name}`)
+    : warning(
+        "DependsOn",
+        `${name} has no probes, so a slowdown that comes from there cannot be put down to it`,
+        `give it a probe: kubectl twinrun slow ${name} -n ${namespace} shows how`,
+      );
+}
+
+/** Each node with a side of the guest has a prober. A guest that does not run needs none. */
+function checkProbers(vm: ShownVm, probers: Known<readonly ShownPod[]>): readonly Finding[] {
+  const { metadata, spec, status = {} } = vm;
+  if (!isProbed(vm) || status.primary === undefined || spec?.recoverFrom?.use === "Test") {
+    return [];
+  }
+  if (probers.tag !== "known") {
+    return [cannotTell("Prober", probers, "list of pods")];
+  }
+  const { name, namespace = "default" } = metadata;
+  const nodes = [status.primary, status.standby].flatMap((side) => side?.node ?? []);
+  return nodes.map((node) => {
+    const pods = probers.value.filter((pod) => pod.spec?.nodeName === node);
+    const idle = pods.find((pod) => !isTrue(pod.status?.conditions, "Ready"));
+    if (idle !== undefined) {
+      const message = `the prober on ${node} does not run (${idle.status?.phase ?? "Pending"}, not ready)`;
+      return warning("Prober", message, `kubectl describe pod ${idle.metadata.name} -n ${namespace}`);
+    }
+    return pods.length > 0
+      ? ok("Prober", `the prober on ${node} runs`)
+      : warning(
+          "Prober",
+          `there is no prober on ${node}`,
+          `see that the node is ready and not cordoned, and that the namespace admits the pod: kubectl twinrun events ${name} -n ${namespace}`,
+        );
+  });
+}

@@ -1,0 +1,176 @@
+/** Doctor's checks of nodes. */
+import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
+import { readLinkCapacity } from "../../../cluster/core/objects/link-capacity.ts";
+import { findNodeObstacle } from "../../../cluster/core/objects/node-fitness.ts";
+import { present } from "../../../lib/assert.ts";
+import { type ClusterFacts, isVersioned, listOffers } from "./facts.ts";
+import { componentOf } from "../../../cluster/core/objects/workloads.ts";
+import { failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+import { type Node } from "../../../cluster/core/objects/object-views.ts";
+import { type ShownPod } from "../../../cluster/core/objects/pod-views.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { isOlder } from "./versions.ts";
+
+export type Unfitness = { readonly why: string; readonly remedy: string };
+
+/** Why a node cannot be one of the two now, with the remedy; undefined when it can. The operator judges by the same. */
+export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness | undefined {
+  const { name } = node.metadata;
+  const agents = pods.filter((pod) => componentOf(pod) === "agent");
+  const obstacle = findNodeObstacle(node, agents);
+  switch (obstacle) {
+    case undefined:
+      return undefined;
+    case "notReady":
+      return { why: `${name} is not Ready`, remedy: `find out why: kubectl describe node ${name}` };
+    case "maintained":
+      return { why: `${name} is in maintenance`, remedy: `kubectl twinrun maintenance ${name} end` };
+    case "cordoned":
+      return { why: `${name} is cordoned`, remedy: `kubectl uncordon ${name}` };
+    case "notSchedulable": {
+      const remedy = `look at its virt-handler: kubectl get pods -A -l kubevirt.io=virt-handler --field-selector spec.nodeName=${name}`;
+      return { why: `KubeVirt starts no guest on ${name} (kubevirt.io/schedulable is not true)`, remedy };
+    }
+    case "agentMissing": {
+      const remedy = "see that the agents' DaemonSet tolerates its taints and selects it";
+      return { why: `no agent is on ${name}`, remedy };
+    }
+    case "agentNotReady":
+      return { why: `the agent on ${name} is not Ready`, remedy: `kubectl logs ${locateAgent(name, agents)}` };
+  }
+}
+
+function locateAgent(node: string, agents: readonly ShownPod[]): string {
+  const { metadata } = present(
+    agents.find((pod) => isAgentOn(pod, node)),
+    "the agent that is not ready",
+  );
+  return `-n ${metadata.namespace ?? ""} ${metadata.name}`;
+}
+
+const isAgentOn = (pod: ShownPod, node: string): boolean => componentOf(pod) === "agent" && pod.spec?.nodeName === node;
+
+export function listFitNodes({ nodes, pods }: ClusterFacts): readonly Node[] {
+  return valueOr(nodes, []).filter((node) => findUnfitness(node, valueOr(pods, [])) === undefined);
+}
+
+/** A group for each node on which KubeVirt or an agent is; others are not looked at. */
+export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
+  const pods = valueOr(facts.pods, []);
+  const concerned = valueOr(facts.nodes, []).filter(
+    ({ metadata }) =>
+      metadata.labels?.["kubevirt.io/schedulable"] !== undefined || pods.some((pod) => isAgentOn(pod, metadata.name)),
+  );
+  const [kubevirt] = valueOr(facts.kubevirts, []);
+  const namesMachines = !isOlder(kubevirt?.status?.observedKubeVirtVersion ?? "", 1, 6);
+  return concerned.map((node) => ({
+    subject: `Node ${node.metadata.name}`,
+    findings: [...checkNode(node, pods), checkOffers(node, namesMachines)],
+  }));
+}
+
+function checkNode(node: Node, pods: readonly ShownPod[]): readonly Finding[] {
+  const unfitness = findUnfitness(node, pods);
+  const fitness =
+    unfitness === undefined
+      ? ok("NodeFit", "Ready, schedulable, and its agent is Ready")
+      : warning("NodeFit", `cannot be one of the two nodes of a guest: ${unfitness.why}`, unfitness.remedy);
+  return [fitness, checkKernel(node), checkLinks(node), ...checkLinkCapacity(node)];
+}
+
+/** PAGEMAP_SCAN, with which changed pages are found without looking at all of them. */
+const KERNEL_MIN = [6, 7] as const;
+
+/** The first releases whose PAGEMAP_SCAN misses nothing in huge pages of shared memory; distributions may mend older ones. */
+const KERNELS_MENDED = [
+  [6, 12, 122],
+  [6, 18, 44],
+] as const;
+
+const isBefore = (some: readonly number[], others: readonly number[]): boolean => {
+  const at = others.findIndex((other, index) => other !== some[index]);
+  return at >= 0 && (some[at] ?? 0) < (others[at] ?? 0);
+};
+
+/** How well a kernel finds changed pages: by comparing all of memory, in huge pages not always, or always. */
+function judgeKernel(version: string): "compares" | "mayMiss" | "finds" {
+  const numbers = (/^[0-9.]+/.exec(version)?.[0] ?? "0").split(".").map(Number);
+  const ofSeries = KERNELS_MENDED.find(([major, minor]) => major === numbers[0] && minor === numbers[1]);
+  if (isBefore(numbers, KERNEL_MIN)) {
+    return "compares";
+  }
+  return isBefore(numbers, ofSeries ?? KERNELS_MENDED[1]) ? "mayMiss" : "finds";
+}
+
+function checkKernel({ status }: Node): Finding {
+  const version = status?.nodeInfo?.kernelVersion ?? "of unknown version";
+  switch (judgeKernel(version)) {
+    case "finds":
+      return ok("Kernel", `Linux ${version} finds changed pages by itself (PAGEMAP_SCAN)`);
+    case "mayMiss":
+      return note(
+        "Kernel",
+        `Linux ${version} finds changed pages by itself (PAGEMAP_SCAN), but may miss some in huge pages of shared memory: guests are ` +
+          "kept out of those; one that an older release of Twinrun started is compared as a whole until it is restarted, unless " +
+          "/sys/kernel/mm/transparent_hugepage/shmem_enabled says never",
+      );
+    case "compares":
+      return warning(
+        "Kernel",
+        `Linux ${version} has no PAGEMAP_SCAN: changed pages are found by comparing all of memory, which costs processor and latency`,
+        "install Linux 6.7 or later on this node",
+      );
+  }
+}
+
+function checkLinks({ metadata, status }: Node): Finding {
+  const annotation = metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
+  const address = status?.addresses?.find(({ type }) => type === "InternalIP")?.address;
+  const example = `${REPLICATION_LINKS_ANNOTATION}=ring=192.0.2.1,lan=198.51.100.1`;
+  const advise = (message: string): Finding =>
+    failure("ReplicationLinks", message, `kubectl annotate node ${metadata.name} --overwrite ${example}`);
+  if (annotation !== undefined) {
+    const isWellFormed = annotation
+      .split(",")
+      .every((link) => /^[a-z0-9]([-a-z0-9.]*[a-z0-9])?=\S+$/.test(link.trim()));
+    return isWellFormed
+      ? ok("ReplicationLinks", annotation)
+      : advise(`the annotation ${REPLICATION_LINKS_ANNOTATION} is "${annotation}", which is not NAME=ADDRESS,...`);
+  }
+  return address === undefined
+    ? advise("it has neither an InternalIP nor the annotation that names its links")
+    : note(
+        "ReplicationLinks",
+        `one link, over the node's own address ${address}; a second one would survive a cut cable`,
+      );
+}
+
+/** An annotation that is no number counts as missing. */
+function checkLinkCapacity(node: Node): readonly Finding[] {
+  const declared = node.metadata.annotations?.[LINK_CAPACITY_ANNOTATION];
+  if (declared === undefined) {
+    return [];
+  }
+  return readLinkCapacity(node) !== undefined
+    ? [ok("LinkCapacity", `its replication links carry ${declared} MiB/s, of which every guest has its share`)]
+    : [
+        warning(
+          "LinkCapacity",
+          `the annotation ${LINK_CAPACITY_ANNOTATION} is "${declared}", which is no number of MiB a second: no guest is limited to a share`,
+          `kubectl annotate node ${node.metadata.name} --overwrite ${LINK_CAPACITY_ANNOTATION}=1000`,
+        ),
+      ];
+}
+
+/** KubeVirt names machine types from 1.6 on. */
+function checkOffers(node: Node, namesMachines: boolean): Finding {
+  const machines = listOffers(node, "machine").filter(isVersioned);
+  const models = listOffers(node, "model");
+  return (machines.length > 0 || !namesMachines) && models.length > 0
+    ? ok("NodeLabels", `${machines.length} machine types, ${models.length} processor models`)
+    : warning(
+        "NodeLabels",
+        `KubeVirt names ${machines.length} versioned machine types and ${models.length} processor models of it; a guest needs one of each in common with the other node`,
+        "wait for virt-handler's node labeller, and see whether its log says why (without KVM: developerConfiguration.useEmulation)",
+      );
+}

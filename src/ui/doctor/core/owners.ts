@@ -1,0 +1,13 @@
+/** Tools that put objects back as Git has them. */
+import { type ObjectMeta } from "../../../api/object-meta.ts";
+
+const MARKS: readonly { readonly tool: "Argo CD" | "Flux"; readonly keys: readonly string[] }[] = [
+  { tool: "Argo CD", keys: ["argocd.argoproj.io/tracking-id", "argocd.argoproj.io/instance"] },
+  { tool: "Flux", keys: ["kustomize.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/name"] },
+];
+
+/** Finds the GitOps tool that manages an object, by its labels and annotations. */
+export function findGitTool(metadata: Partial<ObjectMeta> | undefined): "Argo CD" | "Flux" | undefined {
+  const keys = Object.keys({ ...metadata?.labels, ...metadata?.annotations });
+  return MARKS.find((mark) => mark.keys.some((key) => keys.includes(key)))?.tool;
+}

@@ -1,0 +1,117 @@
+/** Doctor's checks of where a guest is placed: its nodes are fit and alike, and the quorum has a replica elsewhere. */
+import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
+import { type ClusterFacts, isVersioned, listCommonOffers, listOffers } from "./facts.ts";
+import { componentOf } from "../../../cluster/core/objects/workloads.ts";
+import { cannotTell, failure, type Finding, ok, warning } from "./findings.ts";
+import { type Node } from "../../../cluster/core/objects/object-views.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { findUnfitness } from "./node-checks.ts";
+import { listNodes, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+
+export function checkPlacement({ nodes, pods }: ClusterFacts, vm: ShownVm): readonly Finding[] {
+  const placement = vm.spec?.placement;
+  if (placement === undefined || nodes.tag !== "known") {
+    return placement === undefined
+      ? []
+      : [cannotTell("Placement", nodes as Exclude<typeof nodes, { tag: "known" }>, "nodes")];
+  }
+  const fit = (node: Node): boolean => findUnfitness(node, valueOr(pods, [])) === undefined;
+  if (placement.nodes !== undefined) {
+    const found = placement.nodes.flatMap((name) => nodes.value.filter(({ metadata }) => metadata.name === name));
+    return [...checkNamedNodes(placement.nodes, nodes.value, valueOr(pods, [])), ...checkLikeness(found)];
+  }
+  const selector = placement.nodeSelector ?? {};
+  const matching = nodes.value.filter((node) => hasLabels(node, selector)).filter(fit);
+  const labels = Object.entries(selector).map(([key, value]) => `${key}=${value}`);
+  return matching.length < 2
+    ? [
+        failure(
+          "Placement",
+          `${matching.length} fit nodes have the labels ${labels.join(",")}, and two are needed`,
+          "label more nodes, or mend what the nodes above lack",
+        ),
+      ]
+    : [
+        ok("Placement", `${matching.length} fit nodes: ${matching.map(({ metadata }) => metadata.name).join(", ")}`),
+        ...checkSomeLikeness(matching),
+      ];
+}
+
+function checkNamedNodes(
+  names: readonly string[],
+  nodes: readonly Node[],
+  pods: Parameters<typeof findUnfitness>[1],
+): readonly Finding[] {
+  return names.map((name) => {
+    const node = nodes.find(({ metadata }) => metadata.name === name);
+    if (node === undefined) {
+      const remedy = `name two of: ${nodes.map(({ metadata }) => metadata.name).join(", ")}`;
+      return failure("Placement", `spec.placement.nodes names ${name}, and there is no such node`, remedy);
+    }
+    const unfitness = findUnfitness(node, pods);
+    return unfitness === undefined
+      ? ok("Placement", `${name} is fit`)
+      : failure("Placement", unfitness.why, unfitness.remedy);
+  });
+}
+
+/**
+ * Both sides need a QEMU of the same machine and processor. Nodes of which KubeVirt says nothing, as under emulation, do not
+ * differ.
+ */
+function checkLikeness(nodes: readonly Node[]): readonly Finding[] {
+  if (nodes.length < 2) {
+    return [];
+  }
+  const names = nodes.map(({ metadata }) => metadata.name).join(" and ");
+  const machines = listCommonOffers(nodes, "machine").filter(isVersioned);
+  const models = listCommonOffers(nodes, "model");
+  const says = (what: "machine" | "model"): boolean => nodes.some((node) => listOffers(node, what).length > 0);
+  const missing = [
+    ...(machines.length === 0 && says("machine") ? ["machine type"] : []),
+    ...(models.length === 0 && says("model") ? ["processor model"] : []),
+  ];
+  return missing.length === 0
+    ? [
+        ok(
+          "NodesAlike",
+          `${names} have ${machines.length} machine types and ${models.length} processor models in common`,
+        ),
+      ]
+    : [
+        failure(
+          "NodesAlike",
+          `${names} have no ${missing.join(" and no ")} in common`,
+          "take nodes with the same processors and the same KubeVirt: kubectl get nodes --show-labels lists cpu-model.node.kubevirt.io and machine-type.node.kubevirt.io",
+        ),
+      ];
+}
+
+function checkSomeLikeness(nodes: readonly Node[]): readonly Finding[] {
+  const alike = nodes.some((one, index) =>
+    nodes.slice(index + 1).some((other) => checkLikeness([one, other]).every(({ level }) => level === "ok")),
+  );
+  return alike
+    ? [ok("NodesAlike", "two of them have a machine type and a processor model in common")]
+    : checkLikeness(nodes);
+}
+
+/** If all replicas of the quorum are on the two nodes of a guest, they are lost together with the guest. */
+export function checkQuorumPlaces({ pods }: ClusterFacts, vm: ShownVm): readonly Finding[] {
+  const nodes = listNodes(vm);
+  const places = valueOr(pods, [])
+    .filter((pod) => componentOf(pod) === "quorum")
+    .flatMap(({ spec }) => spec?.nodeName ?? []);
+  if (places.length === 0 || nodes.length < 2) {
+    return [];
+  }
+  return places.every((place) => nodes.includes(place))
+    ? [
+        warning(
+          "QuorumPlaces",
+          `every replica of the quorum is on ${nodes.join(" or ")}, where this guest is`,
+          "have a replica on a third node (quorum.replicas, quorum.nodeSelector)",
+        ),
+      ]
+    : [ok("QuorumPlaces", "the quorum has a replica away from both nodes")];
+}

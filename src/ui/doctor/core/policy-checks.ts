@@ -1,0 +1,81 @@
+/** Doctor's checks of each DRPolicy: as the operator found its Secret, and as the nodes report on its vault. */
+import { writeAge } from "../../../lib/age.ts";
+import { type KubeCondition, type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
+import { type ClusterFacts } from "./facts.ts";
+import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+
+/** A certificate with less time left is worth a finding: an automatic renewal would have come earlier. */
+const CERTIFICATE_LEFT_MS = 14 * 86_400_000;
+
+export function checkPolicies({ drPolicies, nowMs, systemNamespace }: ClusterFacts): readonly FindingGroup[] {
+  if (drPolicies.tag === "unknown") {
+    return [{ subject: "DRPolicies", findings: [cannotTell("DRPolicies", drPolicies, "the list of DRPolicies")] }];
+  }
+  const policies = drPolicies.tag === "known" ? drPolicies.value : [];
+  return policies.map((policy) => ({
+    subject: `DRPolicy ${policy.metadata.name}`,
+    findings: [
+      checkCredentials(policy, { nowMs, namespace: systemNamespace }),
+      checkTarget(policy),
+      checkPoints(policy),
+    ],
+  }));
+}
+
+const findCondition = ({ status }: ShownPolicy, type: string): KubeCondition | undefined =>
+  status?.conditions?.find((condition) => condition.type === type);
+
+const say = ({ reason = "", message = "" }: KubeCondition): string => `${reason}: ${message}`;
+
+function checkCredentials(
+  policy: ShownPolicy,
+  { nowMs, namespace }: { readonly nowMs: number; readonly namespace: string },
+): Finding {
+  const check = "Credentials";
+  const ready = findCondition(policy, "Ready");
+  if (ready === undefined) {
+    const remedy = `see whether an operator runs: kubectl get pods -n ${namespace} -l app.kubernetes.io/component=operator`;
+    return warning(check, "the operator has not seen the DRPolicy yet", remedy);
+  }
+  const secret = `Secret ${namespace}/${policy.spec?.target?.credentialsSecretRef.name ?? ""}`;
+  if (ready.status !== "True") {
+    const stalled = findCondition(policy, "Stalled") ?? ready;
+    return failure(check, say(stalled), `put a certificate of this site, its key and its authority into ${secret}`);
+  }
+  return checkCertificateEnd(policy, secret, nowMs);
+}
+
+function checkCertificateEnd({ status }: ShownPolicy, secret: string, nowMs: number): Finding {
+  const leftMs = Date.parse(status?.certificateEndsAt ?? "") - nowMs;
+  const left = writeAge(leftMs);
+  return leftMs < CERTIFICATE_LEFT_MS
+    ? warning("Credentials", `the certificate ends in ${left}`, `put a new one into ${secret}, with its key`)
+    : ok("Credentials", `the certificate is good for ${left}`);
+}
+
+function checkTarget(policy: ShownPolicy): Finding {
+  const check = "TargetReachable";
+  const found = findCondition(policy, check);
+  if (found === undefined || found.status === "Unknown") {
+    return note(check, found?.message ?? "not reported yet");
+  }
+  return found.status === "True"
+    ? ok(check, found.message ?? "")
+    : failure(check, found.message ?? "", "mend the way from these nodes to the vault, or start the vault");
+}
+
+/** The first copy of a guest takes its time, which is no failure. */
+function checkPoints(policy: ShownPolicy): Finding {
+  const check = "RecoveryPointsFresh";
+  const found = findCondition(policy, check);
+  if (found === undefined || found.status === "Unknown") {
+    return note(check, found?.message ?? "not reported yet");
+  }
+  return found.status === "True"
+    ? ok(check, found.message ?? "")
+    : warning(
+        check,
+        `too old, or not there yet: ${found.message ?? ""}`,
+        "docs/troubleshooting.md has what to do for each reason",
+      );
+}

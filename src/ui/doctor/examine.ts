@@ -1,0 +1,51 @@
+/** The examinations that the command line and the web console offer: of everything, and of a protection before it is made. */
+import { checkCluster } from "./core/cluster-checks.ts";
+import { type ClusterFacts } from "./core/facts.ts";
+import { cannotTell, type FindingGroup, note } from "./core/findings.ts";
+import { checkGuest } from "./core/guest-checks.ts";
+import { checkNodes } from "./core/node-checks.ts";
+import { checkPolicies } from "./core/policy-checks.ts";
+import { type Known } from "../../lib/known.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type Inquiry } from "./inquiry.ts";
+import { readGuestFacts } from "./read-facts.ts";
+
+/** So many VMs are read at the same time: enough for a large cluster, and little for its API server. */
+const AT_ONCE = 8;
+
+/** All findings: of the cluster, of each node and DRPolicy, and of each of `vms`. */
+export async function examine(
+  inquiry: Inquiry,
+  facts: ClusterFacts,
+  vms: Known<readonly ShownVm[]>,
+): Promise<readonly FindingGroup[]> {
+  const groups: FindingGroup[] = [checkCluster(facts), ...checkNodes(facts), ...checkPolicies(facts)];
+  if (vms.tag !== "known") {
+    return [
+      ...groups,
+      { subject: "ProtectedVMs", findings: [cannotTell("ProtectedVMs", vms, "list of ProtectedVMs")] },
+    ];
+  }
+  for (let at = 0; at < vms.value.length; at += AT_ONCE) {
+    const some = vms.value.slice(at, at + AT_ONCE);
+    groups.push(
+      ...(await Promise.all(some.map(async (vm) => checkGuest(facts, await readGuestFacts(inquiry, facts, vm))))),
+    );
+  }
+  return vms.value.length === 0
+    ? [...groups, { subject: "ProtectedVMs", findings: [note("ProtectedVMs", "nothing is protected yet")] }]
+    : groups;
+}
+
+/** The findings about a ProtectedVM that is not made yet; of the cluster only what must be mended. */
+export async function examineDraft(
+  inquiry: Inquiry,
+  facts: ClusterFacts,
+  draft: ShownVm,
+): Promise<readonly FindingGroup[]> {
+  const { subject, findings } = checkCluster(facts);
+  return [
+    { subject, findings: findings.filter(({ level }) => level === "failure") },
+    checkGuest(facts, await readGuestFacts(inquiry, facts, draft)),
+  ];
+}

@@ -1,0 +1,26 @@
+/** Reads events: of a ProtectedVM, of the VirtualMachineInstances of its sides and of its GuestPair. */
+import { isEventOf, listEventSubjects } from "../core/event-subjects.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
+import { kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { type Inquiry } from "./inquiry.ts";
+
+/** Namespaces that may not be read are left out: a tenant sees those of the own namespace. */
+export async function listEvents(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<readonly KubeEvent[]> {
+  const subjects = listEventSubjects(vms, inquiry.systemNamespace);
+  const own = new Set(vms.map(({ metadata }) => metadata.namespace ?? ""));
+  const namespaces = [...new Set(subjects.map(({ namespace }) => namespace))];
+  const lists = await Promise.all(
+    namespaces.map((namespace) => {
+      const events = listObjects<KubeEvent>(inquiry, kinds.event, { namespace });
+      return own.has(namespace) ? events : events.catch(() => []);
+    }),
+  );
+  return lists.flat().filter((event) => isEventOf(event, subjects));
+}
+
+/** Whether an object was made for a guest. */
+export const isForGuest = ({ metadata }: KubeObject): boolean =>
+  metadata.labels?.[GUEST_LABEL] !== undefined || metadata.annotations?.[vmiAnnotations.guest] !== undefined;

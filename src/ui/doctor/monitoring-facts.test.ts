@@ -1,0 +1,113 @@
+/** What doctor and the support bundle make of a guest with probes. */
+import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
+import { PlayedApiServer, type PlayedObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildCondition, buildShownVm, calmConditions } from "../../../test/fixtures/ui/vm-views.ts";
+import { monitoring } from "../../api/monitoring.ts";
+import { Cluster } from "../../platform/kube/cluster.ts";
+import { known } from "../../lib/known.ts";
+import { examine } from "./examine.ts";
+import { type Inquiry } from "./inquiry.ts";
+import { readClusterFacts } from "./read-facts.ts";
+import { collectBundle } from "./support-bundle.ts";
+
+const spec = monitoring.parse({
+  probes: [
+    { name: "db", port: 5432, postgres: { credentialsSecretRef: { name: "probe" }, query: "SELECT 'hidden-1'" } },
+    { name: "page", port: 80, http: { path: "/hidden-2?key=hidden-3" } },
+    { name: "line", port: 21, tls: { send: "PASS hidden-4", expect: "hidden-5" } },
+  ],
+  dependsOn: [{ protectedVm: "db" }, { service: "payments" }],
+});
+const web = buildShownVm({
+  spec: { virtualMachineRef: { name: "web" }, monitoring: spec },
+  annotations: { "twinrun.dev/change": JSON.stringify(spec) },
+  conditions: [...calmConditions, buildCondition("ObjectiveMet", "False", "Slow", "web is slow")],
+});
+
+const build = (kind: string, name: string, rest: object = {}, metadata: object = {}): PlayedObject => ({
+  apiVersion: "v1",
+  kind,
+  metadata: { name, namespace: "shop", ...metadata },
+  ...rest,
+});
+
+const buildProber = (nodeName: string, isReady: boolean, namespace = "shop"): PlayedObject =>
+  build(
+    "Pod",
+    `twinrun-prober-${nodeName}`,
+    {
+      spec: { nodeName, containers: [{ name: "prober" }] },
+      status: {
+        phase: isReady ? "Running" : "Pending",
+        conditions: [{ type: "Ready", status: isReady ? "True" : "False" }],
+      },
+    },
+    { namespace, labels: { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "prober" } },
+  );
+
+let api: PlayedApiServer;
+let inquiry: Inquiry;
+beforeAll(async () => {
+  api = await PlayedApiServer.open({ token: "anna" });
+  const access = { server: api.url, tls: {}, headers: { authorization: "Bearer token" } };
+  const cluster = new Cluster({ read: () => Promise.resolve(access), forget: () => undefined });
+  inquiry = { cluster, call: {}, systemNamespace: "twinrun", ownVersion: "0.1.0" };
+});
+afterAll(async () => {
+  inquiry.cluster.close();
+  await api.close();
+});
+beforeEach(() => {
+  api.clear();
+  api.put(web);
+});
+
+async function listFindings(): Promise<readonly string[]> {
+  const groups = await examine(inquiry, await readClusterFacts(inquiry, { readsSecrets: true }), known([web]));
+  return (groups.at(-1)?.findings ?? [])
+    .filter(({ check }) => ["ObjectiveMet", "ProbeCredentials", "DependsOn", "Prober"].includes(check))
+    .map(({ level, message }) => `${level}: ${message}`);
+}
+
+function putAllThatIsNamed(): void {
+  api.put(
+    build("Secret", "probe", { data: { username: "dQ==", password: "hidden-6" } }),
+    build("Service", "payments"),
+    buildShownVm({ name: "db", spec: { monitoring: spec } }),
+    buildProber("node-a", true),
+    buildProber("node-b", true),
+  );
+}
+
+test("doctor names what is missing, and a slow guest is no failure", async () => {
+  api.put(buildShownVm({ name: "db" }), buildProber("node-b", false));
+  expect(await listFindings()).toEqual([
+    "warning: Slow: web is slow",
+    "warning: there is no Secret probe in namespace shop, so the probes that name it cannot log in",
+    "warning: db has no probes, so a slowdown that comes from there cannot be put down to it",
+    "warning: spec.monitoring.dependsOn names Service payments, and namespace shop has none of that name",
+    "warning: there is no prober on node-a",
+    "warning: the prober on node-b does not run (Pending, not ready)",
+  ]);
+});
+
+test("doctor finds nothing where all is there, and does not call missing what it may not see", async () => {
+  putAllThatIsNamed();
+  const listLevels = async (): Promise<unknown> => (await listFindings()).slice(1).map((each) => each.split(":")[0]);
+  expect(await listLevels()).toEqual(["ok", "ok", "ok", "ok", "ok"]);
+  api.forbidden.add("secrets").add("services").add("pods");
+  expect(await listLevels()).toEqual(["unknown", "ok", "unknown", "unknown"]);
+});
+
+test("a bundle has the logs of the guest's probers and nothing that its probes send, and no Secret is read for it", async () => {
+  putAllThatIsNamed();
+  api.put(buildProber("node-a", true, "bank"));
+  const { files } = await collectBundle(inquiry, { vms: [web], tailLines: 7 });
+  expect(files.flatMap(({ path }) => /\/logs\/(.*)/.exec(path)?.[1] ?? [])).toEqual([
+    "shop/twinrun-prober-node-a/prober.log",
+    "shop/twinrun-prober-node-b/prober.log",
+  ]);
+  const all = files.map(({ content }) => content).join("\n");
+  expect([all.includes("port: 5432"), all.match(/hidden-\d/g)]).toEqual([true, null]);
+  expect(api.requests.filter(({ path }) => path.includes("/secrets"))).toEqual([]);
+});

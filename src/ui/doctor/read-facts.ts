@@ -1,0 +1,218 @@
+/** Reads what doctor looks at. What may not be read is a fact too; only an abort ends it. */
+import { machineNameOf } from "../../api/recover-from.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { X509Certificate } from "node:crypto";
+import { GUEST_LABEL } from "../../api/vmi-contract.ts";
+import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
+import { type CertificateFact, type ClusterFacts, type GuestFacts } from "./core/facts.ts";
+import { componentOf, listFlagValues } from "../../cluster/core/objects/workloads.ts";
+import { listNetworkNames } from "./core/guest-checks.ts";
+import { known, type Known, valueOr } from "../../lib/known.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import {
+  type KubeVirt,
+  type Node,
+  type ServiceAccount,
+  type ShownPolicy,
+  type ShownVirtualMachine,
+  type ShownVmi,
+} from "../../cluster/core/objects/object-views.ts";
+import { type ShownPod, type Workload } from "../../cluster/core/objects/pod-views.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { ask, findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { askPair } from "../../cluster/informers/guest-reading.ts";
+import { type Inquiry } from "./inquiry.ts";
+import { readMonitoringFacts } from "./monitoring-facts.ts";
+import { readIncidents } from "./watchdog-pod.ts";
+
+/** The label of everything that belongs to the chart. */
+export const OURS = "app.kubernetes.io/name=twinrun";
+const DEFAULT_GUESTS_NAMESPACE = "twinrun-guests";
+
+/** Without `readsSecrets` the facts say nothing about certificates. */
+export async function readClusterFacts(
+  inquiry: Inquiry,
+  { readsSecrets }: { readonly readsSecrets: boolean },
+): Promise<ClusterFacts> {
+  const { cluster, call, systemNamespace: namespace, ownVersion } = inquiry;
+  const scope = { namespace, labelSelector: OURS };
+  const list = <T extends KubeObject>(
+    kind: (typeof kinds)[keyof typeof kinds],
+    where = {},
+  ): Promise<Known<readonly T[]>> => ask(listObjects<T>(inquiry, kind, where));
+  const [
+    version,
+    resources,
+    kubevirts,
+    deployments,
+    daemonSets,
+    statefulSets,
+    pods,
+    nodes,
+    storageClasses,
+    drPolicies,
+    certificates,
+    hasMacPool,
+  ] = await Promise.all([
+    ask(cluster.readServerVersion(call)),
+    list(kinds.resource),
+    list<KubeVirt>(kinds.kubevirt),
+    list<Workload>(kinds.deployment, scope),
+    list<Workload>(kinds.daemonSet, scope),
+    list<Workload>(kinds.statefulSet, scope),
+    list<ShownPod>(kinds.pod, scope),
+    list<Node>(kinds.node),
+    list(kinds.storageClass),
+    list<ShownPolicy>(kinds.drPolicy),
+    readsSecrets ? readCertificates(inquiry) : ({ tag: "unknown", why: "not looked at" } as const),
+    ask(readHasMacPool(inquiry)),
+  ]);
+  const workloads = join([deployments, daemonSets, statefulSets]);
+  const [guests = DEFAULT_GUESTS_NAMESPACE] = listFlagValues(valueOr(workloads, []), "operator", "guests-namespace");
+  const [guestsNamespace, guestsAccount, watchdog] = await Promise.all([
+    ask(findObject<KubeObject>(inquiry, { kind: kinds.namespace, name: guests })),
+    readAccount(inquiry, guests),
+    readsSecrets ? readWatchdog(inquiry, valueOr(workloads, [])) : undefined,
+  ]);
+  return {
+    nowMs: Date.now(),
+    ownVersion,
+    systemNamespace: namespace,
+    kubernetesVersion: change(version, ({ gitVersion }) => gitVersion),
+    resources: change(resources, (items) => new Set(items.map(({ metadata }) => metadata.name))),
+    kubevirts,
+    workloads,
+    pods,
+    nodes,
+    storageClasses,
+    drPolicies,
+    certificates,
+    hasMacPool,
+    guestsNamespace,
+    guestsAccount,
+    watchdog,
+    readsSecrets,
+  };
+}
+
+async function readWatchdog(
+  inquiry: Inquiry,
+  workloads: readonly Workload[],
+): Promise<Known<IncidentReport> | undefined> {
+  const isInstalled = workloads.some((workload) => componentOf(workload) === "watchdog");
+  return isInstalled ? ask(readIncidents(inquiry)) : undefined;
+}
+
+function change<From, To>(fact: Known<From>, make: (value: From) => To): Known<To> {
+  return fact.tag === "known" ? known(make(fact.value)) : fact;
+}
+
+/** All lists together, or the reason why one of them is unknown. */
+function join<T>(facts: readonly Known<readonly T[]>[]): Known<readonly T[]> {
+  return facts.find(({ tag }) => tag === "unknown") === undefined
+    ? known(facts.flatMap((fact) => valueOr(fact, [])))
+    : (facts.find(({ tag }) => tag === "unknown") as Known<readonly T[]>);
+}
+
+/** Reads the service account under which the pods of guests run. */
+const readAccount = (inquiry: Inquiry, namespace: string): Promise<Known<ServiceAccount>> =>
+  ask(findObject<ServiceAccount>(inquiry, { kind: kinds.serviceAccount, namespace, name: "default" }));
+
+/** kubemacpool's own webhook, by the beginning of its name. */
+async function readHasMacPool({ cluster, call }: Inquiry): Promise<boolean> {
+  const path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
+  const { items } = await cluster.readPath<{ readonly items: readonly KubeObject[] }>(path, undefined, call);
+  return items.some(({ metadata }) => metadata.name.startsWith("kubemacpool"));
+}
+
+const CERTIFICATE_SECRETS = /^twinrun-.*/;
+
+/** Reads the certificates in Secrets; private keys are not looked at. */
+async function readCertificates(inquiry: Inquiry): Promise<Known<readonly CertificateFact[]>> {
+  const secrets = await ask(
+    listObjects<KubeObject & { readonly data?: Readonly<Record<string, string>> }>(inquiry, kinds.secret, {
+      namespace: inquiry.systemNamespace,
+    }),
+  );
+  return change(secrets, (items) =>
+    items
+      .filter(({ metadata }) => CERTIFICATE_SECRETS.test(metadata.name))
+      .flatMap(({ metadata, data }) =>
+        ["ca.crt", "tls.crt"].flatMap((entry) => parseCertificate(`${metadata.name}/${entry}`, data?.[entry])),
+      ),
+  );
+}
+
+function parseCertificate(name: string, base64: string | undefined): readonly CertificateFact[] {
+  if (base64 === undefined) {
+    return [];
+  }
+  try {
+    const { validFromDate, validToDate } = new X509Certificate(Buffer.from(base64, "base64"));
+    return [{ name, validFromMs: validFromDate.getTime(), validUntilMs: validToDate.getTime() }];
+  } catch {
+    return []; // It is no certificate, whatever its name says.
+  }
+}
+
+export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: ShownVm): Promise<GuestFacts> {
+  const namespace = vm.metadata.namespace ?? "";
+  const vmName = machineNameOf(vm);
+  const [virtualMachine, vmis, launchers, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
+    vmName === undefined
+      ? ({ tag: "absent" } as const)
+      : ask(findObject<ShownVirtualMachine>(inquiry, { kind: kinds.virtualMachine, namespace, name: vmName })),
+    readVmis(inquiry, vm),
+    readLaunchers(inquiry, vm),
+    readAccount(inquiry, namespace),
+    askPair(inquiry, vm),
+    ask(listObjects(inquiry, kinds.claim, { namespace })),
+    ask(listObjects(inquiry, kinds.dataVolume, { namespace })),
+    readMonitoringFacts(inquiry, vm, facts),
+  ]);
+  const volumes = change(
+    claims,
+    (items) => new Set([...items, ...valueOr(dataVolumes, [])].map(({ metadata }) => metadata.name)),
+  );
+  const networks = known(new Set<string>());
+  const guest: GuestFacts = { vm, virtualMachine, vmis, launchers, account, pair, volumes, networks, monitoring };
+  return { ...guest, networks: await readNetworks(inquiry, guest) };
+}
+
+/** The instances of both sides, or that of the VM that is to be protected. */
+async function readVmis(inquiry: Inquiry, vm: ShownVm): Promise<Known<readonly ShownVmi[]>> {
+  const { metadata, status } = vm;
+  const namespace = metadata.namespace ?? "";
+  const name = machineNameOf(vm);
+  const adopted = name === undefined ? [] : [{ namespace, name }];
+  const sides = [status?.primary?.vmi, status?.standby?.vmi].filter((vmi) => vmi !== undefined);
+  const refs = new Map([...adopted, ...sides].map((ref) => [`${ref.namespace}/${ref.name}`, ref]));
+  const found = await Promise.all(
+    [...refs.values()].map((ref) => ask(findObject<ShownVmi>(inquiry, { kind: kinds.vmi, ...ref }))),
+  );
+  return join(found.map((fact) => change(fact, (vmi) => [vmi])));
+}
+
+function readLaunchers(inquiry: Inquiry, { status }: ShownVm): Promise<Known<readonly ShownPod[]>> {
+  const guest = status?.guest;
+  return guest === undefined
+    ? Promise.resolve({ tag: "absent" })
+    : ask(
+        listObjects<ShownPod>(inquiry, kinds.pod, {
+          labelSelector: `kubevirt.io=virt-launcher,${GUEST_LABEL}=${guest}`,
+        }),
+      );
+}
+
+async function readNetworks(inquiry: Inquiry, guest: GuestFacts): Promise<Known<ReadonlySet<string>>> {
+  const namespaces = new Set(listNetworkNames(guest).map((name) => name.split("/")[0] ?? ""));
+  const lists = await Promise.all(
+    [...namespaces].map((namespace) =>
+      ask(listObjects<KubeObject & { readonly spec?: Json }>(inquiry, kinds.network, { namespace })),
+    ),
+  );
+  return change(
+    join(lists),
+    (items) => new Set(items.map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`)),
+  );
+}

@@ -1,0 +1,197 @@
+/** Collects a support bundle, with the rights of whoever asks. What may not be read is left out and said. */
+import { machineNameOf } from "../../api/recover-from.ts";
+import { type SupportBundle } from "../api/support-bundle.ts";
+import { GUEST_LABEL } from "../../api/vmi-contract.ts";
+import { encodeReport, writeFindings } from "./core/findings.ts";
+import { listFaultColumns, listShownFaults } from "../core/fault-table.ts";
+import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { isProbed } from "../core/service-summary.ts";
+import { ask, isBearable, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
+import { valueOr } from "../../lib/known.ts";
+import { plainPaint } from "../../lib/colors.ts";
+import { writeTable } from "../../lib/table.ts";
+import { type Collected, type CollectedLog, listBundleFiles } from "./bundle-files.ts";
+import { examine } from "./examine.ts";
+import { isForGuest, listEvents } from "./guest-events.ts";
+import { type Inquiry } from "./inquiry.ts";
+import { PROBERS } from "./monitoring-facts.ts";
+import { OURS, readClusterFacts } from "./read-facts.ts";
+
+export type BundleOptions = {
+  readonly vms: readonly ShownVm[];
+  /** How old the lines of logs may be; without it, any age. */
+  readonly sinceMs?: number | undefined;
+  /** The most lines to take from each container. */
+  readonly tailLines: number;
+  /** Once the logs have this many bytes together, the rest is left out and named. */
+  readonly logsBytesMax?: number;
+  readonly onProgress?: (line: string) => void;
+};
+
+type Plan = {
+  readonly kind: ResourceKind;
+  readonly scope?: { readonly namespace?: string; readonly labelSelector?: string };
+  readonly isWanted?: (object: KubeObject) => boolean;
+};
+
+/** Reads no Secret, and redacts the rest. Throws a KubeFailure when it is aborted. */
+export async function collectBundle(inquiry: Inquiry, wish: BundleOptions): Promise<SupportBundle> {
+  const { vms, onProgress } = wish;
+  const now = new Date();
+  onProgress?.("reading objects");
+  const collected = await Promise.all(listPlans(inquiry, vms).map((plan) => collect(inquiry, plan)));
+  const probers = await collectProbers(inquiry, vms);
+  const kindsCollected = mergeKinds([...collected, ...probers, await collectEvents(inquiry, vms)]);
+  // The first list of pods is Twinrun's own. Those of guests are left out, because their logs have the serial line.
+  const pods = collected.find(({ plural }) => plural === kinds.pod.plural)?.objects ?? [];
+  const { logs, troubles } = await readLogs(inquiry, [...pods, ...probers.flatMap(({ objects }) => objects)], wish);
+  onProgress?.("asking the doctor");
+  const facts = await readClusterFacts(inquiry, { readsSecrets: false });
+  const groups = await examine(inquiry, facts, { tag: "known", value: vms });
+  const name = `twinrun-support-${now.toISOString().replaceAll(/[-:]|\..*/g, "")}`;
+  const columns = listFaultColumns({ withNamespace: true, withName: true, isWide: true, nowMs: now.getTime() });
+  const files = listBundleFiles({
+    root: name,
+    faults: `${writeTable(columns, listShownFaults(vms)).join("\n")}\n`,
+    madeAt: now.toISOString(),
+    ownVersion: inquiry.ownVersion,
+    logs,
+    doctor: { text: `${writeFindings(groups, plainPaint, true).join("\n")}\n`, report: encodeReport(groups) },
+    troubles,
+    collected: kindsCollected,
+  });
+  return { name, madeAtMs: now.getTime(), files };
+}
+
+/** Secret is not among the kinds, and never will be. */
+function listPlans({ systemNamespace: namespace }: Inquiry, vms: readonly ShownVm[]): readonly Plan[] {
+  const ours = { namespace, labelSelector: OURS };
+  const guests = new Set(vms.flatMap(({ status }) => status?.guest ?? []));
+  const keys = new Set(vms.map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`));
+  const machines = new Set(vms.map((vm) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
+  const isOfGuest = (object: KubeObject): boolean =>
+    isForGuest(object) &&
+    guests.has(object.metadata.labels?.[GUEST_LABEL] ?? object.metadata.annotations?.[GUEST_LABEL] ?? "");
+  const ofGuests = { labelSelector: GUEST_LABEL };
+  return [
+    { kind: kinds.node },
+    { kind: kinds.kubevirt },
+    { kind: kinds.storageClass },
+    { kind: kinds.drPolicy },
+    { kind: kinds.protectedVm, isWanted: ({ metadata }) => keys.has(`${metadata.namespace ?? ""}/${metadata.name}`) },
+    { kind: kinds.guestPair, scope: { namespace }, isWanted: ({ metadata }) => guests.has(metadata.name) },
+    {
+      kind: kinds.virtualMachine,
+      isWanted: ({ metadata }) => machines.has(`${metadata.namespace ?? ""}/${metadata.name}`),
+    },
+    { kind: kinds.vmi, scope: ofGuests, isWanted: isOfGuest },
+    { kind: kinds.claim, scope: ofGuests, isWanted: isOfGuest },
+    { kind: kinds.dataVolume, scope: ofGuests, isWanted: isOfGuest },
+    { kind: kinds.deployment, scope: ours },
+    { kind: kinds.daemonSet, scope: ours },
+    { kind: kinds.statefulSet, scope: ours },
+    { kind: kinds.pod, scope: ours },
+    { kind: kinds.service, scope: ours },
+    { kind: kinds.endpointSlice, scope: { namespace } },
+    { kind: kinds.lease, scope: { namespace } },
+    { kind: kinds.pod, scope: ofGuests, isWanted: isOfGuest },
+  ];
+}
+
+async function collect(inquiry: Inquiry, { kind, scope, isWanted = () => true }: Plan): Promise<Collected> {
+  const found = await ask(listObjects(inquiry, kind, scope));
+  if (found.tag === "known") {
+    return { plural: kind.plural, objects: found.value.filter(isWanted) };
+  }
+  return {
+    plural: kind.plural,
+    objects: [],
+    missing: found.tag === "absent" ? "the cluster does not know it" : found.why,
+  };
+}
+
+/** The probers of the system namespace are among Twinrun's own pods already. */
+async function collectProbers(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<readonly Collected[]> {
+  const namespaces = new Set(vms.filter(isProbed).map(({ metadata }) => metadata.namespace ?? "default"));
+  namespaces.delete(inquiry.systemNamespace);
+  const collected: Collected[] = [];
+  for (const namespace of namespaces) {
+    collected.push(await collect(inquiry, { kind: kinds.pod, scope: { namespace, labelSelector: PROBERS } }));
+  }
+  return collected;
+}
+
+/** Events of the guests, and all events of the system namespace. */
+async function collectEvents(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<Collected> {
+  const [ofGuests, ofSystem] = await Promise.all([
+    ask(listEvents(inquiry, vms)),
+    ask(listObjects<KubeEvent>(inquiry, kinds.event, { namespace: inquiry.systemNamespace })),
+  ]);
+  const all = [...valueOr(ofGuests, []), ...valueOr(ofSystem, [])];
+  const objects = [...new Map(all.map((event) => [event.metadata.uid, event])).values()];
+  const missing = [ofGuests, ofSystem].flatMap((fact) => (fact.tag === "unknown" ? [fact.why] : []));
+  return {
+    plural: kinds.event.plural,
+    objects,
+    ...(missing.length > 0 && objects.length === 0 ? { missing: missing.join("; ") } : {}),
+  };
+}
+
+/** Joins collections of the same kind, such as two lists of pods. */
+function mergeKinds(collected: readonly Collected[]): readonly Collected[] {
+  const plurals = [...new Set(collected.map(({ plural }) => plural))];
+  return plurals.map((plural) => {
+    const same = collected.filter((each) => each.plural === plural);
+    const missing = same.find((each) => each.missing !== undefined)?.missing;
+    const objects = same.flatMap((each) => each.objects);
+    return { plural, objects, ...(missing === undefined ? {} : { missing }) };
+  });
+}
+
+/** Reads one container after the other: a bundle may take its time, and the kubelets have other work. */
+async function readLogs(
+  { cluster, call }: Inquiry,
+  pods: readonly ShownPod[],
+  { sinceMs, tailLines, logsBytesMax = Infinity, onProgress }: BundleOptions,
+): Promise<{ readonly logs: readonly CollectedLog[]; readonly troubles: readonly string[] }> {
+  const sinceSeconds = sinceMs === undefined ? undefined : Math.max(1, Math.ceil(sinceMs / 1_000));
+  const logs: CollectedLog[] = [];
+  const troubles: string[] = [];
+  let bytes = 0;
+  for (const { namespace, pod, container, previous } of pods.flatMap(listLogs)) {
+    if (bytes >= logsBytesMax) {
+      troubles.push(`log of ${pod}/${container}: the bundle is full; kubectl twinrun logs has no limit`);
+      continue;
+    }
+    onProgress?.(`reading the log of ${pod}/${container}`);
+    const limitBytes = logsBytesMax === Infinity ? undefined : logsBytesMax - bytes;
+    const query = { container, previous, timestamps: true, tailLines, sinceSeconds, limitBytes };
+    try {
+      const text = await cluster.readText({ kind: kinds.pod, namespace, name: pod }, "log", query, call);
+      bytes += Buffer.byteLength(text);
+      logs.push({ namespace, pod, container, previous, text });
+      if (bytes >= logsBytesMax) {
+        troubles.push(`log of ${pod}/${container}: its newest lines are cut off, because the bundle is full`);
+      }
+    } catch (error) {
+      if (!isBearable(error)) {
+        throw error;
+      }
+      troubles.push(`log of ${pod}/${container}: ${error.message}`);
+    }
+  }
+  return { logs, troubles };
+}
+
+/** The log of a container's previous run is asked for only if it was restarted. */
+function listLogs({ metadata, spec, status }: ShownPod): readonly Omit<CollectedLog, "text">[] {
+  const names = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])].map(({ name }) => name);
+  return names.flatMap((container) => {
+    const restarts = status?.containerStatuses?.find(({ name }) => name === container)?.restartCount ?? 0;
+    const log = { namespace: metadata.namespace ?? "", pod: metadata.name, container };
+    return [{ ...log, previous: false }, ...(restarts > 0 ? [{ ...log, previous: true }] : [])];
+  });
+}

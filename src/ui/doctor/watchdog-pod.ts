@@ -1,0 +1,36 @@
+/** Runs a verb of the watchdog in its pod, where its file and its configuration are. */
+import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
+import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
+import { kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { type Inquiry } from "./inquiry.ts";
+
+const PODS = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=watchdog";
+const PROGRAM = ["node", "src/main/watchdog.ts"];
+const CONFIG = "--config=/etc/twinrun/watchdog/watchdog.yaml";
+
+export const readIncidents = async (inquiry: Inquiry): Promise<IncidentReport> =>
+  JSON.parse(await askWatchdog(inquiry, ["incidents", "--output=json"])) as IncidentReport;
+
+/** Resolves with what the verb prints. */
+export async function askWatchdog(inquiry: Inquiry, words: readonly string[]): Promise<string> {
+  const { cluster, systemNamespace: namespace, call } = inquiry;
+  const pods = await listObjects<ShownPod>(inquiry, kinds.pod, { namespace, labelSelector: PODS });
+  const pod = pods.find(({ status }) => status?.phase === "Running");
+  if (pod === undefined) {
+    const says =
+      pods.length === 0
+        ? `there is no watchdog in namespace ${namespace}: install one with the chart's value watchdog.enabled, or ask the one outside the cluster on its own computer (twinrun watchdog incidents)`
+        : `the watchdog's pod does not run: kubectl describe pod -n ${namespace} -l app.kubernetes.io/component=watchdog`;
+    throw new CliFailure("Failed", says);
+  }
+  const command = [...PROGRAM, ...words, CONFIG];
+  const where = { namespace, pod: pod.metadata.name, container: "watchdog", command };
+  const stream = await cluster.openPodStream(where, call);
+  const parts: Buffer[] = [];
+  stream.onOutput((part) => {
+    parts.push(Buffer.from(part));
+  });
+  await stream.ended;
+  return Buffer.concat(parts).toString("utf8");
+}

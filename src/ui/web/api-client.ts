@@ -1,0 +1,153 @@
+/** What the pages ask the console's server once. Watches go over a socket: watch-connection.ts. */
+import {
+  CONSOLE_HEADER,
+  CONSOLE_KEY_HEADER,
+  type CallRequest,
+  type ConsoleClusters,
+  type ConsoleError,
+  KEY_PROTOCOL_PREFIX,
+  SIGNED_IN_PATH,
+  type SignInAnswer,
+  type SignInRequest,
+  TRANSFER_STORE,
+} from "../api/console-protocol.ts";
+
+/** A refusal, with the sentence to show. */
+export class ServerRefusal extends Error {
+  readonly code: string;
+
+  constructor({ code, says }: ConsoleError) {
+    super(says);
+    this.code = code;
+  }
+}
+
+const KEY_ITEM = "twinrun-key";
+/** The key of a console on this computer; undefined in a cluster, where the browser has a cookie. */
+const readSessionKey = (): string | undefined => sessionStorage.getItem(KEY_ITEM) ?? undefined;
+
+/** `path` may have a query. */
+export function openSocket(path: string, protocol: string): WebSocket {
+  const key = readSessionKey();
+  const protocols = [protocol, ...(key === undefined ? [] : [KEY_PROTOCOL_PREFIX + key])];
+  return new WebSocket(location.origin.replace(/^http/, "ws") + path, protocols);
+}
+
+/** Longer than the server waits for an API server. */
+const ANSWER_MS = 30_000;
+/** The time for each attempt of a question that changes nothing: a replica whose node has just died gives no answer at all. */
+const EARLY_ATTEMPTS_MS = [2_000, 2_000, 4_000, 4_000];
+
+async function post<T>(path: string, body: object, timeoutMs = ANSWER_MS, signal?: AbortSignal): Promise<T> {
+  const key = readSessionKey();
+  const response = await fetch(path, {
+    method: "POST",
+    headers: {
+      "content-type": "application/json",
+      [CONSOLE_HEADER]: "1",
+      ...(key === undefined ? {} : { [CONSOLE_KEY_HEADER]: key }),
+    },
+    body: JSON.stringify(body),
+    signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), ...(signal === undefined ? [] : [signal])]),
+  }).catch(() => {
+    throw new ServerRefusal({ code: "Away", says: "the console's server does not answer" });
+  });
+  const answer = (await response.json().catch(() => ({}))) as T & Partial<ConsoleError>;
+  if (!response.ok) {
+    throw new ServerRefusal({ code: answer.code ?? "Failed", says: answer.says ?? `status ${response.status}` });
+  }
+  return answer;
+}
+
+async function ask<T>(path: string, body: object): Promise<T> {
+  for (const timeoutMs of EARLY_ATTEMPTS_MS) {
+    try {
+      return await post<T>(path, body, timeoutMs);
+    } catch (error) {
+      if ((error as ServerRefusal).code !== "Away") {
+        throw error;
+      }
+    }
+  }
+  return post(path, body);
+}
+
+/** Doctor asks the API server several questions about each guest, also for a support bundle. */
+const EXAMINATION_MS = 600_000;
+
+export const call = <T = unknown>(request: CallRequest, signal?: AbortSignal): Promise<T> =>
+  post(
+    "/api/call",
+    request,
+    request.verb === "examine" || request.verb === "bundle" ? EXAMINATION_MS : ANSWER_MS,
+    signal,
+  );
+
+type Renewal = Pick<ConsoleClusters, "renewInMs">;
+const RENEW_LOOK_MS = 10_000;
+let renewAtMs = Infinity;
+let renewal: Promise<unknown> = Promise.resolve();
+setInterval(() => void renewSession(), RENEW_LOOK_MS);
+
+function noteRenewal<T extends Renewal>(answer: T): T {
+  renewAtMs = Date.now() + (answer.renewInMs ?? Infinity);
+  return answer;
+}
+
+/** Has the identity provider's token renewed, if that is due. Never fails: what did not work is due again at the next look. */
+export async function renewSession(): Promise<void> {
+  if (Date.now() >= renewAtMs) {
+    renewAtMs = Date.now() + RENEW_LOOK_MS;
+    renewal = navigator.locks
+      // Tabs share the cookie and take turns, because many providers end a session whose refresh token is used twice.
+      .request("twinrun-renewal", async () => void noteRenewal(await post<Renewal>("/api/renew", {})))
+      .catch(() => undefined);
+  }
+  await renewal;
+}
+
+export async function readClusters(): Promise<ConsoleClusters> {
+  const clusters = noteRenewal(await ask<ConsoleClusters>("/api/clusters", {}));
+  if (clusters.renewInMs !== 0) {
+    return clusters;
+  }
+  await renewSession();
+  return ask("/api/clusters", {});
+}
+
+/** The other tabs may be connected to another replica, which does not learn that the user has signed out. */
+const signOuts = new BroadcastChannel("twinrun-sign-out");
+signOuts.addEventListener("message", () => {
+  location.reload();
+});
+
+export async function signOut(cluster: string): Promise<void> {
+  await post("/api/sign-out", { cluster });
+  indexedDB.deleteDatabase(TRANSFER_STORE); // The next user of this browser must not find the disks of this one.
+  signOuts.postMessage(cluster);
+}
+
+export async function signIn(request: SignInRequest): Promise<SignInAnswer> {
+  const answer = await post<SignInAnswer>("/api/sign-in", request);
+  if (answer.key !== undefined) {
+    sessionStorage.setItem(KEY_ITEM, answer.key);
+  }
+  return answer;
+}
+
+/**
+ * Signs in with what the address carries: the ticket of `kubectl twinrun console`, or the answer of the identity provider. Both are
+ * taken out of the address first, so that they stay in no history.
+ */
+export async function takeTicket(): Promise<void> {
+  const { pathname, search, hash } = location;
+  const [, ticket] = /^#ticket=([\w-]+)$/.exec(hash) ?? [];
+  if (ticket !== undefined) {
+    history.replaceState(null, "", pathname + search);
+    await signIn({ ticket });
+  } else if (pathname === SIGNED_IN_PATH) {
+    history.replaceState(null, "", "/");
+    const { returnTo = "/" } = await signIn({ answer: search });
+    history.replaceState(null, "", returnTo);
+  }
+}

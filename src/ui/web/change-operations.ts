@@ -1,0 +1,83 @@
+/** Carries out the steps of ui/core/change-steps.ts. Each may be repeated after it has failed half way. */
+import { type ChangeTask } from "../api/change-task.ts";
+import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
+import { readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
+import { encodeChangeTask, encodeProtectionAgain, findChangeTask } from "../core/change-steps.ts";
+import { type HardwareChange, planHardwareChange } from "../core/hardware-change.ts";
+import { type Json } from "../../lib/json-merge.ts";
+import { type Known } from "../../lib/known.ts";
+import { asProtectedVm, makeObject } from "./new-objects.ts";
+import { call, ServerRefusal } from "./api-client.ts";
+
+/** A VirtualMachine, and the cluster that it is in. */
+export type MachineInCluster = { readonly cluster: string; readonly machine: ClusterObject };
+
+const placeOf = ({ cluster, machine }: MachineInCluster) => ({ cluster, namespace: machine.metadata.namespace ?? "" });
+
+const patchMachine = (where: MachineInCluster, patch: Json, isDry = false): Promise<ClusterObject> =>
+  call({ verb: "patch", ...placeOf(where), kind: "VirtualMachine", name: where.machine.metadata.name, patch, isDry });
+
+async function enlargeClaims(where: MachineInCluster, { enlarged }: HardwareChange, isDry: boolean): Promise<void> {
+  for (const { claim, size } of enlarged) {
+    const patch = { spec: { resources: { requests: { storage: size } } } };
+    await call({ verb: "patch", ...placeOf(where), kind: "PersistentVolumeClaim", name: claim, patch, isDry });
+  }
+}
+
+/** Writes the task to the VirtualMachine; without one, takes it away. */
+export const keepChangeTask = (where: MachineInCluster, task: ChangeTask | undefined): Promise<unknown> =>
+  patchMachine(where, encodeChangeTask(task));
+
+/** A volume that cannot grow is found before the protection ends for nothing. */
+export async function endForChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
+  const { name, uid } = task.protection;
+  await enlargeClaims(where, change, true);
+  await keepChangeTask(where, task);
+  await call({ verb: "remove", ...placeOf(where), kind: "ProtectedVM", name, uid });
+}
+
+const ATTEMPTS_MAX = 5;
+
+/**
+ * The patch names the version that it was worked out from, because it replaces whole lists. KubeVirt writes to the machine just
+ * then, as its protection has ended a moment ago. So after a conflict the patch is worked out anew.
+ */
+export async function applyChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
+  const { metadata } = encodeChangeTask({ ...task, isChanged: true });
+  let { machine } = where;
+  let spec = change.patch;
+  await enlargeClaims(where, change, false);
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
+    try {
+      await patchMachine(where, { metadata: { ...metadata, resourceVersion: machine.metadata.resourceVersion }, spec });
+      return;
+    } catch (error) {
+      if (!(error instanceof ServerRefusal) || error.code !== "Conflict") {
+        throw error;
+      }
+    }
+    // A dry patch of nothing answers with the machine as it is now, which the page's watch may not have yet.
+    machine = await patchMachine(where, {}, true);
+    spec = await planAgain(where, machine, task);
+  }
+  throw new Error(`Something else keeps changing ${machine.metadata.name}. Try again in a moment.`);
+}
+
+/** The patch for the machine as it is `now`. Throws unless that is still the change which the user has agreed to. */
+async function planAgain(where: MachineInCluster, now: ClusterObject, task: ChangeTask): Promise<Json> {
+  const { name } = now.metadata;
+  const listed = await call<Known<readonly Json[]>>({ verb: "list", ...placeOf(where), kind: "PersistentVolumeClaim" });
+  const claims = listed.tag === "known" ? listed.value : [];
+  const plan = (machine: ClusterObject): HardwareChange =>
+    planHardwareChange({ name, spec: readOriginalSpec(machine), claims }, task.fields);
+  const describe = (machine: ClusterObject): string => JSON.stringify([findChangeTask(machine), plan(machine).says]);
+  if (describe(now) !== describe(where.machine)) {
+    throw new Error(`Somebody else has changed ${name} meanwhile. See whether this is still what you want.`);
+  }
+  return plan(now).patch;
+}
+
+export async function protectAgain(where: MachineInCluster, task: ChangeTask): Promise<void> {
+  await makeObject(where.cluster, asProtectedVm(encodeProtectionAgain(task, where.machine)), false);
+  await keepChangeTask(where, undefined);
+}

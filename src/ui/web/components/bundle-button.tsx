@@ -1,0 +1,58 @@
+/** The button for `kubectl twinrun logs`: saves a support bundle of the cluster, with all its machines or with one. */
+import { type ReactNode, useState } from "react";
+import { BUNDLE_LINES_MAX } from "../../api/console-protocol.ts";
+import { type SupportBundle } from "../../api/support-bundle.ts";
+import { validateCount } from "../../core/form-fields.ts";
+import { listTarParts } from "../../../transfer/core/tar-writer.ts";
+import { useConsole } from "../live.tsx";
+import { type MachineAddress } from "../route.ts";
+import { saveFile } from "../save-file.ts";
+import { call } from "../api-client.ts";
+import { ConfirmButton } from "./confirm-button.tsx";
+import { SelectField, TextField } from "./form-controls.tsx";
+
+const QUESTION = {
+  asks: "Save objects, events and logs for the person who helps you?",
+  explains: [
+    "Secrets are never read. Passwords, tokens, keys, cloud-init data and the environment of containers are removed from everything else.",
+    "Look through the archive all the same before you send it.",
+  ],
+};
+
+const PERIODS = [
+  ["", "All that is kept"],
+  ["3600", "The last hour"],
+  ["86400", "The last day"],
+] as const;
+
+export function BundleButton({ of }: { readonly of: MachineAddress | undefined }): ReactNode {
+  const {
+    cluster,
+    clusters: { systemNamespace },
+    namespace,
+  } = useConsole();
+  const [seconds, setSeconds] = useState("");
+  const [lines, setLines] = useState(String(BUNDLE_LINES_MAX));
+  const [isCollecting, setCollecting] = useState(false);
+  const save = async (closed: AbortSignal): Promise<void> => {
+    const trouble = validateCount(lines.trim(), 1, BUNDLE_LINES_MAX);
+    if (trouble !== undefined) {
+      throw new Error(`the number of lines ${trouble}`);
+    }
+    const tailLines = Number(lines);
+    const sinceSeconds = seconds === "" ? undefined : Number(seconds);
+    const request = { verb: "bundle", cluster, systemNamespace, namespace, ...of, sinceSeconds, tailLines } as const;
+    setCollecting(true);
+    const { name, madeAtMs, files } = await call<SupportBundle>(request, closed).finally(() => {
+      setCollecting(false);
+    });
+    saveFile(`${name}.tar`, new Blob([...listTarParts(files, madeAtMs)] as BlobPart[], { type: "application/x-tar" }));
+  };
+  return (
+    <ConfirmButton label="Support bundle" verb="Save" question={QUESTION} onConfirm={save}>
+      <SelectField says="Logs" options={PERIODS} value={seconds} onChange={setSeconds} />
+      <TextField says="Lines of each container" hint="The newest are taken." value={lines} onChange={setLines} />
+      <p role="status">{isCollecting && "It is being collected, which may take some minutes."}</p>
+    </ConfirmButton>
+  );
+}

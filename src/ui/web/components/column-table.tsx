@@ -1,0 +1,50 @@
+/** A table of the command line, with its columns and its words. On a phone each row is a block. */
+import { type ReactNode } from "react";
+import { type Column } from "../../../lib/table.ts";
+
+type ColumnTableProps<Row> = {
+  readonly says: string;
+  /** The first column names the row. */
+  readonly columns: readonly Column<Row>[];
+  readonly rows: readonly Row[];
+  /** What stands in the first column instead of its text. */
+  readonly renderName?: (row: Row) => ReactNode;
+};
+
+const writeHead = ({ head }: { readonly head: string }): string =>
+  head.charAt(0) + head.slice(1).toLowerCase().replace("-", " ");
+
+export function ColumnTable<Row>({ says, columns, rows, renderName }: ColumnTableProps<Row>): ReactNode {
+  const [first, ...others] = columns;
+  return (
+    <div className="tw-columns" tabIndex={0} role="group" aria-label={says}>
+      <table className="tw-table">
+        <thead>
+          <tr>
+            {columns.map((column) => (
+              <th key={column.head} scope="col">
+                {writeHead(column)}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row, index) => (
+            <tr key={index}>
+              <th scope="row">{renderName?.(row) ?? first?.cell(row)}</th>
+              {others.map((column) => (
+                <td
+                  key={column.head}
+                  data-head={writeHead(column)}
+                  className={column.paint?.(row) === "bad" ? "tw-warning" : ""}
+                >
+                  {column.cell(row).replace("<none>", "—")}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}

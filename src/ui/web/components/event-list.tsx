@@ -1,0 +1,86 @@
+/** Events, the latest first: of ProtectedVMs, or all that `kubectl twinrun events` shows of one machine. */
+import { type ReactNode } from "react";
+import { isEventOf, listEventSubjects } from "../../core/event-subjects.ts";
+import { toSentence } from "../../core/protection-summary.ts";
+import {
+  countOccurrences,
+  findEventTime,
+  type KubeEvent,
+  sortEvents,
+} from "../../../cluster/core/objects/object-views.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { writeAgeOf } from "../../../lib/age.ts";
+import { type Feed } from "../live-store.ts";
+import { PageLink, useConsole, useFeeds, useNow } from "../live.tsx";
+
+const EVENTS_MAX = 200;
+
+type EventListProps = {
+  readonly events: readonly KubeEvent[];
+  /** Where the events come from. That there are none is said only if all of these are as of now. */
+  readonly feeds: readonly Feed<unknown>[];
+  readonly ofWhat?: string;
+};
+
+export function EventList({ events, feeds, ofWhat = "" }: EventListProps): ReactNode {
+  const nowMs = useNow();
+  if (events.length === 0) {
+    const isKnown = feeds.every(({ phase }) => phase === "live");
+    const otherwise = feeds.some(({ phase }) => phase === "loading") ? "Loading" : "No event can be seen from here.";
+    return <p>{isKnown ? `Kubernetes keeps events for an hour, and there are none${ofWhat}.` : otherwise}</p>;
+  }
+  return (
+    <ol className="tw-log">
+      {sortEvents(events)
+        .toReversed()
+        .slice(0, EVENTS_MAX)
+        .map((event) => (
+          <EventItem key={event.metadata.uid ?? event.metadata.name} event={event} nowMs={nowMs} />
+        ))}
+    </ol>
+  );
+}
+
+/** One watch for each object of the machine, because a namespace has the events of all its pods as well. */
+export function MachineEvents({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const { cluster, clusters } = useConsole();
+  const subjects = listEventSubjects([vm], clusters.systemNamespace);
+  const feeds = useFeeds<KubeEvent>(
+    subjects.map(({ namespace, kind, name }) => ({ cluster, kind: "Event", namespace, regarding: { kind, name } })),
+  );
+  const events = subjects.flatMap(
+    (subject, index) => feeds[index]?.objects.filter((each) => isEventOf(each, [subject])) ?? [],
+  );
+  const closed = new Set(
+    subjects.filter((_each, index) => feeds[index]?.phase === "refused").map(({ namespace }) => namespace),
+  );
+  return (
+    <>
+      <EventList events={events} feeds={feeds} ofWhat={` of ${vm.metadata.name}`} />
+      {closed.size > 0 && <p>You cannot see its events in {[...closed].join(", ")}.</p>}
+    </>
+  );
+}
+
+function EventItem({ event, nowMs }: { readonly event: KubeEvent; readonly nowMs: number }): ReactNode {
+  const { regarding, note = "", type, reason = "" } = event;
+  const count = countOccurrences(event);
+  return (
+    <li>
+      <time dateTime={findEventTime(event)}>{writeAgeOf(findEventTime(event), nowMs)} ago</time>
+      <span>
+        {type === "Warning" && <b className="tw-warning">Warning </b>}
+        <Subject {...regarding} /> {toSentence(note === "" ? reason : note)}
+        {count > 1 && ` (${count} times)`}
+      </span>
+    </li>
+  );
+}
+
+function Subject({ kind = "", name = "", namespace = "" }: NonNullable<KubeEvent["regarding"]>): ReactNode {
+  return kind === "ProtectedVM" ? (
+    <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
+  ) : (
+    <b>{`${kind} ${name}`}</b>
+  );
+}

@@ -1,0 +1,111 @@
+/** What failed, what was done about it, and what a person should do. */
+import { type ReactNode, useState } from "react";
+import { type FaultStatus } from "../../../api/fault.ts";
+import { toSentence } from "../../core/protection-summary.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { writeAgeOf } from "../../../lib/age.ts";
+import { PageLink, useConsole } from "../live.tsx";
+import { clearFault } from "../machine-operations.ts";
+import { Button } from "./button.tsx";
+import { SelectField } from "./form-controls.tsx";
+import { OperationButton, type SentOperation } from "./operation-button.tsx";
+
+const WORDS: Readonly<Record<FaultStatus["state"], string>> = {
+  Isolated: "Isolated",
+  OutOfService: "Out of service",
+  InService: "Works again",
+};
+const ORDER: readonly FaultStatus["state"][] = ["Isolated", "OutOfService", "InService"];
+/** The loss of one node is a fault of each of its guests; the worst are the first. */
+const ROWS_AT_FIRST = 100;
+
+type FaultListProps = {
+  readonly vms: readonly ShownVm[];
+  readonly nowMs: number;
+  readonly onSent: (sent: SentOperation) => void;
+  /** On a page of its own each fault names its machine. */
+  readonly isPage?: boolean;
+};
+
+export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps): ReactNode {
+  const { cluster } = useConsole();
+  const [rowsMax, setRowsMax] = useState(ROWS_AT_FIRST);
+  const faults = vms
+    .flatMap((vm) => (vm.status?.faults ?? []).map((fault) => ({ vm, fault })))
+    .toSorted((one, other) => rank(one.fault) - rank(other.fault));
+  if (faults.length === 0) {
+    return null;
+  }
+  return (
+    <section
+      className="tw-section"
+      aria-labelledby={isPage ? undefined : "faults"}
+      aria-label={isPage ? "Faults" : undefined}
+    >
+      {!isPage && <h2 id="faults">Faults</h2>}
+      <ul className="tw-faults">
+        {faults.slice(0, rowsMax).map(({ vm, fault }) => {
+          const { name, namespace = "" } = vm.metadata;
+          const { node, component, state, count, lastAt, message, done, remedy } = fault;
+          const what = `${node}/${component}`;
+          return (
+            <li key={`${namespace}/${name}/${what}/${fault.code}`} className={`tw-fault-item tw-fault-item--${state}`}>
+              <p>
+                <b>
+                  {component} of {node}
+                </b>{" "}
+                <span className="tw-fault-item__state">{WORDS[state]}</span>
+                {isPage && <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>}
+              </p>
+              <p>
+                {toSentence(message)} Seen {count > 1 && `${count} times, last `}
+                {writeAgeOf(lastAt, nowMs)} ago. {toSentence(done)}
+              </p>
+              {state !== "InService" && (
+                <p>
+                  <b>What to do:</b> {toSentence(remedy)}
+                </p>
+              )}
+              <OperationButton
+                operation={clearFault(cluster, vm, what, state === "Isolated" ? "Use it again" : "Clear")}
+                vm={vm}
+                look={state === "Isolated" ? "secondary" : "link"}
+                onSent={onSent}
+              />
+            </li>
+          );
+        })}
+      </ul>
+      {faults.length > rowsMax && (
+        <Button
+          onPress={() => {
+            setRowsMax(Infinity);
+          }}
+        >
+          Show all {faults.length.toLocaleString("en")}
+        </Button>
+      )}
+      {!isPage && vms.map((vm) => <ClearSeveral key={vm.metadata.name} vm={vm} onSent={onSent} />)}
+    </section>
+  );
+}
+
+/** Clears all faults of a machine, those of one node, or those of one component on every node. */
+function ClearSeveral({ vm, onSent }: { readonly vm: ShownVm } & Pick<FaultListProps, "onSent">): ReactNode {
+  const { cluster } = useConsole();
+  const [given, setGiven] = useState("all");
+  const { faults = [] } = vm.status ?? {};
+  const options = new Map([
+    ["all", "All"],
+    ...faults.map(({ node }) => [node, `All of ${node}`] as const),
+    ...faults.map(({ component }) => [component, `${component} of any node`] as const),
+  ]);
+  return faults.length < 2 ? null : (
+    <div className="tw-inline">
+      <SelectField says="Several faults" options={[...options]} value={given} onChange={setGiven} />
+      <OperationButton operation={clearFault(cluster, vm, given, "Clear them")} vm={vm} onSent={onSent} />
+    </div>
+  );
+}
+
+const rank = ({ state, lastAt }: FaultStatus): number => ORDER.indexOf(state) * 1e14 - Date.parse(lastAt);

@@ -1,0 +1,34 @@
+/** Findings of doctor, the worst first, each with what to do. */
+import { type ReactNode } from "react";
+import { type Finding, type Level, sortFindings } from "../../doctor/core/findings.ts";
+import { type Tone, toSentence } from "../../core/protection-summary.ts";
+import { StateMark } from "./state-mark.tsx";
+
+const LOOKS: Readonly<Record<Level, readonly [Tone, string]>> = {
+  failure: ["needsYou", "To mend"],
+  warning: ["mending", "To look at"],
+  unknown: ["off", "Unknown"],
+  note: ["off", "To note"],
+  ok: ["good", "Ok"],
+};
+
+export function FindingList({ findings }: { readonly findings: readonly Finding[] }): ReactNode {
+  return findings.length === 0 ? null : (
+    <ul className="tw-findings">
+      {sortFindings(findings).map(({ level, check, message, remedy }, index) => (
+        <li key={index}>
+          <p className="tw-state">
+            <StateMark tone={LOOKS[level][0]} />
+            <b>{LOOKS[level][1]}</b>
+          </p>
+          <div>
+            <p>
+              <b>{check}:</b> {toSentence(message)}
+            </p>
+            {remedy !== undefined && <p className="tw-findings__remedy">What to do: {remedy}</p>}
+          </div>
+        </li>
+      ))}
+    </ul>
+  );
+}

@@ -1,0 +1,82 @@
+/** The fields of ui/core/hardware-change.ts. */
+import { type ReactNode } from "react";
+import { type ChangedMachine, type HardwareFields, proposeHardware } from "../../core/hardware-change.ts";
+import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
+import { useListing } from "../use-query.ts";
+import { type Form, TextField, TickField } from "./form-controls.tsx";
+
+type HardwareControlsProps = {
+  readonly form: Form<HardwareFields>;
+  readonly machine: ChangedMachine;
+  readonly namespace: string;
+};
+
+/** The fields for new things: those that were touched, and an empty one after the last that is filled. */
+function listNewFields(values: HardwareFields, sort: string): readonly string[] {
+  const touched = Object.keys(values).filter((field) => field.startsWith(`${sort} `));
+  const count = touched.length + (values[`${sort} ${touched.length - 1}`] === "" ? 0 : 1);
+  return Array.from({ length: count }, (_none, index) => `${sort} ${index}`);
+}
+
+export function HardwareControls({ form, machine, namespace }: HardwareControlsProps): ReactNode {
+  const networks = [POD_NETWORK, ...useListing("NetworkAttachmentDefinition", namespace).names];
+  return (
+    <>
+      <div className="tw-form__pair">
+        <TextField says="Processors" {...form.bind("processors")} />
+        <TextField says="Memory" hint="Such as 512Mi or 8Gi." {...form.bind("memory")} />
+      </div>
+      <h2>Networks</h2>
+      <div className="tw-form__pair">
+        {readHardware(machine.spec).cards.map(({ name }) => (
+          <TextField
+            key={name}
+            says={`Network of card ${name}`}
+            hint="Empty takes the card out."
+            suggestions={networks}
+            {...form.bind(`card ${name}`)}
+          />
+        ))}
+        {listNewFields(form.values, "newCard").map((field, index) => (
+          <TextField
+            key={field}
+            says={`Network of new card ${index + 1}`}
+            hint="Empty adds none."
+            suggestions={networks}
+            {...form.bind(field)}
+          />
+        ))}
+      </div>
+    </>
+  );
+}
+
+export function DiskControls({ form, machine, namespace }: HardwareControlsProps): ReactNode {
+  const before = proposeHardware(machine);
+  const { isAbsent } = useListing("DataVolume", namespace);
+  return (
+    <>
+      <h2>Disks</h2>
+      {readHardware(machine.spec).disks.map(({ name, isCdrom }) => (
+        <div key={name} className="tw-form__pair tw-form__pair--disk">
+          {`size ${name}` in before && <TextField says={`Size of disk ${name}`} {...form.bind(`size ${name}`)} />}
+          <TickField says={`Take out ${isCdrom ? "CD" : "disk"} ${name}`} {...form.bind(`detach ${name}`)} />
+        </div>
+      ))}
+      {isAbsent ? (
+        <p className="tw-form__note">New disks are DataVolumes, which this cluster does not have: install CDI.</p>
+      ) : (
+        <div className="tw-form__pair">
+          {listNewFields(form.values, "newDisk").map((field, index) => (
+            <TextField
+              key={field}
+              says={`Size of new disk ${index + 1}`}
+              hint="Such as 20Gi; empty adds none."
+              {...form.bind(field)}
+            />
+          ))}
+        </div>
+      )}
+    </>
+  );
+}

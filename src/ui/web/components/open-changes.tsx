@@ -1,0 +1,27 @@
+/** Machines whose protection was ended to change them have no ProtectedVM, and would be missing from the list without a word. */
+import { type ReactNode } from "react";
+import { findChangeTask } from "../../core/change-steps.ts";
+import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import { PageLink, useFeed } from "../live.tsx";
+import { NoticeBox } from "./notice-box.tsx";
+
+export function OpenChanges(): ReactNode {
+  const { objects } = useFeed<ObjectHead>("ChangingMachine");
+  return objects.map((machine) => {
+    const { name, namespace = "" } = machine.metadata;
+    const task = findChangeTask(machine);
+    return (
+      task !== undefined && (
+        <NoticeBox
+          key={`${namespace}/${name}`}
+          tone="warning"
+          title={`${namespace}/${name} is being changed, and has no protection until that is finished.`}
+        >
+          <PageLink to={{ tag: "change", namespace, name: task.protection.name }}>
+            Go on with the change of {name}
+          </PageLink>
+        </NoticeBox>
+      )
+    );
+  });
+}

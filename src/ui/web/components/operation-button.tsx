@@ -1,0 +1,87 @@
+/** A button that asks first, and a line that says how far it is afterwards. */
+import { type ReactNode, useEffect, useState } from "react";
+import { toSentence } from "../../core/protection-summary.ts";
+import { countEvents, listNewEvents, type WaitStep } from "../../core/requests.ts";
+import { type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { useFeed, useMissingRight, useNow } from "../live.tsx";
+import { type Operation } from "../machine-operations.ts";
+import { ConfirmButton } from "./confirm-button.tsx";
+import { NoticeBox } from "./notice-box.tsx";
+
+export type SentOperation = {
+  /** Tells this operation from the previous one, so that its progress does not keep the end of the previous one. */
+  readonly id: number;
+  readonly operation: Operation;
+  readonly namespace: string;
+  readonly name: string;
+  readonly eventsBefore: ReadonlyMap<string, number>;
+};
+
+type OperationButtonProps = {
+  readonly operation: Operation;
+  readonly vm: ShownVm;
+  readonly look?: "primary" | "secondary" | "danger" | "link";
+  readonly onSent: (sent: SentOperation) => void;
+};
+
+export function OperationButton({ operation, vm, look, onSent }: OperationButtonProps): ReactNode {
+  const missingRight = useMissingRight(operation.right);
+  const { name, namespace = "default" } = vm.metadata;
+  const events = useVmEvents(namespace, name);
+  const refused = missingRight ?? (operation.refused === undefined ? undefined : toSentence(operation.refused));
+  const send = async (): Promise<void> => {
+    const eventsBefore = countEvents(events);
+    await operation.send();
+    onSent({ id: Date.now(), operation, namespace, name, eventsBefore });
+  };
+  const { label, question, verb, isDangerous } = operation;
+  return (
+    <ConfirmButton
+      // A question about one machine is not answered for another one of the same name.
+      key={vm.metadata.uid}
+      label={label}
+      question={question}
+      verb={verb}
+      isDangerous={isDangerous}
+      look={look}
+      refused={refused}
+      onConfirm={send}
+    />
+  );
+}
+
+function useVmEvents(namespace: string, name: string): readonly KubeEvent[] {
+  const { objects } = useFeed<KubeEvent>("Event");
+  return objects.filter(({ regarding }) => regarding?.name === name && regarding.namespace === namespace);
+}
+
+const TONES = { waiting: "info", done: "success", refused: "danger" } as const;
+
+/** `vm` is the object as it is now. */
+export function OperationProgress({
+  sent,
+  vm,
+}: {
+  readonly sent: SentOperation;
+  readonly vm: ShownVm | undefined;
+}): ReactNode {
+  const { operation, namespace, name, eventsBefore } = sent;
+  const events = useVmEvents(namespace, name);
+  const nowMs = useNow(1_000);
+  const [sentAtMs] = useState(() => Date.now());
+  const [goneAtMs, setGoneAt] = useState<number | undefined>();
+  const [end, setEnd] = useState<WaitStep | undefined>();
+  const isWaiting = operation.isWaiting(vm);
+  useEffect(() => {
+    setGoneAt(isWaiting ? undefined : Date.now());
+  }, [isWaiting]);
+  const newEvents = isWaiting ? [] : listNewEvents(events, eventsBefore);
+  const step = end ?? operation.judge({ vm, newEvents, goneForMs: Math.max(0, nowMs - (goneAtMs ?? sentAtMs)) });
+  useEffect(() => {
+    if (step.tag !== "waiting") {
+      setEnd((before) => before ?? step);
+    }
+  }, [step]);
+  return <NoticeBox tone={TONES[step.tag]} title={toSentence(step.says)} />;
+}

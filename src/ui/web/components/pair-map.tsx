@@ -1,0 +1,184 @@
+/** Where the guest runs, where its copy is, and what goes between them. */
+import { type ReactNode } from "react";
+import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
+import {
+  findMigration,
+  findSyncPercent,
+  findBetweenSides,
+  type ShownVm,
+  type SideLink,
+} from "../../../cluster/core/objects/vm-views.ts";
+import { type ShownMachine } from "../../core/protection-summary.ts";
+import { round } from "../../../lib/round.ts";
+
+export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
+  const migration = findMigration(vm);
+  if (migration !== undefined) {
+    return <MigrationMap name={vm.metadata.name} migration={migration} />;
+  }
+  const isWhole =
+    vm.status?.standby !== undefined && (tone === "good" || vm.status.resync === undefined) && isInSync(vm);
+  return (
+    <section
+      className={`tw-pair${isWhole ? "" : " tw-pair--copying"}`}
+      aria-label={`The two sides of ${vm.metadata.name}`}
+    >
+      <PrimarySide vm={vm} isWhole={isWhole} />
+      <Between vm={vm} isWhole={isWhole} />
+      <StandbySide vm={vm} isWhole={isWhole} />
+    </section>
+  );
+}
+
+const COPIED: Partial<Record<LiveProtectionStatus["phase"], string>> = {
+  Disks: "copying disks",
+  Memory: "copying memory",
+  Switch: "changing the node",
+};
+
+/** A guest on its way into its first protection has neither a primary nor a standby yet. */
+function MigrationMap({
+  name,
+  migration,
+}: {
+  readonly name: string;
+  readonly migration: LiveProtectionStatus;
+}): ReactNode {
+  const { phase, sourceNode = "—", targetNode = "—", percent } = migration;
+  const copied = COPIED[phase];
+  return (
+    <section className="tw-pair tw-pair--copying" aria-label={`The two sides of ${name}`}>
+      <div className="tw-side tw-side--runs">
+        <p>Has {name} now</p>
+        <p className="tw-side__node">{sourceNode}</p>
+        <p className="tw-side__fact">{phase === "Switch" ? "the guest stands still" : "the guest runs, unprotected"}</p>
+      </div>
+      <div className="tw-between">
+        {copied === undefined ? (
+          <p className="tw-between__none">Nothing is copied yet</p>
+        ) : (
+          <>
+            <p>{copied}</p>
+            <ul className="tw-links">
+              <LinkLine isBusy />
+            </ul>
+          </>
+        )}
+      </div>
+      <CopyingSide role="Will run it" node={targetNode} percent={percent} />
+    </section>
+  );
+}
+
+const isInSync = ({ status }: ShownVm): boolean =>
+  status?.conditions?.some(({ type, status: is }) => type === "InSync" && is === "True") === true;
+
+type SideProps = { readonly vm: ShownVm; readonly isWhole: boolean };
+
+function PrimarySide({ vm, isWhole }: SideProps): ReactNode {
+  const { primary, checkpoint, guestState } = vm.status ?? {};
+  if (primary === undefined) {
+    return <NoPrimary vm={vm} />;
+  }
+  const pause =
+    checkpoint === undefined ? "" : `stands still for ${round(checkpoint.pause.p50Ms)} ms at each checkpoint`;
+  const fact = isWhole ? pause : "alone, so nothing it sends is held back";
+  return (
+    <div className="tw-side tw-side--runs">
+      <p>Primary, runs {vm.metadata.name}</p>
+      <p className="tw-side__node">{primary.node}</p>
+      <p className="tw-side__fact">{guestState === undefined ? fact : `the guest is ${guestState.toLowerCase()}`}</p>
+    </div>
+  );
+}
+
+function NoPrimary({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const isRefused = vm.status?.liveProtection?.phase === "Refused";
+  const fact = isRefused ? "the guest has not come under protection" : "no node says that it runs the guest";
+  return <EmptySide role="Primary" fact={fact} />;
+}
+
+function StandbySide({ vm, isWhole }: SideProps): ReactNode {
+  const standby = vm.status?.standby;
+  if (standby === undefined) {
+    return <EmptySide role="No standby" fact="nothing to go on from" />;
+  }
+  const { lagMs } = findBetweenSides(vm);
+  const percent = findSyncPercent(vm);
+  if (isWhole) {
+    return (
+      <div className="tw-side tw-side--holds">
+        <p>Standby, holds a copy</p>
+        <p className="tw-side__node">{standby.node}</p>
+        <p className="tw-side__fact">
+          {lagMs === undefined ? "every acknowledged checkpoint" : `${round(lagMs)} ms behind`}
+        </p>
+      </div>
+    );
+  }
+  return <CopyingSide role="Standby, receives a copy" node={standby.node} percent={percent} />;
+}
+
+type CopyingProps = { readonly role: string; readonly node: string; readonly percent: number | undefined };
+
+function CopyingSide({ role, node, percent }: CopyingProps): ReactNode {
+  return (
+    <div className="tw-side tw-side--copies">
+      <p>{role}</p>
+      <p className="tw-side__node">{node}</p>
+      <p className="tw-side__fact">
+        {percent === undefined ? "the copy has not begun" : `has ${Math.floor(percent)} % of it`}
+      </p>
+      {percent !== undefined && <progress value={percent} max="100" aria-label="The copy" />}
+    </div>
+  );
+}
+
+function EmptySide({ role, fact }: { readonly role: string; readonly fact: string }): ReactNode {
+  return (
+    <div className="tw-side tw-side--none">
+      <p>{role}</p>
+      <p className="tw-side__node">—</p>
+      <p className="tw-side__fact">{fact}</p>
+    </div>
+  );
+}
+
+function Between({ vm, isWhole }: SideProps): ReactNode {
+  const { primary, standby } = vm.status ?? {};
+  if (primary === undefined || standby === undefined) {
+    return (
+      <div className="tw-between">
+        <p className="tw-between__none">Nothing is copied</p>
+      </div>
+    );
+  }
+  const { links, epoch } = findBetweenSides(vm);
+  const checkpoint = epoch === undefined ? "checkpoints" : `checkpoint ${epoch.toLocaleString("en")}`;
+  return (
+    <div className="tw-between">
+      <p>{isWhole ? checkpoint : "copying memory and disks"}</p>
+      <ul className="tw-links">
+        {links.length === 0 && <LinkLine isBusy />}
+        {links.map((link) => (
+          <LinkLine key={link.name} link={link} isBusy={link.carriesData === true} />
+        ))}
+      </ul>
+    </div>
+  );
+}
+
+export function LinkLine({ link, isBusy }: { readonly link?: SideLink; readonly isBusy: boolean }): ReactNode {
+  const roundTrip = link?.rttMs === undefined ? "" : `, ${round(link.rttMs)} ms`;
+  const state = link?.alive === false ? "down" : isBusy ? `in use${roundTrip}` : "ready";
+  return (
+    <li className={`tw-link${isBusy ? " tw-link--busy" : ""}${link?.alive === false ? " tw-link--down" : ""}`}>
+      <span className="tw-link__line" aria-hidden="true" />
+      {link !== undefined && (
+        <span className="tw-link__name">
+          {link.name} <span>{state}</span>
+        </span>
+      )}
+    </li>
+  );
+}

@@ -1,0 +1,77 @@
+/** The change of a guest that is the template of its ProtectedVM, as an imported one is: while it is shut down, and not its disks. */
+import { type ReactNode, useState } from "react";
+import { GROUP } from "../../../api/custom-resource.ts";
+import { isShutDown } from "../../core/guest-changes.ts";
+import { findHardwareTroubles, planHardwareChange, proposeHardware } from "../../core/hardware-change.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { PageLink, useConsole, useMissingRight } from "../live.tsx";
+import { patchVm, startGuest } from "../machine-operations.ts";
+import { ConfirmButton } from "./confirm-button.tsx";
+import { useForm } from "./form-controls.tsx";
+import { HardwareControls } from "./hardware-controls.tsx";
+import { OperationButton, OperationProgress, type SentOperation } from "./operation-button.tsx";
+import { StepList } from "./step-list.tsx";
+
+const STEPS = [
+  ["Shut it down", "From inside, when it suits you. It stays off."],
+  ["Change", "Both sides get the new hardware."],
+  ["Start", "It boots from its disks, and is protected again."],
+] as const;
+
+function findDue(vm: ShownVm, isChanged: boolean): number {
+  if (isChanged) {
+    return vm.status?.primary === undefined ? 2 : STEPS.length;
+  }
+  return isShutDown(vm) ? 1 : 0;
+}
+
+export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const { cluster } = useConsole();
+  const { name, namespace = "", uid, resourceVersion } = vm.metadata;
+  const machine = { name, spec: vm.spec?.virtualMachineTemplate?.spec ?? {}, claims: [] };
+  const form = useForm(
+    () => proposeHardware(machine),
+    (values) => findHardwareTroubles(machine, values),
+  );
+  const missingRight = useMissingRight({ group: GROUP, resource: "protectedvms", verb: "patch", namespace });
+  const [isChanged, setChanged] = useState(false);
+  const [sent, setSent] = useState<SentOperation | undefined>();
+  const { says, patch } = planHardwareChange(machine, form.values);
+  const steps = [
+    <PageLink to={{ tag: "screen", namespace, name }}>Open its screen</PageLink>,
+    <ConfirmButton
+      label="Change it"
+      look="primary"
+      question={{ asks: `Change ${name}?`, explains: says }}
+      refused={missingRight ?? (form.isRight && says.length === 0 ? "Nothing is changed yet." : undefined)}
+      attempt={form.attempt}
+      onConfirm={async () => {
+        await patchVm(cluster, vm, {
+          metadata: { uid, resourceVersion },
+          spec: { virtualMachineTemplate: { spec: patch } },
+        });
+        setChanged(true);
+      }}
+    />,
+    <OperationButton operation={startGuest(cluster, vm)} vm={vm} look="primary" onSent={setSent} />,
+  ];
+  const due = findDue(vm, isChanged);
+  return (
+    <div className="tw-form">
+      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={vm} />}
+      {!isChanged && (
+        <>
+          <HardwareControls form={form} machine={machine} namespace={namespace} />
+          <h2>Disks</h2>
+          <p className="tw-form__note">
+            This guest exists only under protection, and keeps its disks. For other ones, export it and import it again.
+          </p>
+        </>
+      )}
+      <h2>Steps</h2>
+      <StepList steps={STEPS} due={due}>
+        {steps[due]}
+      </StepList>
+    </div>
+  );
+}

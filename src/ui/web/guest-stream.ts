@@ -1,0 +1,108 @@
+/** A connection to a guest's screen or serial line, made again by itself for as long as that makes sense. */
+import { useCallback, useEffect, useRef, useState } from "react";
+import { STREAM_REFUSED } from "../api/console-protocol.ts";
+import { decideReturn, STREAM_CLOSES, STREAM_PROTOCOL } from "../../api/guest-streams.ts";
+import { useConsole } from "./live.tsx";
+import { openSocket } from "./api-client.ts";
+import { watchSilence } from "./stream-keepalive.ts";
+
+export type StreamState = {
+  readonly phase: "connecting" | "open" | "ended";
+  /** What the user has to know. */
+  readonly says: string;
+  /** Another user has the stream, and it can be taken over. */
+  readonly isTaken: boolean;
+  /** It is open, and was open before. */
+  readonly isAgain?: boolean;
+  /** Where the guest runs, if the connection before this one ended because the guest had changed sides. */
+  readonly move?: string | undefined;
+};
+
+/** Gets a socket that connects, and returns the way to let go of it. */
+export type AttachStream = (socket: WebSocket) => () => void;
+
+type Target = { readonly stream: "screen" | "serial"; readonly namespace: string; readonly name: string };
+
+/** For some time after the loss of a node every other attempt may lead there, so the first pauses do not grow. */
+const QUICK_ATTEMPTS = 8;
+const PAUSE_MIN_MS = 500;
+const PAUSE_MAX_MS = 30_000;
+
+/** Refusals that another attempt would meet, too. */
+const FINAL = new Set([400, 401, 403, 404, 409].map((status) => STREAM_REFUSED + status));
+const isTaken = (code: number): boolean => code === STREAM_CLOSES.takenOver || code === STREAM_REFUSED + 409;
+/** The operator's advice is for people whose viewer does not connect again by itself. */
+const dropAdvice = (reason: string): string => reason.replace(/: connect again$/, "");
+const findPauseMs = (failedCount: number): number =>
+  Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** Math.max(0, failedCount - QUICK_ATTEMPTS));
+
+export function useGuestStream(
+  { stream, namespace, name }: Target,
+  attach: AttachStream,
+): readonly [StreamState, (takesOver: boolean) => void] {
+  const { cluster } = useConsole();
+  const [state, setState] = useState<StreamState>({ phase: "connecting", says: "Connecting", isTaken: false });
+  const [attempt, setAttempt] = useState({ takesOver: false });
+  const session = useRef(crypto.randomUUID());
+  const connect = useCallback((takesOver: boolean) => {
+    setAttempt({ takesOver });
+  }, []);
+  useEffect(() => {
+    let timer: number | undefined;
+    let letGo = (): void => undefined;
+    let failedCount = 0;
+    let wasOpen = false;
+    let move: string | undefined;
+    let { takesOver } = attempt;
+    const open = (): void => {
+      const query = new URLSearchParams({ stream, cluster, namespace, name, session: session.current });
+      if (takesOver) {
+        query.set("takesOver", "true");
+      }
+      takesOver = false;
+      const socket = openSocket(`/api/stream?${query}`, STREAM_PROTOCOL);
+      socket.binaryType = "arraybuffer";
+      const listening = new AbortController();
+      const { signal } = listening;
+      const flow = (): void => {
+        failedCount = 0;
+        setState({ phase: "open", says: "Connected", isTaken: false, isAgain: wasOpen, move });
+        wasOpen = true;
+        move = undefined;
+      };
+      const end = ({ code, reason }: Pick<CloseEvent, "code" | "reason">): void => {
+        letGo();
+        letGo = () => undefined;
+        const returns = FINAL.has(code) ? "never" : decideReturn(code);
+        if (returns === "never") {
+          setState({ phase: "ended", says: reason, isTaken: isTaken(code) });
+          return;
+        }
+        const says = reason === "" ? "The connection broke off" : dropAdvice(reason);
+        move = code === STREAM_CLOSES.moved ? says : move;
+        setState({ phase: "connecting", says: `${says}. Connecting again`, isTaken: false });
+        timer = setTimeout(open, returns === "atOnce" ? 0 : findPauseMs(failedCount));
+        failedCount += 1;
+      };
+      socket.addEventListener("message", flow, { once: true, signal });
+      socket.addEventListener("close", end, { signal });
+      const unwatch = watchSilence(socket, failedCount, () => {
+        end({ code: STREAM_CLOSES.broken, reason: "" });
+      });
+      const detach = attach(socket);
+      letGo = () => {
+        listening.abort();
+        unwatch();
+        detach();
+        socket.close();
+      };
+    };
+    open();
+    return () => {
+      clearTimeout(timer);
+      letGo();
+      timer = undefined;
+    };
+  }, [attempt, attach, cluster, name, namespace, stream]);
+  return [state, connect];
+}

@@ -1,0 +1,212 @@
+/** What every page needs: the cluster that is shown, its objects as they are now, and the way to other pages. */
+import {
+  type AnchorHTMLAttributes,
+  createContext,
+  type MouseEvent,
+  type ReactNode,
+  useContext,
+  useEffect,
+  useMemo,
+  useState,
+  useSyncExternalStore,
+} from "react";
+import { type ConsoleClusters, type WatchedKind } from "../api/console-protocol.ts";
+import { type ShownMachine, summarizeProtection } from "../core/protection-summary.ts";
+import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { present } from "../../lib/assert.ts";
+import { type Feed, type FeedName, type LiveStore } from "./live-store.ts";
+import { noteOpenedCluster } from "./opened-clusters.ts";
+import { type MachineAddress, type Place, writePath } from "./route.ts";
+import { call } from "./api-client.ts";
+
+export type ConsoleState = {
+  readonly store: LiveStore;
+  readonly cluster: string;
+  readonly clusters: ConsoleClusters;
+  /** The only namespace that is shown, for users who may not see all. */
+  readonly namespace: string | undefined;
+  readonly setNamespace: (namespace: string | undefined) => void;
+};
+
+const ConsoleContext = createContext<ConsoleState | undefined>(undefined);
+export const ConsoleProvider = ConsoleContext.Provider;
+
+export function useConsole(): ConsoleState {
+  const state = useContext(ConsoleContext);
+  if (state === undefined) {
+    throw new Error("a page stands outside of the shell");
+  }
+  return state;
+}
+
+const PATH_EVENT = "twinrun-path";
+
+/** The path and query of the page. */
+export const useAddress = (): string =>
+  useSyncExternalStore(
+    (listener) => {
+      addEventListener("popstate", listener);
+      addEventListener(PATH_EVENT, listener);
+      return () => {
+        removeEventListener("popstate", listener);
+        removeEventListener(PATH_EVENT, listener);
+      };
+    },
+    () => location.pathname + location.search,
+  );
+
+export function goTo(path: string, isReplacing = false): void {
+  history[isReplacing ? "replaceState" : "pushState"](null, "", path);
+  dispatchEvent(new Event(PATH_EVENT));
+  if (!isReplacing) {
+    document.querySelector("main")?.scrollTo(0, 0);
+  }
+}
+
+type PageLinkProps = AnchorHTMLAttributes<HTMLAnchorElement> & {
+  readonly to: Place;
+  /** Another cluster than the one that is shown. */
+  readonly cluster?: string;
+  readonly query?: Readonly<Record<string, string>>;
+  readonly children: ReactNode;
+};
+
+export function PageLink({ to, cluster, query, children, ...rest }: PageLinkProps): ReactNode {
+  const shown = useConsole().cluster;
+  const path =
+    writePath({ cluster: cluster ?? shown, place: to }) + (query === undefined ? "" : `?${new URLSearchParams(query)}`);
+  const follow = (event: MouseEvent): void => {
+    if (!event.ctrlKey && !event.metaKey && !event.shiftKey && event.button === 0) {
+      event.preventDefault();
+      goTo(path);
+    }
+  };
+  return (
+    <a href={path} onClick={follow} {...rest}>
+      {children}
+    </a>
+  );
+}
+
+/** All objects of a kind in the cluster that is shown, as far as the user looks. */
+export const useFeed = <T,>(kind: WatchedKind): Feed<T> => useNamedFeed(useFeedName(kind));
+
+export function useNamedFeed<T>(name: FeedName): Feed<T> {
+  return present(useFeeds<T>([name])[0], "the feed");
+}
+
+/** One feed for each name, of whichever cluster. */
+export function useFeeds<T>(names: readonly FeedName[]): readonly Feed<T>[] {
+  const { store } = useConsole();
+  const text = JSON.stringify(names);
+  const { subscribe, read } = useMemo(() => store.combine(JSON.parse(text) as readonly FeedName[]), [store, text]);
+  return useSyncExternalStore(subscribe, read) as unknown as readonly Feed<T>[];
+}
+
+export const isOfCluster = (kind: WatchedKind): boolean => ["Node", "SplitSitePair", "DRPolicy"].includes(kind);
+
+export function useFeedName(kind: WatchedKind): FeedName {
+  const { cluster, clusters, namespace } = useConsole();
+  const ofKind = kind === "GuestPair" || kind === "AgentPod" ? clusters.systemNamespace : namespace;
+  return { cluster, kind, namespace: isOfCluster(kind) ? undefined : ofKind };
+}
+
+/** An object never changes: a change is another object. */
+const summaries = new WeakMap<ShownVm, ShownMachine>();
+
+export function toShownMachine(vm: ShownVm): ShownMachine {
+  const known = summaries.get(vm) ?? { vm, summary: summarizeProtection(vm) };
+  summaries.set(vm, known);
+  return known;
+}
+
+export function useMachines(): { readonly machines: readonly ShownMachine[]; readonly feed: Feed<ShownVm> } {
+  const { cluster, namespace } = useConsole();
+  useEffect(() => {
+    noteOpenedCluster({ cluster, namespace });
+  }, [cluster, namespace]);
+  const feed = useFeed<ShownVm>("ProtectedVM");
+  const machines = useMemo(() => feed.objects.map(toShownMachine), [feed.objects]);
+  return { machines, feed };
+}
+
+export function useMachine({ namespace, name }: MachineAddress): {
+  readonly machine: ShownMachine | undefined;
+  readonly feed: Feed<ShownVm>;
+} {
+  const { machines, feed } = useMachines();
+  return {
+    machine: machines.find(({ vm: { metadata } }) => metadata.name === name && metadata.namespace === namespace),
+    feed,
+  };
+}
+
+/** The time, for ages; it moves every few seconds. */
+export function useNow(everyMs = 5_000): number {
+  const [nowMs, setNow] = useState(() => Date.now());
+  useEffect(() => {
+    const timer = setInterval(() => {
+      setNow(Date.now());
+    }, everyMs);
+    return () => {
+      clearInterval(timer);
+    };
+  }, [everyMs]);
+  return nowMs;
+}
+
+/** A right as a SelfSubjectAccessReview names it. */
+export type Right = {
+  readonly group: string;
+  readonly resource: string;
+  readonly subresource?: string;
+  readonly verb: "get" | "create" | "update" | "patch" | "delete";
+  readonly namespace?: string | undefined;
+};
+
+type Review = { readonly status?: { readonly allowed?: boolean } };
+const answers = new Map<string, Promise<boolean>>();
+
+/** Says which right the user lacks; undefined if none, or if that is not known yet. The API server decides in the end. */
+export function useMissingRight({ group, resource, subresource, verb, namespace }: Right): string | undefined {
+  const { cluster } = useConsole();
+  const [isAllowed, setAllowed] = useState(true);
+  useEffect(() => {
+    const attributes = { group, resource, subresource, verb, namespace };
+    const question = JSON.stringify([cluster, attributes]);
+    const answer =
+      answers.get(question) ??
+      call<Review>({
+        verb: "create",
+        cluster,
+        kind: "SelfSubjectAccessReview",
+        spec: { resourceAttributes: attributes },
+      }).then(
+        ({ status }) => status?.allowed !== false,
+        () => {
+          answers.delete(question);
+          return true;
+        },
+      );
+    answers.set(question, answer);
+    let isShown = true;
+    void answer.then((allowed) => {
+      if (isShown) {
+        setAllowed(allowed);
+      }
+    });
+    return () => {
+      isShown = false;
+    };
+  }, [cluster, group, resource, subresource, verb, namespace]);
+  const where = namespace === undefined ? "" : ` in ${namespace}`;
+  return isAllowed
+    ? undefined
+    : `You have no right to ${verb} ${[resource, subresource].filter(Boolean).join("/")}${where}.`;
+}
+
+export function useTitle(title: string): void {
+  useEffect(() => {
+    document.title = `${title} - Twinrun`;
+  }, [title]);
+}

@@ -1,0 +1,28 @@
+/** Makes the objects of a form. */
+import { API_VERSION } from "../../api/custom-resource.ts";
+import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
+import { type NewProtectedVm } from "../core/new-protection.ts";
+import { readText } from "../../lib/json-merge.ts";
+import { readOwnUser } from "./own-user.ts";
+import { call } from "./api-client.ts";
+
+export type NewObject = NewProtectedVm & {
+  readonly apiVersion: string;
+  readonly kind: "ProtectedVM" | "VirtualMachine";
+};
+
+export const asProtectedVm = (wanted: NewProtectedVm): NewObject => ({
+  apiVersion: API_VERSION,
+  kind: "ProtectedVM",
+  ...wanted,
+});
+
+/** With `isDry` the API server only says whether it would take the object. */
+export async function makeObject(cluster: string, { kind, metadata, spec }: NewObject, isDry: boolean): Promise<void> {
+  const isTakeover = readText(spec, "recoverFrom", "use") === "Takeover";
+  // The vault records who takes a guest over.
+  const asker = isTakeover
+    ? { annotations: { ...metadata.annotations, [RECOVERY_ASKED_BY_ANNOTATION]: await readOwnUser(cluster) } }
+    : {};
+  await call({ verb: "create", cluster, kind, ...metadata, ...asker, spec, isDry });
+}

@@ -1,0 +1,101 @@
+import { type ReactNode } from "react";
+import { findChangeTask } from "../../core/change-steps.ts";
+import { toSentence } from "../../core/protection-summary.ts";
+import { type KubeEvent, type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import { findSyncPercent, findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type Feed } from "../live-store.ts";
+import { goTo, PageLink, useAddress, useConsole, useFeed, useMachines } from "../live.tsx";
+import { EventList, MachineEvents } from "../components/event-list.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { OpenChanges } from "../components/open-changes.tsx";
+import { classOfFeeds, PageHead, sayIfLive, sayWhere } from "../components/page-head.tsx";
+
+export function ActivityPage(): ReactNode {
+  const { namespace } = useConsole();
+  const { feed } = useMachines();
+  const events = useFeed<KubeEvent>("Event");
+  const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
+  const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
+  const count = running.length + changes.length;
+  const sentence = count === 0 ? `Nothing is under way${sayWhere(namespace)}.` : `Under way: ${count}.`;
+  return (
+    <div className={classOfFeeds(feed, events)}>
+      <PageHead title="Activity" sentence={sayIfLive(feed, sentence)} />
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <OpenChanges />
+      {running.length > 0 && (
+        <ul className="tw-tasks">
+          {running.map((vm) => (
+            <Task key={writeKey(vm.metadata)} vm={vm} />
+          ))}
+        </ul>
+      )}
+      {events.phase !== feed.phase && <FeedNotice feed={events} kind="Event" />}
+      <Events feed={events} vms={feed.objects} />
+    </div>
+  );
+}
+
+const writeKey = ({
+  namespace = "",
+  name = "",
+}: {
+  readonly namespace?: string | undefined;
+  readonly name?: string;
+}): string => `${namespace}/${name}`;
+
+/** The one machine that has this name, or else the only one whose name contains the text. */
+function findMeant(vms: readonly ShownVm[], text: string): ShownVm | undefined {
+  const named = vms.filter(({ metadata }) => metadata.name === text || writeKey(metadata) === text);
+  const found = named.length > 0 ? named : vms.filter(({ metadata }) => writeKey(metadata).includes(text));
+  return text !== "" && found.length === 1 ? found[0] : undefined;
+}
+
+/** The filter stands in the address, so that it can be sent to somebody else. */
+function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: readonly ShownVm[] }): ReactNode {
+  const [path = "", query = ""] = useAddress().split("?");
+  const typed = new URLSearchParams(query).get("text") ?? "";
+  const text = typed.trim().toLowerCase();
+  const meant = findMeant(vms, text);
+  return (
+    <section className="tw-section" aria-labelledby="events">
+      <h2 id="events">{meant === undefined ? "Events" : `Events of ${writeKey(meant.metadata)}`}</h2>
+      <search className="tw-inline">
+        <input
+          type="search"
+          id="search"
+          aria-label="Find a name"
+          placeholder="Find a name"
+          value={typed}
+          onChange={({ target: { value } }) => {
+            goTo(value === "" ? path : `${path}?${new URLSearchParams({ text: value })}`, true);
+          }}
+        />
+        <p>Name one machine to see the events of its instances and its GuestPair as well.</p>
+      </search>
+      {meant === undefined ? (
+        <EventList
+          events={feed.objects.filter(({ regarding = {} }) => writeKey(regarding).includes(text))}
+          feeds={[feed]}
+          ofWhat={text === "" ? "" : " of such a name"}
+        />
+      ) : (
+        <MachineEvents vm={meant} />
+      )}
+    </section>
+  );
+}
+
+function Task({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const { name, namespace = "" } = vm.metadata;
+  const percent = findSyncPercent(vm);
+  return (
+    <li>
+      <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
+      <span>{toSentence(findVmCondition(vm, "Reconciling")?.message ?? "")}</span>
+      {percent !== undefined && percent < 100 && (
+        <progress value={percent} max="100" aria-label={`The copy of ${name}`} />
+      )}
+    </li>
+  );
+}

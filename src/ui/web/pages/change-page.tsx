@@ -1,0 +1,84 @@
+/** Changes processors, memory, networks and disks. Both sides must be the same machine, so it takes steps, and a restart. */
+import { type ReactNode, useState } from "react";
+import { type ChangeTask } from "../../api/change-task.ts";
+import { machineNameOf } from "../../../api/recover-from.ts";
+import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import { findChangeTask } from "../../core/change-steps.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type Feed } from "../live-store.ts";
+import { useFeed, useMachine } from "../live.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { MachineChange, MachineChangeForm } from "../components/machine-change.tsx";
+import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../components/page-head.tsx";
+import { TemplateChange } from "../components/template-change.tsx";
+import { type MachineAddress } from "../route.ts";
+
+/** The task leaves the VirtualMachine when that is protected again; the page keeps it, to show the last steps. */
+type Finished = { readonly task: ChangeTask; readonly machineName: string };
+
+/** While the machine has no ProtectedVM, only its task tells that it is the one of this address. */
+function findChanged(
+  { namespace, name }: MachineAddress,
+  machines: readonly ClusterObject[],
+  vm: ShownVm | undefined,
+  finished: Finished | undefined,
+) {
+  const machineName = finished?.machineName ?? (vm && machineNameOf(vm));
+  const machine = machines.find(
+    (each) =>
+      each.metadata.namespace === namespace &&
+      (each.metadata.name === machineName || findChangeTask(each)?.protection.name === name),
+  );
+  return { machineName, machine, task: (machine && findChangeTask(machine)) ?? finished?.task };
+}
+
+export function ChangePage(address: MachineAddress): ReactNode {
+  const { machine: shown, feed } = useMachine(address);
+  const all = useFeed<ClusterObject>("VirtualMachine");
+  const [finished, setFinished] = useState<Finished | undefined>();
+  const vm = shown?.vm;
+  const { machineName, machine, task } = findChanged(address, all.objects, vm, finished);
+  const renderBody = (): readonly [sentence: string, body?: ReactNode] => {
+    if (feed.phase === "loading" || all.phase === "loading") {
+      return ["Loading"];
+    }
+    if (machine !== undefined && task !== undefined) {
+      const finish = (): void => {
+        setFinished({ task: { ...task, isChanged: true }, machineName: machine.metadata.name });
+      };
+      return [
+        "You may leave this page, and go on later.",
+        <MachineChange machine={machine} task={task} vm={vm} onProtected={finish} />,
+      ];
+    }
+    return vm === undefined ? [sayMissing(feed.phase)] : renderForm(vm, machine, all);
+  };
+  const [sentence, body] = renderBody();
+  return (
+    <div className={classOfFeeds(feed, all)}>
+      <PageHead title={`Change ${address.name}`} sentence={sentence} of={address} />
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      {all.phase === "refused" && machineName !== undefined && <FeedNotice feed={all} kind="VirtualMachine" />}
+      {body}
+    </div>
+  );
+}
+
+function renderForm(
+  vm: ShownVm,
+  machine: ClusterObject | undefined,
+  all: Feed<unknown>,
+): readonly [string, ReactNode?] {
+  const sentence = "Both sides have to be the same machine, so new hardware takes one restart.";
+  // A change ends the protection and begins another, which would boot the guest here whatever its former site does.
+  if ((vm.status?.recovery?.return?.phase ?? "CalledOff") !== "CalledOff") {
+    return ["It is on its way back to its former site, or there already, so it cannot be changed here."];
+  }
+  if (machine !== undefined) {
+    return [sentence, <MachineChangeForm machine={machine} vm={vm} />];
+  }
+  const hasTemplate = vm.spec?.virtualMachineTemplate !== undefined && vm.spec.recoverFrom === undefined;
+  return hasTemplate
+    ? [sentence, <TemplateChange vm={vm} />]
+    : [sayIfLive(all, "It has no VirtualMachine that could be changed.")];
+}

@@ -1,0 +1,228 @@
+/** Makes a VirtualMachine and its ProtectedVM in one go. */
+import { type ReactNode } from "react";
+import { validateName } from "../../core/form-fields.ts";
+import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
+import {
+  canBeTemplate,
+  encodeNewMachine,
+  findMachineTroubles,
+  hasIsoVolume,
+  type MachineFields,
+} from "../../core/new-machine.ts";
+import { encodeProtection } from "../../core/new-protection.ts";
+import {
+  encodeOptions,
+  encodePlacement,
+  findProtectionTroubles,
+  type ProtectionFields,
+} from "../../core/protection-fields.ts";
+import { type ShownVirtualMachine } from "../../../cluster/core/objects/object-views.ts";
+import { mergeJson } from "../../../lib/json-merge.ts";
+import { PageLink, useConsole, useFeed, useMissingRight } from "../live.tsx";
+import { asProtectedVm, type NewObject } from "../new-objects.ts";
+import { DraftForm } from "../components/draft-form.tsx";
+import { type Form, LongTextField, RadioField, SelectField, TextField, useForm } from "../components/form-controls.tsx";
+import { NoticeBox } from "../components/notice-box.tsx";
+import { PageHead } from "../components/page-head.tsx";
+import { ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
+import { useListing } from "../use-query.ts";
+
+type Fields = ProtectionFields & MachineFields;
+
+const SOURCES = [
+  ["image", "A disk image", "with a system on it, such as a cloud image."],
+  ["iso", "An ISO", "from which you install a system on an empty disk."],
+  ["template", "A template:", "a machine that is switched off, whose disks are cloned."],
+] as const;
+
+const PROPOSED = {
+  name: "",
+  source: "image",
+  address: "",
+  diskSize: "20Gi",
+  isoSize: "8Gi",
+  storageClass: "",
+  network: POD_NETWORK,
+  firmware: "bios",
+  devices: "virtio",
+  userData: "",
+};
+
+const NO_CDI =
+  "The volumes of a new machine are DataVolumes, which this cluster does not have: install CDI, or import a file.";
+
+function useCreationForm() {
+  const { namespace: shown } = useConsole();
+  const choices = useProtectionChoices();
+  const machines = useFeed<ShownVirtualMachine>("VirtualMachine").objects;
+  const namespaces = [...new Set(machines.map(({ metadata }) => metadata.namespace ?? ""))].toSorted();
+  const listTemplates = (namespace: string): readonly ShownVirtualMachine[] =>
+    machines.filter((each) => each.metadata.namespace === namespace && canBeTemplate(each));
+  const findTemplate = ({
+    namespace,
+    template,
+  }: Pick<Fields, "namespace" | "template">): ShownVirtualMachine | undefined =>
+    listTemplates(namespace).find(({ metadata }) => metadata.name === template);
+  const form = useForm<Fields>(
+    (given) => {
+      const { namespace = shown ?? namespaces[0] ?? "default", template = "" } = given;
+      const original = given.source === "template" ? findTemplate({ namespace, template })?.spec : undefined;
+      const { processors, memory } = original === undefined ? { processors: 2, memory: "2Gi" } : readHardware(original);
+      return { ...choices.propose(given), ...PROPOSED, namespace, template, processors: String(processors), memory };
+    },
+    (values) => ({ ...findProtectionTroubles(values), ...findMachineTroubles(values, findTemplate(values)) }),
+  );
+  const templates = listTemplates(form.values.namespace).map(({ metadata }) => metadata.name);
+  return { form, namespaces, templates: templates.toSorted(), template: findTemplate(form.values) };
+}
+
+export function CreatePage(): ReactNode {
+  const { form, namespaces, templates, template } = useCreationForm();
+  const { values } = form;
+  const { namespace, name, mode } = values;
+  const listed = validateName(namespace) === undefined ? namespace : "";
+  const lacksCdi = useListing("DataVolume", listed).isAbsent;
+  const missingRight = useMissingRight({
+    group: "kubevirt.io",
+    resource: "virtualmachines",
+    verb: "create",
+    namespace,
+  });
+  const machine: NewObject = {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachine",
+    metadata: { name, namespace },
+    spec: encodeNewMachine(values, template),
+  };
+  const protection = asProtectedVm(
+    encodeProtection({
+      namespace,
+      name,
+      virtualMachine: name,
+      mode,
+      mayRestart: false,
+      placement: encodePlacement(values),
+      more: encodeOptions(values),
+    }),
+  );
+  // The VirtualMachine is not there yet, so doctor gets its spec as a template.
+  const examined = {
+    ...protection,
+    spec: mergeJson(protection.spec, { virtualMachineRef: null, virtualMachineTemplate: { spec: machine.spec } }),
+  };
+  return (
+    <>
+      <PageHead title="Create a machine" sentence="It is protected from its first start on.">
+        <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
+          Import from files instead
+        </PageLink>
+      </PageHead>
+      {lacksCdi && <NoticeBox tone="danger" title={NO_CDI} />}
+      <DraftForm
+        attempt={form.attempt}
+        objects={[machine, protection]}
+        examined={examined}
+        verb={`Create and protect ${name}`}
+        refusal={lacksCdi ? NO_CDI : listed === "" ? undefined : missingRight}
+        then={{ tag: "machine", namespace, name }}
+      >
+        <div className="tw-form__pair">
+          <TextField says="Name" {...form.bind("name")} />
+          <TextField says="Namespace" suggestions={namespaces} {...form.bind("namespace")} />
+        </div>
+        <RadioField says="It is made from" options={SOURCES} {...form.bind("source")} />
+        <SourceControls form={form} templates={templates} />
+        <h2>Hardware</h2>
+        <MachineControls form={form} namespace={listed} />
+        <h2>Protection</h2>
+        <ProtectionControls form={form} />
+      </DraftForm>
+    </>
+  );
+}
+
+function SourceControls({
+  form,
+  templates,
+}: {
+  readonly form: Form<Fields>;
+  readonly templates: readonly string[];
+}): ReactNode {
+  const { source } = form.values;
+  if (source === "template") {
+    return (
+      <SelectField
+        says="Template"
+        hint="A machine of this namespace that is switched off and not protected."
+        options={templates}
+        {...form.bind("template")}
+      />
+    );
+  }
+  return (
+    <>
+      <TextField
+        says={source === "iso" ? "Address of the ISO" : "Address of the image"}
+        hint="https://, or docker:// for a registry. The cluster fetches it from there."
+        {...form.bind("address")}
+      />
+      {source === "image" && (
+        <details className="tw-fold">
+          <summary>Users and keys, for cloud-init</summary>
+          <LongTextField
+            says="User data"
+            hint="It begins with #cloud-config. Whoever may read the machine can read it."
+            {...form.bind("userData")}
+          />
+        </details>
+      )}
+      {hasIsoVolume(form.values) && (
+        <>
+          <TextField says="Room for the ISO" {...form.bind("isoSize")} />
+          <NoticeBox tone="info" title="The second node fetches this CD, too.">
+            <p>If the address does not answer that node, the drive is empty there, and Doctor says so.</p>
+          </NoticeBox>
+        </>
+      )}
+    </>
+  );
+}
+
+const FIRMWARES = [
+  ["bios", "BIOS"],
+  ["efi", "UEFI"],
+] as const;
+const DEVICES = [
+  ["virtio", "virtio, which is faster"],
+  ["plain", "SATA and e1000e, which need no drivers"],
+] as const;
+
+function MachineControls({ form, namespace }: { readonly form: Form<Fields>; readonly namespace: string }): ReactNode {
+  const networks = [POD_NETWORK, ...useListing("NetworkAttachmentDefinition", namespace).names];
+  const classes = useListing("StorageClass", undefined).names;
+  return (
+    <div className="tw-form__pair">
+      <TextField says="Processors" {...form.bind("processors")} />
+      <TextField says="Memory" {...form.bind("memory")} />
+      <TextField
+        says="Storage class"
+        hint="That of the cluster if empty."
+        suggestions={classes}
+        {...form.bind("storageClass")}
+      />
+      {form.values.source !== "template" && (
+        <>
+          <TextField says="Size of the disk" {...form.bind("diskSize")} />
+          <SelectField says="Firmware" options={FIRMWARES} {...form.bind("firmware")} />
+          <SelectField says="Disk and card" options={DEVICES} {...form.bind("devices")} />
+          <TextField
+            says="Network"
+            hint="On pod, connections end when the guest moves."
+            suggestions={networks}
+            {...form.bind("network")}
+          />
+        </>
+      )}
+    </div>
+  );
+}

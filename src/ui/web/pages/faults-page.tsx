@@ -1,0 +1,40 @@
+import { type ReactNode, useState } from "react";
+import { useConsole, useMachines, useNow, useTitle } from "../live.tsx";
+import { FaultList } from "../components/fault-list.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { OperationProgress, type SentOperation } from "../components/operation-button.tsx";
+import { classOfFeeds, sayIfLive, sayWhere } from "../components/page-head.tsx";
+
+export function FaultsPage(): ReactNode {
+  useTitle("Faults");
+  const { namespace } = useConsole();
+  const nowMs = useNow();
+  const { machines, feed } = useMachines();
+  const [sent, setSent] = useState<SentOperation | undefined>();
+  const vms = machines.map(({ vm }) => vm);
+  const faults = vms.flatMap(({ status }) => status?.faults ?? []);
+  const open = faults.filter(({ state }) => state !== "InService").length;
+  const asked = vms.find(({ metadata }) => metadata.name === sent?.name && metadata.namespace === sent.namespace);
+  return (
+    <div className={classOfFeeds(feed)}>
+      <header className="tw-head">
+        <div>
+          <h1>Faults</h1>
+          <p className="tw-head__sentence">{sayIfLive(feed, sayCount(faults.length, open, sayWhere(namespace)))}</p>
+        </div>
+      </header>
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={asked} />}
+      <FaultList vms={vms} nowMs={nowMs} onSent={setSent} isPage />
+    </div>
+  );
+}
+
+function sayCount(all: number, open: number, where: string): string {
+  if (all === 0) {
+    return `Nothing has failed${where}.`;
+  }
+  return open === 0
+    ? `All that failed${where} works again.`
+    : `${open} of ${all} ${open === 1 ? "needs" : "need"} somebody.`;
+}

@@ -1,0 +1,245 @@
+import { memo, type ReactNode, useDeferredValue, useMemo, useState } from "react";
+import { type ShownObject } from "../../api/console-protocol.ts";
+import { type ShownMachine, sortMachines, summarizeMachines, type Tone, TONES } from "../../core/protection-summary.ts";
+import { findSyncPercent } from "../../../cluster/core/objects/vm-views.ts";
+import { writeAgeOf } from "../../../lib/age.ts";
+import { round } from "../../../lib/round.ts";
+import { goTo, PageLink, useAddress, useFeed, useMachines, useNow, useTitle } from "../live.tsx";
+import { Button } from "../components/button.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { OpenChanges } from "../components/open-changes.tsx";
+import { OtherClusters } from "../components/other-clusters.tsx";
+import { classOfFeeds, sayIfLive } from "../components/page-head.tsx";
+import { PairGlyph } from "../components/pair-glyph.tsx";
+
+/** More rows than anybody reads would make every change slow; the worst are the first. */
+const ROWS_AT_FIRST = 50;
+const STATES: Readonly<Record<Tone, string>> = {
+  needsYou: "Needs somebody",
+  mending: "Not protected yet",
+  off: "Not running",
+  good: "Protected",
+};
+
+type Filter = { readonly text: string; readonly state: string; readonly namespace: string };
+
+/** The filter stands in the address, so that it can be sent to somebody else. */
+function useFilter(): readonly [Filter, (change: Partial<Filter>) => void] {
+  const [path = "", query = ""] = useAddress().split("?");
+  const given = new URLSearchParams(query);
+  const read = (name: keyof Filter): string => given.get(name) ?? "";
+  const filter = { text: read("text"), state: read("state"), namespace: read("namespace") };
+  const change = (next: Partial<Filter>): void => {
+    const parts = Object.entries({ ...filter, ...next }).filter(([, value]) => value !== "");
+    const text = new URLSearchParams(parts).toString();
+    goTo(text === "" ? path : `${path}?${text}`, true);
+  };
+  return [filter, change];
+}
+
+export function MachinesPage(): ReactNode {
+  useTitle("Virtual machines");
+  const { machines, feed } = useMachines();
+  const [filter, change] = useFilter();
+  const wanted = useDeferredValue(filter);
+  const sorted = useMemo(() => sortMachines(machines), [machines]);
+  const shown = useMemo(() => {
+    const text = wanted.text.toLowerCase();
+    return sorted.filter(
+      ({ vm: { metadata }, summary }) =>
+        `${metadata.namespace ?? ""}/${metadata.name}`.includes(text) &&
+        (wanted.state === "" || summary.tone === wanted.state) &&
+        (wanted.namespace === "" || metadata.namespace === wanted.namespace),
+    );
+  }, [sorted, wanted.text, wanted.state, wanted.namespace]);
+  const namespaces = useMemo(
+    () => [...new Set(machines.map(({ vm }) => vm.metadata.namespace ?? ""))].toSorted(),
+    [machines],
+  );
+  if (feed.phase === "live" && machines.length === 0) {
+    return (
+      <>
+        <OtherClusters isBehind={false} />
+        <NothingYet />
+      </>
+    );
+  }
+  return (
+    <div className={classOfFeeds(feed)}>
+      <header className="tw-head">
+        <div>
+          <h1>Virtual machines</h1>
+          <p className="tw-head__sentence">{sayIfLive(feed, summarizeMachines(machines))}</p>
+        </div>
+        <div className="tw-head__do">
+          <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
+            Import a machine
+          </PageLink>
+          <PageLink to={{ tag: "create" }} className="pf-v6-c-button pf-m-secondary">
+            Create a machine
+          </PageLink>
+          <PageLink to={{ tag: "protect" }} className="pf-v6-c-button pf-m-primary">
+            Protect a machine
+          </PageLink>
+        </div>
+      </header>
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <OpenChanges />
+      <OtherClusters isBehind={feed.phase === "loading"} />
+      <search className="tw-filter">
+        <input
+          type="search"
+          id="search"
+          aria-label="Find a name"
+          placeholder="Find a name"
+          value={filter.text}
+          onChange={({ target }) => {
+            change({ text: target.value });
+          }}
+        />
+        <Choice
+          says="State"
+          value={filter.state}
+          options={TONES.map((tone) => [tone, STATES[tone]])}
+          onChange={(state) => {
+            change({ state });
+          }}
+        />
+        <Choice
+          says="Namespace"
+          value={filter.namespace}
+          options={namespaces.map((name) => [name, name])}
+          onChange={(namespace) => {
+            change({ namespace });
+          }}
+        />
+      </search>
+      <MachineTable machines={shown} />
+    </div>
+  );
+}
+
+type ChoiceProps = {
+  readonly says: string;
+  readonly value: string;
+  readonly options: readonly (readonly [string, string])[];
+  readonly onChange: (value: string) => void;
+};
+
+function Choice({ says, value, options, onChange }: ChoiceProps): ReactNode {
+  return (
+    <select
+      aria-label={says}
+      value={value}
+      onChange={({ target }) => {
+        onChange(target.value);
+      }}
+    >
+      <option value="">{says}: all</option>
+      {options.map(([name, label]) => (
+        <option key={name} value={name}>
+          {label}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+function MachineTable({ machines }: { readonly machines: readonly ShownMachine[] }): ReactNode {
+  const nowMs = useNow(10_000);
+  const [rowsMax, setRowsMax] = useState(ROWS_AT_FIRST);
+  return (
+    <>
+      <table className="tw-table">
+        <thead>
+          <tr>
+            <th scope="col">Name</th>
+            <th scope="col">State</th>
+            <th scope="col">Primary</th>
+            <th scope="col">Standby</th>
+            <th scope="col" className="tw-table__number">
+              Added latency
+            </th>
+          </tr>
+        </thead>
+        <tbody>
+          {machines.slice(0, rowsMax).map((machine) => (
+            <MachineRow key={machine.vm.metadata.uid ?? machine.vm.metadata.name} machine={machine} nowMs={nowMs} />
+          ))}
+        </tbody>
+      </table>
+      {machines.length > rowsMax && (
+        <Button
+          onPress={() => {
+            setRowsMax(Infinity);
+          }}
+        >
+          Show all {machines.length.toLocaleString("en")}
+        </Button>
+      )}
+    </>
+  );
+}
+
+function writeProgress({ vm, summary: { tone, since } }: ShownMachine, nowMs: number): string {
+  const percent = tone === "mending" ? findSyncPercent(vm) : undefined;
+  const age = since === undefined ? "" : `for ${writeAgeOf(since, nowMs)}`;
+  return percent === undefined ? age : `${Math.floor(percent)} % copied`;
+}
+
+function writeLatency({ vm, summary: { tone } }: ShownMachine): string {
+  const latency = tone === "good" ? vm.status?.checkpoint?.addedLatency.p50Ms : undefined;
+  return latency === undefined ? "—" : `${round(latency)} ms`;
+}
+
+type MachineRowProps = { readonly machine: ShownMachine; readonly nowMs: number };
+
+const MachineRow = memo(function MachineRow({ machine: { vm, summary }, nowMs }: MachineRowProps): ReactNode {
+  const { name, namespace = "" } = vm.metadata;
+  const { tone, word } = summary;
+  const { primary, standby } = vm.status ?? {};
+  return (
+    <tr>
+      <th scope="row">
+        <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
+        <small>{namespace}</small>
+      </th>
+      <td>
+        <div className="tw-table__state">
+          <PairGlyph tone={tone} />
+          <span>
+            {word}
+            <small>{writeProgress({ vm, summary }, nowMs)}</small>
+          </span>
+        </div>
+      </td>
+      <td className="tw-table__wide">{primary?.node ?? "—"}</td>
+      <td className="tw-table__wide">{standby?.node ?? "—"}</td>
+      <td className="tw-table__wide tw-table__number">{writeLatency({ vm, summary })}</td>
+    </tr>
+  );
+});
+
+function NothingYet(): ReactNode {
+  const { objects } = useFeed<ShownObject>("VirtualMachine");
+  return (
+    <div className="tw-empty">
+      <OpenChanges />
+      <PairGlyph tone="off" />
+      <h1>No virtual machine is protected yet</h1>
+      <p>
+        A protected machine has a copy on a second node that is a few milliseconds old. When its node fails, the copy
+        goes on.
+        {objects.length > 0 && ` Virtual machines in this cluster: ${objects.length}.`}
+      </p>
+      <PageLink to={{ tag: "protect" }} className="pf-v6-c-button pf-m-primary">
+        Protect a machine
+      </PageLink>
+      <p className="tw-inline">
+        <PageLink to={{ tag: "import" }}>Import a machine</PageLink>
+        <PageLink to={{ tag: "create" }}>Create a machine</PageLink>
+        <PageLink to={{ tag: "doctor" }}>Check the cluster</PageLink>
+      </p>
+    </div>
+  );
+}

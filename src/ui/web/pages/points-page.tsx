@@ -1,0 +1,157 @@
+/** The recovery points of one machine: where they go, which there are, and the way to the site that has them. */
+import { type ReactNode, useState } from "react";
+import { toSentence } from "../../core/protection-summary.ts";
+import { listPointColumns } from "../../core/recovery-table.ts";
+import { hasPolicy, listRecoveryFields } from "../../core/recovery-text.ts";
+import { findReturnStatus, isReturnAsked, listReturnFields } from "../../core/return-request.ts";
+import { type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
+import { findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { PageLink, useConsole, useFeed, useMachine, useNow } from "../live.tsx";
+import { callOffReturn, choosePolicy, sendBack } from "../machine-operations.ts";
+import { ColumnTable } from "../components/column-table.tsx";
+import { FactList } from "../components/fact-list.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { SelectField } from "../components/form-controls.tsx";
+import { OperationButton, OperationProgress, type SentOperation } from "../components/operation-button.tsx";
+import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../components/page-head.tsx";
+import { StepList } from "../components/step-list.tsx";
+import { type MachineAddress } from "../route.ts";
+
+export function PointsPage(address: MachineAddress): ReactNode {
+  const { machine, feed } = useMachine(address);
+  const [sent, setSent] = useState<SentOperation | undefined>();
+  const vm = machine?.vm;
+  return (
+    <div className={classOfFeeds(feed)}>
+      <PageHead
+        title={`Recovery points of ${address.name}`}
+        sentence={vm === undefined ? sayMissing(feed.phase) : sayIfLive(feed, sayPoints(vm))}
+        of={address}
+      />
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={vm} />}
+      {vm !== undefined && (
+        <>
+          <PolicyChoice vm={vm} onSent={setSent} />
+          {vm.status?.recovery?.use === "Takeover" && (
+            <WayBack vm={vm} site={vm.status.recovery.site} onSent={setSent} />
+          )}
+          {hasPolicy(vm) && <Points vm={vm} />}
+        </>
+      )}
+    </div>
+  );
+}
+
+const sayPoints = (vm: ShownVm): string =>
+  hasPolicy(vm)
+    ? toSentence(findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not looked yet")
+    : `None are made: ${vm.metadata.name} would be lost with this site.`;
+
+const findPolicyName = ({ spec }: ShownVm): string | undefined => spec?.disasterRecovery?.policyRef.name;
+
+function PolicyChoice({
+  vm,
+  onSent,
+}: {
+  readonly vm: ShownVm;
+  readonly onSent: (sent: SentOperation) => void;
+}): ReactNode {
+  const { cluster } = useConsole();
+  const feed = useFeed<ShownPolicy>("DRPolicy");
+  const names = feed.objects.map(({ metadata }) => metadata.name).toSorted();
+  const now = findPolicyName(vm);
+  const [given, setGiven] = useState<string | undefined>();
+  const chosen = given ?? now ?? names[0];
+  return (
+    <>
+      {feed.phase === "refused" && <FeedNotice feed={feed} kind="DRPolicy" />}
+      {feed.phase === "live" && chosen === undefined && (
+        <p>This cluster has no DRPolicy. An administrator makes one for each vault.</p>
+      )}
+      {chosen !== undefined && (
+        <div className="tw-inline">
+          <SelectField says="DRPolicy" options={names} value={chosen} onChange={setGiven} />
+          {chosen !== now && (
+            <OperationButton operation={choosePolicy(cluster, vm, chosen)} vm={vm} look="primary" onSent={onSent} />
+          )}
+          {now !== undefined && (
+            <OperationButton operation={choosePolicy(cluster, vm, undefined)} vm={vm} onSent={onSent} />
+          )}
+        </div>
+      )}
+    </>
+  );
+}
+
+function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const nowMs = useNow();
+  const { points = [] } = vm.status?.disasterRecovery ?? {};
+  return (
+    <section className="tw-section" aria-labelledby="points">
+      <h2 id="points">Points</h2>
+      <FactList facts={listRecoveryFields(vm, nowMs).filter(([name]) => name !== "Points")} />
+      {points.length > 0 && (
+        <>
+          <ColumnTable says="Table of the points" columns={listPointColumns(nowMs)} rows={points} />
+          <p>The vault may have older ones. A point is tested or started at the site of the vault.</p>
+          <OtherSites vm={vm} />
+        </>
+      )}
+    </section>
+  );
+}
+
+/** Links to the form of each other cluster of this console, filled in for this guest. */
+function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const { cluster, clusters } = useConsole();
+  const guest = `${vm.metadata.namespace ?? ""}/${vm.metadata.name}`;
+  const others = clusters.clusters.filter(({ name }) => name !== cluster);
+  return others.length === 0 ? (
+    <p>Open the console of that site, and choose Recovery, Bring a guest here, for {guest}.</p>
+  ) : (
+    <div className="tw-inline">
+      {others.map(({ name }) => (
+        <PageLink key={name} to={{ tag: "recover" }} cluster={name} query={{ guest, verb: "test" }}>
+          Test it at {name}
+        </PageLink>
+      ))}
+    </div>
+  );
+}
+
+/** The index of the step that is due in each phase of a return. */
+const DUE_STEPS = {
+  CalledOff: 0,
+  Overtaken: 0,
+  Asked: 0,
+  Sending: 1,
+  Copying: 2,
+  Stopping: 3,
+  Finishing: 3,
+  Returned: 4,
+} as const;
+
+type WayBackProps = { readonly vm: ShownVm; readonly site: string; readonly onSent: (sent: SentOperation) => void };
+
+function WayBack({ vm, site, onSent }: WayBackProps): ReactNode {
+  const { cluster } = useConsole();
+  const known = findReturnStatus(vm);
+  const phase = known?.phase ?? "CalledOff";
+  const steps = [
+    ["Ask for it", `${site} has to be back, and to have the guest still. Only the difference crosses the line.`],
+    ["Send what it has written", "The vault of this site gets it. The guest runs on here."],
+    [`Bring the disks at ${site} up to date`, "The guest runs on here."],
+    ["Hand it over", `The guest stands still here, the rest follows, and it boots at ${site}. No write is lost.`],
+  ] as const;
+  const operation = isReturnAsked(vm) || phase !== "CalledOff" ? callOffReturn(cluster, vm) : sendBack(cluster, vm);
+  return (
+    <section className="tw-section" aria-labelledby="return">
+      <h2 id="return">Return to {site}</h2>
+      <StepList steps={steps} due={DUE_STEPS[phase]}>
+        <OperationButton operation={operation} vm={vm} onSent={onSent} />
+      </StepList>
+      {known !== undefined && <FactList facts={listReturnFields(vm)} />}
+    </section>
+  );
+}

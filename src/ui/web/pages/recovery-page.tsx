@@ -1,0 +1,193 @@
+/** Disaster recovery at this site: the guests that were brought here, where points go, and how well they kept their objective. */
+import { type ReactNode, useState } from "react";
+import { sortWorstFirst, type Summarized, summarizePolicy } from "../../core/condition-summary.ts";
+import { encodeManifest } from "../../core/manifests.ts";
+import { summarizeArrival } from "../../core/new-recovery.ts";
+import { encodeLatenessRow, type LatenessRow, listReportColumns, summarizeVms } from "../../core/recovery-table.ts";
+import { hasPolicy, hasFreshPoint } from "../../core/recovery-text.ts";
+import { type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { writeAge } from "../../../lib/age.ts";
+import { writeCsv } from "../../../lib/csv.ts";
+import { PageLink, useConsole, useFeed, useMachines, useNow } from "../live.tsx";
+import { endProtection } from "../machine-operations.ts";
+import { Button } from "../components/button.tsx";
+import { ColumnTable } from "../components/column-table.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { SelectField } from "../components/form-controls.tsx";
+import { Figure } from "../components/guest-figures.tsx";
+import { FoldedManifest } from "../components/manifest-box.tsx";
+import { OperationButton } from "../components/operation-button.tsx";
+import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
+import { SiteCredentials } from "../components/site-secret-button.tsx";
+import { StateMark } from "../components/state-mark.tsx";
+import { SummaryHead } from "../components/summary-head.tsx";
+import { saveFile } from "../save-file.ts";
+
+export function RecoveryPage(): ReactNode {
+  const { machines, feed } = useMachines();
+  const policies = useFeed<ShownPolicy>("DRPolicy");
+  const vms = machines.map(({ vm }) => vm);
+  const sending = vms.filter(hasPolicy);
+  return (
+    <div className={classOfFeeds(feed, policies)}>
+      <PageHead title="Recovery" sentence={sayIfLive(feed, saySending(sending))}>
+        <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
+          Bring a guest here
+        </PageLink>
+        <SiteCredentials />
+      </PageHead>
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      {policies.phase === "refused" && <FeedNotice feed={policies} kind="DRPolicy" />}
+      <Arrivals vms={vms.filter(({ spec }) => spec?.recoverFrom !== undefined)} />
+      {sortWorstFirst(policies.objects, summarizePolicy).map((policy) => (
+        <Policy key={policy.object.metadata.name} {...policy} />
+      ))}
+      {sending.length > 0 && <Report vms={sending} />}
+    </div>
+  );
+}
+
+function saySending(vms: readonly ShownVm[]): string {
+  if (vms.length === 0) {
+    return "No guest sends recovery points. With a DRPolicy they go to a vault at another site, where the guest can start after the loss of this one.";
+  }
+  const late = vms.filter((vm) => !hasFreshPoint(vm)).length;
+  return late === 0
+    ? "If this site were lost now, every guest that sends recovery points would have one that is new enough."
+    : `If this site were lost now, ${late} of the ${vms.length} guests that send recovery points would have none that is new enough.`;
+}
+
+function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
+  const { cluster } = useConsole();
+  return vms.length === 0 ? null : (
+    <section className="tw-section" aria-labelledby="arrivals">
+      <h2 id="arrivals">From other sites</h2>
+      <ul>
+        {sortWorstFirst(vms, summarizeArrival).map(({ object: vm, summary }) => {
+          const { name, namespace = "" } = vm.metadata;
+          return (
+            <li key={`${namespace}/${name}`} className="tw-node">
+              <div>
+                <p className="tw-state">
+                  <StateMark tone={summary.tone} />
+                  <b>{summary.word}</b>
+                  <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
+                </p>
+                <p>{summary.sentence}</p>
+              </div>
+              {vm.spec?.recoverFrom?.use === "Test" ? (
+                <OperationButton operation={endProtection(cluster, vm)} vm={vm} onSent={() => undefined} />
+              ) : (
+                (summary.tone === "good" || summary.word === "Returning") && (
+                  <PageLink to={{ tag: "points", namespace, name }} className="pf-v6-c-button pf-m-secondary">
+                    Return {name}
+                  </PageLink>
+                )
+              )}
+            </li>
+          );
+        })}
+      </ul>
+    </section>
+  );
+}
+
+function Policy({ object, summary }: Summarized<ShownPolicy>): ReactNode {
+  const { name } = object.metadata;
+  const { guests, oldestPointSeconds, withinObjectivePercent } = object.status ?? {};
+  const { target, recoveryPointObjectiveSeconds = 0 } = object.spec ?? {};
+  return (
+    <section className="tw-section" aria-label={`DRPolicy ${name}`}>
+      <SummaryHead name={`DRPolicy ${name}`} summary={summary} />
+      <dl className="tw-figures">
+        {guests !== undefined && (
+          <Figure
+            says="New enough"
+            value={`${guests.fresh} of ${guests.count}`}
+            note={`guests, at ${target?.endpoint ?? "the vault"}`}
+          />
+        )}
+        {oldestPointSeconds !== undefined && (
+          <Figure
+            says="Furthest behind"
+            value={writeAge(1_000 * oldestPointSeconds)}
+            note={`your objective is ${writeAge(1_000 * recoveryPointObjectiveSeconds)}`}
+          />
+        )}
+        {withinObjectivePercent !== undefined && (
+          <Figure
+            says="Within the objective"
+            value={String(withinObjectivePercent)}
+            unit="%"
+            note="of the last 30 days"
+          />
+        )}
+      </dl>
+      <FoldedManifest says={`YAML of ${name}`} objects={[encodeManifest(object)]} />
+    </section>
+  );
+}
+
+const DAY_MS = 86_400_000;
+const PERIODS = [
+  ["", "All that is known"],
+  ["1", "The last day"],
+  ["7", "The last week"],
+  ["30", "The last 30 days"],
+  ["90", "The last 90 days"],
+] as const;
+/** The file has all rows. */
+const ROWS_MAX = 200;
+
+function saveReport(rows: readonly LatenessRow[]): void {
+  const text = `${writeCsv(rows.map(encodeLatenessRow)).join("\n")}\n`;
+  saveFile("recovery-report.csv", new Blob([text], { type: "text/csv" }));
+}
+
+function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
+  const nowMs = useNow();
+  const [days, setDays] = useState("");
+  const key = (vm: ShownVm): string => `${String(hasFreshPoint(vm))} ${vm.metadata.name}`;
+  const sorted = vms.toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
+  const rows = summarizeVms(sorted, { nowMs, sinceMs: days === "" ? undefined : Number(days) * DAY_MS });
+  return (
+    <section className="tw-section" aria-labelledby="report">
+      <h2 id="report">Report</h2>
+      <p>
+        For how much of the time the newest point was as new as its policy wants. Not known is the time in which nobody
+        looked, or the guest did not run.
+      </p>
+      <div className="tw-inline">
+        <SelectField says="Period" options={PERIODS} value={days} onChange={setDays} />
+        <Button
+          onPress={() => {
+            saveReport(rows);
+          }}
+        >
+          Save as CSV
+        </Button>
+      </div>
+      <ColumnTable
+        says="Table of the report"
+        columns={listReportColumns({ withNamespace: false, nowMs })}
+        rows={rows.slice(0, ROWS_MAX)}
+        renderName={({
+          vm: {
+            metadata: { name, namespace = "" },
+          },
+        }) => (
+          <>
+            <PageLink to={{ tag: "points", namespace, name }}>{name}</PageLink>
+            <small>{namespace}</small>
+          </>
+        )}
+      />
+      {rows.length > ROWS_MAX && (
+        <p>
+          These are {ROWS_MAX} of {rows.length}, the late ones first. The file has all.
+        </p>
+      )}
+    </section>
+  );
+}

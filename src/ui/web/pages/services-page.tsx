@@ -1,0 +1,115 @@
+/** How the services of all guests answer, and what depends on what: `kubectl twinrun slow`. */
+import { type ReactNode, useMemo, useState } from "react";
+import { splitMap } from "../../core/map-layout.ts";
+import { buildServiceMap, listMapRows, type ServiceMap } from "../../core/service-map.ts";
+import { rankServices, type ShownService, summarizeServices } from "../../core/service-summary.ts";
+import { dependencyColumns, listServiceColumns } from "../../core/service-tables.ts";
+import { PageLink, useMachines, useNow } from "../live.tsx";
+import { Button } from "../components/button.tsx";
+import { ColumnTable } from "../components/column-table.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { LazyFold } from "../components/lazy-fold.tsx";
+import { FirstProbe } from "../components/machine-services.tsx";
+import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
+import { ServiceDrawing } from "../components/service-drawing.tsx";
+import { StateMark } from "../components/state-mark.tsx";
+
+/** Thousands of rows would make every change of one machine slow. The worst come first. */
+const SHOWN_MAX = { sentences: 8, drawings: 12, rows: 100 } as const;
+
+export function ServicesPage(): ReactNode {
+  const nowMs = useNow();
+  const { feed } = useMachines();
+  const [showsAll, setShowsAll] = useState(false);
+  const services = useMemo(() => rankServices(feed.objects, nowMs), [feed.objects, nowMs]);
+  const map = useMemo(() => buildServiceMap(feed.objects, { nowMs, isComplete: true }), [feed.objects, nowMs]);
+  const parts = useMemo(() => splitMap(map), [map]);
+  const cut = <T,>(all: readonly T[], max: number): readonly T[] => (showsAll ? all : all.slice(0, max));
+  const troubled = services.filter(({ summary }) => summary.state !== "Met");
+  const isCut =
+    services.length > SHOWN_MAX.rows || parts.length > SHOWN_MAX.drawings || troubled.length > SHOWN_MAX.sentences;
+  return (
+    <div className={classOfFeeds(feed)}>
+      <PageHead title="Services" sentence={sayIfLive(feed, summarizeServices(services))}>
+        {isCut && !showsAll && (
+          <Button
+            onPress={() => {
+              setShowsAll(true);
+            }}
+          >
+            Show all, not only the worst
+          </Button>
+        )}
+      </PageHead>
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      {feed.phase === "live" && services.length === 0 && <FirstProbe />}
+      <Sentences services={cut(troubled, SHOWN_MAX.sentences)} />
+      {map.size > 0 && <MapSection map={map} parts={cut(parts, SHOWN_MAX.drawings)} />}
+      {services.length > 0 && (
+        <section className="tw-section" aria-labelledby="probed">
+          <h2 id="probed">Machines with probes</h2>
+          <ColumnTable
+            says="The worst probe of each machine"
+            columns={listServiceColumns(false)}
+            rows={cut(services, SHOWN_MAX.rows)}
+            renderName={(service) => (
+              <>
+                <MachineLink {...service} />
+                <small>{service.vm.metadata.namespace}</small>
+              </>
+            )}
+          />
+        </section>
+      )}
+    </div>
+  );
+}
+
+function MachineLink({ vm: { metadata } }: ShownService): ReactNode {
+  const { namespace = "", name } = metadata;
+  return <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>;
+}
+
+function Sentences({ services }: { readonly services: readonly ShownService[] }): ReactNode {
+  return (
+    <ul className="tw-slow">
+      {services.map(({ vm, summary }) => (
+        <li key={`${vm.metadata.namespace ?? ""}/${vm.metadata.name}`}>
+          <StateMark tone={summary.tone} />
+          <MachineLink vm={vm} summary={summary} />
+          <p>{summary.sentence}</p>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+function MapSection({ map, parts }: { readonly map: ServiceMap; readonly parts: readonly ServiceMap[] }): ReactNode {
+  return (
+    <section className="tw-section" aria-labelledby="map">
+      <h2 id="map">Service map</h2>
+      <p className="tw-aside">
+        An arrow leads to what a machine depends on, and says how soon that answers. It is bold if that is slow, fails
+        or is missing, and dashed if that is not measured.
+      </p>
+      <div className="tw-maps">
+        {parts.map((part) => (
+          <ServiceDrawing key={[...part.keys()].sort()[0]} part={part} />
+        ))}
+      </div>
+      <LazyFold says="The map as a list">
+        <Dependencies map={map} />
+      </LazyFold>
+    </section>
+  );
+}
+
+function Dependencies({ map }: { readonly map: ServiceMap }): ReactNode {
+  return (
+    <ColumnTable
+      says="Dependencies"
+      columns={dependencyColumns}
+      rows={listMapRows(map).filter(({ from }) => from !== undefined)}
+    />
+  );
+}

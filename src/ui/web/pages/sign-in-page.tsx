@@ -1,0 +1,118 @@
+import { type SyntheticEvent, type ReactNode, useState } from "react";
+import { type ConsoleClusters } from "../../api/console-protocol.ts";
+import { writePath } from "../route.ts";
+import { signIn } from "../api-client.ts";
+
+type SignInPageProps = {
+  readonly clusters: ConsoleClusters;
+  readonly cluster: string;
+  /** Something that was refused before. */
+  readonly trouble: string;
+  readonly onSignedIn: () => void;
+};
+
+export function SignInPage({ clusters, cluster, trouble, onSignedIn }: SignInPageProps): ReactNode {
+  const provider = clusters.clusters.find(({ name }) => name === cluster)?.provider;
+  return (
+    <main className="tw-sign-in">
+      <h1>Twinrun</h1>
+      <Trouble says={trouble} />
+      {clusters.signsInWith === "address" ? (
+        <p>
+          Open the address that <code>kubectl twinrun console</code> has printed.
+        </p>
+      ) : (
+        <>
+          {provider !== undefined && <ProviderButton cluster={cluster} provider={provider} />}
+          <TokenForm cluster={cluster} isSecond={provider !== undefined} onSignedIn={onSignedIn} />
+          <OtherClusters names={clusters.clusters.map(({ name }) => name).filter((name) => name !== cluster)} />
+        </>
+      )}
+    </main>
+  );
+}
+
+function Trouble({ says }: { readonly says: string }): ReactNode {
+  return says === "" ? null : (
+    <p className="tw-dialog__trouble" role="alert">
+      {says}
+    </p>
+  );
+}
+
+function ProviderButton({ cluster, provider }: { readonly cluster: string; readonly provider: string }): ReactNode {
+  const [trouble, setTrouble] = useState("");
+  const begin = (): void => {
+    setTrouble("");
+    signIn({ cluster, returnTo: location.pathname + location.search }).then(
+      ({ address = "/" }) => {
+        location.assign(address);
+      },
+      (error: unknown) => {
+        setTrouble((error as Error).message);
+      },
+    );
+  };
+  return (
+    <>
+      <p>You can do here what you may do in {cluster}, and nothing else.</p>
+      <button type="button" className="pf-v6-c-button pf-m-primary" onClick={begin}>
+        <span className="pf-v6-c-button__text">Sign in at {provider}</span>
+      </button>
+      <Trouble says={trouble} />
+    </>
+  );
+}
+
+/** A user may have rights in another cluster only, or this one may be the cluster that is down. */
+function OtherClusters({ names }: { readonly names: readonly string[] }): ReactNode {
+  return names.map((name) => (
+    <p key={name}>
+      <a href={writePath({ cluster: name, place: { tag: "machines" } })}>Go to {name}</a>
+    </p>
+  ));
+}
+
+type TokenFormProps = Pick<SignInPageProps, "cluster" | "onSignedIn"> & {
+  /** The identity provider is the first choice. */
+  readonly isSecond: boolean;
+};
+
+function TokenForm({ cluster, isSecond, onSignedIn }: TokenFormProps): ReactNode {
+  const [token, setToken] = useState("");
+  const [trouble, setTrouble] = useState("");
+  const send = (event: SyntheticEvent): void => {
+    event.preventDefault();
+    setTrouble("");
+    signIn({ cluster, token: token.trim() }).then(onSignedIn, (error: unknown) => {
+      setTrouble((error as Error).message);
+    });
+  };
+  return (
+    <form onSubmit={send}>
+      <p>
+        {isSecond ? "Or sign" : "Sign"} in to {cluster} with a token that its API server knows. You can do here what the
+        token may do, and nothing else.
+      </p>
+      <label className="tw-field">
+        <span>Token</span>
+        <input
+          type="password"
+          value={token}
+          autoComplete="off"
+          required
+          onChange={({ target }) => {
+            setToken(target.value);
+          }}
+        />
+      </label>
+      <Trouble says={trouble} />
+      <button type="submit" className={`pf-v6-c-button ${isSecond ? "pf-m-secondary" : "pf-m-primary"}`}>
+        <span className="pf-v6-c-button__text">Sign in</span>
+      </button>
+      <p>
+        For a service account: <code>kubectl create token NAME -n NAMESPACE</code>
+      </p>
+    </form>
+  );
+}

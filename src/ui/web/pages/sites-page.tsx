@@ -1,0 +1,154 @@
+/** The pairs of sites that guests are spread over, and the quorums that decide which side may run a guest. */
+import { type ReactNode } from "react";
+import { sortWorstFirst, type Summarized, summarizeSites } from "../../core/condition-summary.ts";
+import { encodeManifest } from "../../core/manifests.ts";
+import { listQuorumUses, type QuorumUse } from "../../core/quorum-summary.ts";
+import { type ShownSites } from "../../../cluster/core/objects/object-views.ts";
+import { round } from "../../../lib/round.ts";
+import { PageLink, useFeed, useMachines } from "../live.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { Figure } from "../components/guest-figures.tsx";
+import { FoldedManifest } from "../components/manifest-box.tsx";
+import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
+import { LinkLine } from "../components/pair-map.tsx";
+import { StateMark } from "../components/state-mark.tsx";
+import { SummaryHead } from "../components/summary-head.tsx";
+
+export function SitesPage(): ReactNode {
+  const feed = useFeed<ShownSites>("SplitSitePair");
+  const pairs = sortWorstFirst(feed.objects, summarizeSites);
+  return (
+    <div className={classOfFeeds(feed)}>
+      <PageHead title="Sites and quorum" sentence={sayIfLive(feed, sayPairs(pairs))} />
+      <FeedNotice feed={feed} kind="SplitSitePair" />
+      {pairs.map((pair) => (
+        <SitePair key={pair.object.metadata.name} {...pair} />
+      ))}
+      <Quorums />
+    </div>
+  );
+}
+
+function sayPairs(pairs: readonly Summarized<ShownSites>[]): string {
+  if (pairs.length === 0) {
+    return "No sites are named. A SplitSitePair puts the two sides of a guest into two buildings, so that it survives the loss of one.";
+  }
+  const wrong = pairs.filter(({ summary }) => summary.tone !== "good").map(({ object }) => object.metadata.name);
+  return wrong.length === 0 ? "All sites are ready." : `Not as it should be: ${wrong.join(", ")}.`;
+}
+
+function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
+  const { name } = object.metadata;
+  const { links = [], guestsCount = 0 } = object.status ?? {};
+  const [first, second] = object.spec?.sites ?? [];
+  return (
+    <section className="tw-section" aria-label={`Sites ${name}`}>
+      <SummaryHead name={name} summary={summary} />
+      <div className="tw-pair tw-pair--sites">
+        <Site pair={object} site={first} />
+        <div className="tw-between">
+          {links.length === 0 && <p>No guest uses a link</p>}
+          <ul className="tw-links">
+            {links.map((link) => (
+              <LinkLine
+                key={link.name}
+                isBusy={link.dataCount > 0 && link.aliveCount === link.guestsCount}
+                link={{ name: link.name, alive: link.aliveCount === link.guestsCount, rttMs: link.roundTrip?.p50Ms }}
+              />
+            ))}
+          </ul>
+        </div>
+        <Site pair={object} site={second} />
+      </div>
+      <dl className="tw-figures">
+        <RoundTrip pair={object} />
+        <Figure says="Guests" value={String(guestsCount)} note="with one side in each site" />
+      </dl>
+      <FoldedManifest says={`YAML of ${name}`} objects={[encodeManifest(object)]} />
+    </section>
+  );
+}
+
+function RoundTrip({ pair: { spec, status } }: { readonly pair: ShownSites }): ReactNode {
+  const ms = status?.roundTripMs;
+  const note = `your limit is ${spec?.maxRoundTripMs ?? "unknown"}`;
+  return ms === undefined ? (
+    <Figure says="Round trip" value="Not measured" note={note} />
+  ) : (
+    <Figure says="Round trip" value={round(ms)} unit="ms" note={note} />
+  );
+}
+
+type SiteProps = {
+  readonly pair: ShownSites;
+  readonly site: NonNullable<NonNullable<ShownSites["spec"]>["sites"]>[number] | undefined;
+};
+
+function Site({ pair, site }: SiteProps): ReactNode {
+  const {
+    nodesCount = 0,
+    fitNodesCount = 0,
+    quorums = [],
+  } = pair.status?.sites?.find(({ name }) => name === site?.name) ?? {};
+  return (
+    <div className={fitNodesCount === 0 ? "tw-side tw-side--none" : "tw-side"}>
+      <p>Site</p>
+      <p className="tw-side__node">{site?.name}</p>
+      <p className="tw-side__fact">
+        {fitNodesCount} of {nodesCount} nodes can take a guest
+      </p>
+      {quorums.map(({ seat, reachable, latencyMs, guestsCount }) => (
+        <p key={seat} className={reachable ? "tw-side__fact" : "tw-side__fact tw-warning"}>
+          {reachable ? "reaches" : "does not reach"} the {seat} quorum
+          {reachable && latencyMs !== undefined && ` in\u00a0${round(latencyMs)}\u00a0ms`}
+          {guestsCount > 0 && "; it is in force"}
+        </p>
+      ))}
+    </div>
+  );
+}
+
+function Quorums(): ReactNode {
+  const { machines, feed } = useMachines();
+  const uses = feed.phase === "refused" ? [] : listQuorumUses(machines.map(({ vm }) => vm));
+  return (
+    <section className="tw-section" aria-labelledby="quorums">
+      <h2 id="quorums">Quorum</h2>
+      <p>
+        It decides which side may run a guest. Without it guests run on, and nothing can take over.
+        {feed.phase === "live" && uses.length === 0 && " No guest that runs says whether it reaches one."}
+      </p>
+      {feed.phase === "refused" && <FeedNotice feed={feed} kind="ProtectedVM" />}
+      <ul className="tw-tasks">
+        {uses.map((use) => (
+          <Quorum key={use.addresses} {...use} />
+        ))}
+      </ul>
+    </section>
+  );
+}
+
+const SHOWN_MAX = 10;
+
+function Quorum({ addresses, isAlternate, guestsCount, cutOff }: QuorumUse): ReactNode {
+  return (
+    <li>
+      <p className="tw-state">
+        <StateMark tone={cutOff.length === 0 ? "good" : "needsYou"} />
+        <b>{addresses === "" ? "The quorum of the installation" : addresses}</b>
+      </p>
+      <p>
+        {isAlternate && "The alternate, which stands in for the preferred one. "}
+        Reached by {guestsCount - cutOff.length} of the {guestsCount} guests that it decides for.
+        {cutOff.length > 0 && " No failover now:"}
+        {cutOff.slice(0, SHOWN_MAX).map(({ metadata: { name, namespace = "" } }) => (
+          <span key={`${namespace}/${name}`}>
+            {" "}
+            <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
+          </span>
+        ))}
+        {cutOff.length > SHOWN_MAX && ` and ${cutOff.length - SHOWN_MAX} more`}
+      </p>
+    </li>
+  );
+}

@@ -1,0 +1,50 @@
+/** The manifests of a protected VM and of its VirtualMachine, as one would keep them in Git. */
+import { type ReactNode } from "react";
+import { machineNameOf } from "../../../api/recover-from.ts";
+import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import { encodeManifest } from "../../core/manifests.ts";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { useFeed, useMachine } from "../live.tsx";
+import { FeedNotice } from "../components/feed-notice.tsx";
+import { ManifestBox } from "../components/manifest-box.tsx";
+import { classOfFeeds, PageHead, sayMissing } from "../components/page-head.tsx";
+import { type MachineAddress } from "../route.ts";
+
+export function YamlPage(address: MachineAddress): ReactNode {
+  const { machine, feed } = useMachine(address);
+  const title = `YAML of ${address.name}`;
+  return (
+    <div className={classOfFeeds(feed)}>
+      <PageHead
+        title={title}
+        sentence={machine === undefined ? sayMissing(feed.phase) : "For kubectl apply, or for Git."}
+        of={address}
+      />
+      <FeedNotice feed={feed} kind="ProtectedVM" />
+      {machine !== undefined && (
+        <>
+          <ManifestBox says={title} objects={[encodeManifest(machine.vm)]} />
+          <OwnMachine vm={machine.vm} />
+        </>
+      )}
+    </div>
+  );
+}
+
+function OwnMachine({ vm }: { readonly vm: ShownVm }): ReactNode {
+  const machine = useFeed<ClusterObject>("VirtualMachine").objects.find(
+    ({ metadata }) => metadata.namespace === vm.metadata.namespace && metadata.name === machineNameOf(vm),
+  );
+  return (
+    machine !== undefined && (
+      <section className="tw-section" aria-labelledby="machine">
+        <h2 id="machine">Its VirtualMachine</h2>
+        <p>
+          As it is without protection. A tool that applies it from Git has to leave spec.runStrategy and spec.template
+          alone while it is protected.
+        </p>
+        <ManifestBox says={`YAML of VirtualMachine ${machine.metadata.name}`} objects={[encodeManifest(machine)]} />
+      </section>
+    )
+  );
+}

@@ -1,0 +1,63 @@
+/** The files that a user has given to the page, looked at as the command line looks at them. Only the browser opens them. */
+import { type FileSource, type FoundFile } from "../../../transfer/files/file-source.ts";
+import { ImageDisk } from "../../../transfer/files/image-disk.ts";
+import { explainFailure, type ImageSource, type Looking, searchImages } from "../../../transfer/files/image-search.ts";
+import { ImageFailure } from "../../../transfer/core/image-failure.ts";
+import { hasBytes, ISO_SIGNATURE } from "../../../transfer/core/raw-disk.ts";
+import { present } from "../../../lib/assert.ts";
+import { RunningSha } from "../../../lib/running-sha.ts";
+
+export type ChosenImages = ImageSource & {
+  readonly files: FileSource;
+  /** It is one file, and that is the image of a CD or DVD. */
+  readonly isIso: boolean;
+};
+
+/** The quick look. Throws a Failure that names the file. */
+export async function lookAtFiles(chosen: readonly File[], looking: Looking): Promise<ChosenImages> {
+  const files = openChosen(chosen);
+  const names = chosen.map(({ name }) => name);
+  // An OVF names its disks and its manifest itself. Other files are disks, which a browser lists in no certain order.
+  const descriptors = names.filter((name) => /[.]ovf$/i.test(name));
+  const disks = names.toSorted(new Intl.Collator("en", { numeric: true }).compare);
+  const source = await searchImages(files, descriptors.length > 0 ? descriptors : disks, looking);
+  for (const disk of source.disks) {
+    await explainFailure(disk.name, () => ImageDisk.open(files, disk));
+  }
+  const [only = "", other] = names;
+  const { at, magic } = ISO_SIGNATURE;
+  const isRaw = other === undefined && source.machine === undefined && source.disks[0]?.header.format === "raw";
+  return { ...source, files, isIso: isRaw && hasBytes(await files.read(only, at, magic.length), 0, magic) };
+}
+
+function openChosen(chosen: readonly File[]): FileSource {
+  const byName = new Map(chosen.map((file) => [file.name, file]));
+  if (byName.size < chosen.length) {
+    throw new ImageFailure("FormatRefused", "two of the files have the same name; rename one of them");
+  }
+  const describe = ({ name, size, lastModified }: File): FoundFile => ({
+    name,
+    path: name,
+    bytes: size,
+    modifiedMs: lastModified,
+  });
+  const find = (path: string): File => present(byName.get(path), "a file that was chosen");
+  return {
+    find: (path) => Promise.resolve(describe(find(path))),
+    listBeside: ({ name }) => Promise.resolve(chosen.filter((file) => file.name !== name).map(describe)),
+    read: async (path, offset, bytes) => {
+      try {
+        return new Uint8Array(
+          await find(path)
+            .slice(offset, offset + bytes)
+            .arrayBuffer(),
+        );
+      } catch (cause) {
+        throw new ImageFailure("Damaged", "it has been changed or moved since it was chosen; choose it again", {
+          cause,
+        });
+      }
+    },
+    startHash: (algorithm) => new RunningSha(algorithm),
+  };
+}

@@ -1,0 +1,106 @@
+/** Imports a machine from files of the user's computer, or an ISO into a volume. */
+import { type ReactNode, useEffect, useState } from "react";
+import { type ImportResult } from "../../api/transfer-protocol.ts";
+import { messageOf } from "../../../lib/failure.ts";
+import { goTo, PageLink, useConsole, useTitle } from "../live.tsx";
+import { Button } from "../components/button.tsx";
+import { NoticeBox } from "../components/notice-box.tsx";
+import { writePath } from "../route.ts";
+import { ImportForm } from "./import-form.tsx";
+import { type ImportJob, prepareImport, protectImport } from "./import-work.ts";
+import { toPageSentence } from "./page-words.ts";
+import { RunSteps } from "./run-steps.tsx";
+import { useRun } from "./transfer-run.ts";
+import { discardNote, UnfinishedList } from "./unfinished-list.tsx";
+
+export function ImportPage(): ReactNode {
+  useTitle("Import a machine");
+  const { cluster } = useConsole();
+  const [run, setRun] = useRun<ImportJob, ImportResult>(`import ${cluster}`);
+  const forget = (): void => {
+    setRun(undefined);
+  };
+  return (
+    <>
+      <nav aria-label="Where this is" className="tw-crumbs">
+        <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink>
+      </nav>
+      <header className="tw-head">
+        <div>
+          <h1>Import a machine</h1>
+          <p className="tw-head__sentence tw-transfer__line">
+            {run === undefined
+              ? "This browser reads the files, and the cluster gets their disks. It goes on after a break."
+              : `${run.wish.note.says}.${run.isBusy ? " Keep this tab open; you can look at other pages in it meanwhile." : ""}`}
+          </p>
+        </div>
+      </header>
+      {run === undefined ? (
+        <UnfinishedList tag="import" />
+      ) : (
+        <RunSteps
+          run={run}
+          steps={["Check the files", "Copy the disks", run.wish.request.isVolumeOnly ? "Use it" : "Protect it"]}
+          onBack={forget}
+        >
+          {run.state.result !== undefined && <LastStep job={run.wish} result={run.state.result} onEnd={forget} />}
+        </RunSteps>
+      )}
+      {/* The form stays, so that going back to it finds its files and fields. */}
+      <div hidden={run !== undefined}>
+        <ImportForm
+          key={`${cluster} ${String(run?.state.phase === "done")}`}
+          onBegin={(job) => {
+            setRun(prepareImport(job));
+          }}
+        />
+      </div>
+    </>
+  );
+}
+
+type LastStepProps = { readonly job: ImportJob; readonly result: ImportResult; readonly onEnd: () => void };
+
+function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
+  const { cluster, namespace, isVolumeOnly } = job.request;
+  const { id } = job.note;
+  const [trouble, setTrouble] = useState("");
+  const [isSending, setSending] = useState(false);
+  useEffect(() => {
+    if (isVolumeOnly) {
+      void discardNote(id);
+    }
+  }, [isVolumeOnly, id]);
+  const protect = async (): Promise<void> => {
+    setSending(true);
+    try {
+      await protectImport(job);
+      await discardNote(id);
+      goTo(writePath({ cluster, place: { tag: "machine", namespace, name } }));
+      onEnd();
+    } catch (error) {
+      setTrouble(messageOf(error));
+      setSending(false);
+    }
+  };
+  return (
+    <>
+      <p>
+        {isVolumeOnly
+          ? `The volume ${name} in namespace ${namespace} holds the image. A machine can have it as a CD or as a disk.`
+          : `The disks are there. Protecting ${name} starts it, and makes its copy on the second node.`}
+      </p>
+      {trouble !== "" && <NoticeBox tone="danger" title={toPageSentence(trouble)} />}
+      <div className="tw-head__do">
+        {!isVolumeOnly && (
+          <Button look="primary" refused={isSending ? "It is being made." : undefined} onPress={() => void protect()}>
+            Protect {name}
+          </Button>
+        )}
+        <Button look={isVolumeOnly ? "secondary" : "link"} onPress={onEnd}>
+          {isVolumeOnly ? "Import something else" : "Not now"}
+        </Button>
+      </div>
+    </>
+  );
+}

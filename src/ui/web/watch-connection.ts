@@ -1,0 +1,153 @@
+/**
+ * The tab's WebSocket for its watches, made again for as long as the tab is open.
+ *
+ * People look at the console when a node has died, and that node may have carried this replica of the console. It says no goodbye,
+ * and for most of a minute Kubernetes still sends some new connections to it. So silence is noticed within seconds, and the first
+ * attempts are short and many. A silent socket is kept until another one is open, because its server may only have been busy.
+ */
+import { BEAT_MS, WATCH_PROTOCOL } from "../api/console-protocol.ts";
+import { openSocket, renewSession } from "./api-client.ts";
+
+export type WatchLineListener = {
+  /** A new socket is open, and its server knows of no watch yet. */
+  readonly onOpen: () => void;
+  readonly onMessage: (text: string) => void;
+  /** The server cannot be reached; is called again after each attempt that fails. */
+  readonly onAway: () => void;
+};
+
+/** Silence is counted in ticks and not by the clock, so that a page that was busy itself does not blame the server. */
+const TICK_MS = BEAT_MS / 2;
+const DOUBT_TICKS = 5;
+const AWAY_TICKS = 14;
+const QUICK_ATTEMPTS = 8;
+const QUICK_PAUSE_MS = 100;
+const ATTEMPT_MIN_MS = 750;
+const WAIT_MAX_MS = 30_000;
+
+export class WatchConnection {
+  readonly #listener: WatchLineListener;
+  #socket: WebSocket | undefined;
+  #candidate: WebSocket | undefined;
+  /** Ends the candidate's attempt, or the pause before the next one. */
+  #timer: number | undefined;
+  #silentTicks = 0;
+  #failedCount = 0;
+  /** How long the last socket took to open; an attempt gets three times as long. */
+  #openedInMs = 1_000;
+  #nextAttemptAtMs = 0;
+
+  constructor(listener: WatchLineListener) {
+    this.#listener = listener;
+    this.#attempt();
+    setInterval(() => {
+      this.#tick();
+    }, TICK_MS);
+    addEventListener("online", () => {
+      this.connectNow();
+    });
+  }
+
+  /** When the next attempt begins; 0 unless the line waits for it. */
+  get nextAttemptAtMs(): number {
+    return this.#nextAttemptAtMs;
+  }
+
+  connectNow(): void {
+    if (this.#nextAttemptAtMs !== 0) {
+      this.#attempt();
+    }
+  }
+
+  /** Without a socket nothing is sent: `onOpen` says when to ask again. */
+  send(text: string): void {
+    if (this.#socket?.readyState === WebSocket.OPEN) {
+      this.#socket.send(text);
+    }
+  }
+
+  #tick(): void {
+    this.#silentTicks += 1;
+    if (this.#silentTicks === DOUBT_TICKS && this.#timer === undefined) {
+      this.#attempt();
+    }
+    if (this.#silentTicks === AWAY_TICKS) {
+      this.#socket?.close();
+      this.#socket = undefined;
+      this.#listener.onAway();
+    }
+  }
+
+  #attempt(): void {
+    this.#endAttempt();
+    // A computer that has slept has a token that has ended.
+    const timer = setTimeout(() => {
+      void renewSession().then(() => {
+        if (this.#timer === timer) {
+          this.#open();
+        }
+      });
+    });
+    this.#timer = timer;
+  }
+
+  #open(): void {
+    const startedAtMs = performance.now();
+    const socket = openSocket("/api/watch", WATCH_PROTOCOL);
+    this.#candidate = socket;
+    const limitMs = Math.max(ATTEMPT_MIN_MS, 3 * this.#openedInMs) * this.#findSlowdown();
+    this.#timer = setTimeout(this.#fail.bind(this), Math.min(WAIT_MAX_MS, limitMs));
+    socket.addEventListener("open", () => {
+      this.#openedInMs = performance.now() - startedAtMs;
+      this.#socket?.close();
+      this.#socket = socket;
+      this.#candidate = undefined;
+      this.#hear();
+      this.#listener.onOpen();
+    });
+    socket.addEventListener("message", ({ data }) => {
+      if (socket === this.#socket) {
+        this.#failedCount = 0;
+        this.#hear();
+        this.#listener.onMessage(String(data));
+      }
+    });
+    socket.addEventListener("close", () => {
+      if (socket === this.#socket || socket === this.#candidate) {
+        this.#socket = socket === this.#socket ? undefined : this.#socket;
+        this.#fail();
+      }
+    });
+  }
+
+  #hear(): void {
+    this.#silentTicks = 0;
+    this.#endAttempt();
+  }
+
+  #fail(): void {
+    this.#endAttempt();
+    this.#failedCount += 1;
+    const isQuick = this.#failedCount < QUICK_ATTEMPTS;
+    const pauseMs = isQuick ? QUICK_PAUSE_MS : Math.min(WAIT_MAX_MS, 1_000 * this.#findSlowdown());
+    this.#nextAttemptAtMs = Date.now() + pauseMs;
+    this.#timer = setTimeout(this.#attempt.bind(this), pauseMs);
+    if (!isQuick && this.#socket === undefined) {
+      this.#listener.onAway();
+    }
+  }
+
+  /** Doubles with each failure after the quick attempts. */
+  #findSlowdown(): number {
+    return 2 ** Math.max(0, this.#failedCount - QUICK_ATTEMPTS);
+  }
+
+  #endAttempt(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#nextAttemptAtMs = 0;
+    const candidate = this.#candidate;
+    this.#candidate = undefined;
+    candidate?.close();
+  }
+}

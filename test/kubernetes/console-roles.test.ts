@@ -1,0 +1,394 @@
+/**
+ * What a user may not do with kubectl he cannot do through the console: what the pages ask for is tried both ways, by users with
+ * three roles, on a real API server. The console is its own process, and users sign in at a real identity provider.
+ */
+import { spawn } from "node:child_process";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { parseAllDocuments } from "yaml";
+import { SIGNED_IN_PATH } from "../../src/ui/api/console-protocol.ts";
+import { STREAM_API_VERSION } from "../../src/api/guest-streams.ts";
+import { Cluster } from "../../src/platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import { present } from "../../src/lib/assert.ts";
+import { ConsoleProcess } from "../fixtures/ui/console-process.ts";
+import { awaitEnd, ConsoleVisit } from "../fixtures/ui/console-visit.ts";
+import { findFreePort } from "../fixtures/free-port.ts";
+import { LoopbackProvider, providerClient } from "../fixtures/ui/loopback-provider.ts";
+import { buildProtectedVm } from "../fixtures/cluster/resources.ts";
+import { collectOutput } from "../lab/command-output.ts";
+import { LabAuthority } from "../lab/kubernetes/certificates.ts";
+import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
+import { describeWith } from "../lab/kubernetes/describe-with.ts";
+import { requirePrograms } from "../lab/kubernetes/programs.ts";
+
+const root = join(import.meta.dirname, "../..");
+const patienceMs = 300_000;
+const cluster = "lab";
+const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
+const rbac = "rbac.authorization.k8s.io";
+
+/**
+ * `viewer` and `editor` have Kubernetes' roles view and edit in the namespace shop, and `editor` may also view Twinrun's own
+ * namespace; `administrator` has cluster-admin.
+ */
+const USERS = ["viewer", "editor", "administrator"] as const;
+type User = (typeof USERS)[number];
+
+type Deed = {
+  readonly what: string;
+  readonly kubectl: string;
+  /** Whether the console did it. */
+  readonly console: (visit: ConsoleVisit) => Promise<boolean>;
+  readonly may: readonly User[];
+};
+
+const seeing = (kind: string, plural: string, namespace: string | undefined, may: readonly User[]): Deed => ({
+  what: `see ${plural} in ${namespace ?? "the cluster"}`,
+  kubectl: `get ${plural} ${namespace === undefined ? "--all-namespaces" : `--namespace ${namespace}`}`,
+  console: async (visit) => {
+    const seen = await visit.list(cluster, kind, namespace);
+    expect(seen).toEqual(typeof seen === "string" ? "Forbidden" : expect.any(Array));
+    return seen !== "Forbidden";
+  },
+  may,
+});
+
+const calling =
+  (call: object): Deed["console"] =>
+  async (visit) => {
+    const { status, body } = await visit.ask("call", { cluster, ...call });
+    expect({ status, body }).toMatchObject({ status: status === 403 ? 403 : 200 });
+    return status === 200;
+  };
+
+/** For what cannot succeed here, because nothing runs: a user with the right gets `failure` instead of a refusal. */
+const trying =
+  (call: object, failure: RegExp): Deed["console"] =>
+  async (visit) => {
+    const { body } = await visit.ask("call", { cluster, ...call });
+    const said = JSON.stringify(body);
+    const isRefused = /forbidden/i.test(said);
+    expect(said).toMatch(isRefused ? /cannot (list|get|create|update|patch) resource/ : failure);
+    return !isRefused;
+  };
+
+const importing =
+  (namespace: string): Deed["console"] =>
+  async (visit) => {
+    const disks = [{ virtualBytes: 2 ** 20, identity: "0".repeat(16), isBlank: true }];
+    const wish = { texts: { name: "disk", image: "twinrun" }, isOverwriting: false, isVolumeOnly: true, disks };
+    const end = await visit.transfer({ tag: "import", step: "check", cluster, namespace, ...wish });
+    expect(end).toMatchObject(end.tag === "done" ? {} : { says: expect.stringMatching(/no right to .*pods/) });
+    return end.tag === "done";
+  };
+
+const patch = { metadata: { annotations: { "twinrun.dev/switchover-to": "node-b" } } };
+const cordon = { spec: { unschedulable: true } };
+const { spec } = buildProtectedVm();
+
+const inNamespace = (namespace: string, may: readonly User[]): readonly Deed[] => [
+  {
+    what: `protect in ${namespace}`,
+    kubectl: `create --dry-run=server --namespace ${namespace} --filename new.json`,
+    console: calling({ verb: "create", kind: "ProtectedVM", namespace, name: "new", spec, isDry: true }),
+    may,
+  },
+  {
+    what: `switch over in ${namespace}`,
+    kubectl: `patch protectedvm web --namespace ${namespace} --type merge --patch ${JSON.stringify(patch)}`,
+    console: calling({ verb: "patch", kind: "ProtectedVM", namespace, name: "web", patch }),
+    may,
+  },
+  {
+    what: `end a protection in ${namespace}`,
+    kubectl: `delete protectedvm gone --ignore-not-found --namespace ${namespace}`,
+    console: calling({ verb: "remove", kind: "ProtectedVM", namespace, name: "gone", uid: "gone" }),
+    may,
+  },
+  {
+    what: `create a machine in ${namespace}`,
+    kubectl: `create --dry-run=server --namespace ${namespace} --filename machine.json`,
+    console: calling({ verb: "create", kind: "VirtualMachine", namespace, name: "new", spec: {}, isDry: true }),
+    may,
+  },
+  ...["VirtualMachine", "PersistentVolumeClaim"].map((kind) => ({
+    what: `change a ${kind} in ${namespace}`,
+    kubectl: `patch ${kind} web --namespace ${namespace} --type merge --patch ${JSON.stringify(patch)}`,
+    console: calling({ verb: "patch", kind, namespace, name: "web", patch }),
+    may,
+  })),
+  {
+    what: `pause in ${namespace}`,
+    kubectl: `replace --filename new.json --validate=false --raw /apis/subresources.kubevirt.io/v1/namespaces/${namespace}/virtualmachineinstances/web/pause`,
+    console: trying({ verb: "pause", kind: "VirtualMachineInstance", namespace, name: "web" }, /NotFound/),
+    may,
+  },
+  {
+    what: `import into ${namespace}`,
+    kubectl: `run transfer --image twinrun --dry-run=server --namespace ${namespace}`,
+    console: importing(namespace),
+    may,
+  },
+  // No operator serves the streams here, so whoever has the right is told that there is none.
+  ...["screen", "serial"].map((stream) => ({
+    what: `open the ${stream} in ${namespace}`,
+    kubectl: `get --raw /apis/${STREAM_API_VERSION}/namespaces/${namespace}/protectedvms/web/${stream}`,
+    console: async (visit: ConsoleVisit) => {
+      const { code } = await awaitEnd(visit.openStream({ stream, cluster, namespace, name: "web" }));
+      expect([4_403, 4_404]).toContain(code);
+      return code === 4_404;
+    },
+    may,
+  })),
+];
+
+const deeds: readonly Deed[] = [
+  seeing("ProtectedVM", "protectedvms", "shop", USERS),
+  seeing("ProtectedVM", "protectedvms", "bank", ["administrator"]),
+  seeing("ProtectedVM", "protectedvms", undefined, ["administrator"]),
+  seeing("GuestPair", "guestpairs", "twinrun", ["administrator"]),
+  seeing("Node", "nodes", undefined, ["administrator"]),
+  seeing("VirtualMachine", "virtualmachines", "bank", ["administrator"]),
+  seeing("Event", "events.events.k8s.io", "bank", ["administrator"]),
+  seeing("DRPolicy", "drpolicies", undefined, ["administrator"]),
+  seeing("SplitSitePair", "splitsitepairs", undefined, ["administrator"]),
+  ...[{ verb: "incidents" }, { verb: "acknowledge", incident: "node/node-a", seconds: 60 }, { verb: "notify" }].map(
+    (call): Deed => ({
+      what: `ask the watchdog: ${call.verb}`,
+      kubectl: "exec watchdog --namespace twinrun -- true",
+      console: trying({ ...call, systemNamespace: "twinrun" }, /does not have a host/),
+      may: ["administrator"],
+    }),
+  ),
+  ...inNamespace("shop", ["editor", "administrator"]),
+  ...inNamespace("bank", ["administrator"]),
+  {
+    what: "get the credentials of another site",
+    kubectl: "get secret twinrun-site-hamburg --namespace twinrun",
+    console: calling({ verb: "credentials", systemNamespace: "twinrun", site: "hamburg" }),
+    may: ["administrator"],
+  },
+  {
+    what: "save a support bundle of another tenant",
+    kubectl: "get protectedvms --namespace bank",
+    console: calling({ verb: "bundle", systemNamespace: "twinrun", namespace: "bank" }),
+    may: ["administrator"],
+  },
+  {
+    what: "begin a maintenance",
+    kubectl: `patch node node-a --type merge --patch ${JSON.stringify(cordon)}`,
+    console: calling({ verb: "patch", kind: "Node", name: "node-a", patch: cordon }),
+    may: ["administrator"],
+  },
+];
+
+/** What KubeVirt adds to the role edit, as far as the pages use it. */
+const kubevirtEdit = {
+  apiVersion: `${rbac}/v1`,
+  kind: "ClusterRole",
+  metadata: { name: "kubevirt-edit", labels: { [`${rbac}/aggregate-to-edit`]: "true" } },
+  rules: [
+    { apiGroups: ["kubevirt.io"], resources: ["virtualmachines"], verbs: ["get", "create", "patch"] },
+    { apiGroups: ["subresources.kubevirt.io"], resources: ["virtualmachineinstances/pause"], verbs: ["update"] },
+  ],
+};
+
+const machine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "new" }, spec: {} };
+const claim = {
+  apiVersion: "v1",
+  kind: "PersistentVolumeClaim",
+  spec: { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } },
+};
+
+const watchdogLabels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "watchdog" };
+const watchdogPod = {
+  apiVersion: "v1",
+  kind: "Pod",
+  metadata: { name: "watchdog", namespace: "twinrun", labels: watchdogLabels },
+  spec: { containers: [{ name: "watchdog", image: "twinrun" }] },
+};
+
+const readObjects = (file: string): KubeObject[] =>
+  parseAllDocuments(readFileSync(join(root, file), "utf8")).flatMap((each) => (each.toJS() as KubeObject | null) ?? []);
+
+/** Tries again while the API server is not ready for it; the last failure is the test's. */
+async function retry(attempt: () => Promise<unknown>): Promise<void> {
+  const deadlineMs = Date.now() + patienceMs / 5;
+  for (;;) {
+    try {
+      await attempt();
+      return;
+    } catch (error) {
+      if (Date.now() > deadlineMs) {
+        throw error;
+      }
+      await sleep(200);
+    }
+  }
+}
+
+const programs = ["etcd", "kube-apiserver", "kube-controller-manager", "kubectl"] as const;
+
+describeWith(programs, import.meta.filename)("the console and kubectl allow the same", () => {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
+  const endings: (() => Promise<unknown>)[] = [() => rm(directory, { recursive: true })];
+  let plane: ControlPlane;
+  let admin: Cluster;
+  let provider: LoopbackProvider;
+  let server: ConsoleProcess;
+  let ca: Buffer;
+
+  beforeAll(async () => {
+    const authority = await LabAuthority.create(directory, "ca");
+    const certificate = await authority.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
+    ca = readFileSync(authority.certPath);
+    const port = await findFreePort();
+    provider = await LoopbackProvider.open(certificate, `https://127.0.0.1:${port}${SIGNED_IN_PATH}`);
+    endings.push(() => provider.close());
+    const oidc = { issuer: provider.issuer, clientId: providerClient.id, caPath: authority.certPath };
+    plane = await startControlPlane({ with: ["kube-controller-manager"], oidc });
+    admin = Cluster.fromKubeconfig(plane.kubeconfigPath);
+    endings.push(() => {
+      admin.close();
+      return plane.stop();
+    });
+    const clientSecretPath = join(directory, "secret");
+    writeFileSync(clientSecretPath, `${providerClient.secret}\n`);
+    const clusters = [{ name: cluster, server: plane.url, caPath: plane.authority.certPath, trustsOidc: true }];
+    const config = { clusters, oidc: { ...oidc, clientSecretPath }, logLevel: "debug" };
+    server = await ConsoleProcess.start({ port, certificate, config });
+    endings.push(() => server.stop());
+    await fillCluster();
+  }, patienceMs);
+
+  afterAll(async () => {
+    for (const end of endings.toReversed()) {
+      await end();
+    }
+  }, patienceMs);
+
+  async function fillCluster(): Promise<void> {
+    const roles = readObjects("config/kustomize/base/twinrun.yaml").filter(({ kind }) => kind === "ClusterRole");
+    const plain = (kind: string, name: string): KubeObject => ({ apiVersion: "v1", kind, metadata: { name } });
+    const objects = [
+      ...["protectedvms", "guestpairs", "drpolicies", "splitsitepairs"].flatMap((plural) =>
+        readObjects(`crds/${plural}.yaml`),
+      ),
+      ...readObjects("test/lab/kubernetes/kubevirt-crds.yaml"),
+      kubevirtEdit,
+      ...roles,
+      ...["shop", "bank", "twinrun"].map((name) => plain("Namespace", name)),
+      plain("Node", "node-a"),
+      bind("viewer", "view", "shop"),
+      bind("editor", "edit", "shop"),
+      bind("editor", "view", "twinrun"),
+      bind("administrator", "cluster-admin"),
+    ];
+    for (const object of objects) {
+      await admin.apply(object, "test");
+    }
+    await retry(() => admin.list(protectedVms));
+    for (const namespace of ["shop", "bank"]) {
+      await admin.create({ ...buildProtectedVm(), metadata: { name: "web", namespace } });
+      for (const object of [machine, claim]) {
+        await retry(() => admin.apply({ ...object, metadata: { name: "web", namespace } }, "test"));
+      }
+    }
+    writeFileSync(join(directory, "new.json"), JSON.stringify({ ...buildProtectedVm(), metadata: { name: "new" } }));
+    writeFileSync(join(directory, "machine.json"), JSON.stringify(machine));
+    // A pod is refused until the controller manager has made its namespace's service account.
+    await retry(() => admin.apply(watchdogPod, "test"));
+    await admin.applyStatus({ ...watchdogPod, status: { phase: "Running" } }, "test");
+    // The controller manager adds the chart's roles to view and edit.
+    await retry(() => expectAllowed("viewer", { verb: "list", group: "twinrun.dev" }));
+    await retry(() =>
+      expectAllowed("editor", { verb: "get", group: "subresources.twinrun.dev", subresource: "screen" }),
+    );
+    await retry(() => expectAllowed("editor", { verb: "list", group: "twinrun.dev" }));
+  }
+
+  function bind(user: User, role: string, namespace?: string): KubeObject {
+    return {
+      apiVersion: `${rbac}/v1`,
+      kind: namespace === undefined ? "ClusterRoleBinding" : "RoleBinding",
+      metadata: { name: user, namespace },
+      subjects: [{ kind: "User", apiGroup: rbac, name: user }],
+      roleRef: { apiGroup: rbac, kind: "ClusterRole", name: role },
+    } as KubeObject;
+  }
+
+  async function expectAllowed(user: User, right: object): Promise<void> {
+    const resourceAttributes = { namespace: "shop", resource: "protectedvms", ...right };
+    const review = {
+      apiVersion: "authorization.k8s.io/v1",
+      kind: "SubjectAccessReview",
+      metadata: { name: "", generateName: "" },
+    };
+    const answer = await admin.create({ ...review, spec: { user, resourceAttributes }, status: { allowed: false } });
+    expect(answer.status).toMatchObject({ allowed: true });
+  }
+
+  /** Whether kubectl gets past the API server's authorization with this token. */
+  async function runKubectl(token: string, line: string): Promise<boolean> {
+    const program = present(requirePrograms(["kubectl"]).get("kubectl"), "kubectl");
+    const access = ["--server", plane.url, "--certificate-authority", plane.authority.certPath, "--token", token];
+    const args = [...access, "--kubeconfig", "/dev/null", "--cache-dir", "cache", ...line.split(" ")];
+    const child = spawn(program, args, { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
+    const said = await collectOutput(child, ["kubectl", line], "here").then(() => "", String);
+    expect(said).toMatch(/^$|[(](Forbidden|NotFound|BadRequest)[)]/);
+    return !said.includes("(Forbidden)");
+  }
+
+  test.each(USERS)(
+    "to the %s",
+    async (user) => {
+      const visit = new ConsoleVisit(server.address, ca);
+      // The API server fetches the provider's keys some time after its start.
+      await retry(async () => {
+        expect((await visit.signInAtProvider(cluster, user)).body).toHaveProperty("returnTo");
+      });
+      const token = provider.granted.at(-1)?.id_token ?? "";
+      const seen = [];
+      for (const { what, kubectl, console: tryConsole } of deeds) {
+        seen.push({ what, kubectl: await runKubectl(token, kubectl), console: await tryConsole(visit) });
+      }
+      expect(seen).toEqual(
+        deeds.map(({ what, may }) => ({ what, kubectl: may.includes(user), console: may.includes(user) })),
+      );
+      // The pages ask this to tell whether a button can be used.
+      const resourceAttributes = { group: "twinrun.dev", resource: "protectedvms", verb: "patch", namespace: "shop" };
+      const review = { verb: "create", cluster, kind: "SelfSubjectAccessReview", spec: { resourceAttributes } };
+      expect((await visit.ask("call", review)).body).toMatchObject({ status: { allowed: user !== "viewer" } });
+      expect(server.said).not.toContain(token);
+    },
+    patienceMs,
+  );
+
+  test(
+    "to a service account's token, whose right ends for the console when it is taken away",
+    async () => {
+      const account = { kind: kindOf("v1", "ServiceAccount"), namespace: "shop", name: "default" };
+      type Issued = { readonly status: { readonly token: string } };
+      const issued = await admin.createSubresource<Issued>(account, "token", { spec: {} });
+      const subjects = [{ kind: "ServiceAccount", namespace: "shop", name: "default" }];
+      const binding = { ...bind("viewer", "view", "shop"), metadata: { name: "account", namespace: "shop" } };
+      await admin.apply({ ...binding, subjects } as KubeObject, "test");
+      const visit = new ConsoleVisit(server.address, ca);
+      expect((await visit.ask("sign-in", { cluster, token: issued?.status.token })).status).toBe(200);
+      await retry(async () => {
+        expect(await visit.list(cluster, "ProtectedVM", "shop")).toEqual(["web"]);
+      });
+      await admin.apply({ ...binding, subjects: [] } as KubeObject, "test");
+      await retry(async () => {
+        expect(await visit.list(cluster, "ProtectedVM", "shop")).toBe("Forbidden");
+      });
+      expect(await server.stop()).toBe(0);
+    },
+    patienceMs,
+  );
+});

@@ -1,0 +1,415 @@
+/**
+ * Screens and serial lines of guests through a real API server: what users with three kinds of rights get, and what they see when the
+ * guest changes sides while they look. KubeVirt's streams are played on loopback; agents' reports are written by the test. The two
+ * replicas of the operator have the rights that the chart gives them, and no others.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { connect } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
+import { type WebSocket } from "ws";
+import { parseAllDocuments } from "yaml";
+import { STREAM_API_VERSION, STREAM_PROTOCOL, type StreamKind } from "../../src/api/guest-streams.ts";
+import { guestNameOf } from "../../src/api/guest-names.ts";
+import { openServiceAccount } from "../../src/platform/kube/access.ts";
+import { Cluster } from "../../src/platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import { TlsCredentials } from "../../src/platform/net/tls.ts";
+import { type Certificates, startCertificates } from "../../src/cluster/certificates/certificates.ts";
+import { openOwnCertificate } from "../../src/cluster/certificates/own-certificate.ts";
+import { ObjectCaches } from "../../src/cluster/informers/object-caches.ts";
+import { GuestSides } from "../../src/operator/streams/guest-sides.ts";
+import { StreamService } from "../../src/operator/streams/stream-service.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { buildReport } from "../fixtures/replication/engine-report.ts";
+import { findFreePort } from "../fixtures/free-port.ts";
+import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
+import { KubeVirtStreams } from "../fixtures/cluster/kubevirt-streams.ts";
+import { buildGuestPair, buildProtectedVm } from "../fixtures/cluster/resources.ts";
+import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
+import { describeWith } from "../lab/kubernetes/describe-with.ts";
+import { mountToken } from "../lab/kubernetes/service-accounts.ts";
+
+const root = join(import.meta.dirname, "../..");
+const patienceMs = 240_000;
+const startMsMax = 300_000;
+const systemNamespace = "twinrun";
+const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
+const apiService = {
+  kind: kindOf("apiregistration.k8s.io/v1", "APIService"),
+  name: "v1alpha1.subresources.twinrun.dev",
+};
+
+/** A stream as a person sees it. */
+type Seen = {
+  readonly socket: WebSocket;
+  /** Everything that came, text messages in brackets. */
+  readonly text: () => string;
+  readonly ended: Promise<{ readonly code: number; readonly says: string }>;
+};
+
+function watch(socket: WebSocket): Seen {
+  let text = "";
+  socket.on("message", (data, isBinary) => {
+    const content = (data as Buffer).toString();
+    text += isBinary ? content : `[${content}]`;
+  });
+  const ended = new Promise<{ readonly code: number; readonly says: string }>((resolve) => {
+    socket.on("close", (code, reason) => {
+      resolve({ code, says: reason.toString() });
+    });
+  });
+  socket.resume();
+  return { socket, text: () => text, ended };
+}
+
+async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+  const startedAtMs = performance.now();
+  while (!(await holds())) {
+    if (performance.now() - startedAtMs > patienceMs) {
+      throw new Error(`waited in vain until ${what}`);
+    }
+    await sleep(50);
+  }
+}
+
+describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and serial lines at the API server", () => {
+  let directory: string;
+  let plane: ControlPlane;
+  let admin: Cluster;
+  let operator: Cluster;
+  let caches: ObjectCaches;
+  let certificates: Certificates;
+  let kubevirt: KubeVirtStreams;
+  const stopping = new AbortController();
+  const replicas: { readonly port: number; readonly stop: AbortController; readonly ended: Promise<void> }[] = [];
+  /** May look at screens and serial lines in `shop`, and nothing else anywhere. */
+  let alice: Cluster;
+  /** Has Kubernetes' role `view`. */
+  let bob: Cluster;
+  let term = 0;
+
+  beforeAll(async () => {
+    directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
+    plane = await startControlPlane({ findsServicesByName: true, with: ["kube-controller-manager"] });
+    admin = Cluster.fromKubeconfig(plane.kubeconfigPath);
+    for (const name of [systemNamespace, "twinrun-guests", "shop", "kubevirt"]) {
+      await admin.create({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
+    }
+    await installKinds();
+    kubevirt = await playKubeVirt();
+    await startOperators();
+    [alice, bob] = await Promise.all([openUser("alice"), openUser("bob")]);
+    await grant("alice", { kind: "Role", name: "looks" });
+    await grant("bob", { kind: "ClusterRole", name: "view" });
+    await admin.create({ ...buildProtectedVm(), metadata: { name: "web", namespace: "shop" } });
+  }, startMsMax);
+
+  afterAll(async () => {
+    stopping.abort();
+    replicas.forEach(({ stop }) => {
+      stop.abort();
+    });
+    await Promise.all(replicas.map(({ ended }) => ended));
+    // Whatever there is, if the beginning has failed.
+    await (certificates as Certificates | undefined)?.stop();
+    await (caches as ObjectCaches | undefined)?.stop();
+    for (const cluster of [admin, operator, alice, bob] as readonly (Cluster | undefined)[]) {
+      cluster?.close();
+    }
+    await (kubevirt as KubeVirtStreams | undefined)?.stop();
+    await (plane as ControlPlane | undefined)?.stop();
+    rmSync(directory, { recursive: true });
+  }, startMsMax);
+
+  async function installKinds(): Promise<void> {
+    const own = ["protectedvms", "guestpairs", "splitsitepairs", "drpolicies"].map((plural) => `crds/${plural}.yaml`);
+    const files = [...own, "test/lab/kubernetes/kubevirt-crds.yaml"];
+    for (const object of files.flatMap(readObjects)) {
+      await admin.apply(object, "test");
+    }
+    await until("ProtectedVMs can be listed", () =>
+      admin.list(protectedVms).then(
+        () => true,
+        () => false,
+      ),
+    );
+  }
+
+  const readObjects = (file: string): KubeObject[] =>
+    parseAllDocuments(readFileSync(join(root, file), "utf8")).flatMap((document) => {
+      const object = document.toJS() as KubeObject | null;
+      return object === null ? [] : [object];
+    });
+
+  /** Whoever asks this Service comes to loopback; the port is in the APIService. */
+  async function createService(namespace: string, name: string): Promise<void> {
+    const spec = { type: "ExternalName", externalName: "localhost" };
+    await admin.apply({ apiVersion: "v1", kind: "Service", metadata: { name, namespace }, spec } as KubeObject, "test");
+  }
+
+  async function playKubeVirt(): Promise<KubeVirtStreams> {
+    await createService("kubevirt", "virt-api");
+    const hosts = ["virt-api.kubevirt.svc"];
+    const certificate = await plane.authority.issue({ name: "virt-api", subject: "/CN=virt-api", hosts });
+    const streams = await KubeVirtStreams.start(certificate);
+    const [group, version] = ["subresources.kubevirt.io", "v1"];
+    const caBundle = readFileSync(certificate.authorityPath).toString("base64");
+    const service = { namespace: "kubevirt", name: "virt-api", port: streams.port };
+    const spec = { group, version, service, caBundle, groupPriorityMinimum: 1_000, versionPriority: 15 };
+    const metadata = { name: `${version}.${group}` };
+    await admin.apply(
+      { apiVersion: "apiregistration.k8s.io/v1", kind: "APIService", metadata, spec } as KubeObject,
+      "test",
+    );
+    return streams;
+  }
+
+  /** Everything that the chart makes for the operator's account and for users, and two processes without the reconciler. */
+  async function startOperators(): Promise<void> {
+    const kinds = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "APIService"];
+    const objects = readObjects("config/kustomize/base/twinrun.yaml").filter(({ kind }) => kinds.includes(kind));
+    for (const object of objects) {
+      await admin.apply(object, "test");
+    }
+    const wish = { namespace: systemNamespace, account: "twinrun-operator" };
+    const mounted = await mountToken(plane, wish, join(directory, "token"));
+    const { hostname, port } = new URL(plane.url);
+    operator = new Cluster(
+      openServiceAccount(mounted, { KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port }),
+    );
+    certificates = startCertificates(operator, { namespace: systemNamespace, servesStreams: true, log: silentLog });
+    const none = (): void => undefined;
+    caches = new ObjectCaches({
+      cluster: operator,
+      namespace: systemNamespace,
+      onChange: none,
+      onSitesChange: none,
+      onPolicyChange: none,
+      log: silentLog,
+    });
+    await caches.start();
+    await createService(systemNamespace, "twinrun-operator");
+    for (const name of ["one", "two"]) {
+      replicas.push(await startReplica(join(directory, name)));
+    }
+    await reach(0);
+  }
+
+  async function startReplica(path: string): Promise<(typeof replicas)[number]> {
+    const port = await findFreePort();
+    const stop = new AbortController();
+    const own = { namespace: systemNamespace, directory: path, log: silentLog, signal: stopping.signal };
+    const service = new StreamService({
+      cluster: operator,
+      namespace: systemNamespace,
+      sides: new GuestSides(caches, systemNamespace),
+      openCredentials: async () => TlsCredentials.open(await openOwnCertificate(operator, own)),
+      log: silentLog,
+    });
+    return { port, stop, ended: service.run({ host: "127.0.0.1", port }, stop.signal) };
+  }
+
+  /** From now on the API server passes requests on to this replica. */
+  async function reach(index: number): Promise<void> {
+    const port = replicas[index]?.port ?? 0;
+    await admin.patch(apiService, { spec: { service: { port } } });
+    await until("the API is there", () =>
+      admin.readPath(`/apis/${STREAM_API_VERSION}`).then(
+        () => true,
+        () => false,
+      ),
+    );
+  }
+
+  async function openUser(name: string): Promise<Cluster> {
+    return Cluster.fromKubeconfig(await writeUser(name));
+  }
+
+  const writeUser = async (name: string): Promise<string> =>
+    plane.writeKubeconfig(name, await plane.authority.issue({ name, subject: `/CN=${name}` }));
+
+  async function grant(user: string, role: { readonly kind: string; readonly name: string }): Promise<void> {
+    const group = "rbac.authorization.k8s.io";
+    const resources = ["protectedvms/screen", "protectedvms/serial"];
+    const rules = [{ apiGroups: ["subresources.twinrun.dev"], resources, verbs: ["get"] }];
+    const rbac = { apiVersion: `${group}/v1` };
+    if (role.kind === "Role") {
+      await admin.apply(
+        { ...rbac, kind: "Role", metadata: { name: role.name, namespace: "shop" }, rules } as KubeObject,
+        "test",
+      );
+    }
+    const subjects = [{ kind: "User", apiGroup: group, name: user }];
+    const binding = { ...rbac, kind: "RoleBinding", metadata: { name: user, namespace: "shop" }, subjects };
+    await admin.apply({ ...binding, roleRef: { apiGroup: group, ...role } } as KubeObject, "test");
+  }
+
+  /** The agent of this node reports that it runs the guest, in a new term. */
+  async function runOn(node: string): Promise<void> {
+    const { metadata } = (await admin.read<KubeObject>({ kind: protectedVms, namespace: "shop", name: "web" })) ?? {};
+    const name = guestNameOf("web", metadata?.uid ?? "");
+    const pair = { ...buildGuestPair({ guest: name }), metadata: { name, namespace: systemNamespace } } as KubeObject;
+    await admin.apply(pair, "test");
+    term += 1;
+    const status = { sides: [buildReportedSide(node, buildReport({ term, primaryNode: node }))] };
+    const { apiVersion, kind } = pair;
+    await admin.applyStatus({ apiVersion, kind, metadata: pair.metadata, status } as KubeObject, "test");
+    await until(`the operator knows that ${node} runs the guest`, () => {
+      const found = new GuestSides(caches, systemNamespace).find("shop", "web");
+      return found.tag === "runs" && found.side.node === node;
+    });
+  }
+
+  const open = async (user: Cluster, kind: StreamKind, query: Readonly<Record<string, string>> = {}): Promise<Seen> =>
+    watch(
+      await user.openStream(
+        { kind: { ...protectedVms, apiVersion: STREAM_API_VERSION }, namespace: "shop", name: "web" },
+        kind,
+        { query, protocol: STREAM_PROTOCOL },
+        { timeoutMs: patienceMs },
+      ),
+    );
+
+  beforeEach(async () => {
+    await runOn("node-a");
+  }, startMsMax);
+
+  /** Leaves, and waits until the next user may come. */
+  async function leave({ socket, ended }: Seen): Promise<void> {
+    socket.close();
+    await ended;
+    await until("nobody looks any more", async () => {
+      const leases = await admin.list(kindOf("coordination.k8s.io/v1", "Lease"), { namespace: systemNamespace });
+      return leases.items.length === 0 && kubevirt.open.length === 0;
+    });
+  }
+
+  test(
+    "the right to the subresource opens it, and no other right is needed or enough",
+    async () => {
+      const seen = await open(alice, "screen");
+      await until("the side's screen is there", () => seen.text().includes("shop/web-node-a vnc"));
+      seen.socket.send("typed", { binary: true });
+      await until("what is typed arrives", () => seen.text().endsWith("typed"));
+      await leave(seen);
+      await expect(alice.list(protectedVms, { namespace: "shop" })).rejects.toMatchObject({
+        detail: { code: "Forbidden" },
+      });
+      await expect(open(bob, "screen")).rejects.toMatchObject({ detail: { code: "Forbidden" } });
+      await expect(open(bob, "serial")).rejects.toMatchObject({ detail: { code: "Forbidden" } });
+      await leave(await open(admin, "serial"));
+    },
+    startMsMax,
+  );
+
+  test(
+    "a serial line goes on at the other side, and a screen is told to come again",
+    async () => {
+      const [line, screen] = await Promise.all([open(alice, "serial"), open(alice, "screen")]);
+      await until("the line is there", () => line.text().includes("shop/web-node-a console"));
+      kubevirt.refused.add("shop/web-node-b");
+      await runOn("node-b");
+      expect(await screen.ended).toEqual({ code: 4001, says: "the guest runs on node-b now: connect again" });
+      line.socket.send("while it moves\n", { binary: true });
+      kubevirt.refused.clear();
+      await until("the line is that of the other side", () => line.text().includes("shop/web-node-b console"));
+      await until("what was typed meanwhile arrives", () => line.text().includes("while it moves"));
+      expect(line.text()).toContain("[The guest runs on node-b now.]");
+      const again = await open(alice, "screen");
+      await until("the screen is that of the other side", () => again.text().includes("shop/web-node-b vnc"));
+      again.socket.terminate();
+      await leave(line);
+    },
+    startMsMax,
+  );
+
+  test(
+    "nobody is thrown out unasked, whichever replica he reaches, and who is thrown out learns by whom",
+    async () => {
+      const first = await open(alice, "serial");
+      await until("the line is there", () => first.text() !== "");
+      await reach(1);
+      await expect(open(admin, "serial")).rejects.toMatchObject({
+        detail: { code: "Conflict", says: "the serial of web is open: alice has it" },
+      });
+      const second = await open(admin, "serial", { preserveSession: "false" });
+      expect(await first.ended).toEqual({ code: 4002, says: "admin has taken it over" });
+      await until("the line is the other's", () => second.text().includes("shop/web-node-a console"));
+      await leave(second);
+      await reach(0);
+    },
+    startMsMax,
+  );
+
+  function startCommand(
+    kubeconfig: string,
+    ...args: readonly string[]
+  ): { readonly child: ChildProcess; readonly said: () => string } {
+    const child = spawn(
+      process.execPath,
+      ["--disable-warning=ExperimentalWarning", "src/main/kubectl-twinrun.ts", ...args],
+      {
+        cwd: root,
+        env: { ...process.env, KUBECONFIG: kubeconfig },
+        stdio: "pipe",
+      },
+    );
+    let said = "";
+    const hear = (part: Buffer): void => {
+      said += part.toString();
+    };
+    child.stdout.on("data", hear);
+    child.stderr.on("data", hear);
+    return { child, said: () => said };
+  }
+
+  test(
+    "kubectl twinrun serial and screen go on after a takeover by themselves",
+    async () => {
+      const kubeconfig = await writeUser("alice");
+      const serial = startCommand(kubeconfig, "serial", "web", "-n", "shop");
+      const proxy = startCommand(kubeconfig, "screen", "web", "-n", "shop", "--proxy-only");
+      const ended = [serial, proxy].map(({ child }) => new Promise((resolve) => child.once("exit", resolve)));
+      await until("the line is shown", () => serial.said().includes("shop/web-node-a console"));
+      expect(serial.said()).toContain("Press Ctrl+] to leave");
+      await until("the port is said", () => /127[.]0[.]0[.]1::[0-9]+/.test(proxy.said()));
+      const port = Number(/::([0-9]+)/.exec(proxy.said())?.[1]);
+      const look = (): { readonly text: () => string; readonly closed: Promise<unknown> } => {
+        const viewer = connect(port, "127.0.0.1");
+        let text = "";
+        viewer.on("data", (part: Buffer) => (text += part.toString())).on("error", () => undefined);
+        return { text: () => text, closed: new Promise((resolve) => viewer.once("close", resolve)) };
+      };
+      const before = look();
+      await until("the viewer sees the screen", () => before.text().includes("shop/web-node-a vnc"));
+      await runOn("node-b");
+      await before.closed;
+      const after = look();
+      await until("the viewer sees the screen again", () => after.text().includes("shop/web-node-b vnc"));
+      await until("the line goes on", () => serial.said().includes("shop/web-node-b console"));
+      serial.child.stdin?.write(Buffer.from([0x1d]));
+      proxy.child.kill("SIGINT");
+      expect(await Promise.all(ended)).toEqual([0, 0]);
+    },
+    startMsMax,
+  );
+
+  test(
+    "a replica that stops sends its users to another one",
+    async () => {
+      const seen = await open(alice, "screen", { session: "0a1b2c3d" });
+      await until("the screen is there", () => seen.text() !== "");
+      replicas[0]?.stop.abort();
+      expect(await seen.ended).toMatchObject({ code: 1001 });
+      await reach(1);
+      const again = await open(alice, "screen", { session: "0a1b2c3d" });
+      await until("the screen is there again", () => again.text().includes("shop/web-node-a vnc"));
+      await leave(again);
+    },
+    startMsMax,
+  );
+});
