@@ -28,6 +28,7 @@
  * gate by doing nothing. While any is held the later ones are held too: none overtakes.
  *
  * System calls are made directly: no dlsym, so it works before and during the start of libc, under QEMU's seccomp sandbox too.
+ * The shim runs with the glibc of KubeVirt's launcher image, so build.sh rejects calls that need a recent one, such as fstat.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -98,6 +99,16 @@ static bool has_page_reporting(char **arguments) {
   return false;
 }
 
+/* Without strtoul, which needs glibc 2.38 at run time when it is compiled with that version or a later one. */
+static uint32_t parse_ring_bytes(const char *text) {
+  enum { MIN = 4096, MAX = 1 << 30 };
+  uint64_t bytes = 0;
+  for (; text != NULL && *text >= '0' && *text <= '9' && bytes <= MAX; text++) {
+    bytes = bytes * 10 + (uint64_t)(*text - '0');
+  }
+  return bytes < MIN || bytes > MAX || (bytes & (bytes - 1)) ? RING_BYTES_DEFAULT : (uint32_t)bytes;
+}
+
 /* glibc gives a constructor the arguments of main. */
 __attribute__((constructor)) static void start(int count, char **arguments) {
   if (!is_wanted()) {
@@ -105,11 +116,8 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
   }
   keeps_pages = count > 0 && has_page_reporting(arguments);
   unsetenv("TWINRUN_SHIM"); /* QEMU's helper programs are not QEMU. */
-  const char *output = getenv("TWINRUN_OUTPUT"), *size = getenv("TWINRUN_RING_BYTES");
-  uint32_t ring_bytes = size ? (uint32_t)strtoul(size, NULL, 10) : RING_BYTES_DEFAULT;
-  if (ring_bytes < 4096 || ring_bytes > 1u << 30 || (ring_bytes & (ring_bytes - 1))) {
-    ring_bytes = RING_BYTES_DEFAULT;
-  }
+  const char *output = getenv("TWINRUN_OUTPUT");
+  uint32_t ring_bytes = parse_ring_bytes(getenv("TWINRUN_RING_BYTES"));
   int fd = memfd_create("twinrun-shim", MFD_CLOEXEC);
   size_t bytes = RING_OFFSET + (size_t)ring_bytes;
   if (fd < 0 || ftruncate(fd, (off_t)bytes) != 0) {
@@ -137,7 +145,7 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
 
 static bool is_tap(int fd) {
   struct stat info;
-  return fstat(fd, &info) == 0 && S_ISCHR(info.st_mode) && info.st_rdev == makedev(10, 200);
+  return syscall(SYS_fstat, fd, &info) == 0 && S_ISCHR(info.st_mode) && info.st_rdev == makedev(10, 200);
 }
 
 static bool take_lock(void) {
@@ -270,7 +278,7 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags, int f
     kind |= MAPPING_NEVER_HUGE;
   }
   struct stat file;
-  bool has_file = !(flags & MAP_ANONYMOUS) && fstat(fd, &file) == 0;
+  bool has_file = !(flags & MAP_ANONYMOUS) && syscall(SYS_fstat, fd, &file) == 0;
   mapped_files[slot].device = has_file ? file.st_dev : 0;
   mapped_files[slot].inode = has_file ? file.st_ino : 0;
   shared->mappings[slot] = (struct mapping){ (uintptr_t)address, bytes, kind,
@@ -511,7 +519,7 @@ ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
  */
 static bool is_guest_memory(int fd) {
   struct stat file;
-  if (!shared || fstat(fd, &file) != 0) {
+  if (!shared || syscall(SYS_fstat, fd, &file) != 0) {
     return false;
   }
   for (uint32_t slot = 0; slot < shared->mapping_count; slot++) {
