@@ -242,7 +242,18 @@ const statusSide = struct({
     "What happens to packets of the guest. Open: they leave at once. Held: they wait for the standby. Closed: they " +
       "are dropped. Leased: they leave at once, until a time that is prolonged again and again.",
   ),
-  tracker: oneOf(["userfaultfd", "softDirty", "comparison", "none"]).describe("How changed pages are found."),
+  // Never add a value: agents and operators of earlier releases reject a whole GuestPair for one that they do not know.
+  tracker: oneOf(["userfaultfd", "softDirty", "comparison", "none"]).describe(
+    "The dirty-page tracker, for clients of earlier releases: none also stands for dirtyLog. Use tracking.method.",
+  ),
+  tracking: struct({
+    method: text(64).describe("The tracker in use: dirtyLog, userfaultfd, softDirty, comparison or none."),
+    passedOver: sequence(text(1_024), { max: 8 })
+      .optional()
+      .describe("The preferred trackers that do not work with this QEMU, each with the reason."),
+  })
+    .optional()
+    .describe("How the engine finds dirty pages; absent while no engine reports."),
   disks: listByKey(struct({ id: text(253), syncPercent: measure().max(100), dirtyBytes: counter() }), "id", {
     max: 64,
   }).describe("The progress of each disk's copy."),

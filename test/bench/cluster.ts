@@ -210,7 +210,9 @@ function listPairPhases(sides: readonly Side[]): readonly Phase[] {
   const primary = sides.find(({ role }) => role === "primary");
   const inSync = primary?.conditions.find(({ type }) => type === "InSync");
   // An engine has a role before it has its QEMU, whose memory is followed from then on.
-  const isServed = sides.every(({ wantedShape }) => wantedShape === undefined) && primary?.tracker !== "none";
+  const isServed =
+    sides.every(({ wantedShape }) => wantedShape === undefined) &&
+    (primary?.tracking?.method ?? primary?.tracker) !== "none";
   const attached = isServed && primary !== undefined && sides.some(({ role }) => role === "standby");
   return [
     ...(attached ? (["engines"] as const) : []),

@@ -168,7 +168,10 @@ const anyGuest = object("a guest", {
     detectionTimeoutMs: detectionTimeoutMs.optional(),
   }).prefault({}),
   tracker: z
-    .enum(["auto", "userfaultfd", "softDirty", "comparison"], "auto, userfaultfd, softDirty or comparison")
+    .enum(
+      ["auto", "dirtyLog", "userfaultfd", "softDirty", "comparison"],
+      "auto, dirtyLog, userfaultfd, softDirty or comparison",
+    )
     .default("auto"),
   linkCapacity: object("an object with ownMiBPerSecond and peerMiBPerSecond", {
     ownMiBPerSecond: capacity("what this host's replication links carry").optional(),

@@ -52,6 +52,21 @@ test("a fault of hardware is news, and stays out of the list that earlier releas
   expect(decideWrite(side, plan(), { sinceMs: 0 })).toBe("atOnce");
 });
 
+test("the dirty log is reported outside the field whose values earlier releases validate", () => {
+  const side = plan({ report: buildReport({ tracker: "dirtyLog" }) });
+  expect(side).toMatchObject({ tracker: "none", tracking: { method: "dirtyLog" } });
+  expect(decideWrite(side, plan({ report: buildReport({ tracker: "none" }) }), { sinceMs: 0 })).toBe("atOnce");
+});
+
+test("why trackers were passed over is reported, within the limits of the API", () => {
+  const trackersPassedOver = ["dirtyLog: the shim is too old", `userfaultfd: ${"x".repeat(2_000)}`];
+  const side = plan({ report: buildReport({ tracker: "softDirty", trackersPassedOver }) });
+  expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "status").status?.sides?.[0]).toMatchObject({
+    tracker: "softDirty",
+    tracking: { method: "softDirty", passedOver: [trackersPassedOver[0], expect.stringMatching(/^userfaultfd: x/)] },
+  });
+});
+
 describe("faults", () => {
   const failed: FaultEvent = {
     tag: "faulted",

@@ -205,7 +205,7 @@ function planTrouble({ trouble }: SideView): Pick<SideStatus, "trouble"> {
 
 type FigurePart = Pick<
   SideStatus,
-  | ("syncPercent" | "resync" | "lagMs" | "tracker" | "disks" | "links" | "quorums")
+  | ("syncPercent" | "resync" | "lagMs" | "tracker" | "tracking" | "disks" | "links" | "quorums")
   | ("checkpoint" | "addedLatency" | "traffic")
 >;
 
@@ -221,7 +221,7 @@ function planFigures(view: SideView): FigurePart {
     syncPercent: round(report.syncPercent),
     ...(resync === null ? {} : { resync: encodeResync(resync) }),
     ...(lagMs === null ? {} : { lagMs: round(lagMs) }),
-    tracker: report.tracker,
+    ...planTracking(report),
     ...named,
     ...(pause === undefined || pause.count === 0
       ? {}
@@ -234,6 +234,14 @@ function planFigures(view: SideView): FigurePart {
         }),
     ...(addedLatency.count === 0 ? {} : { addedLatency: quantilesOf(addedLatency) }),
     ...planTraffic(view),
+  };
+}
+
+function planTracking({ tracker, trackersPassedOver = [] }: EngineReport): Pick<SideStatus, "tracker" | "tracking"> {
+  const passedOver = trackersPassedOver.map((reason) => reason.slice(0, TEXT_MAX));
+  return {
+    tracker: tracker === "dirtyLog" ? "none" : tracker,
+    tracking: { method: tracker, ...(passedOver.length === 0 ? {} : { passedOver }) },
   };
 }
 
@@ -395,6 +403,7 @@ function encodeNews(side: SideStatus): string {
     side.traffic?.heldToMiBPerSecond !== undefined,
     encodeVerificationNews(side),
     side.guestState,
+    side.tracking,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
     encodeCourierNews(side),
     encodeMigrationNews(side),

@@ -94,7 +94,7 @@ export type LinkCapacity = {
 
 export type FailoverTiming = { readonly detectionTimeoutMs: number };
 
-export type TrackerMethod = "userfaultfd" | "softDirty" | "comparison";
+export type TrackerMethod = "dirtyLog" | "userfaultfd" | "softDirty" | "comparison";
 
 /** The two quorums of a split site, each with the endpoints of its replicas. */
 export type Quorums = { readonly preferred: readonly Endpoint[]; readonly alternate: readonly Endpoint[] };
@@ -305,6 +305,8 @@ export type EngineReport = {
   readonly peerRevision?: number | undefined;
   readonly quorums?: readonly QuorumSeatFigures[] | undefined;
   readonly tracker: TrackerMethod | "none";
+  /** Why preferred trackers are not in use, each as "method: reason". */
+  readonly trackersPassedOver?: readonly string[] | undefined;
   readonly outputMode: OutputMode;
   /** The last time that a person decided who owns the guest; absent when nobody ever did. */
   readonly override?: Override | undefined;

@@ -968,6 +968,7 @@ export class Engine {
       heldPacketsCount: gate?.heldPackets ?? 0,
       outputMode: (gate?.mode ?? (this.#guest === undefined ? "closed" : "open")) satisfies OutputMode,
       tracker: this.#guest?.tracker ?? "none",
+      trackersPassedOver: this.#guest?.trackersPassedOver,
       links: this.#links.figures().map((link) => ({ ...link, carriesData: link.name === linkOf(this.#side) })),
       peerRevision: this.#links.peerRevision,
       quorums: this.#seats.figures(),

@@ -737,7 +737,28 @@ spec:
                           - softDirty
                           - comparison
                           - none
-                        description: How changed pages are found.
+                        description: "The dirty-page tracker, for clients of earlier releases: none also stands for
+                          dirtyLog. Use tracking.method."
+                      tracking:
+                        description: How the engine finds dirty pages; absent while no engine reports.
+                        type: object
+                        properties:
+                          method:
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                            description: "The tracker in use: dirtyLog, userfaultfd, softDirty, comparison or none."
+                          passedOver:
+                            description: The preferred trackers that do not work with this QEMU, each with the reason.
+                            maxItems: 8
+                            type: array
+                            items:
+                              type: string
+                              minLength: 1
+                              maxLength: 1024
+                            x-kubernetes-list-type: atomic
+                        required:
+                          - method
                       disks:
                         maxItems: 64
                         type: array

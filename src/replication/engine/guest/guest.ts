@@ -214,6 +214,10 @@ export class Guest {
     return this.#parts?.memory.method;
   }
 
+  get trackersPassedOver(): readonly string[] | undefined {
+    return this.#parts?.memory.passedOver;
+  }
+
   /** Whether this QEMU still waits for a guest's state. */
   get isWaiting(): boolean {
     return this.#standby !== undefined;

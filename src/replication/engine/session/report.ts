@@ -36,6 +36,7 @@ export type EngineSnapshot = {
   readonly heldPacketsCount: number;
   readonly outputMode: EngineReport["outputMode"];
   readonly tracker: EngineReport["tracker"];
+  readonly trackersPassedOver?: EngineReport["trackersPassedOver"];
   readonly links: EngineReport["links"];
   readonly peerRevision?: EngineReport["peerRevision"];
   readonly quorums: EngineReport["quorums"];
@@ -83,6 +84,7 @@ export function planReport(snapshot: EngineSnapshot): EngineReport {
     quorums: snapshot.quorums,
     override: side.record?.override,
     tracker: snapshot.tracker,
+    trackersPassedOver: snapshot.trackersPassedOver,
     outputMode: snapshot.outputMode,
     takeoversCount: snapshot.takeoversCount,
     ...(snapshot.verification === undefined ? {} : { verification: snapshot.verification }),
