@@ -9,6 +9,7 @@ import { execFileSync, spawn } from "node:child_process";
 import {
   copyFileSync,
   existsSync,
+  globSync,
   linkSync,
   mkdirSync,
   readdirSync,
@@ -19,7 +20,7 @@ import {
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
-import { assert } from "../../src/lib/assert.ts";
+import { assert, present } from "../../src/lib/assert.ts";
 import { collectOutput } from "../lab/command-output.ts";
 import { cachePath, lockFile } from "../lab/images.ts";
 
@@ -42,12 +43,26 @@ const checkout = join(import.meta.dirname, "../..");
 
 export function provideEarlierRelease(commit: string, say: Say): Promise<Release> {
   return provideRelease(commit, say, (tree) => {
-    const archive = `${tree}.tar`;
-    // A shallow clone lacks the commit; git says so.
-    execFileSync("git", ["archive", `--output=${archive}`, commit], { cwd: checkout });
-    execFileSync("tar", ["--extract", "--file", archive, "--directory", tree]);
-    rmSync(archive);
+    extractCommit(commit, tree);
   });
+}
+
+/** Fills the new directory `tree` with a commit that can run on the lab's hosts: its source, its packages and its shim. */
+export function buildSourceTree(commit: string, tree: string): void {
+  mkdirSync(tree);
+  extractCommit(commit, tree);
+  provideModules(tree);
+  // The shim's directory differs between commits.
+  const [script] = globSync("src/**/shim/build.sh", { cwd: tree });
+  execFileSync(join(tree, present(script, `the shim's build.sh in ${commit}`)));
+}
+
+function extractCommit(commit: string, tree: string): void {
+  const archive = `${tree}.tar`;
+  // A shallow clone lacks the commit; git says so.
+  execFileSync("git", ["archive", `--output=${archive}`, commit], { cwd: checkout });
+  execFileSync("tar", ["--extract", "--file", archive, "--directory", tree]);
+  rmSync(archive);
 }
 
 /** What is in this checkout, but with engines that do not understand those of any other release. */

@@ -57,6 +57,8 @@ export type ClusterOptions = {
   readonly traceDirectory?: string;
   /** Folder into which npm has installed the package, whose programs and shim are then used instead of the checkout's. */
   readonly installation?: string;
+  /** Source tree of another commit with its shim built, which is then used instead of the checkout. */
+  readonly sourceTree?: string;
   /** To which both agents report. */
   readonly watchdogs?: readonly Endpoint[];
   /** Of the agents, and so of the engines. */
@@ -409,21 +411,23 @@ export class Cluster {
   // How it is set up.
 
   #program(name: "agent" | "quorum"): readonly string[] {
-    const { installation } = this.#options;
+    const { installation, sourceTree = root } = this.#options;
     return installation === undefined
-      ? [process.execPath, join(root, "src/main", `${name}.ts`)]
+      ? [process.execPath, join(sourceTree, "src/main", `${name}.ts`)]
       : [join(installation, "node_modules/.bin/twinrun"), name];
   }
 
   #shimPath(): string {
-    const { installation } = this.#options;
-    return installation === undefined ? shimPath : join(installation, "node_modules/twinrun/build/twinrun-shim.so");
+    const { installation, sourceTree = root } = this.#options;
+    const tree = installation === undefined ? sourceTree : join(installation, "node_modules/twinrun");
+    return join(tree, "build/twinrun-shim.so");
   }
 
   /** An agent removes what was compiled from other code, so an installed one must not share the checkout's cache. */
   #cacheDirectory(host: PairHost): string {
     const disk = this.lab.diskDirectory(host);
-    return this.#options.installation === undefined ? chooseEngineCache(disk) : join(disk, "code-cache");
+    const { installation, sourceTree } = this.#options;
+    return (installation ?? sourceTree) === undefined ? chooseEngineCache(disk) : join(disk, "code-cache");
   }
 
   #agentLog(host: PairHost): string {

@@ -6,11 +6,12 @@
  *
  * What matters about them: RAM is a shared memfd (the only kind whose dirty pages can be tracked from outside), NICs are taps
  * without vhost, disks are raw files whose block node carries the id the engine is told, an I/O error stops the guest instead
- * of reaching it. Devices that are not needed are left out: each adds to the device state that every checkpoint saves.
+ * of reaching it. Tests leave out the devices that they do not need; the benchmark sets `kubevirtDevices`.
  */
 import { dirname, join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
 import { accelerator } from "./accelerator.ts";
+import { addKubevirtDevices } from "./kubevirt-devices.ts";
 
 export type GuestImage = {
   readonly kernel: string;
@@ -50,6 +51,8 @@ export type GuestOptions = {
   /** A monitor for somebody else, as libvirt has one: the serial log's path and `.qmp`. */
   readonly secondMonitor: boolean;
   readonly devices: readonly GuestDevice[];
+  /** The machine that KubeVirt builds (kubevirt-devices.ts). It includes the display, the agent's channel and the balloon. */
+  readonly kubevirtDevices?: true;
   /** Of the busybox guest: a disk whose last quarter it reads all the time, each piece from the disk itself. */
   readonly rereads?: "vda" | "vdb";
   /** Of the busybox guest: its boot stops half-way, before it has disks, until {@link letBootGoOn} is called. */
@@ -117,10 +120,11 @@ export function listGuestArguments(guest: GuestSpec): string[] {
     "a guest with firmware has one vCPU, see GuestOptions",
   );
   assert(guest.disks.length > 0 && guest.nics.length > 0, `guest ${guest.name} needs a disk and a NIC`);
-  return [
+  const isKubevirt = options.kubevirtDevices === true;
+  const list = [
     ...["-name", guest.name, "-nodefaults", "-no-user-config", "-display", "none"],
     ...["-accel", accelerator.name, "-cpu", accelerator.processor],
-    ...["-machine", `${guest.kind === "debian" ? "q35" : "pc"},memory-backend=ram,usb=off,vmport=off`],
+    ...["-machine", `${guest.kind === "debian" || isKubevirt ? "q35" : "pc"},memory-backend=ram,usb=off,vmport=off`],
     ...["-m", `${options.memoryMiB}M`, "-smp", String(options.vcpuCount)],
     ...["-object", describeMemory(options)],
     ...["-chardev", `file,id=serial0,path=${guest.serialLog},append=on`, "-serial", "chardev:serial0"],
@@ -132,6 +136,7 @@ export function listGuestArguments(guest: GuestSpec): string[] {
     ...guest.nics.flatMap((nic, index) => listNicArguments(nic, index, options)),
     ...guest.disks.flatMap((disk) => listDiskArguments(disk, options)),
   ];
+  return isKubevirt ? addKubevirtDevices(list, `socket,path=${agentChannelOf(guest)},server=on,wait=off`) : list;
 }
 
 const describeMemory = ({ memoryMiB, vhost = false }: GuestOptions): string =>
