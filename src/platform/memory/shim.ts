@@ -13,6 +13,7 @@ import { monotonicMs } from "../telemetry/clock.ts";
 import { flock, openDuplicate, openMapping, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
 import { type NotedMapping } from "./ram-blocks.ts";
+import { explainMissingShim } from "./missing-shim.ts";
 import * as layout from "./shim-layout.ts";
 
 const { WORD } = layout;
@@ -205,7 +206,7 @@ function openSharedMemory(pid: number): number {
   if (fd === undefined) {
     throw new ShimFailure(
       { code: "ShimMissing", pid },
-      `QEMU ${pid} runs without the twinrun shim: name twinrun-shim.so as "shim" in the agent's file and start the guest anew`,
+      `QEMU ${pid} runs without the twinrun shim: ${explainMissingShim(pid)}`,
     );
   }
   return fd;
