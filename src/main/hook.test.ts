@@ -128,7 +128,7 @@ describe("as a Plugin of KubeVirt", () => {
       callPlugin(socketPath, String(domainXML), vmi, type);
     for (const startedAs of ["primary", "standby"]) {
       expect(String((await mutate(aVmi({ startedAs }))).message["domain"])).toBe(
-        golden(`kubevirt.${startedAs}.xml`).replace("kubevirt-hooks/hook-sidecar-0", "kubevirt-plugin/twinrun"),
+        golden(`kubevirt.${startedAs}.xml`).replaceAll("kubevirt-hooks/hook-sidecar-0", "kubevirt-plugin/twinrun"),
       );
     }
     expect(existsSync(join(directory, "lib/twinrun-shim.so"))).toBe(true);

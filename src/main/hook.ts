@@ -32,7 +32,7 @@ import { HOOK_USAGE, parseHookFlags, type HookFlags } from "../cluster/hook/hook
 import { listHookMethods, listPluginMethods } from "../cluster/hook/hook-service.ts";
 import { planHookSocket, PLUGIN_SOCKET } from "../cluster/hook/hook-socket.ts";
 import { GrpcServer } from "../cluster/hook/grpc-server.ts";
-import { deliverShim, locateShim, PLUGIN_SHIM_PATH } from "../cluster/hook/shim-delivery.ts";
+import { deliverShim, locateShim, locateStartScript, PLUGIN_SHIM_PATH } from "../cluster/hook/shim-delivery.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 
 function readFlags(): HookFlags {
@@ -54,7 +54,13 @@ async function serve(): Promise<void> {
   if (!existsSync(shim)) {
     throw new Error(`there is no preload shim at ${shim}: build it (make build), or name it with --shim FILE`);
   }
-  await deliverShim(shim, socketDirectory);
+  const isExecutable = await deliverShim(shim, socketDirectory);
+  if (!isExecutable) {
+    log.error(
+      { socketDirectory },
+      "QEMU cannot load the shim: mount the kubelet's directory on this node without noexec",
+    );
+  }
   const containerName = process.env["CONTAINER_NAME"];
   const { name, opensAfterMs } = isPlugin ? PLUGIN_SOCKET : planHookSocket(containerName);
   const socketPath = join(socketDirectory, name);
@@ -65,7 +71,8 @@ async function serve(): Promise<void> {
   const ended = new Promise<void>((resolve) => {
     end = resolve;
   });
-  const options = { versions, shimPath, log, onShutdown: end };
+  const emulatorPath = isExecutable ? locateStartScript(shimPath) : undefined;
+  const options = { versions, shimPath, emulatorPath, log, onShutdown: end };
   const server = await GrpcServer.open(
     socketPath,
     isPlugin ? listPluginMethods(options) : listHookMethods(options),

@@ -9,23 +9,16 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/gl
 import { execFileSync, spawn, spawnSync, type ChildProcessWithoutNullStreams } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import {
-  chmodSync,
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  truncateSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killProcess, listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { QMP_PATH_IN_POD, type VmiShape } from "../../src/api/vmi-contract.ts";
 import { planDomainEdit } from "../../src/cluster/hook/domain-edit.ts";
+import { deliverShim, locateStartScript } from "../../src/cluster/hook/shim-delivery.ts";
+import { listQemuProcesses } from "../../src/agent/launch/node-pods.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
 import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
 import { listObstacles, readMachine } from "../../src/platform/qemu/machine.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
@@ -33,7 +26,7 @@ import { silentLog } from "../../src/platform/telemetry/log.ts";
 const golden = (name: string): string => new URL(`../golden/hook/${name}.xml`, import.meta.url).pathname;
 const shim = new URL("../../build/twinrun-shim.so", import.meta.url).pathname;
 
-const missing = ["virsh", "virt-xml-validate", "xmllint", "unshare", "setpriv", "ip"].filter(
+const missing = ["virsh", "virt-xml-validate", "xmllint", "unshare", "setpriv", "setcap", "ip"].filter(
   (program) => spawnSync("sh", ["-c", `command -v ${program}`]).status !== 0,
 );
 const obstacle =
@@ -58,6 +51,7 @@ withLibvirt(`the schema${obstacle === undefined ? "" : ` (skipped: ${obstacle})`
 /** Who QEMU runs as: a user that every system has, and that may do nothing. */
 const NOBODY = 65_534;
 const DOMAIN = "shop_web-a";
+const QEMU = "/usr/bin/qemu-system-x86_64";
 let folder = "";
 
 class Virsh {
@@ -68,7 +62,13 @@ class Virsh {
     const namespace = [
       `mknod ${directory}/tun c 10 200 && chmod 666 ${directory}/tun && mount --bind ${directory}/tun /dev/net/tun`,
       `ip tuntap add dev tap0 mode tap user ${NOBODY}`,
-      `exec setpriv --reuid ${NOBODY} --regid ${NOBODY} --clear-groups virsh -c qemu:///embed?root=${directory}`,
+      // As in KubeVirt's launcher, QEMU has a file capability and the container has only that one. /tmp may be nosuid.
+      `mount -t tmpfs tmpfs ${directory}/image && cp ${QEMU} ${directory}/image/qemu`,
+      `setcap cap_net_bind_service=ep ${directory}/image/qemu && mount --bind ${directory}/image/qemu ${QEMU}`,
+      `mount -t tmpfs -o size=1m tmpfs ${directory}/pod/small`,
+      "exec setpriv --no-new-privs --bounding-set=-all,+net_bind_service --inh-caps=+net_bind_service " +
+        `--ambient-caps=+net_bind_service --reuid ${NOBODY} --regid ${NOBODY} --clear-groups ` +
+        `virsh -c qemu:///embed?root=${directory}`,
     ].join(" && ");
     const env = { PATH: process.env["PATH"], HOME: directory, XDG_RUNTIME_DIR: directory };
     this.child = spawn("unshare", ["--net", "--mount", "sh", "-c", namespace], { env });
@@ -101,9 +101,9 @@ withLibvirt("libvirt", () => {
   const listQemus = (): ReturnType<typeof listEnvironments> =>
     listEnvironments((environment) => environment.includes(`TWINRUN_GUEST=${mark}`));
 
-  beforeAll(() => {
+  beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), "twinrun-libvirt-"));
-    for (const path of ["", "etc", "pod/vmi-disks/rootdisk", "pod/cloud-init-data/shop/web-a", "pod/lib"]) {
+    for (const path of ["", "etc", "pod/vmi-disks/rootdisk", "pod/cloud-init-data/shop/web-a", "pod/small", "image"]) {
       mkdirSync(join(folder, path), { recursive: true });
     }
     mkdirSync(join(folder, "pod/8c1ad4a4-8e2a-4e2c-9d5e-0d6f0c7a2f11"));
@@ -112,8 +112,7 @@ withLibvirt("libvirt", () => {
       writeFileSync(join(folder, "pod", image), "");
       truncateSync(join(folder, "pod", image), 1024 * 1024);
     }
-    copyFileSync(shim, join(folder, "pod/lib/twinrun-shim.so"));
-    chmodSync(join(folder, "pod/lib/twinrun-shim.so"), 0o555);
+    await deliverShim(shim, join(folder, "pod"));
     execFileSync("chown", ["-R", `${NOBODY}:${NOBODY}`, folder]);
     virsh = new Virsh(folder);
   });
@@ -132,24 +131,41 @@ withLibvirt("libvirt", () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
+  const given = readFileSync(golden("kubevirt"), "utf8");
+  const shimPath = "/var/run/kubevirt-private/lib/twinrun-shim.so";
+  const emulatorPath = locateStartScript(shimPath);
+  const request = { guest: mark, node: "node-a", startedAs: "primary", shimPath, emulatorPath } as const;
+  const inPod = (text: string): string =>
+    text.replaceAll(/\/var\/run\/kubevirt-(private|ephemeral-disks)/g, join(folder, "pod"));
+
+  /** Returns QEMU's process id. */
+  async function startDomain(xml: string): Promise<number> {
+    writeFileSync(join(folder, "domain.xml"), inPod(xml));
+    expect(await virsh.run(`define ${join(folder, "domain.xml")}`)).toContain("defined");
+    expect(await virsh.run(`start ${DOMAIN} --paused`)).toContain("started");
+    expect(await virsh.run(`domstate ${DOMAIN}`)).toContain("paused");
+    return listQemus()[0]?.identity.pid ?? 0;
+  }
+
+  test("starts QEMU without the shim if the start script is left out, and the error has the fix", async () => {
+    const pid = await startDomain(planDomainEdit(given, { ...request, emulatorPath: undefined }));
+    expect(() => openShim(pid)).toThrow(/file capability.*hook\.image/);
+  });
+
+  test("starts QEMU although there is no space for its copy, and the error has the fix", async () => {
+    const pid = await startDomain(planDomainEdit(given, request).replace("/twinrun-qemu", "/small"));
+    expect(() => openShim(pid)).toThrow(/could not be copied.*free disk space/);
+  });
+
   test.each<[VmiShape, runState: string]>([
     ["primary", "prelaunch"],
     ["standby", "inmigrate"],
   ])("starts a %s that the engine can take over", async (startedAs, runState) => {
-    const given = readFileSync(golden("kubevirt"), "utf8");
-    const shimPath = "/var/run/kubevirt-private/lib/twinrun-shim.so";
-    const edited = planDomainEdit(given, { guest: mark, node: "node-a", startedAs, shimPath });
-    const inPod = (text: string): string =>
-      text.replaceAll(/\/var\/run\/kubevirt-(private|ephemeral-disks)/g, join(folder, "pod"));
-    writeFileSync(join(folder, "domain.xml"), inPod(edited));
-
-    expect(await virsh.run(`define ${join(folder, "domain.xml")}`)).toContain("defined");
-    expect(await virsh.run(`start ${DOMAIN} --paused`)).toContain("started");
-    expect(await virsh.run(`domstate ${DOMAIN}`)).toContain("paused");
-
+    const pid = await startDomain(planDomainEdit(given, { ...request, startedAs }));
+    expect(listQemuProcesses()).toContain(pid);
     const [qemu] = listQemus();
     expect(qemu?.environment).toEqual(expect.arrayContaining(["TWINRUN_NODE=node-a", "TWINRUN_OUTPUT=held"]));
-    const maps = readFileSync(`/proc/${qemu?.identity.pid ?? 0}/maps`, "utf8");
+    const maps = readFileSync(`/proc/${pid}/maps`, "utf8");
     expect(maps).toMatch(/rw-s .*memfd:memory-backend-memfd/);
     expect(maps).toMatch(/rw-s .*memfd:twinrun-shim/);
 

@@ -13,7 +13,7 @@ export function qemuOf(guest: string, node: string): number {
       return (
         environment.includes(`${qemuEnvironment.guest}=${guest}`) &&
         environment.includes(`${qemuEnvironment.node}=${node}`) &&
-        readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("qemu-system")
+        readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("qemu-")
       );
     } catch {
       return false; // It has ended, or belongs to the kernel.

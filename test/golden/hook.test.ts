@@ -10,7 +10,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { VMI_SHAPES } from "../../src/api/vmi-contract.ts";
 import { planDomainEdit } from "../../src/cluster/hook/domain-edit.ts";
-import { locateShim } from "../../src/cluster/hook/shim-delivery.ts";
+import { locateShim, locateStartScript } from "../../src/cluster/hook/shim-delivery.ts";
 
 const folder = join(import.meta.dirname, "hook");
 
@@ -18,7 +18,8 @@ describe.each(["kubevirt", "libvirt"])("%s.xml", (name) => {
   const given = readFileSync(join(folder, `${name}.xml`), "utf8");
 
   test.each(VMI_SHAPES)("as a %s", (startedAs) => {
-    const request = { guest: "web", node: "node-a", startedAs, shimPath: locateShim("hook-sidecar-0") };
+    const shimPath = locateShim("hook-sidecar-0");
+    const request = { guest: "web", node: "node-a", startedAs, shimPath, emulatorPath: locateStartScript(shimPath) };
     const edited = planDomainEdit(given, request);
     const path = join(folder, `${name}.${startedAs}.xml`);
     if (process.env["UPDATE"] === "1") {

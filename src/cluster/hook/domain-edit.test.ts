@@ -86,6 +86,23 @@ describe("sleep", () => {
   });
 });
 
+describe("emulator", () => {
+  const withScript = { ...request, emulatorPath: "/hooks/lib/start-qemu.sh" };
+
+  test.each(["", "<emulator>/usr/libexec/qemu-kvm</emulator>"])("the start script replaces %j", (given) => {
+    const edited = edit(domain("", given), withScript);
+    expect(edited).toContain("<devices><emulator>/hooks/lib/start-qemu.sh</emulator></devices>");
+    expect(edited).not.toContain("TWINRUN_SHIM");
+    expect(edit(edited, withScript)).toBe(edited);
+  });
+
+  test("another hook's emulator stays, and gets the shim whatever its name", () => {
+    const edited = edit(domain("", "<emulator>/opt/vmm</emulator>"), withScript);
+    expect(edited).toContain("<devices><emulator>/opt/vmm</emulator></devices>");
+    expect(edited).toContain("name='TWINRUN_SHIM' value='1'");
+  });
+});
+
 describe("command line", () => {
   test("only the standby waits for a state", () => {
     const incoming = "<qemu:arg value='-incoming'/><qemu:arg value='defer'/>";

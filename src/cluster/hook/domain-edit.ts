@@ -13,6 +13,7 @@
  *   -chardev, -mon twinrun                       a second monitor, for the engine
  *   -global migration.send-configuration=off     the saved device state has no such section; both sides must agree
  *   -incoming defer, standby only                QEMU waits for the device state of a takeover
+ *   emulator, TWINRUN_QEMU_DIRECTORY             start-qemu.sh, without which KubeVirt's QEMU ignores LD_PRELOAD
  *   LD_PRELOAD, TWINRUN_SHIM, TWINRUN_OUTPUT     the shim, with the output held until an engine says otherwise
  *   TWINRUN_GUEST, TWINRUN_NODE                  how the agent finds this QEMU
  *
@@ -32,6 +33,7 @@ import {
   listChildren,
   parseXml,
   readAttribute,
+  readXmlText,
   XmlEdits,
   type XmlElement,
 } from "../../lib/xml-document.ts";
@@ -39,6 +41,8 @@ import {
 export type DomainEditRequest = HookedVmi & {
   /** The shim as virt-launcher sees it. */
   readonly shimPath: string;
+  /** start-qemu.sh as virt-launcher sees it; undefined if it cannot be executed there. */
+  readonly emulatorPath?: string | undefined;
 };
 
 export type DomainFailureDetail =
@@ -47,6 +51,10 @@ export type DomainFailureDetail =
 export class DomainFailure extends Failure<DomainFailureDetail> {}
 
 const QEMU_NAMESPACE = "http://libvirt.org/schemas/domain/qemu/1.0";
+/** The programs that start-qemu.sh stands for. */
+const STOCK_EMULATOR = /^\/usr\/(libexec\/qemu-kvm|bin\/qemu-system-\w+)$/;
+/** Not the hook's own directory: with KubeVirt's feature gate Root, QEMU's user cannot write there. */
+const QEMU_COPY_DIRECTORY = "/var/run/kubevirt-private/twinrun-qemu";
 
 /** The domain for QEMU's start; throws a {@link DomainFailure}, a MachineEditFailure or an XmlFailure. */
 export function planDomainEdit(given: string, request: DomainEditRequest): string {
@@ -61,7 +69,8 @@ export function planDomainEdit(given: string, request: DomainEditRequest): strin
   }
   editDevices(domain, edits);
   editSleep(domain, edits);
-  editCommandLine(domain, request, edits);
+  const hasStartScript = editEmulator(xml, domain, request, edits);
+  editCommandLine(domain, request, hasStartScript, edits);
   return edits.apply();
 }
 
@@ -137,7 +146,31 @@ function setErrorPolicy(disk: XmlElement, edits: XmlEdits): void {
   }
 }
 
-function editCommandLine(domain: XmlElement, request: DomainEditRequest, edits: XmlEdits): void {
+/** Returns whether start-qemu.sh starts QEMU. A custom emulator that another hook has set stays. */
+function editEmulator(xml: string, domain: XmlElement, { emulatorPath }: DomainEditRequest, edits: XmlEdits): boolean {
+  const devices = findChild(domain, "devices");
+  if (emulatorPath === undefined || devices === undefined) {
+    return false;
+  }
+  const emulator = findChild(devices, "emulator");
+  if (emulator === undefined) {
+    edits.append(devices, `<emulator>${escapeXml(emulatorPath)}</emulator>`);
+    return true;
+  }
+  const path = readXmlText(xml, emulator) ?? "";
+  if (path !== emulatorPath && !STOCK_EMULATOR.test(path)) {
+    return false;
+  }
+  edits.setText(emulator, emulatorPath);
+  return true;
+}
+
+function editCommandLine(
+  domain: XmlElement,
+  request: DomainEditRequest,
+  hasStartScript: boolean,
+  edits: XmlEdits,
+): void {
   const commandLine = new CommandLine(domain, edits);
   const chardev = `socket,id=twinrun,path=${QMP_PATH_IN_POD},server=on,wait=off`;
   commandLine.setArgument("-chardev", chardev, (value) => /^[^,]+,id=twinrun(,|$)/.test(value));
@@ -147,7 +180,12 @@ function editCommandLine(domain: XmlElement, request: DomainEditRequest, edits: 
     commandLine.setArgument("-incoming", "defer");
   }
   commandLine.setVariable("LD_PRELOAD", joinPreload(request.shimPath, commandLine.readVariable("LD_PRELOAD")));
-  commandLine.setVariable("TWINRUN_SHIM", "1");
+  if (hasStartScript) {
+    // The shim recognizes this QEMU by its name. TWINRUN_SHIM would activate it in the script's shell.
+    commandLine.setVariable("TWINRUN_QEMU_DIRECTORY", QEMU_COPY_DIRECTORY);
+  } else {
+    commandLine.setVariable("TWINRUN_SHIM", "1");
+  }
   commandLine.setVariable("TWINRUN_OUTPUT", "held");
   commandLine.setVariable(qemuEnvironment.guest, request.guest);
   commandLine.setVariable(qemuEnvironment.node, request.node);

@@ -29,6 +29,8 @@ export type HookOptions = {
   readonly versions: readonly HookVersion[];
   /** The shim as virt-launcher sees it. */
   readonly shimPath: string;
+  /** start-qemu.sh as virt-launcher sees it; undefined if it cannot be executed there. */
+  readonly emulatorPath: string | undefined;
   readonly onShutdown: () => void;
   readonly log: Log;
 };
@@ -61,18 +63,18 @@ export function listHookMethods(options: HookOptions): GrpcMethods {
   ]);
 }
 
-type EditOptions = Pick<HookOptions, "shimPath" | "log">;
+type EditOptions = Pick<HookOptions, "shimPath" | "emulatorPath" | "log">;
 
 export function listPluginMethods(options: EditOptions): GrpcMethods {
   const mutateDomain: GrpcMethod = (request) => editDomain(() => decodeMutateDomainRequest(request), options);
   return new Map([["/kubevirt.hooks.plugins.v1alpha1.DomainHookService/MutateDomain", mutateDomain]]);
 }
 
-function editDomain(decode: () => DomainRequest, { shimPath, log }: EditOptions): Uint8Array {
+function editDomain(decode: () => DomainRequest, { shimPath, emulatorPath, log }: EditOptions): Uint8Array {
   try {
     const { domainXml, vmi } = decode();
     const hooked = parseVmi(vmi);
-    const edited = planDomainEdit(domainXml, { ...hooked, shimPath });
+    const edited = planDomainEdit(domainXml, { ...hooked, shimPath, emulatorPath });
     const { runningMachine, ...instance } = hooked;
     log.info(
       { ...instance, runningMachine: runningMachine?.type, changed: edited !== domainXml },

@@ -1,31 +1,45 @@
 /**
- * Puts the preload shim where QEMU, in another container of the pod, can load it: the folder of the hooks' sockets is the only
- * one that both see.
+ * Puts the preload shim and start-qemu.sh where the launcher container can use them: the folder of the hooks' sockets is the
+ * only one that both see.
  *
  * virt-launcher takes every file in that folder for a socket and calls it, over and over; it does not look into folders, so
  * the shim goes into one. Since KubeVirt 1.6 each sidecar has a folder of its own, which virt-launcher sees under the name of the
  * sidecar's container (CONTAINER_NAME); before, all had the same one.
  */
-import { chmod, copyFile, mkdir, rename } from "node:fs/promises";
-import { join } from "node:path";
+import { access, chmod, constants, copyFile, mkdir, rename } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { PLUGIN_DIRECTORY, SIDECARS_DIRECTORY } from "./hook-socket.ts";
 
 const FOLDER = "lib";
 const FILE = "twinrun-shim.so";
+const START_SCRIPT = "start-qemu.sh";
 
 /** The path for LD_PRELOAD where the hook is a Plugin of KubeVirt. */
 export const PLUGIN_SHIM_PATH = join(PLUGIN_DIRECTORY, FOLDER, FILE);
 
-/** Copies the shim; a QEMU that has loaded an earlier copy keeps that one. */
-export async function deliverShim(shim: string, socketDirectory: string): Promise<void> {
+/** Returns whether the files can be executed there, which they cannot on a file system that is mounted noexec. */
+export async function deliverShim(shim: string, socketDirectory: string): Promise<boolean> {
   const folder = join(socketDirectory, FOLDER);
   await mkdir(folder, { recursive: true });
   await chmod(folder, 0o755);
-  const incoming = join(folder, `.${FILE}.incoming`);
-  await copyFile(shim, incoming);
-  await chmod(incoming, 0o555);
-  await rename(incoming, join(folder, FILE));
+  await installFile(shim, join(folder, FILE));
+  await installFile(join(import.meta.dirname, START_SCRIPT), join(folder, START_SCRIPT));
+  return access(join(folder, START_SCRIPT), constants.X_OK).then(
+    () => true,
+    () => false,
+  );
 }
+
+/** A process that has opened an earlier copy keeps that one. */
+async function installFile(source: string, target: string): Promise<void> {
+  const incoming = `${target}.incoming`;
+  await copyFile(source, incoming);
+  await chmod(incoming, 0o555);
+  await rename(incoming, target);
+}
+
+/** The path for the domain's emulator. */
+export const locateStartScript = (shimPath: string): string => join(dirname(shimPath), START_SCRIPT);
 
 /** The path for LD_PRELOAD where the hook is a sidecar. */
 export function locateShim(containerName: string | undefined): string {

@@ -46,7 +46,7 @@
   <on_reboot>restart</on_reboot>
   <on_crash>destroy</on_crash>
   <devices>
-    <emulator>/usr/bin/qemu-system-x86_64</emulator>
+    <emulator>/var/run/kubevirt-hooks/hook-sidecar-0/lib/start-qemu.sh</emulator>
     <disk type='file' device='disk' model='virtio-non-transitional'>
       <driver name='qemu' type='raw' cache='none' error_policy='stop' discard='unmap'/>
       <source file='/var/run/kubevirt-private/vmi-disks/rootdisk/disk.img'/>
@@ -163,7 +163,7 @@
     <qemu:arg value='migration.send-configuration=off'/>
     <qemu:arg value='-incoming'/>
     <qemu:arg value='defer'/>
-    <qemu:env name='TWINRUN_SHIM' value='1'/>
+    <qemu:env name='TWINRUN_QEMU_DIRECTORY' value='/var/run/kubevirt-private/twinrun-qemu'/>
     <qemu:env name='TWINRUN_OUTPUT' value='held'/>
     <qemu:env name='TWINRUN_GUEST' value='web'/>
     <qemu:env name='TWINRUN_NODE' value='node-a'/>
