@@ -216,11 +216,7 @@ async function provideSource(folder: string, below: readonly Layer[]): Promise<L
       }
       fillSource(root);
       await compileHook(root);
-      writeTar(
-        path,
-        root,
-        [home].flatMap((name) => ["package.json", "src", "build", ".cache"].map((part) => join(name, part))),
-      );
+      writeTar(path, root, ["disk", ...["package.json", "src", "build", ".cache"].map((part) => join(home, part))]);
     } finally {
       rmSync(root, { recursive: true });
     }
@@ -238,6 +234,7 @@ function fillSource(root: string): void {
   copyFileSync(join(checkout, "package.json"), join(target, "package.json"));
   mkdirSync(join(target, "build"), { recursive: true });
   copyFileSync(shimPath, join(target, "build", basename(shimPath)));
+  execFileSync(findNode(), ["src/main/smoke-test-disk.ts", join(root, "disk")], { cwd: checkout });
 }
 
 /** Starts the hook once, in the image and as its user, both of which are part of the compiled code's name; ends it in order. */
