@@ -64,6 +64,8 @@ describe.each(builds)("$name", (build) => {
     const [ours, theirs] = [await readMachine(guest.qmp), await readMachine(standby.qmp)];
     expect(theirs.runState).toBe("inmigrate");
     expect(theirs.obstacles).toEqual([]);
+    expect(theirs.cpu).toEqual(ours.cpu);
+    expect(ours.cpu?.features.map(({ name }) => name)).toContain("CPUID.1.EDX");
     const withoutAddress = (machine: typeof ours): unknown =>
       machine.ramBlocks.map(({ name, bytes, offset, isConstant }) => ({ name, bytes, offset, isConstant }));
     expect(withoutAddress(theirs)).toEqual(withoutAddress(ours));

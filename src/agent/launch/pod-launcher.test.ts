@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildAssignment } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { LauncherPod, type PodOptions, QEMU_USER } from "../../../test/fixtures/cluster/launcher-pod.ts";
@@ -105,6 +105,7 @@ beforeEach(() => {
   strangers.clear();
 });
 afterEach(async () => {
+  jest.restoreAllMocks();
   launcher.close();
   await Promise.all(pods.splice(0).map((pod) => pod.end()));
   rmSync(directory, { recursive: true, force: true });
@@ -144,6 +145,26 @@ describe("an engine that asks for a QEMU", () => {
     const pod = startPod("primary");
     expect((await starting).found.pid).toBe(pod.pid);
     expect(posing.isOver).toBe(false);
+  });
+
+  test("gets another standby if the first one hangs before any engine has had it", async () => {
+    const hung = startPod("standby");
+    await until("its monitor answers", () =>
+      command(hung, "stop").then(
+        () => true,
+        () => undefined,
+      ),
+    );
+    hung.process.kill("SIGSTOP");
+    const wait = newWait();
+    const starting = start("standby", wait);
+    await until("it waits", () => wait.waitsCount > 0 || undefined);
+    expect(hung.isOver).toBe(false);
+    const now = performance.now.bind(performance);
+    jest.spyOn(performance, "now").mockImplementation(() => now() + 30_000);
+    await until("the QEMU is killed", () => hung.isOver || undefined);
+    const pod = startPod("standby");
+    expect((await starting).found.pid).toBe(pod.pid);
   });
 
   test("stops waiting when nobody wants it any more", async () => {

@@ -77,6 +77,8 @@ const WATCH_MS = 250;
 /** How often a pod that is waited for is looked for; a look reads one link of every process. */
 const LOOK_MS = 150;
 const MONITOR_TIMEOUT_MS = 2_000;
+/** A new standby whose monitor is silent for this long hangs. */
+const HANG_MS = 30_000;
 const COMPLAIN_AFTER_MS = 60_000;
 /** What libvirt keeps of each of its guests, as a user and as root (KubeVirt's gate Root); its state is the first thing in it. */
 const LIBVIRT_STATUS_DIRECTORIES = ["/var/run/libvirt/qemu/run", "/var/run/libvirt/qemu"];
@@ -152,9 +154,10 @@ export class PodLauncher implements GuestLauncher {
     }
     await this.kill(guest);
     let saysAtMs = monotonicMs();
+    const silentSinceMs = new Map<number, number>();
     for (;;) {
       throwIfCancelled(guest, wait.signal);
-      const fresh = await this.#findFresh(guest, origin, as);
+      const fresh = await this.#findFresh(guest, origin, as, silentSinceMs);
       throwIfCancelled(guest, wait.signal);
       if (fresh !== undefined) {
         return this.#give(guest, fresh.identity, { startedAs: as, disks, origin });
@@ -183,7 +186,12 @@ export class PodLauncher implements GuestLauncher {
   }
 
   /** Undefined while there is none; what can never become one is killed on the way. */
-  async #findFresh(guest: string, origin: PodOrigin, as: GuestShape): Promise<PodQemu | undefined> {
+  async #findFresh(
+    guest: string,
+    origin: PodOrigin,
+    as: GuestShape,
+    silentSinceMs: Map<number, number>,
+  ): Promise<PodQemu | undefined> {
     for (const qemu of this.#listQemus(guest, origin)) {
       if (qemu.shape !== as) {
         this.#options.log.info({ guest, pid: qemu.identity.pid, shape: qemu.shape, as }, "a QEMU has the wrong shape");
@@ -196,6 +204,9 @@ export class PodLauncher implements GuestLauncher {
       }
       if (runState !== undefined) {
         this.#options.log.warn({ guest, pid: qemu.identity.pid, runState }, "a QEMU is not fresh any more");
+        await this.#kill(guest, qemu.identity);
+      } else if (as === "standby" && isHung(qemu.identity, silentSinceMs)) {
+        this.#options.log.warn({ guest, pid: qemu.identity.pid }, "a new standby's QEMU does not respond");
         await this.#kill(guest, qemu.identity);
       }
     }
@@ -304,6 +315,13 @@ const qmpPathOf = (identity: ProcessIdentity): string => nameInRoot(rootOf(ident
 /** No engine has had a QEMU that has no monitor yet, or that libvirt is still setting up. */
 const mayHaveRun = (identity: ProcessIdentity): boolean =>
   isAlive(identity) && statPinned(qmpPathOf(identity)) !== undefined && !isStartingUp(rootOf(identity));
+
+/** Call when a QEMU has not responded. The time counts from when it was set up, which takes long with much memory. */
+function isHung(identity: ProcessIdentity, silentSinceMs: Map<number, number>): boolean {
+  const sinceMs = (mayHaveRun(identity) ? silentSinceMs.get(identity.pid) : undefined) ?? monotonicMs();
+  silentSinceMs.set(identity.pid, sinceMs);
+  return monotonicMs() - sinceMs >= HANG_MS;
+}
 
 function throwIfCancelled(guest: string, signal: AbortSignal): void {
   if (signal.aborted) {

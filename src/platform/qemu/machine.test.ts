@@ -169,6 +169,8 @@ describe("who else writes into guest memory, or keeps what is not copied", () =>
     ["virtio-9p-pci", "DeviceIsOfTheHost"],
     ["virtio-pmem-pci", "DeviceStateIsElsewhere"],
     ["nvdimm", "DeviceStateIsElsewhere"],
+    ["tpm-crb", "DeviceStateIsElsewhere"],
+    ["tpm-tis", "DeviceStateIsElsewhere"],
     ["virtio-mem-pci", "MemoryHotplug"],
   ])("%s is refused by its name", (model, code) => {
     const [obstacle] = judgeDevice({ path: "/machine/peripheral/dev0", model });

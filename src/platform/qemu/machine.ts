@@ -13,6 +13,7 @@
  * Obstacles are what a checkpoint would silently get wrong: memory written by other processes, state that QEMU cannot
  * save, disks that a raw copy does not cover. They are reported all at once.
  */
+import { type MachineCpu, readCpu } from "./machine-cpu.ts";
 import { type BlockDevice, type QmpCommander, type RunState } from "./qmp-commands.ts";
 import { type QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
@@ -59,6 +60,8 @@ export type Machine = {
   readonly type: string;
   readonly runState: RunState;
   readonly vcpus: number;
+  /** Undefined for a machine without CPUs. */
+  readonly cpu: MachineCpu | undefined;
   readonly ramBlocks: readonly ListedRamBlock[];
   readonly disks: readonly MachineDisk[];
   readonly nics: readonly MachineNic[];
@@ -104,6 +107,7 @@ export async function readMachine(qmp: QmpClient): Promise<Machine> {
     type: await readMachineType(qmp),
     runState: status,
     vcpus: cpus.length,
+    cpu: await readCpu(qmp),
     ramBlocks: parseRamBlocks(ramText, disks),
     disks,
     nics,
@@ -283,6 +287,11 @@ const DEVICE_RULES: readonly DeviceRule[] = [
     models: /^virtio-pmem|^nvdimm$/,
     code: "DeviceStateIsElsewhere",
     says: "what it holds lasts in a file that is not copied as disks are; use a disk",
+  },
+  {
+    models: /^tpm-/,
+    code: "DeviceStateIsElsewhere",
+    says: "its keys are in files of this host that are not replicated; remove the TPM",
   },
   {
     models: /^virtio-mem/,

@@ -1,4 +1,5 @@
 /** Whether a standby can run what the primary runs. */
+import { findCpuDifference } from "./cpu-layout.ts";
 import { type MachineLayout, type RefusalCode } from "./messages.ts";
 
 export type LayoutRefusal = { readonly code: RefusalCode; readonly message: string };
@@ -16,7 +17,18 @@ export function compareLayouts(primary: MachineLayout, standby: MachineLayout): 
       message: `${says}: device state is only safe between equal versions; upgrade one`,
     };
   }
-  return compareRam(primary, standby) ?? compareDevices(primary, standby) ?? compareDisks(primary, standby);
+  return (
+    compareCpus(primary, standby) ??
+    compareRam(primary, standby) ??
+    compareDevices(primary, standby) ??
+    compareDisks(primary, standby)
+  );
+}
+
+/** A primary of an older release reports no CPU. The pair is compared when that engine is upgraded. */
+function compareCpus(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
+  const message = primary.cpu && standby.cpu && findCpuDifference(primary.cpu, standby.cpu);
+  return message === undefined ? undefined : { code: "MachineMismatch", message };
 }
 
 function compareRam(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {

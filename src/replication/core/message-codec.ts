@@ -19,7 +19,14 @@ import {
   orNull,
   parseJsonText,
 } from "../../lib/message-parsers.ts";
-import { type Holding, type MachineLayout, type Message, type RefusalCode, type SyncBasis } from "./messages.ts";
+import {
+  type CpuLayout,
+  type Holding,
+  type MachineLayout,
+  type Message,
+  type RefusalCode,
+  type SyncBasis,
+} from "./messages.ts";
 
 const ENCODER = new TextEncoder();
 
@@ -31,12 +38,22 @@ export function parseMessageText(bytes: Uint8Array): Message {
   return aMessage(parseJsonText(bytes), "message");
 }
 
+const aCpu = anObject<CpuLayout>({
+  count: aNumber,
+  model: aName,
+  features: aList(anObject({ name: aName, bits: aNumber })),
+  tscKhz: aNumber,
+  isTscConfigured: aBoolean,
+  hasTscScaling: aBoolean,
+});
+
 const aLayout = anObject<MachineLayout>({
   qemuVersion: aName,
   machine: aName,
   ramBlocks: aList(anObject({ name: aName, bytes: aNumber })),
   disks: aList(anObject({ id: aName, bytes: orNull(aNumber) })),
   devices: aList(anObject({ model: aName, count: aNumber })),
+  cpu: optional(aCpu),
 });
 
 const aBasis = aVariant<SyncBasis>({
@@ -75,6 +92,8 @@ const aMessage = aVariant<Message>({
   resumed: { session: aName, epoch: aNumber },
   stale: { session: aName, reason: aText },
   expectGuest: { session: aName },
+  probeStandby: { session: aName },
+  standbyReady: { session: aName },
   handOver: { session: aName, epoch: aNumber, term: aNumber },
   guestDied: { epoch: aNumber, session: optional(aName) },
   guestShutDown: {},

@@ -15,6 +15,8 @@
  *     | epoch 2 ...                               |
  *     | resume {session}                 ------>  |   the data link is lost: on another one
  *     | <------                  resumed {epoch}  |   what it holds; what was sent after it is sent again
+ *     | probeStandby {session}           ------>  |   the primary's QEMU is blocked
+ *     | <------           standbyReady {session}  |
  *     | expectGuest, handOver {epoch} / guestDied / guestShutDown -> |
  */
 
@@ -30,6 +32,17 @@ export type NodeName = string;
 /** One synchronisation of one standby; chosen by the primary, never used twice for a guest (term, then a count). */
 export type SessionId = string;
 
+/** The virtual CPUs of a replica; see cpu-layout.ts. */
+export type CpuLayout = {
+  readonly count: number;
+  readonly model: string;
+  readonly features: readonly { readonly name: string; readonly bits: number }[];
+  readonly tscKhz: number;
+  /** Whether QEMU was started with this frequency, and not with that of its host. */
+  readonly isTscConfigured: boolean;
+  readonly hasTscScaling: boolean;
+};
+
 /** What has to be equal on both sides for the standby to run what the primary ran. */
 export type MachineLayout = {
   readonly qemuVersion: string;
@@ -39,6 +52,8 @@ export type MachineLayout = {
   readonly disks: readonly { readonly id: string; readonly bytes: number | null }[];
   /** Device models of QEMU's and how many there are of each, in a fixed order: state of one that a side lacks cannot be loaded. */
   readonly devices: readonly { readonly model: string; readonly count: number }[];
+  /** Peers of an older revision send none (revision.ts). */
+  readonly cpu?: CpuLayout;
 };
 
 /** A complete state that a living standby engine has: the basis of a delta. */
@@ -97,6 +112,10 @@ export type Message =
    * wait there. No claim to the guest; when it stays after all, the primary announces it again.
    */
   | { readonly tag: "expectGuest"; readonly session: SessionId }
+  /** The primary's QEMU is blocked, and is killed if the standby replies. Neither message changes the state of a side. */
+  | { readonly tag: "probeStandby"; readonly session: SessionId }
+  /** Since the probe, each disk of the standby has completed a write and a sync, and its QEMU has responded. */
+  | { readonly tag: "standbyReady"; readonly session: SessionId }
   /** The quorum granted the hand-over: the standby owns the guest from `term` on, at `epoch`. */
   | { readonly tag: "handOver"; readonly session: SessionId; readonly epoch: number; readonly term: number }
   /**

@@ -11,11 +11,12 @@
  *   2  `waitedUs` in heartbeats
  *   3  the frame recoveryPoint, and `session` in guestDied
  *   4  the frame guestFreeze
+ *   5  `cpu` in the layout of hello, and the messages probeStandby and standbyReady
  */
 import { type Message } from "./messages.ts";
 import { REVISION_PREFIX } from "../../lib/alpn.ts";
 
-export const PROTOCOL_REVISION = 4;
+export const PROTOCOL_REVISION = 5;
 
 /** The first revision in which a standby can be asked what it holds. */
 export const VERIFICATION_REVISION = 1;
@@ -26,6 +27,12 @@ const ROUND_TRIP_REVISION = 2;
 /** The first revision in which the news of a guest's death says which session it ends. */
 const DEATH_SESSION_REVISION = 3;
 
+/** The first revision in which the replicas compare their CPUs. */
+const CPU_REVISION = 5;
+
+/** The first revision in which a standby replies to probeStandby. */
+export const STANDBY_PROBE_REVISION = 5;
+
 /** The message as a peer of that revision knows it: it refuses fields that it has never heard of. */
 export function fitMessage(message: Message, revision: number): Message {
   if (message.tag === "heartbeat" && revision < ROUND_TRIP_REVISION) {
@@ -35,6 +42,10 @@ export function fitMessage(message: Message, revision: number): Message {
   if (message.tag === "guestDied" && revision < DEATH_SESSION_REVISION) {
     const { tag, epoch } = message;
     return { tag, epoch };
+  }
+  if (message.tag === "hello" && revision < CPU_REVISION) {
+    const { qemuVersion, machine, ramBlocks, disks, devices } = message.shape;
+    return { ...message, shape: { qemuVersion, machine, ramBlocks, disks, devices } };
   }
   return message;
 }

@@ -166,13 +166,27 @@ const isRecord: Check = (value, path) => {
   const isOverridden = Object.hasOwn(parseFields(value, path), "override");
   isObjectOf(isOverridden ? { ...recordChecks, override: isOverride } : recordChecks)(value, path);
 };
-const isLayout = isObjectOf({
+const layoutChecks: Checks = {
   qemuVersion: isText,
   machine: isText,
   ramBlocks: isListOf(isObjectOf({ name: isText, bytes: isCount }), 64),
   disks: isListOf(isObjectOf({ id: isText, bytes: isNullOr(isCount) }), 64),
   devices: isListOf(isObjectOf({ model: isText, count: isCount }), 64),
+};
+const isCpu = isObjectOf({
+  count: isCount,
+  model: isText,
+  features: isListOf(isObjectOf({ name: isText, bits: isCount }), 64),
+  tscKhz: isCount,
+  isTscConfigured: isBoolean,
+  hasTscScaling: isBoolean,
 });
+
+/** Traces of older releases have no `cpu`. */
+const isLayout: Check = (value, path) => {
+  const hasCpu = Object.hasOwn(parseFields(value, path), "cpu");
+  isObjectOf(hasCpu ? { ...layoutChecks, cpu: isCpu } : layoutChecks)(value, path);
+};
 
 const isRefusal = isOneOf("VersionMismatch", "NoRecord", "RecordExists", "NotOwner", "NotPeer", "PeerStale", "Moved");
 const isOutcome: Check = (value, path) => {

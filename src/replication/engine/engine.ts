@@ -16,7 +16,7 @@ import {
   type FoundGuest,
   type OutputMode,
 } from "../core/assignment.ts";
-import { type Holding } from "../core/messages.ts";
+import { type Holding, type Message } from "../core/messages.ts";
 import { isPrimary } from "../core/side.ts";
 import {
   type ExitReason,
@@ -48,6 +48,8 @@ import { limitsOf } from "./session/heartbeats.ts";
 import { Links } from "./session/links.ts";
 import { MachineTimers } from "./machine-timers.ts";
 import { OtherSite } from "./other-site.ts";
+import { PrimaryStall } from "./guest/primary-stall.ts";
+import { StandbyHealth } from "./guest/standby-health.ts";
 import { Problems } from "./guest/problems.ts";
 import { QuorumRequests } from "./quorum-requests.ts";
 import { ResyncWatch } from "./session/resync-progress.ts";
@@ -108,6 +110,8 @@ export class Engine {
   readonly #disks: DiskHealth;
   readonly #attached: AttachedGuest;
   readonly #watch: GuestWatch;
+  readonly #stall: PrimaryStall;
+  readonly #standbyHealth: StandbyHealth;
   readonly #totals: TotalsReader;
   readonly #output: GuestOutput;
   readonly #links: Links;
@@ -144,6 +148,8 @@ export class Engine {
     this.#disks = this.#planDisks();
     this.#attached = this.#planAttached();
     this.#watch = this.#planWatch();
+    this.#stall = this.#planStall();
+    this.#standbyHealth = this.#planStandbyHealth();
     this.#totals = this.#planTotals();
     this.#output = new GuestOutput(
       () => this.#guest?.gate,
@@ -176,6 +182,10 @@ export class Engine {
 
   readonly #leaveToNext = (message: string): void => {
     this.#end("restart", message);
+  };
+
+  readonly #sendInSession = (message: Message): void => {
+    this.#links.send(linkOf(this.#side) ?? "", message);
   };
 
   readonly #isOver = (): boolean => this.#machine.isOver;
@@ -250,6 +260,27 @@ export class Engine {
     });
   }
 
+  #planStall(): PrimaryStall {
+    return new PrimaryStall({
+      time: processTime,
+      side: this.#readSide,
+      send: this.#sendInSession,
+      peerRevision: () => this.#links.peerRevision ?? 0,
+      pingQemu: () => this.#attached.pingQemu(),
+    });
+  }
+
+  #planStandbyHealth(): StandbyHealth {
+    return new StandbyHealth({
+      attached: this.#attached,
+      side: this.#readSide,
+      send: this.#sendInSession,
+      onQemuHangs: (why) => {
+        this.#watch.noteQemuLost(why);
+      },
+    });
+  }
+
   #planTotals(): TotalsReader {
     return new TotalsReader({
       nonce: this.#options.nonce,
@@ -287,6 +318,8 @@ export class Engine {
           return; // A guest that leaves takes no standby any more.
         }
         this.#problems.noteReceived(message);
+        this.#stall.receive(message);
+        this.#standbyHealth.receive(message);
         if (message.tag === "hello") {
           this.#ends.noteHello(message.shape);
         }
@@ -341,6 +374,7 @@ export class Engine {
       problems: this.#problems,
       figures: this.#figures,
       recovery: this.#recovery.source,
+      stall: this.#stall,
       side: this.#readSide,
       onTrouble: this.#report,
       contract: () => this.#config.checkpoint,
@@ -466,14 +500,7 @@ export class Engine {
         this.#links.closeLink(link);
       },
       send: ({ link, message }) => {
-        this.#problems.noteSent(message);
-        if (message.tag === "ack") {
-          this.#acknowledgements.pass(() => {
-            this.#links.send(link, message);
-          });
-        } else {
-          this.#links.send(link, message);
-        }
+        this.#send(link, message);
       },
       reportRefusal: ({ code, message }) => {
         this.#problems.noteRefusal(code, message);
@@ -503,6 +530,21 @@ export class Engine {
     };
   }
 
+  #send(link: string, message: Message): void {
+    this.#problems.noteSent(message);
+    if (message.tag === "ack") {
+      this.#standbyHealth.acknowledge(() => {
+        this.#acknowledgements.pass(() => {
+          this.#links.send(link, message);
+        });
+      });
+    } else if (message.tag === "hello") {
+      this.#links.send(link, { ...message, shape: this.#attached.withCpu(message.shape) });
+    } else {
+      this.#links.send(link, message);
+    }
+  }
+
   readonly #announceGuest = (): void => {
     this.#guest?.announce().catch((error: unknown) => {
       this.#log.warn({ error }, "the guest could not be announced");
@@ -522,6 +564,7 @@ export class Engine {
         this.#attached.standbyDisks.forEach((disk) => {
           disk.checkStall(monotonicMs());
         });
+        this.#standbyHealth.tick();
         this.#sessions.observe();
         this.#followWishes();
         this.#verification.look({
@@ -978,7 +1021,7 @@ export class Engine {
       recovery: this.#recovery.report,
       problems: this.#problems,
       diskFaults: this.#disks.listFailed(),
-      slowDisks: this.#disks.listSlow(),
+      slowDisks: [...this.#stall.listProblems(), ...this.#disks.listSlow()],
     };
     return planReport(snapshot);
   }

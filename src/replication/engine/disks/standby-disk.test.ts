@@ -296,3 +296,14 @@ describe("a block device", () => {
     await disk.close();
   });
 });
+
+test("a probe undoes neither an earlier nor a later write, and leaves nothing to sync", async () => {
+  const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
+  disk.write(0, Buffer.from("early"));
+  const probed = disk.probe();
+  disk.write(5, Buffer.from("late"));
+  await probed;
+  expect(disk.waitingBytes).toBe(0);
+  await disk.close();
+  expect(readFileSync(file).toString("latin1", 0, 10)).toBe("earlylate\x07");
+});

@@ -34,6 +34,8 @@ type Write = {
   readonly bytes: number;
   /** If set, nothing is written: this is called when its turn comes, and later writes wait for it. */
   readonly look?: () => Promise<void>;
+  /** Replaces the usual time limit. */
+  readonly limitMs?: number;
 };
 
 /** Frees a run of a file so that it reads as zero. */
@@ -133,14 +135,33 @@ export class StandbyDisk {
   }
 
   /** Calls `read` after all earlier writes are in the file, and before any later one is. */
-  look<Found>(read: () => Promise<Found>): Promise<Found> {
+  look<Found>(read: () => Promise<Found>, limitMs = STALL_MS): Promise<Found> {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) {
         reject(this.failure);
       }
       const look = (): Promise<void> => read().then(resolve, reject);
-      this.#add({ offset: 0, data: undefined, bytes: 0, look });
+      this.#add({ offset: 0, data: undefined, bytes: 0, look, limitMs });
     });
+  }
+
+  /**
+   * Resolves when the storage has completed a write and a sync. The first page is rewritten as it is, because neither a read nor a
+   * sync without dirty pages has to reach the storage. Call it only while nothing else writes to the disk.
+   */
+  async probe(): Promise<void> {
+    const rewrite = async (): Promise<void> => {
+      const { buffer, bytesRead } = await this.file.read(Buffer.alloc(PAGE_BYTES), 0, PAGE_BYTES, 0);
+      const data = buffer.subarray(0, bytesRead);
+      this.#waitingBytes += bytesRead;
+      try {
+        await writeAll(this.file, data, 0);
+      } finally {
+        this.#noteWritten([{ offset: 0, data, bytes: bytesRead }]); // A retry repeats a write that failed.
+      }
+    };
+    await this.look(rewrite, SYNC_STALL_MS).catch((cause: unknown) => this.#fail("writing", cause));
+    await this.sync();
   }
 
   /** Resolves when everything given so far is in the file; throws the first failure there was. */
@@ -345,7 +366,7 @@ export class StandbyDisk {
     try {
       for (let batch = this.#listBatch(); batch[0] !== undefined; batch = this.#listBatch()) {
         const [first] = batch;
-        await this.#measure(() => this.#apply(first, batch));
+        await this.#measure(() => this.#apply(first, batch), { limitMs: first.limitMs });
         this.#queue.splice(0, batch.length);
         this.#noteWritten(batch);
       }

@@ -3,14 +3,16 @@
  * standby writes into. It neither decides when QEMU is started nor what runs in it.
  */
 import { type EngineConfig, type FoundGuest } from "../../core/assignment.ts";
-import { type Holding, type MachineLayout } from "../../core/messages.ts";
+import { type CpuLayout, type Holding, type MachineLayout } from "../../core/messages.ts";
 import { type FoundGuestState } from "../../core/side-state.ts";
 import { present } from "../../../lib/assert.ts";
 import { PageSet } from "../../../platform/memory/page-runs.ts";
 import { applyHole } from "../../../platform/memory/sparse-file.ts";
 import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import { hasTscScaling, isTscConfigured, readCpu } from "../../../platform/qemu/machine-cpu.ts";
 import { type Activation, type ResizedNode, tellSizes } from "../../../platform/qemu/standby.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
+import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { Guest, type ReceivedState } from "./guest.ts";
 import { takeHolding, writeHolding } from "./holding-file.ts";
 import { hasOpen } from "../disks/open-files.ts";
@@ -35,10 +37,13 @@ export type AttachedGuestOptions = {
 
 /** Cleaning up that takes longer is left to the next engine that attaches to this QEMU. */
 const LET_BE_MS = 3_000;
+/** A QEMU that has failed a takeover, and whose storage works, hangs if it does not respond within this time. */
+const HANG_MS = 10_000;
 
 export class AttachedGuest {
   readonly #options: AttachedGuestOptions;
   #guest: Guest | undefined;
+  #cpu: CpuLayout | undefined;
   #primaryDisks: PrimaryDisks | undefined;
   #standbyDisks: readonly StandbyDisk[] = [];
   #lacking: PageSet | undefined;
@@ -123,6 +128,8 @@ export class AttachedGuest {
     };
     const guest = await Guest.attach(found, config, { onDeath, onEvent, onMakingRaw }, log);
     problems.delete("guest");
+    const { cpu, vcpus: count } = guest.machine;
+    this.#cpu = cpu && { ...cpu, count, isTscConfigured: isTscConfigured(found.pid), hasTscScaling: hasTscScaling() };
     return this.take(guest);
   }
 
@@ -210,8 +217,30 @@ export class AttachedGuest {
   }
 
   /** Lets the guest run in the QEMU that waits, once its disks are complete. */
-  activate(received: ReceivedState): Promise<Activation> {
-    return present(this.#guest, "a QEMU").activate(received);
+  async activate(received: ReceivedState): Promise<Activation> {
+    try {
+      return await present(this.#guest, "a QEMU").activate(received);
+    } catch (error) {
+      // The next engine would leave this QEMU alone, as one that may run the VM, and the VM would stay down.
+      if (await this.#isQemuHung()) {
+        this.#options.onDeath("it hangs in a takeover");
+      }
+      throw error;
+    }
+  }
+
+  /** QEMU flushes the disks when it loads a state, so it may only be waiting for its storage, with the VM's memory intact. */
+  async #isQemuHung(): Promise<boolean> {
+    await Promise.all(
+      this.#standbyDisks.map((disk) => disk.file.datasync().catch((error: unknown) => disk.readFailed(error))),
+    );
+    return (await firstWithin(HANG_MS, [this.pingQemu()])) === undefined;
+  }
+
+  /** Resolves with true when QEMU's main loop has responded, and with false when QEMU is gone. There is no timeout. */
+  async pingQemu(): Promise<boolean> {
+    const status = await this.#guest?.qmp.execute("query-status", {}, { timeoutMs: 0 }).catch(() => undefined);
+    return status !== undefined;
   }
 
   /** Lets the guest know of disks that have another size than its devices saw when QEMU was started. */
@@ -228,6 +257,12 @@ export class AttachedGuest {
     const guest = present(this.#guest, "a QEMU");
     await guest.openCheckpointer();
     await this.#openPrimaryDisks(guest);
+    this.#cpu &&= { ...this.#cpu, ...(await readCpu(guest.qmp)) };
+  }
+
+  /** Adds the CPU as it is now: at a takeover QEMU adopts the TSC frequency of the state that it loads. */
+  withCpu(layout: MachineLayout): MachineLayout {
+    return this.#cpu === undefined ? layout : { ...layout, cpu: this.#cpu };
   }
 
   layout(): MachineLayout | null {
@@ -237,7 +272,7 @@ export class AttachedGuest {
         const { id = "", isElastic = false } = this.#guest?.disks[index] ?? {};
         return { id, bytes: isElastic ? null : bytes };
       });
-    return this.#guest?.layout(sizes) ?? null;
+    return this.#guest === undefined ? null : this.withCpu(this.#guest.layout(sizes));
   }
 
   /** Frames name a disk by its place in the primary's list, and this side's list may have another order. */

@@ -61,7 +61,8 @@ export class GuestPause {
 
   /** Resolves when the guest stands still. It is kept stopped until {@link end}. */
   async begin(): Promise<void> {
-    const before = this.#isOn ? undefined : this.#qmp.execute("query-status", {});
+    const before = this.#isOn ? undefined : this.#qmp.execute("query-status", {}, { timeoutMs: 0 });
+    before?.catch(() => undefined); // It is awaited only after the stop, which waits for as long as a disk stalls.
     this.#isOn = true;
     this.#mark?.setMayRun(false);
     await this.#stop();

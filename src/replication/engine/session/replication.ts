@@ -46,7 +46,7 @@ import { WriteBatches } from "../disks/write-batches.ts";
 const EPOCHS_IN_FLIGHT = 3;
 const CAPTURE_FAILURES_MAX = 3;
 /**
- * A stop that takes longer than this is taken to wait for a disk that hangs, so the guest goes on at the other side.
+ * A stop that takes longer than this is taken to wait for a disk that hangs; see primary-stall.ts.
  */
 const STOP_PATIENCE_MS = 5_000;
 /** How long to wait for the end of another stop of the guest. */
@@ -72,8 +72,8 @@ export type ReplicationEvents = {
   readonly onCaptured: (epoch: number, final: boolean) => void;
   /** This session cannot go on; the guest can. */
   readonly onBroken: () => void;
-  /** The guest cannot be checkpointed any more. */
-  readonly onFailed: (why: string) => void;
+  /** The guest cannot be checkpointed any more. `isBlocked`: QEMU has not stopped in time, and may still do so. */
+  readonly onFailed: (why: string, isBlocked: boolean) => void;
   /**
    * Whether the guest still has the devices that it had when the engine attached. It is asked when a checkpoint
    * suggests a change; if there is one, that checkpoint is not shipped, because the standby could not load it.
@@ -697,8 +697,9 @@ export class Replication implements DiskStream {
   #whenStopFailed(error: unknown): void {
     this.#failures += 1;
     this.#log.warn({ error, session: this.session }, "a checkpoint failed");
-    if (this.#failures >= CAPTURE_FAILURES_MAX || codeOf(error) === "StopTimedOut") {
-      this.#events.onFailed(`checkpoints fail: ${error instanceof Error ? error.message : String(error)}`);
+    const isBlocked = codeOf(error) === "StopTimedOut";
+    if (this.#failures >= CAPTURE_FAILURES_MAX || isBlocked) {
+      this.#events.onFailed(`checkpoints fail: ${error instanceof Error ? error.message : String(error)}`, isBlocked);
       return;
     }
     this.#noteResumed(monotonicMs());

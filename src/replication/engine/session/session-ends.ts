@@ -13,6 +13,7 @@ import { DiskReadFailure } from "../disks/primary-disks.ts";
 import { type DiskHealth } from "../guest/disk-health.ts";
 import { type Guest } from "../guest/guest.ts";
 import { type AttachedGuest } from "../guest/attached-guest.ts";
+import { type PrimaryStall } from "../guest/primary-stall.ts";
 import { type Problems } from "../guest/problems.ts";
 import { linkOf, mayGoOnElsewhere } from "../guest/side-predicates.ts";
 import { type WaitingQemu } from "../journal/memory-feed.ts";
@@ -40,6 +41,7 @@ export type HostSessionEndsOptions = {
   readonly side: () => Side;
   readonly contract: () => CheckpointContract;
   readonly linkShare: () => number | undefined;
+  readonly stall: Pick<PrimaryStall, "shouldFailOver">;
   /** Called when the guest is lost and another side can go on. */
   readonly onGuestFailed: (why: string) => void;
   /** Called when people have to know at once. */
@@ -80,17 +82,17 @@ export class HostSessionEnds implements SessionEnds<Replication, Reception> {
         linkShare: linkShare(),
         events: {
           ...events,
-          onFailed: (why) => {
-            this.#whenGuestFailed(why, events);
+          onFailed: (why, isBlocked) => {
+            void this.#whenGuestFailed(why, isBlocked, events);
           },
           keepsDevices: () => keepsDevices(guest),
         },
       });
   }
 
-  #whenGuestFailed(why: string, { onBroken }: PrimaryEvents): void {
-    const { side, problems, onGuestFailed } = this.#options;
-    if (mayGoOnElsewhere(side())) {
+  async #whenGuestFailed(why: string, isBlocked: boolean, { onBroken }: PrimaryEvents): Promise<void> {
+    const { side, problems, stall, onGuestFailed } = this.#options;
+    if (isBlocked ? await stall.shouldFailOver() : mayGoOnElsewhere(side())) {
       onGuestFailed(why);
     } else {
       problems.set("sync", why);

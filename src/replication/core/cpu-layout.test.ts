@@ -1,0 +1,41 @@
+import { expect, test } from "@jest/globals";
+import { compareLayouts } from "./machine-layout.ts";
+import { encodeMessageText, parseMessageText } from "./message-codec.ts";
+import { type CpuLayout, type MachineLayout, type Message } from "./messages.ts";
+import { fitMessage } from "./revision.ts";
+
+const older: MachineLayout = { qemuVersion: "10.0.0", machine: "pc-q35-10.0", ramBlocks: [], disks: [], devices: [] };
+const word = (bits: number): Pick<CpuLayout, "features"> => ({ features: [{ name: "CPUID.1.ECX", bits }] });
+const usual = { count: 2, model: "EPYC", tscKhz: 2_000_000, isTscConfigured: false, hasTscScaling: false, ...word(1) };
+const layout = (cpu: Partial<CpuLayout>): MachineLayout => ({ ...older, cpu: { ...usual, ...cpu } });
+const configured = { isTscConfigured: true, hasTscScaling: true };
+const hyperv = { features: [...usual.features, { name: "hv-reenlightenment", bits: 1 }] };
+
+test.each<[string, Partial<CpuLayout>, Partial<CpuLayout>]>([
+  ["equal configured frequencies", { ...configured, ...hyperv }, { ...configured, ...hyperv }],
+  ["hosts whose frequencies differ by calibration", {}, { tscKhz: 2_000_400 }],
+  ["a host that scales its TSC", {}, { tscKhz: 3_000_000, hasTscScaling: true }],
+  ["emulated CPUs", { tscKhz: 0 }, { tscKhz: 0 }],
+])("accepted: %s", (_, primary, standby) => {
+  expect(compareLayouts(layout(primary), layout(standby))).toBeUndefined();
+});
+
+test.each<[string, Partial<CpuLayout>, Partial<CpuLayout>]>([
+  ["2000000 kHz on the primary and 2000001 kHz", configured, { ...configured, tscKhz: 2_000_001 }],
+  ["2000000 kHz on the primary and 2000600 kHz", {}, { tscKhz: 2_000_600 }],
+  ["2000000 kHz on the primary and 0 kHz", {}, { tscKhz: 0, hasTscScaling: true }],
+  ["only with a configured TSC frequency", hyperv, hyperv],
+  ["EPYC on the primary and EPYC-Rome", {}, { model: "EPYC-Rome" }],
+  ["2 vCPUs and the standby 4", {}, { count: 4 }],
+  ["only the primary has the CPU feature CPUID.1.ECX bit 31", word(2 ** 31 + 1), {}],
+  ["only the standby has the CPU feature hv-reenlightenment:", {}, hyperv],
+])("refused: %s", (message, primary, standby) => {
+  expect(compareLayouts(layout(primary), layout(standby))?.message).toContain(message);
+});
+
+test("a peer of an older release gets no CPU, and is accepted without one", () => {
+  const hello: Message = { tag: "hello", version: 4, guest: "web", node: "a", term: 1, shape: layout({}) };
+  expect(parseMessageText(encodeMessageText(fitMessage(hello, 5)))).toEqual(hello);
+  expect(parseMessageText(encodeMessageText(fitMessage(hello, 4)))).toEqual({ ...hello, shape: older });
+  expect(compareLayouts(older, layout({}))).toBeUndefined();
+});
