@@ -16,6 +16,8 @@ export const vmiAnnotations = {
   protectedVm: "twinrun.dev/protected-vm",
   /** The machine that the instance has to be, because the guest was started elsewhere as that one (running-machine.ts). */
   runningMachine: "twinrun.dev/running-machine",
+  /** The TSC frequency of the running VM in Hz, which replaces the one that KubeVirt gives this instance. */
+  tscFrequency: "twinrun.dev/tsc-frequency",
 } as const;
 
 /** The label of whatever the operator makes for a guest, so that it finds all of it again: the guest's name. */

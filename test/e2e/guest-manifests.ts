@@ -29,6 +29,8 @@ export type ManifestWish = {
   readonly memoryMiB?: number;
   /** UEFI needs 256 MiB of memory. */
   readonly firmware?: "BIOS" | "UEFI";
+  /** `domain.cpu` */
+  readonly cpu?: object;
   /** `spec.monitoring` */
   readonly monitoring?: object;
 };
@@ -120,6 +122,7 @@ function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
         networks: [{ name: "lan", multus: { networkName: "lan" } }],
         volumes,
         domain: {
+          ...(wish.cpu === undefined ? {} : { cpu: wish.cpu }),
           memory: { guest: `${wish.memoryMiB ?? defaultOptions[kind].memoryMiB}Mi` },
           firmware: {
             ...(wish.firmware === "UEFI" ? { bootloader: { efi: { secureBoot: false } } } : {}),

@@ -10,6 +10,7 @@
  *   interface driver qemu                        vhost would write memory, and send, past the shim; queues stay
  *   disk driver error_policy stop                an error stops the guest, which goes on where its disk works
  *   pm suspend-to-mem, suspend-to-disk off       a desktop that sleeps when idle is a server nobody reaches; what somebody set stays
+ *   clock timer tsc frequency                    that of the running VM: QEMU rejects a state with another one
  *   -chardev, -mon twinrun                       a second monitor, for the engine
  *   -global migration.send-configuration=off     the saved device state has no such section; both sides must agree
  *   -incoming defer, standby only                QEMU waits for the device state of a takeover
@@ -66,6 +67,7 @@ export function planDomainEdit(given: string, request: DomainEditRequest): strin
   editMemory(domain, edits);
   if (runningMachine === undefined) {
     editBalloon(domain, edits);
+    editTsc(domain, request, edits);
   }
   editDevices(domain, edits);
   editSleep(domain, edits);
@@ -106,6 +108,20 @@ function editBalloon(domain: XmlElement, edits: XmlEdits): void {
     if (readAttribute(balloon, "freePageReporting") === "on") {
       edits.setAttribute(balloon, "freePageReporting", "off");
     }
+  }
+}
+
+function editTsc(domain: XmlElement, { tscFrequency }: DomainEditRequest, edits: XmlEdits): void {
+  if (tscFrequency === undefined) {
+    return;
+  }
+  const clock = findChild(domain, "clock");
+  const timer = listChildren(clock, "timer").find((each) => readAttribute(each, "name") === "tsc");
+  if (timer === undefined) {
+    const added = `<timer name='tsc' frequency='${tscFrequency}'/>`;
+    edits.append(clock ?? domain, clock === undefined ? `<clock offset='utc'>${added}</clock>` : added);
+  } else {
+    edits.setAttribute(timer, "frequency", String(tscFrequency));
   }
 }
 

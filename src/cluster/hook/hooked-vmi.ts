@@ -2,6 +2,7 @@
 import { parseRunningMachine, type RunningMachine } from "../../api/running-machine.ts";
 import { GUEST_NAME_PATTERN, VMI_SHAPES, vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
 import { Failure, messageOf } from "../../lib/failure.ts";
+import { parseTscFrequency } from "../../lib/tsc.ts";
 
 export type HookedVmi = {
   readonly guest: string;
@@ -9,6 +10,8 @@ export type HookedVmi = {
   readonly startedAs: VmiShape;
   /** The machine that the guest runs as, if it was started without the hook. */
   readonly runningMachine?: RunningMachine | undefined;
+  /** In Hz, if the VM already runs with a configured frequency. */
+  readonly tscFrequency?: number | undefined;
 };
 
 export type VmiFailureDetail =
@@ -62,7 +65,22 @@ export function parseVmi(json: string): HookedVmi {
       "the VMI has no status.nodeName: it was not given to a node yet; try again",
     );
   }
-  return { guest, node, startedAs, runningMachine: readRunningMachine(annotations) };
+  return {
+    guest,
+    node,
+    startedAs,
+    runningMachine: readRunningMachine(annotations),
+    tscFrequency: readTscFrequency(annotations),
+  };
+}
+
+function readTscFrequency(annotations: unknown): number | undefined {
+  const text = readField(annotations, vmiAnnotations.tscFrequency);
+  const frequency = parseTscFrequency(text);
+  if (text !== undefined && frequency === undefined) {
+    throw invalidAnnotation(vmiAnnotations.tscFrequency, "must be a frequency in Hz", text);
+  }
+  return frequency;
 }
 
 function readRunningMachine(annotations: unknown): RunningMachine | undefined {

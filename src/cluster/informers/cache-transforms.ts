@@ -84,8 +84,15 @@ const pick = (texts: Texts | undefined, isKept: (name: string) => boolean): Text
   Object.fromEntries(Object.entries(texts ?? {}).filter(([name]) => isKept(name)));
 
 export function keepVmi(object: Given): Kept<Vmi> {
-  const { phase, nodeName, evacuationNodeName, fsFreezeStatus, launcherContainerImageVersion, conditions } =
-    (object as Vmi).status ?? {};
+  const {
+    phase,
+    nodeName,
+    evacuationNodeName,
+    fsFreezeStatus,
+    topologyHints,
+    launcherContainerImageVersion,
+    conditions,
+  } = (object as Vmi).status ?? {};
   const told = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
   const kept = told.map(({ type, status, message }): Every<VmiCondition> => ({ type, status, message }));
   const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
@@ -101,6 +108,7 @@ export function keepVmi(object: Given): Kept<Vmi> {
       nodeName,
       evacuationNodeName,
       fsFreezeStatus,
+      topologyHints,
       launcherContainerImageVersion,
       conditions: kept,
       interfaces,

@@ -8,6 +8,7 @@ import { isFinal } from "../objects/cluster-objects.ts";
 import { chooseMachine } from "../objects/common-machine.ts";
 import { type GuestNotes } from "../objects/guest-notes.ts";
 import { type GuestSource } from "./guest-source.ts";
+import { findPairTsc } from "./pair-tsc.ts";
 import { type PairView } from "./pair-view.ts";
 
 /** The source with the identity and the description of the machine that runs. An adopted template has those of an earlier pass. */
@@ -31,7 +32,8 @@ export function pinRunningMachine(source: GuestSource, running: GuestNotes["runn
 
 /** After the guest's end both nodes get a machine that they have in common, as for a guest that is started under protection. */
 export function planMachineNotes(source: GuestSource, view: PairView): Pick<GuestNotes, "machine" | "running"> {
-  const { machine, running } = view.notes;
+  const { running } = view.notes;
+  const machine = { ...view.notes.machine, tscFrequency: hasNoQemu(view) ? undefined : findPairTsc(view) };
   const [first, second] = view.sides.map(({ state }) => state.node);
   if (running?.description === undefined || !hasNoQemu(view) || first === undefined || second === undefined) {
     return { machine, running };

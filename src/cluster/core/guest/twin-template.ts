@@ -88,7 +88,7 @@ export function encodeInstance(recipe: TwinTemplate, side: TwinSide): EncodedIns
   return {
     labels: { ...encodeHookLabel(recipe), ...marks.labels },
     annotations: {
-      ...encodeHook(recipe),
+      ...pinTscFrequency(encodeHook(recipe), recipe.machine),
       ...marks.annotations,
       [vmiAnnotations.guest]: identity.guest,
       [vmiAnnotations.startedAs]: side.shape,
@@ -96,6 +96,17 @@ export function encodeInstance(recipe: TwinTemplate, side: TwinSide): EncodedIns
     },
     spec: encodeSpec(recipe, side),
   };
+}
+
+/** An adopted VirtualMachine may still have the frequency of an earlier boot. */
+function pinTscFrequency(
+  annotations: GuestSource["annotations"],
+  { tscFrequency }: MachineModel,
+): GuestSource["annotations"] {
+  const others = Object.fromEntries(
+    Object.entries(annotations).filter(([name]) => name !== vmiAnnotations.tscFrequency),
+  );
+  return tscFrequency === undefined ? others : { ...others, [vmiAnnotations.tscFrequency]: String(tscFrequency) };
 }
 
 /** The labels of the source, with the one that asks for KubeVirt's Plugin only in that mode. */

@@ -116,6 +116,7 @@ export type Vmi = ObjectHead & {
     readonly launcherContainerImageVersion?: string | undefined;
     /** `frozen` while the agent in the guest has its file systems frozen; absent once they are thawed. */
     readonly fsFreezeStatus?: string | undefined;
+    readonly topologyHints?: { readonly tscFrequency?: number | undefined } | undefined;
     readonly conditions?: readonly VmiCondition[] | undefined;
   };
 };

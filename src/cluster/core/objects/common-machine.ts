@@ -4,10 +4,13 @@
  * The state of one QEMU is loaded into the other, so both have to be told the same. An alias such as q35 means another machine
  * after an upgrade of one node, and host-model another processor on each node; so both are replaced by what they stand for.
  */
+import { listFacts, readFact } from "../../../api/machine-facts.ts";
 import { type RunningMachine } from "../../../api/running-machine.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
+import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
+import { parseTscFrequency } from "../../../lib/tsc.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
 import { type InstanceOutline } from "./instance-outline.ts";
+import { canProvideTsc, findTscConflict } from "./node-tsc.ts";
 
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
 export type MachineModel = {
@@ -17,6 +20,8 @@ export type MachineModel = {
   readonly hostModel?: string | undefined;
   /** Of a guest that ran before it was protected: features beyond its model that its nodes need. */
   readonly cpuFeatures?: readonly string[] | undefined;
+  /** In Hz, of a VM for which KubeVirt configures one; see pair-tsc.ts. */
+  readonly tscFrequency?: number | undefined;
 };
 
 export type MachineChoice =
@@ -45,7 +50,23 @@ export function chooseMachine(instanceSpec: Json, first: ClusterNode, second: Cl
   if (model.tag === "none") {
     return model;
   }
+  const conflict =
+    findMissingFeature(instanceSpec, first) ??
+    findMissingFeature(instanceSpec, second) ??
+    findTscConflict(instanceSpec, first, second);
+  if (conflict !== undefined) {
+    return { tag: "none", says: conflict };
+  }
   return type.tag === "none" ? type : { tag: "chosen", machine: { type: type.value, cpuModel: model.value } };
+}
+
+/** KubeVirt would not schedule the instance on such a node. */
+function findMissingFeature(instanceSpec: Json, node: ClusterNode): string | undefined {
+  const missing = readObjects(instanceSpec, "domain", "cpu", "features")
+    .filter(({ policy = "require" }) => policy === "require")
+    .flatMap((feature) => readText(feature, "name") ?? [])
+    .find((name) => !hasProcessor(node, { cpuFeatures: [name] }));
+  return missing && `${node.metadata.name} lacks the CPU feature ${missing}`;
 }
 
 type Choice =
@@ -141,14 +162,26 @@ function listLabels({ metadata }: ClusterNode, prefix: string): readonly string[
 
 /** Whether a node can be what a guest is already. */
 export function canBe(node: ClusterNode, machine: MachineModel): boolean {
-  const { type, cpuModel } = machine;
+  const { type, cpuModel, tscFrequency } = machine;
   const [types, models] = [listLabels(node, TYPE_LABEL), listLabels(node, MODEL_LABEL)];
   const hasType = type === undefined || types.length === 0 || types.includes(type);
   return (
     hasType &&
+    (tscFrequency === undefined || canProvideTsc(node, tscFrequency)) &&
     hasProcessor(node, machine) &&
     (cpuModel === undefined || models.length === 0 || models.includes(cpuModel))
   );
+}
+
+/** Whether a node can have the standby of a VM that runs on `peer`. */
+export function canFollow(
+  node: ClusterNode,
+  peer: ClusterNode | undefined,
+  instanceSpec: Json,
+  machine: MachineModel,
+): boolean {
+  const conflict = peer && machine.tscFrequency === undefined ? findTscConflict(instanceSpec, peer, node) : undefined;
+  return canBe(node, machine) && (conflict ?? findMissingFeature(instanceSpec, node)) === undefined;
 }
 
 /** The rule by which KubeVirt chooses the target of its own migrations. */
@@ -179,10 +212,14 @@ export function refineRunningModel(
   node: ClusterNode | undefined,
 ): MachineModel {
   const labelled = node === undefined ? [] : listLabels(node, FEATURE_LABEL);
+  const tsc = listFacts(listFacts(running.facts, "clock")[0], "timer").find(
+    (timer) => readFact(timer, "@name") === "tsc",
+  );
   return {
     type: running.type,
     cpuModel: known.cpuModel,
     hostModel: known.hostModel === undefined ? undefined : running.cpuModel,
     cpuFeatures: running.cpuFeatures.filter((feature) => labelled.includes(feature)),
+    tscFrequency: parseTscFrequency(readFact(tsc, "@frequency")),
   };
 }

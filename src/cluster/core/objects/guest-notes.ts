@@ -3,6 +3,7 @@
  * anything is done by it, so that an operator that dies in between goes on where it was.
  */
 import { isJson, type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
+import { parseTscFrequency } from "../../../lib/tsc.ts";
 import { type MachineModel } from "./common-machine.ts";
 import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningNote } from "./migration-notes.ts";
 
@@ -74,6 +75,7 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
       cpuModel: readText(machine, "cpuModel"),
       hostModel: readText(machine, "hostModel"),
       cpuFeatures: readTexts(machine["cpuFeatures"]),
+      tscFrequency: parseTscFrequency(machine["tscFrequency"]),
     },
     inSyncTerm: typeof term === "number" ? term : undefined,
     rolesAt: readText(parsed, "rolesAt"),

@@ -8,7 +8,7 @@
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type Json, readText } from "../../../lib/json-merge.ts";
 import { type ClusterNode, type Pod } from "../objects/cluster-objects.ts";
-import { canBe, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
+import { canFollow, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
 import { readMemorySize } from "../objects/guest-size.ts";
 import { type NodeState, readNodeState } from "../objects/node-fitness.ts";
 import {
@@ -139,7 +139,8 @@ export function decideReplacement(
   return listCandidates(input)
     .filter(({ obstacle, name }) => obstacle === undefined && ![lost, stays, ...shunned].includes(name))
     .flatMap(({ node }) => (node === undefined ? [] : [node]))
-    .find((node) => canBe(node, machine) && (peer === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)));
+    .filter((node) => canFollow(node, peer, input.instanceSpec, machine))
+    .find((node) => (peer === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)));
 }
 
 type Candidate = NodeState;

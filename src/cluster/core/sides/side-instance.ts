@@ -19,6 +19,7 @@ import { sideName } from "../../../api/guest-names.ts";
 import { findLack } from "../objects/hand-over-needs.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { isUnderWay, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
+import { findTscMismatch } from "../guest/pair-tsc.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { listReferences } from "../objects/references.ts";
 import { encodeRecipe, encodeTwinSide, type Missing, type SidePlan, type Trouble } from "./side-template.ts";
@@ -94,7 +95,8 @@ const hasLostAgent = (view: PairView, side: PairSide): boolean =>
 type Present = { readonly vmi: Vmi; readonly wanted: VmiShape | undefined };
 
 function findReasonToDelete(view: PairView, side: PairSide, { vmi, wanted }: Present): string | undefined {
-  const unwanted = findReasonAgainst(view, side);
+  const unwanted =
+    findReasonAgainst(view, side) ?? (isGoneOnWithout(view, side) ? findTscMismatch(view, side) : undefined);
   if (unwanted !== undefined || wanted === undefined) {
     return unwanted;
   }

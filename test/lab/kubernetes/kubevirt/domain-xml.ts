@@ -23,6 +23,7 @@ import {
   readMemoryBytes,
 } from "./vmi.ts";
 import { tapNameOf } from "./interfaces.ts";
+import { hintOf } from "./topology-hints.ts";
 
 type Attributes = Readonly<Record<string, string | number | undefined>>;
 
@@ -36,7 +37,11 @@ export function encodeDomain(vmi: Vmi, formats: ImageFormats = new Map()): strin
     element("memory", { unit: "b" }, [String(readMemoryBytes(vmi.spec))]),
     ...encodeFirmware(vmi),
     element("devices", {}, encodeDevices(vmi, formats)),
-    element("clock", { offset: "utc", adjustment: "reset" }),
+    element(
+      "clock",
+      { offset: "utc", adjustment: "reset" },
+      hintOf(vmi) === 0 ? [] : [element("timer", { name: "tsc", frequency: hintOf(vmi) })],
+    ),
     `<metadata><kubevirt xmlns="http://kubevirt.io"><uid>${uid}</uid><graceperiod><deletionGracePeriodSeconds>${
       vmi.spec.terminationGracePeriodSeconds ?? 30
     }</deletionGracePeriodSeconds></graceperiod></kubevirt></metadata>`,

@@ -14,6 +14,7 @@ import {
   podPaths,
   readMemoryBytes,
 } from "./vmi.ts";
+import { encodeTscLabels, hintOf } from "./topology-hints.ts";
 
 export const schedulableLabel = "kubevirt.io/schedulable";
 export const unpausedGate = "kubevirt.io/virtual-machine-unpaused";
@@ -71,7 +72,7 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       enableServiceLinks: false,
       hostname: spec.hostname ?? metadata.name,
       terminationGracePeriodSeconds: (spec.terminationGracePeriodSeconds ?? 30) + 15,
-      nodeSelector: { ...spec.nodeSelector, [schedulableLabel]: "true" },
+      nodeSelector: { ...spec.nodeSelector, ...encodeTscLabels([hintOf(vmi)]), [schedulableLabel]: "true" },
       affinity: spec.affinity,
       tolerations: spec.tolerations,
       priorityClassName: spec.priorityClassName,

@@ -5,6 +5,7 @@ import { type Caches } from "./controller.ts";
 import { type LauncherImage } from "./launcher-image.ts";
 import { schedulableLabel } from "./launcher-pod.ts";
 import { planMergePatch } from "./merge-patch.ts";
+import { planTscLabels } from "./topology-hints.ts";
 import { type Condition, type ObjectMeta } from "./vmi.ts";
 
 export type LabNodeObject = {
@@ -35,7 +36,9 @@ export class NodeTurn {
 
   async take(): Promise<void> {
     for (const node of this.#caches.nodes.list()) {
-      const patch = planMergePatch(node, { ...node, metadata: this.#planMetadata(node) });
+      const metadata = this.#planMetadata(node);
+      const labels = planTscLabels({ metadata }, this.#caches.nodes.list(), this.#caches.vmis.list());
+      const patch = planMergePatch(node, { ...node, metadata: { ...metadata, labels } });
       if (patch !== undefined) {
         await this.#cluster.patch({ kind: kindOf("v1", "Node"), name: node.metadata.name }, patch);
       }

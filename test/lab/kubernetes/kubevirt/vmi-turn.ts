@@ -12,6 +12,7 @@ import { planMergePatch } from "./merge-patch.ts";
 import { prepareNode } from "./node-part.ts";
 import { readPluginSockets } from "./plugins.ts";
 import { type LauncherProcess } from "./pod-processes.ts";
+import { findLowestFrequency, lacksHint } from "./topology-hints.ts";
 import { type ClaimInfo, isDomainUp, isFinal, isPodOver, type LauncherPod, planVmiStatus } from "./vmi-status.ts";
 import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
 
@@ -98,7 +99,12 @@ export class VmiTurn {
 
   /** The pod's name follows from the VMI, so two turns cannot make two. */
   async #createPod(vmi: Vmi): Promise<void> {
-    const { cluster, launcherImage } = this.#options;
+    const { cluster, caches, launcherImage } = this.#options;
+    if (lacksHint(vmi)) {
+      const tscFrequency = findLowestFrequency(caches.nodes.list(), caches.vmis.list());
+      await cluster.patch(refOf(vmi), { status: { topologyHints: { tscFrequency } } });
+      return;
+    }
     try {
       await this.#readBridges(vmi);
       const bindingSidecars = await this.#readBindingSidecars();

@@ -98,7 +98,10 @@ export type VmiSpec = {
       readonly cores?: number;
       readonly threads?: number;
       readonly maxSockets?: number;
+      /** These and Hyper-V's features only decide about the TSC hint: an emulated CPU has neither. */
+      readonly features?: readonly { readonly name: string; readonly policy?: string }[];
     };
+    readonly features?: { readonly hyperv?: { readonly reenlightenment?: { readonly enabled?: boolean } } };
     readonly memory?: { readonly guest?: string; readonly maxGuest?: string };
     readonly resources?: Resources;
     readonly machine?: { readonly type?: string };
@@ -137,6 +140,7 @@ export type VmiStatus = {
   readonly conditions?: readonly Condition[];
   readonly interfaces?: readonly object[];
   readonly evacuationNodeName?: string;
+  readonly topologyHints?: { readonly tscFrequency?: number };
   readonly [other: string]: unknown;
 };
 

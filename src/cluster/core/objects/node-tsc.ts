@@ -1,0 +1,41 @@
+/** Which TSC frequencies a node can give a VM, by KubeVirt's node labels. All frequencies are in Hz. */
+import { isJson, type Json, readObjects, readPath } from "../../../lib/json-merge.ts";
+import { isWithinTscTolerance, parseTscFrequency } from "../../../lib/tsc.ts";
+import { type ClusterNode } from "./cluster-objects.ts";
+
+const FREQUENCY_LABEL = "cpu-timer.node.kubevirt.io/tsc-frequency";
+const SCALABLE_LABEL = "cpu-timer.node.kubevirt.io/tsc-scalable";
+
+const readFrequency = ({ metadata }: ClusterNode): number | undefined =>
+  parseTscFrequency(metadata.labels?.[FREQUENCY_LABEL]);
+const isScalable = ({ metadata }: ClusterNode): boolean => metadata.labels?.[SCALABLE_LABEL] === "true";
+
+/** KubeVirt's rule for a configured frequency. A node without the label is left to the engines' comparison. */
+export function canProvideTsc(node: ClusterNode, frequency: number): boolean {
+  const own = readFrequency(node);
+  return own === undefined || isWithinTscTolerance(frequency, own) || (isScalable(node) && frequency < own);
+}
+
+/** Why a VM could not keep its TSC frequency on both nodes; undefined if it can. */
+export function findTscConflict(instanceSpec: Json, first: ClusterNode, second: ClusterNode): string | undefined {
+  const [one, other] = [readFrequency(first), readFrequency(second)];
+  if (one === undefined || other === undefined || isWithinTscTolerance(one, other)) {
+    return undefined;
+  }
+  // Without a hint the VM has the frequency of the node on which it boots, and that can be either.
+  const mustScale = needsTscHint(instanceSpec) ? [one > other ? first : second] : [first, second];
+  const unable = mustScale.find((node) => !isScalable(node));
+  const frequencies = `${one} Hz on ${first.metadata.name} and ${other} Hz on ${second.metadata.name}`;
+  return unable && `the TSC frequency is ${frequencies}, and ${unable.metadata.name} has no TSC scaling`;
+}
+
+/** KubeVirt configures the cluster's lowest frequency for these VMs. */
+function needsTscHint(spec: Json): boolean {
+  const reenlightenment = readPath(spec, "domain", "features", "hyperv", "reenlightenment");
+  return (
+    (isJson(reenlightenment) && reenlightenment["enabled"] !== false) ||
+    readObjects(spec, "domain", "cpu", "features").some(
+      ({ name, policy }) => name === "invtsc" && (policy === "require" || policy === "force"),
+    )
+  );
+}
