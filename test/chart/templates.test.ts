@@ -172,7 +172,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       if (name === "DaemonSet twinrun-agent") {
         expect(containers.map((each) => [each.name, each.securityContext?.["privileged"]])).toEqual([
           ["agent", true],
-          ["ports", undefined],
+          ["node-probe", undefined],
         ]);
         continue;
       }

@@ -296,7 +296,7 @@ const clusterStates = {
     arrange: withNothing,
     says: "Kubernetes keeps events for an hour, and there are none.",
   },
-  doctor: { path: "doctor", says: /Linux 6.1.0 has no PAGEMAP_SCAN/ },
+  doctor: { path: "doctor", says: /the fallback tracker is softDirty/ },
   "doctor-bundle": { path: "doctor", act: pressing("Support bundle"), says: /^Secrets are never read/ },
   "doctor-forbidden": { path: "doctor", arrange: withoutRight("nodes"), says: "ask as somebody who may read it" },
   "doctor-failed": {

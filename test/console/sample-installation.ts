@@ -2,7 +2,14 @@
 import { type WebSocket } from "ws";
 import { customResources } from "../../src/api/custom-resources.ts";
 import { type Json, mergeJson } from "../../src/lib/json-merge.ts";
-import { buildNode, buildObject, buildPod, calmKubeVirt, calmWorkloads } from "../fixtures/ui/doctor-facts.ts";
+import {
+  buildNode,
+  buildObject,
+  buildPod,
+  calmKubeVirt,
+  calmWorkloads,
+  oldKernelReport,
+} from "../fixtures/ui/doctor-facts.ts";
 import { type PlayedObject } from "../fixtures/cluster/fake-api-server.ts";
 
 export type Moment = { readonly nowMs: number };
@@ -52,7 +59,7 @@ const buildNodes = (): readonly PlayedObject[] =>
 function buildParts(): readonly PlayedObject[] {
   const running = { status: { phase: "Running" } };
   const pods = [
-    ...NODES.map((node) => buildPod("agent", node)),
+    ...NODES.map((node, index) => buildPod("agent", node, "True", index === 3 ? oldKernelReport : {})),
     buildPod("quorum", "node-d"),
     alter(buildPod("watchdog", "node-d"), running),
   ];

@@ -31,8 +31,10 @@ import {
   buildClusterFacts,
   buildGuestFacts,
   buildNode,
+  buildPod,
   buildWorkload,
   calmWorkloads,
+  oldKernelReport,
 } from "../fixtures/ui/doctor-facts.ts";
 import { present } from "../../src/lib/assert.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
@@ -267,7 +269,13 @@ test("doctor", () => {
   );
   const facts = buildClusterFacts({
     workloads: known(workloads),
-    nodes: known([buildNode("node-a"), buildNode("node-b", { kernel: "5.14.0", ready: "False" }), buildNode("node-c")]),
+    nodes: known([buildNode("node-a"), buildNode("node-b", { ready: "False" }), buildNode("node-c")]),
+    pods: known([
+      buildPod("agent", "node-a"),
+      buildPod("agent", "node-b", "True", { ...oldKernelReport, swapBytes: 2 ** 32, hasSeccompFilter: true }),
+      buildPod("agent", "node-c"),
+      buildPod("quorum", "node-c"),
+    ]),
     drPolicies: known(policies),
     certificates: { tag: "unknown", why: 'User "tenant" cannot list resource "secrets"' },
   });

@@ -227,7 +227,7 @@ const keepReady = (
 
 export function keepPod(object: Given): Kept<Pod> {
   const { nodeName } = (object as Pod).spec ?? {};
-  const { conditions, containerStatuses } = (object as Pod).status ?? {};
+  const { conditions, initContainerStatuses, containerStatuses } = (object as Pod).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
@@ -235,6 +235,7 @@ export function keepPod(object: Given): Kept<Pod> {
     spec: { nodeName },
     status: {
       conditions: keepReady(conditions),
+      initContainerStatuses: initContainerStatuses?.map(keepContainer),
       containerStatuses: containerStatuses?.map(({ started, state }) => ({
         started,
         state: { running: state?.running },

@@ -152,21 +152,6 @@ describe("of the cluster", () => {
       remedy: /"twinrun":\{"sidecarImage":"registry[.]example[/]hook:1","domainAttachmentType":"managedTap"\}/,
     },
     {
-      when: "RuntimeDefault",
-      facts: kubevirt(profile({ runtimeDefaultProfile: true })),
-      level: "warning",
-      check: "Seccomp",
-      says: /userfaultfd/,
-      remedy: /kubevirt[/]kubevirt[.]json/,
-    },
-    {
-      when: "a profile nobody knows",
-      facts: kubevirt(profile({ localhostProfile: "own.json" })),
-      level: "warning",
-      check: "Seccomp",
-      says: /own[.]json/,
-    },
-    {
       when: "nothing of Twinrun",
       facts: { workloads: known([]) },
       level: "failure",
@@ -446,12 +431,25 @@ describe("of a node", () => {
       remedy: /kubectl logs -n twinrun/,
     },
     {
-      when: "its kernel is old",
-      node: { kernel: "5.14.0-570.el9" },
-      level: "warning",
+      when: "its agent is of a release without the probe",
+      node: {},
+      facts: {
+        pods: known([{ ...buildPod("agent", "node-a"), status: { conditions: [{ type: "Ready", status: "True" }] } }]),
+      },
+      level: "unknown",
       check: "Kernel",
-      says: /PAGEMAP_SCAN/,
-      remedy: /6[.]7/,
+      says: /not probed/,
+    },
+    {
+      when: "its probe failed under a seccomp filter that engines do not have",
+      node: {},
+      facts: {
+        pods: known([buildPod("agent", "node-a", "True", { shim: { error: "EPERM" }, hasSeccompFilter: true })]),
+      },
+      level: "warning",
+      check: "Shim",
+      says: /EPERM/,
+      remedy: /--smoke-test/,
     },
     {
       when: "what its links carry is no number",
@@ -482,17 +480,25 @@ describe("of a node", () => {
     expectFinding(group?.findings ?? [], wrong);
   });
 
+  const checkProbed = (report: Parameters<typeof buildPod>[3]): readonly Finding[] =>
+    checkNodes(buildClusterFacts({ pods: known([buildPod("agent", "node-a", "True", report)]) }))[0]?.findings ?? [];
+  const userfaultfd = { error: "EPERM" };
+
   test.each([
-    ["6.12.95+deb12-amd64", "note"],
-    ["6.17.9-300.fc43", "note"],
-    ["6.12.122+deb13-amd64", "ok"],
-    ["6.18.44", "ok"],
-    ["7.3.0-1-generic", "ok"],
-  ])("Linux %s may miss changes in huge pages, or is mended: %s", (kernel, level) => {
-    const [group] = checkNodes(buildClusterFacts({ nodes: known([buildNode("node-a", { kernel })]), pods }));
-    const found = group?.findings.find(({ check }) => check === "Kernel");
-    expect(found?.level).toBe(level);
-    expect(found?.message.includes("shmem_enabled")).toBe(level === "note");
+    [{}, /is userfaultfd$/],
+    [{ userfaultfd }, /is softDirty, .*userfaultfd: EPERM/],
+    [{ userfaultfd, swapBytes: 4096 }, /is comparison, .*softDirty: the node has swap/],
+    [{ userfaultfd, softDirty: { error: "no bits" } }, /is comparison, .*softDirty: no bits/],
+  ])("has the fallback tracker that its probe found, whatever its version: %j", (report, message) => {
+    expect(checkProbed(report).find(({ check }) => check === "Kernel")?.message).toMatch(message);
+    expect(wrongOf(checkProbed(report))).toEqual([]);
+  });
+
+  test("on which engines cannot attach to QEMU is not fit", () => {
+    expect(wrongOf(checkProbed({ shim: { error: "pidfd_getfd failed with ENOSYS" } }))).toMatchObject([
+      { level: "warning", check: "NodeFit" },
+      { level: "failure", check: "Shim", message: expect.stringContaining("ENOSYS") },
+    ]);
   });
 
   test("that KubeVirt does not know is not looked at", () => {
@@ -796,13 +802,34 @@ describe("of a ProtectedVM", () => {
       guest: {
         pair: known({
           ...buildPairOn("web", {}),
-          status: { sides: [{ ...buildReportedSide("node-a", buildReport()), tracker: "comparison" }] },
+          status: {
+            sides: [{ ...buildReportedSide("node-a", buildReport()), tracker: "comparison", tracking: undefined }],
+          },
         }),
       },
       level: "warning",
       check: "Tracking",
       says: /node-a: .*slow way/,
       remedy: /restarted/,
+    },
+    {
+      when: "a replica whose engine passed over every tracker",
+      guest: {
+        pair: known({
+          ...buildPairOn("web", {}),
+          status: {
+            sides: [
+              {
+                ...buildReportedSide("node-a", buildReport()),
+                tracking: { method: "none", passedOver: ["softDirty: swap"] },
+              },
+            ],
+          },
+        }),
+      },
+      level: "failure",
+      check: "Tracking",
+      says: /node-a: no dirty-page tracker works; passed over: softDirty: swap/,
     },
     {
       when: "a quorum that dies with the guest",
@@ -825,4 +852,12 @@ describe("of a ProtectedVM", () => {
     const { findings } = checkGuest(buildClusterFacts({ nodes }), buildGuestFacts({}));
     expect(findings.find(({ check }) => check === "NodesAlike")).toMatchObject({ level: "ok" });
   });
+});
+
+test.each([
+  [{ runtimeDefaultProfile: true }, "RuntimeDefault"],
+  [{ localhostProfile: "own.json" }, "own.json"],
+])("KubeVirt's seccomp profile is named, and needs no change: %j", (custom, name) => {
+  const { findings } = checkCluster(buildClusterFacts(kubevirt(profile(custom))));
+  expect(findings).toContainEqual({ level: "ok", check: "Seccomp", message: expect.stringContaining(name) });
 });

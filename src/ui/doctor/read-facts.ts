@@ -2,11 +2,10 @@
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { X509Certificate } from "node:crypto";
-import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
-import { type CertificateFact, type ClusterFacts, type GuestFacts } from "./core/facts.ts";
+import { type CertificateFact, type ClusterFacts, findGuestSpec, type GuestFacts } from "./core/facts.ts";
 import { componentOf, listFlagValues } from "../../cluster/core/objects/workloads.ts";
-import { listNetworkNames } from "./core/guest-checks.ts";
+import { listClaims, listNetworkNames } from "./core/guest-checks.ts";
 import { known, type Known, valueOr } from "../../lib/known.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import {
@@ -17,6 +16,7 @@ import {
   type ShownVirtualMachine,
   type ShownVmi,
 } from "../../cluster/core/objects/object-views.ts";
+import { type Claim, type Volume } from "../../cluster/core/objects/cluster-objects.ts";
 import { type ShownPod, type Workload } from "../../cluster/core/objects/pod-views.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { ask, findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
@@ -158,12 +158,11 @@ function parseCertificate(name: string, base64: string | undefined): readonly Ce
 export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: ShownVm): Promise<GuestFacts> {
   const namespace = vm.metadata.namespace ?? "";
   const vmName = machineNameOf(vm);
-  const [virtualMachine, vmis, launchers, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
+  const [virtualMachine, vmis, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
     vmName === undefined
       ? ({ tag: "absent" } as const)
       : ask(findObject<ShownVirtualMachine>(inquiry, { kind: kinds.virtualMachine, namespace, name: vmName })),
     readVmis(inquiry, vm),
-    readLaunchers(inquiry, vm),
     readAccount(inquiry, namespace),
     askPair(inquiry, vm),
     ask(listObjects(inquiry, kinds.claim, { namespace })),
@@ -175,8 +174,34 @@ export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: 
     (items) => new Set([...items, ...valueOr(dataVolumes, [])].map(({ metadata }) => metadata.name)),
   );
   const networks = known(new Set<string>());
-  const guest: GuestFacts = { vm, virtualMachine, vmis, launchers, account, pair, volumes, networks, monitoring };
-  return { ...guest, networks: await readNetworks(inquiry, guest) };
+  const guest: GuestFacts = { vm, virtualMachine, vmis, account, pair, volumes, networks, monitoring };
+  return {
+    ...guest,
+    networks: await readNetworks(inquiry, guest),
+    boundVolumes: await readBoundVolumes(inquiry, guest),
+  };
+}
+
+async function readBoundVolumes(inquiry: Inquiry, guest: GuestFacts): Promise<NonNullable<GuestFacts["boundVolumes"]>> {
+  const users = [{ metadata: guest.vm.metadata, spec: findGuestSpec(guest) }, ...valueOr(guest.vmis, [])];
+  const claims = new Map(
+    users.flatMap(({ metadata: { namespace = "" }, spec = {} }) =>
+      listClaims(spec).map((name) => [`${namespace}/${name}`, { kind: kinds.claim, namespace, name }] as const),
+    ),
+  );
+  const volumes = await Promise.all(
+    [...claims].map(async ([claim, ref]) => {
+      const found = await ask(findObject<Claim>(inquiry, ref));
+      if (found.tag === "unknown") {
+        return [{ claim, volume: found }];
+      }
+      const name = valueOr(found, undefined)?.spec?.volumeName ?? "";
+      return name === ""
+        ? []
+        : [{ claim, volume: await ask(findObject<Volume>(inquiry, { kind: kinds.volume, name })) }];
+    }),
+  );
+  return volumes.flat();
 }
 
 /** The instances of both sides, or that of the VM that is to be protected. */
@@ -191,17 +216,6 @@ async function readVmis(inquiry: Inquiry, vm: ShownVm): Promise<Known<readonly S
     [...refs.values()].map((ref) => ask(findObject<ShownVmi>(inquiry, { kind: kinds.vmi, ...ref }))),
   );
   return join(found.map((fact) => change(fact, (vmi) => [vmi])));
-}
-
-function readLaunchers(inquiry: Inquiry, { status }: ShownVm): Promise<Known<readonly ShownPod[]>> {
-  const guest = status?.guest;
-  return guest === undefined
-    ? Promise.resolve({ tag: "absent" })
-    : ask(
-        listObjects<ShownPod>(inquiry, kinds.pod, {
-          labelSelector: `kubevirt.io=virt-launcher,${GUEST_LABEL}=${guest}`,
-        }),
-      );
 }
 
 async function readNetworks(inquiry: Inquiry, guest: GuestFacts): Promise<Known<ReadonlySet<string>>> {

@@ -44,20 +44,27 @@ spec:
         - name: {{ . }}
         {{- end }}
       {{- end }}
-      # The agent's ports are named here, where Prometheus finds them and the scheduler does not reserve them: a node would take no
-      # second pod that reserves the same ports.
       initContainers:
-        - name: ports
+        # Tries what works on this node. Doctor and placement read the result from its termination message.
+        - name: node-probe
           image: {{ include "twinrun.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [--version]
+          # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
+          args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
+          # The agent's ports are named here, where Prometheus finds them and the scheduler does not reserve them: a node would take
+          # no second pod that reserves the same ports.
           ports:
             - { name: heartbeat, containerPort: {{ int $agent.heartbeatPort }} }
             - { name: metrics, containerPort: {{ int $agent.metricsPort }} }
           resources:
             {{- toYaml $agent.resources | nindent 12 }}
+          # Not privileged, so that it gets the node's default seccomp profile, as a launcher does. It attaches to its own child as
+          # an engine attaches to QEMU, for which hardened nodes require SYS_PTRACE.
           securityContext:
-            {{- include "twinrun.containerSecurity" . | nindent 12 }}
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
           image: {{ include "twinrun.image" (list . .Values.image) }}

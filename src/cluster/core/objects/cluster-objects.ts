@@ -39,6 +39,7 @@ export type Pod = ObjectHead & {
   readonly spec?: { readonly nodeName?: string | undefined } | undefined;
   readonly status?: {
     readonly conditions?: readonly ReadyCondition[] | undefined;
+    readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
     readonly containerStatuses?:
       | readonly {
           /** Whether its startup probe has succeeded. */

@@ -1,6 +1,6 @@
 /** The part of pods, and of what makes pods, that the command line and the web console read. */
 import { type Json } from "../../../lib/json-merge.ts";
-import { type ClusterObject } from "./cluster-objects.ts";
+import { type ClusterObject, type ContainerStatus } from "./cluster-objects.ts";
 import { type KubeCondition } from "./object-views.ts";
 
 export type Container = {
@@ -16,11 +16,11 @@ export type ShownPod = Omit<ClusterObject, "spec"> & {
     readonly containers?: readonly Container[];
     readonly initContainers?: readonly Container[];
     readonly volumes?: readonly Json[];
-    readonly securityContext?: { readonly seccompProfile?: SeccompProfile };
   };
   readonly status?: {
     readonly phase?: string;
     readonly conditions?: readonly KubeCondition[];
+    readonly initContainerStatuses?: readonly ContainerStatus[];
     readonly containerStatuses?: readonly {
       readonly name: string;
       readonly restartCount?: number;
@@ -28,8 +28,6 @@ export type ShownPod = Omit<ClusterObject, "spec"> & {
     }[];
   };
 };
-
-export type SeccompProfile = { readonly type?: string; readonly localhostProfile?: string };
 
 /** A Deployment, StatefulSet or DaemonSet. */
 export type Workload = Omit<ClusterObject, "spec"> & {

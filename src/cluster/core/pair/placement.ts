@@ -11,6 +11,7 @@ import { type ClusterNode, type Pod } from "../objects/cluster-objects.ts";
 import { canFollow, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
 import { readMemorySize } from "../objects/guest-size.ts";
 import { type NodeState, readNodeState } from "../objects/node-fitness.ts";
+import { findProbeObstacle } from "../objects/node-reports.ts";
 import {
   canPair,
   findSite,
@@ -153,6 +154,7 @@ function listCandidates(input: PlacementInput): readonly Candidate[] {
       ...state,
       obstacle:
         state.obstacle ??
+        findProbeObstacle(name, agents) ??
         sayIsolation(input, name) ??
         sayCompany(input, name) ??
         input.fullLinks.get(name) ??

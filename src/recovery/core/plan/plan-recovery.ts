@@ -18,6 +18,7 @@ import { viewAtPoint } from "../wire/point-view.ts";
 import { type PointSummary, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
 import { type ClusterObject, isGoing, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
+import { findProbeObstacle } from "../../../cluster/core/objects/node-reports.ts";
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
 import {
   type Action,
@@ -370,7 +371,8 @@ function listHostnames(observed: Observed): readonly string[] {
     }
   };
   const isFit = ({ metadata }: ClusterObject): boolean =>
-    readNodeState(metadata.name, nodes, agents).obstacle === undefined;
+    readNodeState(metadata.name, nodes, agents).obstacle === undefined &&
+    findProbeObstacle(metadata.name, agents) === undefined;
   const fit = nodes.filter((node) => isMeant(node) && isFit(node));
   const rank = ({ metadata }: ClusterObject): number => (rule.tag === "nodes" ? rule.names.indexOf(metadata.name) : 0);
   return fit

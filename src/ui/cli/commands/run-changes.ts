@@ -3,7 +3,7 @@ import { decideFarewell, encodeFarewell, encodeRequest, offerFailover } from "..
 import { askOwner, findOwnerObstacle } from "../../core/owner-confirmation.ts";
 import { confirm } from "../shell/confirm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
-import { isToWait, waitForVm } from "../shell/follow.ts";
+import { isToWait, type Wait, waitForVm } from "../shell/follow.ts";
 import { type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { listNodes, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { annotationOf, countEvents, judgeRequest, listNewEvents, type Request } from "../../core/requests.ts";
@@ -115,38 +115,35 @@ export async function readOwnName({ cluster, call }: Session): Promise<string> {
 
 /** Writes the annotation and waits for what the operator makes of it. */
 export async function sendRequest(session: Session, vm: ShownVm, asked: Request): Promise<number> {
-  const { cluster, terminal, call } = session;
   const { name } = vm.metadata;
   const namespace = namespaceOf(vm);
-  const annotation = annotationOf(asked);
-  const before = countEvents(await readEvents(session, vm));
-  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, encodeRequest(vm, asked), {
-    ...call,
-    fieldManager: CLI_FIELD_MANAGER,
-  });
-  if (!isToWait(session)) {
-    terminal.print([`${asked.tag} of ${name} is asked for`]);
-    return 0;
-  }
-  let goneAtMs: number | undefined;
-  const says = await waitForVm(session, {
-    namespace,
-    name,
-    stays: `the request stays; take it back with: kubectl annotate pvm -n ${namespace} ${name} ${annotation}-`,
-    decide: async (now) => {
-      const isThere = now?.metadata.annotations?.[annotation] !== undefined;
-      goneAtMs = isThere ? undefined : (goneAtMs ?? performance.now());
-      const newEvents = isThere ? [] : listNewEvents(await readEvents(session, vm), before);
-      return judgeRequest({
-        vm: now,
-        request: asked,
-        newEvents,
-        goneForMs: goneAtMs === undefined ? 0 : performance.now() - goneAtMs,
-      });
-    },
-  });
-  terminal.print([says]);
+  const decide = await submitRequest(session, vm, asked);
+  const stays = `the request stays; take it back with: kubectl annotate pvm -n ${namespace} ${name} ${annotationOf(asked)}-`;
+  session.terminal.print([
+    isToWait(session)
+      ? await waitForVm(session, { namespace, name, stays, decide })
+      : `${asked.tag} of ${name} is asked for`,
+  ]);
   return 0;
+}
+
+/** Writes the annotation. Returns the function that determines the request's progress. */
+export async function submitRequest(session: Session, vm: ShownVm, request: Request): Promise<Wait["decide"]> {
+  const ref = { kind: kinds.protectedVm, namespace: namespaceOf(vm), name: vm.metadata.name };
+  const before = countEvents(await readEvents(session, vm));
+  await session.cluster.patch(ref, encodeRequest(vm, request), { ...session.call, fieldManager: CLI_FIELD_MANAGER });
+  let goneAtMs: number | undefined;
+  return async (now) => {
+    const isThere = now?.metadata.annotations?.[annotationOf(request)] !== undefined;
+    goneAtMs = isThere ? undefined : (goneAtMs ?? performance.now());
+    const newEvents = isThere ? [] : listNewEvents(await readEvents(session, vm), before);
+    return judgeRequest({
+      vm: now,
+      request,
+      newEvents,
+      goneForMs: goneAtMs === undefined ? 0 : performance.now() - goneAtMs,
+    });
+  };
 }
 
 /** Reads only events of the ProtectedVM itself, because the operator answers there. */

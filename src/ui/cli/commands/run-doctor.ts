@@ -8,9 +8,11 @@ import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { examine } from "../../doctor/examine.ts";
 import { readClusterFacts } from "../../doctor/read-facts.ts";
 import { ask, readNamespace, readScope, readVms, type Session } from "../shell/session.ts";
+import { parseSmokeTestFlags, runSmokeTest } from "./smoke-test.ts";
 
 export async function runDoctor(session: Session): Promise<number> {
   const { terminal, invocation } = session;
+  const smokeTest = parseSmokeTestFlags(invocation);
   // Whether there is a cluster at all is no finding among others.
   await session.cluster.readServerVersion(session.call).catch((error: unknown) => {
     if (!hasKubeCode(error, "Forbidden")) {
@@ -18,7 +20,11 @@ export async function runDoctor(session: Session): Promise<number> {
     }
   });
   const vms = await askVms(session);
-  const groups = await examine(session, await readClusterFacts(session, { readsSecrets: true }), vms);
+  const facts = await readClusterFacts(session, { readsSecrets: true });
+  const groups = [
+    ...(await examine(session, facts, vms)),
+    ...(smokeTest === undefined ? [] : [await runSmokeTest(session, facts, smokeTest)]),
+  ];
   const output = invocation.texts.get("output") ?? "table";
   if (output === "json" || output === "yaml") {
     terminal.print([encodeOutput(encodeReport(groups), output)]);

@@ -72,6 +72,7 @@ const flagTable = {
     says: "how long a running VM may stand still while it moves (default 300ms)",
   },
   force: { kind: aSwitch, says: "continue although a check failed" },
+  "smoke-test": { kind: aSwitch, says: "also protect a temporary VM, fail it over, verify it and delete it" },
   "dry-run": { kind: aSwitch, says: "only check, and print what would be made" },
   to: { kind: text("NODE"), says: "the node that is to run the guest (default: the standby's)", completes: "node" },
   file: { kind: text("FILE"), short: "f", says: 'the file to write (logs: "-" is standard output)', completes: "file" },
@@ -526,14 +527,18 @@ const commandTable = {
     says: "check the cluster, the nodes and each protected VM, and say how to mend what is wrong",
     takes: "[NAME...]",
     arguments: someProtectedVms,
-    flags: ["all-namespaces", "output"],
+    flags: ["all-namespaces", "output", "smoke-test", "nodes", "selector", "network", "timeout"],
     outputs: ["table", "wide", "json", "yaml"],
+    waits: { isDefault: true, until: "a step of the smoke test is done", timeoutMs: 2 * MINUTE_MS },
     details: [
-      "Changes nothing. Without -n and NAME it checks the protected VMs of all namespaces. In a group where " +
+      "Changes nothing, except with --smoke-test. Without -n and NAME it checks the protected VMs of all namespaces. In a group where " +
         "something is wrong, the table leaves out what is well; -o wide shows every check.",
+      "--smoke-test creates a VM of 64 MiB in the namespace, and deletes it also after a failure or Ctrl-C. --nodes, " +
+        "--selector and --network apply to this VM (default: any two nodes, the pod network), and --timeout to each step.",
     ],
     examples: [
       { line: "doctor", says: "check everything; the exit status is 1 when something must be mended" },
+      { line: "doctor --smoke-test --nodes node-a,node-b", says: "also test a real failover between these nodes" },
       {
         line: "doctor -o json | jq '.findings[] | select(.level == \"failure\")'",
         says: "failures only, for a script",

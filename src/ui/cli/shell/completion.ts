@@ -85,7 +85,8 @@ function planFlag(before: readonly string[], current: string): CompletionPlan {
     word: `--${name}`,
     says: describeFlag(command, name),
   }));
-  const noWait = COMMANDS[command].waits?.isDefault === true ? [{ word: "--no-wait", says: "return at once" }] : [];
+  const canSkipWait = COMMANDS[command].waits?.isDefault === true && COMMANDS[command].flags.includes("wait");
+  const noWait = canSkipWait ? [{ word: "--no-wait", says: "return at once" }] : [];
   return { tag: "words", candidates: [...flags, ...noWait].filter(({ word }) => word.startsWith(current)) };
 }
 

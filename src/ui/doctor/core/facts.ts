@@ -11,6 +11,7 @@ import {
   type ShownVirtualMachine,
   type ShownVmi,
 } from "../../../cluster/core/objects/object-views.ts";
+import { type Volume } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type ShownPod, type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { type ShownPair, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 
@@ -68,12 +69,13 @@ export type GuestFacts = {
   readonly virtualMachine: Known<ShownVirtualMachine>;
   /** The VirtualMachineInstance of a VM that is not protected yet, or those of both sides. */
   readonly vmis: Known<readonly ShownVmi[]>;
-  readonly launchers: Known<readonly ShownPod[]>;
   /** The default service account of its namespace. */
   readonly account: Known<ServiceAccount>;
   readonly pair: Known<ShownPair>;
   /** Names of the PersistentVolumeClaims and DataVolumes in its namespace. */
   readonly volumes: Known<ReadonlySet<string>>;
+  /** The volumes of both replicas; `claim` is `NAMESPACE/NAME`. Claims that are not bound yet are left out. */
+  readonly boundVolumes?: readonly { readonly claim: string; readonly volume: Known<Volume> }[];
   /** `NAMESPACE/NAME` of NetworkAttachmentDefinitions in the namespaces its networks name. */
   readonly networks: Known<ReadonlySet<string>>;
   /** Undefined for a guest without `spec.monitoring`. */

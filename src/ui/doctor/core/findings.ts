@@ -18,7 +18,12 @@ export type Finding = {
 };
 
 /** All findings about one thing: the cluster, a node, a ProtectedVM. */
-export type FindingGroup = { readonly subject: string; readonly findings: readonly Finding[] };
+export type FindingGroup = {
+  readonly subject: string;
+  readonly findings: readonly Finding[];
+  /** Passed checks are listed too, in every output format. */
+  readonly showsAll?: true;
+};
 
 export const ok = (check: string, message: string): Finding => ({ level: "ok", check, message });
 export const note = (check: string, message: string): Finding => ({ level: "note", check, message });
@@ -82,7 +87,7 @@ const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: key
 /** Groups, one after the other, and the sum. What is well is counted instead of listed, unless all is to be shown. */
 export function writeFindings(groups: readonly FindingGroup[], paint: Paint, showsAll: boolean): readonly string[] {
   return [
-    ...groups.flatMap((group) => [...writeGroup(group, paint, showsAll), ""]),
+    ...groups.flatMap((group) => [...writeGroup(group, paint, group.showsAll ?? showsAll), ""]),
     writeSum(countFindings(groups), paint),
   ];
 }

@@ -29,6 +29,8 @@ import { checkPullSecrets } from "./pull-secrets.ts";
 import { judgeReadOnlyDisks } from "./read-only-disks.ts";
 import { findVmCondition, isAdopted, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { checkPlacement, checkQuorumPlaces } from "./placement-checks.ts";
+import { checkTracking } from "./tracking-checks.ts";
+import { checkVolumeLocality } from "./volume-checks.ts";
 
 const keyOf = ({ namespace = "", name }: ShownVm["metadata"]): string => `${namespace}/${name}`;
 
@@ -117,42 +119,27 @@ function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
   if (pair.tag !== "known") {
     return pair.tag === "unknown" ? [cannotTell("Agents", pair, "its GuestPair")] : [];
   }
-  return (pair.value.status?.sides ?? []).flatMap(
-    ({ node, trouble, reportedAt, role, conditions, traffic, tracker }) => {
-      const isSilent = nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
-      const healthy = conditions.every(({ status }) => status === "True");
-      return [
-        ...(trouble === undefined
-          ? []
-          : [{ level: "warning", check: "Agents", message: `${node}: ${trouble}` } as const]),
-        ...(isSilent && !healthy
-          ? [
-              warning(
-                "Agents",
-                `the agent of ${node} (${role}) reported last ${writeAgeOf(reportedAt, nowMs)} ago`,
-                `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=${node}`,
-              ),
-            ]
-          : []),
-        ...checkShare(node, traffic?.heldToMiBPerSecond),
-        ...checkTracking(node, tracker),
-      ];
-    },
-  );
-}
-
-/** Engines take another method only where the best one does not work, or would miss something. */
-function checkTracking(node: string, tracker: string): readonly Finding[] {
-  return tracker !== "comparison" && tracker !== "softDirty"
-    ? []
-    : [
-        warning(
-          "Tracking",
-          `${node}: the guest's changed pages are found the slow way (${tracker}), which makes each checkpoint longer`,
-          "see Kernel and Seccomp of this node; a guest that an older release started, on a kernel that misses changes in huge pages, " +
-            "is to be restarted",
-        ),
-      ];
+  return (pair.value.status?.sides ?? []).flatMap((side) => {
+    const { node, trouble, reportedAt, role, conditions, traffic } = side;
+    const isSilent = nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
+    const healthy = conditions.every(({ status }) => status === "True");
+    return [
+      ...(trouble === undefined
+        ? []
+        : [{ level: "warning", check: "Agents", message: `${node}: ${trouble}` } as const]),
+      ...(isSilent && !healthy
+        ? [
+            warning(
+              "Agents",
+              `the agent of ${node} (${role}) reported last ${writeAgeOf(reportedAt, nowMs)} ago`,
+              `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=${node}`,
+            ),
+          ]
+        : []),
+      ...checkShare(node, traffic?.heldToMiBPerSecond),
+      ...checkTracking(side),
+    ];
+  });
 }
 
 function checkShare(node: string, heldToMiBPerSecond: number | undefined): readonly Finding[] {
@@ -247,6 +234,7 @@ const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
 function checkVolumes({ storageClasses }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
   return [
     ...checkClaims(guest),
+    ...checkVolumeLocality(guest),
     ...(storageClasses.tag === "known" ? checkClasses(storageClasses.value, guest.vm) : []),
   ];
 }
@@ -306,7 +294,7 @@ function checkClaims(guest: GuestFacts): readonly Finding[] {
       ];
 }
 
-function listClaims(spec: Json): readonly string[] {
+export function listClaims(spec: Json): readonly string[] {
   return listOf(spec["volumes"]).flatMap((volume) => {
     const claim = (volume["persistentVolumeClaim"] as Json | undefined)?.["claimName"];
     const dataVolume = (volume["dataVolume"] as Json | undefined)?.["name"];
@@ -347,24 +335,9 @@ function checkNetworks(guest: GuestFacts): readonly Finding[] {
 const FREE_PAGE_ANNOTATION = "kubevirt.io/free-page-reporting-disabled";
 
 /** Checks instances that were started for protection. */
-function checkVmis({ vmis, launchers }: GuestFacts): readonly Finding[] {
+function checkVmis({ vmis }: GuestFacts): readonly Finding[] {
   const sides = valueOr(vmis, []).filter(({ metadata }) => metadata.annotations?.[vmiAnnotations.guest] !== undefined);
-  return [
-    ...sides.flatMap(checkFreePages),
-    ...checkSharing(sides),
-    ...valueOr(launchers, []).flatMap(({ metadata, spec }) => {
-      const profile = spec?.securityContext?.seccompProfile;
-      return profile?.type === "RuntimeDefault"
-        ? [
-            warning(
-              "Seccomp",
-              `pod ${metadata.name} runs under RuntimeDefault, which refuses userfaultfd: changed pages are found by comparing all of memory`,
-              "let KubeVirt use its own profile (see Seccomp of the cluster)",
-            ),
-          ]
-        : [];
-    }),
-  ];
+  return [...sides.flatMap(checkFreePages), ...checkSharing(sides)];
 }
 
 function checkFreePages(vmi: ShownVmi): readonly Finding[] {

@@ -116,30 +116,17 @@ function hasGate({ spec }: KubeVirt, gate: string): boolean {
 const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
   adviseChange(kubevirt, { at: ["developerConfiguration", "featureGates"], member: gate });
 
-const KUBEVIRT_PROFILE = "kubevirt/kubevirt.json";
-const PROFILE_PATH = ["seccompConfiguration", "virtualMachineInstanceProfile", "customProfile"];
-
-const findSeccompProfile = ({ spec }: KubeVirt) =>
-  spec?.configuration?.seccompConfiguration?.virtualMachineInstanceProfile?.customProfile;
-
-function checkSeccomp(kubevirt: KubeVirt): Finding {
-  const profile = findSeccompProfile(kubevirt);
-  const change = { at: PROFILE_PATH, value: { localhostProfile: KUBEVIRT_PROFILE } };
-  const remedy = `${adviseChange(kubevirt, change)} (feature gate KubevirtSeccompProfile installs this profile)`;
-  if (profile?.runtimeDefaultProfile === true) {
-    return warning(
-      "Seccomp",
-      "guests run under RuntimeDefault, which refuses userfaultfd: changed pages are found by comparing all of memory",
-      remedy,
-    );
-  }
-  const local = profile?.localhostProfile;
-  return local === undefined || local === KUBEVIRT_PROFILE
-    ? ok(
-        "Seccomp",
-        local === undefined ? "KubeVirt sets no profile" : `KubeVirt's own profile, which allows userfaultfd`,
-      )
-    : warning("Seccomp", `guests run under ${local}; whether it allows userfaultfd cannot be seen from here`, remedy);
+/** Only names the profile. Each engine tries what it allows, and the probe of a node finds a default one. */
+function checkSeccomp({ spec }: KubeVirt): Finding {
+  const { runtimeDefaultProfile, localhostProfile } =
+    spec?.configuration?.seccompConfiguration?.virtualMachineInstanceProfile?.customProfile ?? {};
+  const profile = runtimeDefaultProfile === true ? "RuntimeDefault" : localhostProfile;
+  return ok(
+    "Seccomp",
+    profile === undefined
+      ? "KubeVirt sets no profile, so each node's default applies"
+      : `VMs run under ${profile}; the dirty log works with any profile`,
+  );
 }
 
 const IMAGE_GATE = "ImageVolume";

@@ -2,6 +2,7 @@
 import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
 import { readLinkCapacity } from "../../../cluster/core/objects/link-capacity.ts";
 import { findNodeObstacle } from "../../../cluster/core/objects/node-fitness.ts";
+import { findNodeReport, findProbeObstacle } from "../../../cluster/core/objects/node-reports.ts";
 import { present } from "../../../lib/assert.ts";
 import { type ClusterFacts, isVersioned, listOffers } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
@@ -9,6 +10,7 @@ import { failure, type Finding, type FindingGroup, note, ok, warning } from "./f
 import { type Node } from "../../../cluster/core/objects/object-views.ts";
 import { type ShownPod } from "../../../cluster/core/objects/pod-views.ts";
 import { valueOr } from "../../../lib/known.ts";
+import { ATTACH_REMEDY, checkNodeReport } from "./probe-checks.ts";
 import { isOlder } from "./versions.ts";
 
 export type Unfitness = { readonly why: string; readonly remedy: string };
@@ -20,7 +22,7 @@ export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness 
   const obstacle = findNodeObstacle(node, agents);
   switch (obstacle) {
     case undefined:
-      return undefined;
+      return findProbeUnfitness(name, agents);
     case "notReady":
       return { why: `${name} is not Ready`, remedy: `find out why: kubectl describe node ${name}` };
     case "maintained":
@@ -38,6 +40,11 @@ export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness 
     case "agentNotReady":
       return { why: `the agent on ${name} is not Ready`, remedy: `kubectl logs ${locateAgent(name, agents)}` };
   }
+}
+
+function findProbeUnfitness(node: string, agents: readonly ShownPod[]): Unfitness | undefined {
+  const obstacle = findProbeObstacle(node, agents);
+  return obstacle === undefined ? undefined : { why: `${node}: ${obstacle}`, remedy: ATTACH_REMEDY };
 }
 
 function locateAgent(node: string, agents: readonly ShownPod[]): string {
@@ -75,52 +82,9 @@ function checkNode(node: Node, pods: readonly ShownPod[]): readonly Finding[] {
     unfitness === undefined
       ? ok("NodeFit", "Ready, schedulable, and its agent is Ready")
       : warning("NodeFit", `cannot be one of the two nodes of a guest: ${unfitness.why}`, unfitness.remedy);
-  return [fitness, checkKernel(node), checkLinks(node), ...checkLinkCapacity(node)];
-}
-
-/** PAGEMAP_SCAN, with which changed pages are found without looking at all of them. */
-const KERNEL_MIN = [6, 7] as const;
-
-/** The first releases whose PAGEMAP_SCAN misses nothing in huge pages of shared memory; distributions may mend older ones. */
-const KERNELS_MENDED = [
-  [6, 12, 122],
-  [6, 18, 44],
-] as const;
-
-const isBefore = (some: readonly number[], others: readonly number[]): boolean => {
-  const at = others.findIndex((other, index) => other !== some[index]);
-  return at >= 0 && (some[at] ?? 0) < (others[at] ?? 0);
-};
-
-/** How well a kernel finds changed pages: by comparing all of memory, in huge pages not always, or always. */
-function judgeKernel(version: string): "compares" | "mayMiss" | "finds" {
-  const numbers = (/^[0-9.]+/.exec(version)?.[0] ?? "0").split(".").map(Number);
-  const ofSeries = KERNELS_MENDED.find(([major, minor]) => major === numbers[0] && minor === numbers[1]);
-  if (isBefore(numbers, KERNEL_MIN)) {
-    return "compares";
-  }
-  return isBefore(numbers, ofSeries ?? KERNELS_MENDED[1]) ? "mayMiss" : "finds";
-}
-
-function checkKernel({ status }: Node): Finding {
-  const version = status?.nodeInfo?.kernelVersion ?? "of unknown version";
-  switch (judgeKernel(version)) {
-    case "finds":
-      return ok("Kernel", `Linux ${version} finds changed pages by itself (PAGEMAP_SCAN)`);
-    case "mayMiss":
-      return note(
-        "Kernel",
-        `Linux ${version} finds changed pages by itself (PAGEMAP_SCAN), but may miss some in huge pages of shared memory: guests are ` +
-          "kept out of those; one that an older release of Twinrun started is compared as a whole until it is restarted, unless " +
-          "/sys/kernel/mm/transparent_hugepage/shmem_enabled says never",
-      );
-    case "compares":
-      return warning(
-        "Kernel",
-        `Linux ${version} has no PAGEMAP_SCAN: changed pages are found by comparing all of memory, which costs processor and latency`,
-        "install Linux 6.7 or later on this node",
-      );
-  }
+  const agents = pods.filter((pod) => isAgentOn(pod, node.metadata.name));
+  const probed = agents.length === 0 ? [] : checkNodeReport(findNodeReport(node.metadata.name, agents));
+  return [fitness, ...probed, checkLinks(node), ...checkLinkCapacity(node)];
 }
 
 function checkLinks({ metadata, status }: Node): Finding {

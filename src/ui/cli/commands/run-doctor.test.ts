@@ -1,0 +1,191 @@
+/** `doctor` against a fake API server; the test acts as operator and guest. test/e2e/long/smoke-test.test.ts has the real ones. */
+import { afterAll, afterEach, beforeAll, beforeEach, expect, jest, test } from "@jest/globals";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { buildSampleCluster, changeSample } from "../../../../test/console/sample-clusters.ts";
+import { PlayedApiServer, type PlayedObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
+import { parseProtectedVm } from "../../../api/protected-vm.ts";
+import { requestAnnotations, VERIFY_ANNOTATION } from "../../../api/requests.ts";
+import { listTemplateObstacles, sayRefusal } from "../../../cluster/core/objects/template-obstacles.ts";
+import { plainPaint } from "../../../lib/colors.ts";
+import { type Json, readText } from "../../../lib/json-merge.ts";
+import { type Finding } from "../../doctor/core/findings.ts";
+import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
+import { run } from "../run.ts";
+import { type Terminal } from "../shell/terminal.ts";
+
+jest.setTimeout(60_000);
+const directory = mkdtempSync(join(tmpdir(), "twinrun-doctor-"));
+const kubeconfig = join(directory, "config");
+let api: PlayedApiServer;
+let operator: NodeJS.Timeout | undefined;
+
+beforeAll(async () => {
+  api = await PlayedApiServer.open({ "": "alice" });
+  const config = {
+    "current-context": "lab",
+    contexts: [{ name: "lab", context: { cluster: "lab", user: "alice", namespace: "shop" } }],
+    clusters: [{ name: "lab", cluster: { server: api.url.origin } }],
+    users: [{ name: "alice", user: {} }],
+  };
+  writeFileSync(kubeconfig, JSON.stringify(config));
+});
+afterAll(async () => {
+  await api.close();
+  rmSync(directory, { recursive: true });
+});
+beforeEach(() => {
+  api.clear();
+  api.put(...buildSampleCluster({ nowMs: Date.now() }));
+  const containers = [{ name: "operator", args: ["--hook-mode=Sidecar", "--hook-image=hook:1"] }];
+  changeSample(api, "Deployment", "twinrun-operator", { spec: { template: { spec: { containers } } } });
+});
+afterEach(() => {
+  clearInterval(operator);
+});
+
+async function doctor(line: string, signal = new AbortController().signal) {
+  let [output, errors] = ["{}", ""];
+  const print = (lines: readonly string[]): void => void (output = lines.join("\n"));
+  const say = (text: string): void => void (errors += `${text}\n`);
+  const terminal = { paint: plainPaint, saysPaint: plainPaint, print, say, showProgress: say } as Terminal;
+  const environment = { KUBECONFIG: kubeconfig };
+  const status = await run(`doctor -o json ${line}`.split(" "), { terminal, environment, ownVersion: "0.1.0", signal });
+  const { findings = [] } = JSON.parse(output) as { findings?: readonly (Finding & { subject: string })[] };
+  const steps = findings.filter(({ subject }) => subject === "Smoke test");
+  return { status, errors, findings, steps: steps.map(({ level, check, message }) => `${level} ${check}: ${message}`) };
+}
+
+const SMOKE_TEST = "--smoke-test -n empty --nodes node-b,node-c";
+const findVm = (): PlayedObject | undefined =>
+  api.objects.find(({ metadata }) => metadata.name.startsWith("smoke-test-"));
+
+function operate(plan: (vm: PlayedObject) => Json): void {
+  operator = setInterval(() => {
+    const vm = findVm();
+    if (vm !== undefined) {
+      changeSample(api, "ProtectedVM", vm.metadata.name, plan(vm));
+    }
+  }, 20);
+}
+
+function fakeCluster({ differingBytes = 0, reboots = false } = {}): void {
+  const guest = { memory: "--------", disk: "--------" };
+  const sides = ["node-b", "node-c"].map((node) => ({ node, vmi: { namespace: "empty", name: node } }));
+  const conditions = [
+    buildCondition("Ready", "True", "Protected", ""),
+    buildCondition("InSync", "True", "Protected", ""),
+  ];
+  operate((vm) => {
+    if (readText(vm, "metadata", "annotations", requestAnnotations.failoverFrom) !== undefined) {
+      sides.reverse();
+      guest.memory = reboots ? "--------" : guest.memory;
+    }
+    const asked = readText(vm, "metadata", "annotations", VERIFY_ANNOTATION);
+    const last = { asked, epoch: 1, comparedBytes: 8192, differingBytes, leftBytes: 0, unknownBytes: 0 };
+    return {
+      metadata: { annotations: { [requestAnnotations.failoverFrom]: null } },
+      spec: parseProtectedVm({ ...vm, status: {} }, "the VM").spec,
+      status: { conditions, primary: sides[0], standby: sides[1], verification: { last } },
+    };
+  });
+  api.onStream = () => (socket) => {
+    socket.on("message", (data: Buffer) => {
+      if (data.toString() === "?") {
+        socket.send(Buffer.from(`${guest.memory}${guest.disk}$\n`));
+      } else {
+        guest.memory = guest.disk = data.toString();
+      }
+    });
+  };
+}
+
+test("the smoke test passes step by step, and deletes its VM", async () => {
+  fakeCluster();
+  const { status, steps } = await doctor(SMOKE_TEST);
+  const checks = ["Protect", "Write", "Verify", "Failover", "Read", "ProtectAgain", "VerifyAgain", "Cleanup"];
+  expect(steps.map((step) => step.split(":")[0])).toEqual(checks.map((check) => `ok ${check}`));
+  expect([status, findVm()]).toEqual([0, undefined]);
+});
+
+test.each([
+  [{ reboots: true }, /^failure Read: the VM lost data/],
+  [{ differingBytes: 4096 }, /^failure Verify: DIFFERED/],
+])("the smoke test fails with %j, and deletes its VM", async (fault, message) => {
+  fakeCluster(fault);
+  const { status, steps } = await doctor(SMOKE_TEST);
+  expect(steps).toContainEqual(expect.stringMatching(message));
+  expect([status, findVm()]).toEqual([1, undefined]);
+});
+
+test("without a serial console the failover is tested, and the guest's data is unknown", async () => {
+  fakeCluster();
+  api.onStream = () => 404;
+  expect((await doctor(SMOKE_TEST)).steps.join("\n")).toMatch(/ok Failover.*\nunknown Read/);
+});
+
+test("a VM that never becomes protected is deleted after the timeout", async () => {
+  const { status, steps } = await doctor(`${SMOKE_TEST} --timeout 200ms`);
+  expect(steps[0]).toMatch(/^failure Protect: not done after/);
+  expect([status, findVm()]).toEqual([1, undefined]);
+});
+
+test("Ctrl-C deletes the VM, even while it is being created", async () => {
+  const interrupt = new AbortController();
+  api.admit = ({ method }) => {
+    if (method === "POST") {
+      interrupt.abort();
+    }
+    return undefined;
+  };
+  const { status, errors } = await doctor(SMOKE_TEST, interrupt.signal);
+  expect(errors).toMatch(/empty\/smoke-test-\w+ is deleted/);
+  expect([status, findVm()]).toEqual([130, undefined]);
+});
+
+test.each([
+  ["POST", "Create", /use -n/],
+  ["DELETE", "Cleanup", /^kubectl delete protectedvm -n empty smoke-test-/],
+])("a denied %s is a failure with its fix", async (denied, check, remedy) => {
+  api.admit = ({ method }) => (method === denied ? "denied" : undefined);
+  const { findings } = await doctor(`${SMOKE_TEST} --timeout 200ms`);
+  expect(findings.at(-1)).toMatchObject({ level: "failure", check, remedy: expect.stringMatching(remedy) });
+});
+
+test.each(["--nodes a,b", "--smoke-test --nodes a", "--smoke-test --network a,b"])(
+  "%s is a usage error",
+  async (line) => {
+    expect((await doctor(line)).status).toBe(2);
+    expect(api.requests.filter(({ method }) => method !== "GET")).toEqual([]);
+  },
+);
+
+test.each(["Sidecar", "NetworkBinding", "Plugin"])("the operator accepts the VM with hook.mode %s", (hookMode) => {
+  const { spec } = encodeSmokeTestVm({
+    namespace: "a",
+    name: "b",
+    hookImage: "c",
+    hookMode,
+    placement: undefined,
+    network: undefined,
+  });
+  expect(sayRefusal(listTemplateObstacles(spec.virtualMachineTemplate.spec.template, hookMode))).toBeUndefined();
+});
+
+test("a volume without node affinity gets a warning", async () => {
+  const volumes = ["ceph", "local", "unbound"].map((name) => ({ name, persistentVolumeClaim: { claimName: name } }));
+  changeSample(api, "VirtualMachine", "web", { spec: { template: { spec: { volumes } } } });
+  const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions: [] }] } };
+  for (const [name, spec] of Object.entries({ ceph: {}, local: { nodeAffinity } })) {
+    const claim = { kind: "PersistentVolumeClaim", metadata: { namespace: "shop", name }, spec: { volumeName: name } };
+    api.put(
+      ...[claim, { kind: "PersistentVolume", metadata: { name }, spec }].map((each) => ({ apiVersion: "v1", ...each })),
+    );
+  }
+  expect((await doctor("web")).findings.filter(({ check }) => check === "VolumeLocality")).toMatchObject([
+    { level: "warning", message: expect.stringContaining("shop/ceph has no node affinity") },
+    { level: "ok", message: expect.stringContaining("shop/local") },
+  ]);
+});

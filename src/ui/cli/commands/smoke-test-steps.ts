@@ -1,0 +1,109 @@
+/** What the smoke test does with its VM, through the same requests as `verify`, `failover` and `serial`. */
+import { randomUUID } from "node:crypto";
+import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+import { Failure } from "../../../lib/failure.ts";
+import { offerFailover } from "../../core/confirmations.ts";
+import { decideVerification, encodeVerify, hasDiffered } from "../../core/verify-request.ts";
+import { type Finding } from "../../doctor/core/findings.ts";
+import { TOKEN_LENGTH } from "../../doctor/core/smoke-test-guest.ts";
+import { type Wait, waitForVm } from "../shell/follow.ts";
+import { type GuestWindow } from "../shell/guest-connection.ts";
+import { kinds, readVm, type Session } from "../shell/session.ts";
+import { decideReady } from "./protection-wait.ts";
+import { CLI_FIELD_MANAGER, submitRequest } from "./run-changes.ts";
+import { assertToken, openSerial, writeToken } from "./smoke-test-console.ts";
+
+export type VmName = Pick<Wait, "namespace" | "name">;
+
+/** `run` throws a Failure if the step fails. */
+export type SmokeTestStep = { readonly check: string; readonly run: () => Promise<Outcome> };
+type Outcome = Omit<Finding, "check">;
+
+const passed = (message: string): Outcome => ({ level: "ok", message });
+const ON_TIMEOUT = "--timeout allows more time";
+
+export function listSmokeTestSteps(session: Session, vm: VmName): readonly SmokeTestStep[] {
+  const { write, read } = planTokenSteps(session, { ...vm, kind: "serial", id: randomUUID() });
+  return [
+    { check: "Protect", run: () => waitUntilProtected(session, vm) },
+    { check: "Write", run: write },
+    // Serial output is not held until its checkpoint. The comparison ensures that the standby has the token.
+    { check: "Verify", run: () => verify(session, vm) },
+    { check: "Failover", run: () => failOver(session, vm) },
+    { check: "Read", run: read },
+    { check: "ProtectAgain", run: () => waitUntilProtected(session, vm) },
+    { check: "VerifyAgain", run: () => verify(session, vm) },
+  ];
+}
+
+/** Consoles are optional in the chart, and protection does not depend on them, so the other steps run without one. */
+function planTokenSteps(session: Session, window: GuestWindow): Record<"write" | "read", SmokeTestStep["run"]> {
+  const token = randomUUID().slice(0, TOKEN_LENGTH);
+  let isWritten = false;
+  return {
+    write: async () => {
+      let socket;
+      try {
+        socket = await openSerial(session, window);
+      } catch (error) {
+        if (error instanceof Failure && !session.signal.aborted) {
+          return { level: "unknown", message: error.message };
+        }
+        throw error;
+      }
+      await writeToken(session, socket, token);
+      isWritten = true;
+      return passed("the guest stored a random token in memory and on disk");
+    },
+    read: async () => {
+      if (!isWritten) {
+        return {
+          level: "unknown",
+          message: "without the serial console, the guest's data was not checked after the failover",
+        };
+      }
+      await assertToken(session, await openSerial(session, window), token);
+      return passed("the guest still has the token in memory and on disk, so it did not restart");
+    },
+  };
+}
+
+async function waitUntilProtected(session: Session, vm: VmName): Promise<Outcome> {
+  const decide: Wait["decide"] = (now) => {
+    const step = decideReady(now);
+    return step.tag === "done" && now !== undefined ? { ...step, says: describeReplicas(now) } : step;
+  };
+  return passed(await waitForVm(session, { ...vm, stays: ON_TIMEOUT, decide }));
+}
+
+const describeReplicas = ({ status }: ShownVm): string =>
+  `runs on ${status?.primary?.node ?? "?"}, with a standby on ${status?.standby?.node ?? "?"}`;
+
+async function verify(session: Session, vm: VmName): Promise<Outcome> {
+  const before = await readVm(session, vm.namespace, vm.name);
+  const asked = new Date().toISOString();
+  const options = { ...session.call, fieldManager: CLI_FIELD_MANAGER };
+  await session.cluster.patch({ kind: kinds.protectedVm, ...vm }, encodeVerify(before, asked), options);
+  const decide: Wait["decide"] = (now) => {
+    const step = decideVerification(now, { asked, node: before.status?.primary?.node });
+    return step.tag === "done" && hasDiffered(now?.status?.verification?.last) ? { ...step, tag: "refused" } : step;
+  };
+  return passed(await waitForVm(session, { ...vm, stays: ON_TIMEOUT, decide }));
+}
+
+async function failOver(session: Session, { namespace, name }: VmName): Promise<Outcome> {
+  const vm = await readVm(session, namespace, name);
+  const offer = offerFailover(vm);
+  if (offer.tag === "refused") {
+    throw new CliFailure("Refused", offer.says);
+  }
+  const decideRequest = await submitRequest(session, vm, offer.request);
+  const decide: Wait["decide"] = async (now) => {
+    const step = await decideRequest(now);
+    // The event can arrive before the status, whose old Ready the next steps would then believe.
+    const isStale = step.tag === "done" && now?.status?.primary?.node !== vm.status?.standby?.node;
+    return isStale ? { tag: "waiting", says: "waiting for the standby to become the primary" } : step;
+  };
+  return passed(await waitForVm(session, { namespace, name, stays: ON_TIMEOUT, decide }));
+}

@@ -1,0 +1,41 @@
+/** The ProtectedVM of the smoke test. It has KubeVirt's default devices, and no volume that could outlive it. */
+import { API_VERSION } from "../../../api/custom-resource.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { encodeCard, POD_NETWORK } from "../../core/machine-hardware.ts";
+
+export type SmokeTestSettings = {
+  readonly namespace: string;
+  readonly name: string;
+  readonly hookImage: string;
+  readonly hookMode: string | undefined;
+  /** Default: the operator chooses two nodes. */
+  readonly placement: Json | undefined;
+  /** A NetworkAttachmentDefinition. Default: the pod network. */
+  readonly network: string | undefined;
+};
+
+export function encodeSmokeTestVm(settings: SmokeTestSettings) {
+  const { namespace, name, hookImage, hookMode, network: networkName = POD_NETWORK } = settings;
+  const { card, network } = encodeCard("default", networkName, {});
+  // In this mode the hook gets into the pod only through a bridge interface.
+  const interfaces = [hookMode === "NetworkBinding" ? { name: "default", bridge: {} } : card];
+  const spec = {
+    terminationGracePeriodSeconds: 0,
+    networks: [network],
+    volumes: [{ name: "system", containerDisk: { image: hookImage } }],
+    domain: {
+      memory: { guest: "64Mi" },
+      devices: { disks: [{ name: "system", disk: { bus: "virtio" } }], interfaces },
+    },
+  };
+  return {
+    apiVersion: API_VERSION,
+    kind: "ProtectedVM",
+    metadata: { namespace, name, labels: { "twinrun.dev/smoke-test": "true" } },
+    spec: {
+      mode: "FaultTolerant",
+      placement: settings.placement ?? { nodeSelector: { "kubernetes.io/arch": "amd64" } },
+      virtualMachineTemplate: { spec: { template: { spec } } },
+    },
+  };
+}
