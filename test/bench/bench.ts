@@ -32,7 +32,7 @@ export type GuestHardware = {
 /** `index` from 0 tells the guests of a lab apart. */
 type PlaceOptions = GuestHardware & { readonly index?: number; readonly image?: GuestImage };
 
-export type ProtectOptions = Pick<ClusterOptions, "checkpoint" | "failover">;
+export type ProtectOptions = Pick<ClusterOptions, "checkpoint" | "failover" | "sourceTree">;
 
 export type Measured<T> = {
   readonly value: T;
@@ -67,7 +67,11 @@ export class Bench {
 
   place(lab: Lab, kind: GuestKind, name: string, place: PlaceOptions = {}): PlacedGuest {
     const { index = 0, disksCount = 1, vcpuCount, image = this.#images[kind] } = place;
-    const options = { ...place.options, ...(vcpuCount === undefined ? {} : { vcpuCount }) };
+    const options = {
+      kubevirtDevices: true as const,
+      ...place.options,
+      ...(vcpuCount === undefined ? {} : { vcpuCount }),
+    };
     return placeGuest(lab, { name, kind, image, index, disksCount, options }, "a");
   }
 

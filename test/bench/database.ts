@@ -94,15 +94,23 @@ function explain({ engine, seconds, processor }: Measured<unknown>): Readonly<Re
   return { pause, epochsPerSecond: round(pause.count / seconds), processor };
 }
 
-type PgbenchLoad = { readonly host: string; readonly clientsCount: number; readonly seconds: number };
+type PgbenchLoad = {
+  readonly host: string;
+  readonly clientsCount: number;
+  readonly seconds: number;
+  readonly onSecond?: () => void;
+};
 
-async function pgbench(bench: Bench, lab: Lab, load: PgbenchLoad): Promise<Rate> {
+export async function pgbench(bench: Bench, lab: Lab, load: PgbenchLoad): Promise<Rate> {
   const perSecond: number[] = [];
   const result = await runPgbench(lab, {
     host: load.host,
     clientsCount: load.clientsCount,
     durationSeconds: Math.round(bench.durationMs(load.seconds) / 1000),
-    onProgress: ({ tps }) => perSecond.push(tps),
+    onProgress: ({ tps }) => {
+      perSecond.push(tps);
+      load.onSecond?.();
+    },
   });
   const { samplesMs, ...summary } = result;
   assert(result.transactionsCount > 0, "pgbench got no transaction through: too short a run, or too busy a machine");

@@ -1,10 +1,11 @@
 /**
  * `make bench JSON=FILE`: every figure that Twinrun promises, against its target, measured in one run on the lab.
  *
- *   node test/bench/main.ts [--json FILE] [--only PART,...] [--quick]
+ *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline COMMIT] [--quick]
  *
  * FILE gets an array of rows (test/bench/row.ts), the folder FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
+ * --baseline names the commit that the part `baseline` compares this checkout with.
  * --quick shortens everything to try the benchmark itself: its figures are worth nothing.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -12,6 +13,7 @@ import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { provideImage } from "../lab/images.ts";
 import { measureAgentChanges } from "./agent-change.ts";
+import { compareWithBaseline } from "./baseline.ts";
 import { Bench } from "./bench.ts";
 import { measureBooting } from "./booting.ts";
 import { measureClock } from "./clock.ts";
@@ -46,6 +48,7 @@ import { measureWatchdog } from "./watchdog.ts";
 const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   "request-reply": measureRequestReply,
   database: measureDatabase,
+  baseline: (bench) => compareWithBaseline(bench, flags.baseline),
   processor: measureProcessor,
   neighbour: measureNeighbour,
   takeover: measureTakeovers,
@@ -80,6 +83,7 @@ const { values: flags } = parseArgs({
   options: {
     json: { type: "string", default: "build/bench.json" },
     only: { type: "string", default: "" },
+    baseline: { type: "string", default: "377fd027" },
     quick: { type: "boolean", default: false },
   },
 });

@@ -49,10 +49,12 @@ export function readMebibytes(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon")
 
 /** The processor time of the threads that a process has now, to the microsecond instead of the tick. */
 export function readThreadsMs(pid: number): number {
-  const read = (thread: string): number =>
-    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8"));
-  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + read(thread) / 1e6, 0);
+  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + readThreadMs(pid, Number(thread)), 0);
 }
+
+/** The CPU time of one thread, by default the main thread. */
+export const readThreadMs = (pid: number, thread = pid): number =>
+  Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8")) / 1e6;
 
 function readAll(lab: Lab): Reading {
   const byPid = new Map<number, Process>();

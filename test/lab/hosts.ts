@@ -101,6 +101,8 @@ export type LabOptions = {
   readonly say?: (line: string) => void;
   /** Control groups that the run is going to make, by their paths in a hierarchy. They are removed with the lab. */
   readonly controlGroups?: readonly string[];
+  /** Distinguishes labs that one process has at the same time. */
+  readonly idSuffix?: string;
 };
 
 export type SpawnOptions = {
@@ -303,10 +305,11 @@ const switchName = (id: string): string => `${id}-switch`;
 const portName = (host: HostName, network: NetworkName): string => `${host}-${deviceName[network]}`;
 
 /** Makes a lab; first removes what dead runs left behind. */
-export async function createLab({ diskBase = "/tmp", say, controlGroups = [] }: LabOptions = {}): Promise<Lab> {
+export async function createLab(options: LabOptions = {}): Promise<Lab> {
+  const { diskBase = "/tmp", say, controlGroups = [], idSuffix = "" } = options;
   assertLabPossible();
   await removeDeadLabs(say);
-  const id = `tr${process.pid.toString(36)}`;
+  const id = `tr${process.pid.toString(36)}${idSuffix}`;
   const record = writeLabRecord(id, {
     namespaces: [...hostNames.map((host) => namespaceName(id, host)), switchName(id)],
     directories: [join(diskBase, `twinrun-lab-${id}`), join(volatileBase, `twinrun-run-${id}`)],
