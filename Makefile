@@ -5,7 +5,7 @@ SETUP := bash config/tools/setup.sh
 FOR_UNIT := programs modules shim seaweedfs
 FOR_HOSTS := packages modules shim guests
 FOR_LAB := packages modules shim pages kubernetes,launcher,guests
-FOR_ALL := packages modules shim seaweedfs pages kubernetes,launcher,guests,qemu10
+FOR_ALL := packages modules shim seaweedfs glibc pages kubernetes,launcher,guests,qemu10
 FOR_KVM := packages modules shim guests,qemu10 kvm
 FOR_IMAGES := buildah
 # Node says of several things that work that they may change.
@@ -21,7 +21,7 @@ SHELL_SCRIPTS := .ci/run config/tools/setup.sh config/tools/packages.sh test/lab
   test/kvm/machine/disk.sh test/kvm/machine/init.sh test/kvm/machine/run.sh \
   test/lab/kubernetes/node.sh test/lab/kubernetes/kubevirt/launcher/recipe.sh \
   test/lab/kubernetes/kubevirt/launcher/virt-launcher-monitor.sh \
-  src/platform/memory/shim/build.sh \
+  src/platform/memory/shim/build.sh src/cluster/hook/start-qemu.sh \
   src/main/start.sh src/main/twinrun.sh src/main/kubectl-twinrun.sh src/main/kubectl_complete-twinrun.sh
 
 SEED ?=

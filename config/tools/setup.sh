@@ -12,6 +12,7 @@
 #   kubernetes   the programs of a Kubernetes, and Helm, built from their Go modules
 #   kvm          the disk of a machine that has KVM where this one has none, made from that of qemu10
 #   seaweedfs    an S3 server with Object Lock, for the tests of a vault's copies; only where there is micromamba
+#   glibc        glibc 2.34 as in KubeVirt's launcher image, to test the shim with; only where there is micromamba
 #   buildah      builds the images of config/image/Containerfile, for `make e2e`
 #   launcher     the file system of the virt-launcher that the lab has instead of KubeVirt's: Debian 13 with libvirt and QEMU 10
 #
@@ -52,6 +53,7 @@ requirements=(
   "syslinux syslinux"
   "mformat mtools"
   "unshare util-linux"
+  "setcap libcap2-bin"
   "virsh libvirt-clients"
   "/usr/lib/*/libvirt/connection-driver/libvirt_driver_qemu.so libvirt-daemon-driver-qemu"
   "xmllint libxml2-utils"
@@ -205,6 +207,29 @@ setup_seaweedfs() {
   rm -rf "$place.packages"
 }
 
+# With conda-forge's libgcc, because Debian's needs glibc 2.35.
+setup_glibc() {
+  local place=$cache/glibc-2.34
+  if [ -d "$place" ]; then
+    return
+  fi
+  if ! command -v micromamba >/dev/null; then
+    say "there is no micromamba to install glibc 2.34 with: the failover test with that glibc is skipped"
+    return
+  fi
+  say "installing glibc 2.34"
+  rm -rf "$place.new"
+  if (run_logged glibc micromamba create --yes --quiet --root-prefix "$place.new/packages" --prefix "$place.new/all" \
+    --override-channels --channel conda-forge sysroot_linux-64=2.34 libgcc); then
+    mkdir "$place.new/lib"
+    cp "$place.new"/all/x86_64-conda-linux-gnu/sysroot/lib64/*.so.* "$place.new/all/lib/libgcc_s.so.1" "$place.new/lib"
+    mv "$place.new/lib" "$place"
+  else
+    say "glibc 2.34 was not installed: the failover test with that glibc is skipped"
+  fi
+  rm -rf "$place.new"
+}
+
 hash_modules() {
   sha256sum <package-lock.json | cut -d' ' -f1
 }
@@ -305,9 +330,9 @@ take_turns() {
 
 run_step() {
   case $1 in
-    packages | programs | buildah | seaweedfs | modules | shim | pages) take_turns "setup_$1" ;;
+    packages | programs | buildah | seaweedfs | glibc | modules | shim | pages) take_turns "setup_$1" ;;
     guests | qemu10 | kvm | kubernetes | launcher) "setup_$1" ;;
-    *) fail "unknown step $1: packages, programs, buildah, seaweedfs, modules, shim, pages, guests, qemu10, kvm, kubernetes, launcher" ;;
+    *) fail "unknown step $1: packages, programs, buildah, seaweedfs, glibc, modules, shim, pages, guests, qemu10, kvm, kubernetes, launcher" ;;
   esac
 }
 

@@ -49,6 +49,8 @@ export type ClusterOptions = {
   readonly checkpoint?: Partial<CheckpointContract>;
   readonly failover?: Partial<FailoverTiming>;
   readonly tracker?: "auto" | TrackerMethod;
+  /** Path of a shim to use instead of the checkout's. */
+  readonly shim?: string;
   /** Hosts whose agent is not told of the shim. */
   readonly withoutShim?: readonly PairHost[];
   /** Over which clients reach guests, on either host. */
@@ -420,7 +422,7 @@ export class Cluster {
   #shimPath(): string {
     const { installation, sourceTree = root } = this.#options;
     const tree = installation === undefined ? sourceTree : join(installation, "node_modules/twinrun");
-    return join(tree, "build/twinrun-shim.so");
+    return this.#options.shim ?? join(tree, "build/twinrun-shim.so");
   }
 
   /** An agent removes what was compiled from other code, so an installed one must not share the checkout's cache. */
