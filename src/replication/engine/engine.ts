@@ -992,7 +992,7 @@ export class Engine {
   }
 
   report(): EngineReport {
-    const gate = this.#guest?.gate;
+    const { gate, tracker = "none", trackersPassedOver } = this.#guest ?? {};
     this.#problems.noteOwnCertificate(this.#options.credentials, this.#config.node);
     this.#problems.noteClock(this.#guest?.clockProblem);
     const snapshot: EngineSnapshot = {
@@ -1010,8 +1010,8 @@ export class Engine {
       resync: this.#resync.progress,
       heldPacketsCount: gate?.heldPackets ?? 0,
       outputMode: (gate?.mode ?? (this.#guest === undefined ? "closed" : "open")) satisfies OutputMode,
-      tracker: this.#guest?.tracker ?? "none",
-      trackersPassedOver: this.#guest?.trackersPassedOver,
+      tracker,
+      trackersPassedOver,
       links: this.#links.figures().map((link) => ({ ...link, carriesData: link.name === linkOf(this.#side) })),
       peerRevision: this.#links.peerRevision,
       quorums: this.#seats.figures(),

@@ -122,8 +122,7 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
     ["Waits for", side.wantedShape && `a QEMU started as ${side.wantedShape}`],
     ["In sync", `${round(side.syncPercent)}%${side.lagMs === undefined ? "" : `, ${round(side.lagMs)} ms behind`}`],
     ["Output", side.outputMode],
-    ["Tracking", side.tracking?.method ?? side.tracker],
-    ["Passed over", side.tracking?.passedOver?.join("; ")],
+    ...listTrackingFields(side),
     ["Links", links.join(", ")],
     ["Traffic", writeTraffic(side)],
     ["Sends", side.courier && `recovery points (${side.courier.state})`],
@@ -134,6 +133,11 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
     ["Reported", `${writeAgeOf(side.reportedAt, nowMs)} ago`],
   ];
 }
+
+const listTrackingFields = ({ tracker, tracking }: ShownSide): readonly DescribedField[] => [
+  ["Tracking", tracking?.method ?? tracker],
+  ["Passed over", tracking?.passedOver?.join("; ")],
+];
 
 function writeSideMigration({ liveProtection: report }: ShownSide): string | undefined {
   return report && [report.phase, report.reason, report.message].filter((part) => part !== undefined).join(": ");

@@ -10,7 +10,7 @@ import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { requestAnnotations, VERIFY_ANNOTATION } from "../../../api/requests.ts";
 import { listTemplateObstacles, sayRefusal } from "../../../cluster/core/objects/template-obstacles.ts";
 import { plainPaint } from "../../../lib/colors.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
+import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
 import { type Finding } from "../../doctor/core/findings.ts";
 import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
 import { run } from "../run.ts";
@@ -171,7 +171,9 @@ test.each(["Sidecar", "NetworkBinding", "Plugin"])("the operator accepts the VM 
     placement: undefined,
     network: undefined,
   });
-  expect(sayRefusal(listTemplateObstacles(spec.virtualMachineTemplate.spec.template, hookMode))).toBeUndefined();
+  expect(
+    sayRefusal(listTemplateObstacles(readObject(spec, "virtualMachineTemplate", "spec", "template"), hookMode)),
+  ).toBeUndefined();
 });
 
 test("a volume without node affinity gets a warning", async () => {

@@ -1,5 +1,6 @@
 /** The ProtectedVM of the smoke test. It has KubeVirt's default devices, and no volume that could outlive it. */
 import { API_VERSION } from "../../../api/custom-resource.ts";
+import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { encodeCard, POD_NETWORK } from "../../core/machine-hardware.ts";
 
@@ -14,7 +15,7 @@ export type SmokeTestSettings = {
   readonly network: string | undefined;
 };
 
-export function encodeSmokeTestVm(settings: SmokeTestSettings) {
+export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { readonly spec: Json } {
   const { namespace, name, hookImage, hookMode, network: networkName = POD_NETWORK } = settings;
   const { card, network } = encodeCard("default", networkName, {});
   // In this mode the hook gets into the pod only through a bridge interface.
