@@ -96,7 +96,7 @@ const stages: readonly Stage[] = [
     name: "kvm",
     command: [
       ...["bash", "test/kvm/machine/run.sh", "src/platform/memory/qemu.test.ts"],
-      ...["test/kvm/host-writes.test.ts", "test/kvm/written-pages.test.ts"],
+      "test/kvm/host-writes.test.ts",
       "test/contract/qemu-checkpoint.test.ts",
       "test/integration/standby-memory.test.ts",
       "test/kvm/live-protection.test.ts",

@@ -40,6 +40,7 @@ requirements=(
   "qemu-system-x86_64 qemu-system-x86"
   "qemu-img qemu-utils"
   "/usr/share/OVMF/OVMF_CODE.fd|/usr/share/OVMF/OVMF_CODE_4M.fd ovmf"
+  "swtpm swtpm"
   "go golang-go"
   "etcd etcd-server"
   "redis-benchmark redis-tools"

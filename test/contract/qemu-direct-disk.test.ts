@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { GuestThrottle } from "../../src/replication/engine/session/guest-throttle.ts";
-import { type PageStream, RamCopy } from "../../src/replication/engine/session/ram-copy.ts";
+import { copyWhileRunning, type PageStream, RamCopy } from "../../src/replication/engine/session/ram-copy.ts";
 import { GuestMemory } from "../../src/platform/memory/guest-memory.ts";
 import { PageRuns, PageSet } from "../../src/platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
@@ -60,61 +60,72 @@ const countDifferent = (one: Buffer, other: Buffer): number =>
     (at) => one.compare(other, at, at + PAGE_BYTES, at, at + PAGE_BYTES) !== 0,
   ).length;
 
-test("the standby has what a disk brought that answered late", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "twinrun-direct-"));
-  const path = join(directory, "guest", "disk.raw");
-  mkdirSync(join(directory, "guest"));
-  writeFileSync(path, randomFillSync(Buffer.alloc(DISK_BYTES)));
-  const disk = await FaultyDisk.insertHere(path);
-  await disk.slowDown(READS_PER_SECOND);
-  const build = { name: "QEMU of this host", binary: "qemu-system-x86_64" };
-  const guest = await GuestQemu.start({ build, directory: join(directory, "guest"), load: ["reads"], isDirect: true });
-  try {
-    await guest.waitForTick(10);
-    const blocks = await guest.placeBlocks();
-    const shim = openShim(guest.pid);
-    const checkpointer = await Checkpointer.open(guest.qmp, join(directory, "fifo"));
-    const memory = GuestMemory.open({ pid: guest.pid, blocks, shim, method: "userfaultfd" });
-    const lacking = new PageSet(memory.pageCount);
-    const standby = new Standby(memory.pageCount * PAGE_BYTES);
-    memory.startTracking();
-    // What the guest has asked for is on its way now. By another process, which goes on if this one comes upon the disk.
-    const hangs = run("sh", ["-c", `kill -STOP ${disk.pid}; sleep ${HANGS_S}; kill -CONT ${disk.pid}`]);
-    await sleep(200);
-    memory.startTracking();
-    lacking.addRun(0, memory.pageCount);
-    const copy = new RamCopy({
-      memory,
-      stream: standby,
-      lacking,
-      guest: new GuestThrottle({ checkpointer, shim }, silentLog),
-      runs: { scanned: new PageRuns(), chunk: new PageRuns() },
-      slowdownMax: () => 0,
-      purpose: "protect",
+const methods = ["dirtyLog", "userfaultfd"] as const;
+
+test.each(methods)(
+  "the standby has what a disk brought that answered late: %s",
+  async (method) => {
+    const directory = mkdtempSync(join(tmpdir(), "twinrun-direct-"));
+    const path = join(directory, "guest", "disk.raw");
+    mkdirSync(join(directory, "guest"));
+    writeFileSync(path, randomFillSync(Buffer.alloc(DISK_BYTES)));
+    const disk = await FaultyDisk.insertHere(path);
+    await disk.slowDown(READS_PER_SECOND);
+    const build = { name: "QEMU of this host", binary: "qemu-system-x86_64" };
+    const guest = await GuestQemu.start({
+      build,
+      directory: join(directory, "guest"),
+      load: ["reads"],
+      isDirect: true,
     });
-    await copy.run(() => true);
-    await hangs;
-    const everything = Buffer.alloc(standby.memory.length);
-    const captureFirst = (): void => {
-      const runs = new PageRuns();
-      memory.scan(runs, "stopped");
-      lacking.add(runs);
-      lacking.toRuns(runs);
-      const data = Buffer.alloc(runs.pageCount * PAGE_BYTES);
-      memory.read(runs, data);
-      standby.sendPages(runs.starts.slice(0, runs.length), runs.counts.slice(0, runs.length), data);
-      runs.clear();
-      runs.add(0, memory.pageCount);
-      memory.read(runs, everything);
-    };
-    await checkpointer.capture(captureFirst, Buffer.alloc(STATE_BYTES_MAX));
-    expect(countDifferent(everything, standby.memory)).toBe(0);
-    await checkpointer.close();
-    memory.close();
-    shim.close();
-  } finally {
-    await guest.kill();
-    await disk.eject();
-    rmSync(directory, { recursive: true });
-  }
-}, 120_000);
+    try {
+      await guest.waitForTick(10);
+      const blocks = await guest.placeBlocks();
+      const shim = openShim(guest.pid);
+      const checkpointer = await Checkpointer.open(guest.qmp, join(directory, "state.fifo"));
+      const memory = GuestMemory.open({ pid: guest.pid, blocks, shim, method });
+      const lacking = new PageSet(memory.pageCount);
+      const standby = new Standby(memory.pageCount * PAGE_BYTES);
+      memory.startTracking();
+      // What the guest has asked for is on its way now. By another process, which goes on if this one comes upon the disk.
+      const hangs = run("sh", ["-c", `kill -STOP ${disk.pid}; sleep ${HANGS_S}; kill -CONT ${disk.pid}`]);
+      await sleep(200);
+      memory.startTracking();
+      lacking.addRun(0, memory.pageCount);
+      const copy = new RamCopy({
+        memory: copyWhileRunning(memory),
+        stream: standby,
+        lacking,
+        guest: new GuestThrottle({ checkpointer, shim }, silentLog),
+        runs: { scanned: new PageRuns(), chunk: new PageRuns() },
+        slowdownMax: () => 0,
+        purpose: "protect",
+      });
+      await copy.run(() => true);
+      await hangs;
+      const everything = Buffer.alloc(standby.memory.length);
+      const captureFirst = (): void => {
+        const runs = new PageRuns();
+        memory.scan(runs, "stopped");
+        lacking.add(runs);
+        lacking.toRuns(runs);
+        const data = Buffer.alloc(runs.pageCount * PAGE_BYTES);
+        memory.read(runs, data);
+        standby.sendPages(runs.starts.slice(0, runs.length), runs.counts.slice(0, runs.length), data);
+        runs.clear();
+        runs.add(0, memory.pageCount);
+        memory.read(runs, everything);
+      };
+      await checkpointer.capture(captureFirst, Buffer.alloc(STATE_BYTES_MAX));
+      expect(countDifferent(everything, standby.memory)).toBe(0);
+      await checkpointer.close();
+      memory.close();
+      shim.close();
+    } finally {
+      await guest.kill();
+      await disk.eject();
+      rmSync(directory, { recursive: true });
+    }
+  },
+  120_000,
+);

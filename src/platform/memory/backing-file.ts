@@ -1,10 +1,10 @@
 /**
- * The file behind a shared RAM block (memfd, /dev/shm, hugetlbfs): its holes are guest memory nobody has touched yet, and a hole
+ * The file behind a shared RAM block (memfd, /dev/shm): its holes are guest memory nobody has touched yet, and a hole
  * made in it gives memory back while QEMU runs.
  *
  * Reached through QEMU's own descriptor in /proc/PID/fd, since a memfd has no name and another mount namespace hides the others.
  */
-import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs";
+import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, statfsSync, statSync } from "node:fs";
 import { pinDescriptor } from "../linux/pinned-path.ts";
 import { type RamBlock } from "./ram-blocks.ts";
 
@@ -12,6 +12,9 @@ export type BackingFile = { readonly fd: number; readonly offset: number };
 /** `private` blocks without a file are zero where nothing is mapped; private ones with a file are not. */
 export type Backing =
   { readonly tag: "shared"; readonly file: BackingFile } | { readonly tag: "anonymous" } | { readonly tag: "unknown" };
+
+const HUGETLBFS_MAGIC = 0x958458f6;
+const TMPFS_MAGIC = 0x01021994;
 
 export function openBacking(pid: number, block: RamBlock): Backing {
   const area = readArea(pid, block.address);
@@ -22,8 +25,23 @@ export function openBacking(pid: number, block: RamBlock): Backing {
     return { tag: area.inode === 0 ? "anonymous" : "unknown" };
   }
   const fd = openDescriptorOf(pid, area);
-  return fd === undefined ? { tag: "unknown" } : { tag: "shared", file: { fd, offset: area.offset } };
+  if (fd === undefined) {
+    return { tag: "unknown" };
+  }
+  // hugetlbfs reports no holes. Making one loses a reserved page, and older kernels silently skip parts of a page.
+  if (readFileSystem(fd) === HUGETLBFS_MAGIC) {
+    closeSync(fd);
+    return { tag: "unknown" };
+  }
+  return { tag: "shared", file: { fd, offset: area.offset } };
 }
+
+/** Whether the block has ordinary pages that the kernel can only evict to swap. */
+export function isSwapBacked(backing: Backing): boolean {
+  return backing.tag === "anonymous" || (backing.tag === "shared" && readFileSystem(backing.file.fd) === TMPFS_MAGIC);
+}
+
+const readFileSystem = (fd: number): number => statfsSync(`/proc/self/fd/${fd}`).type;
 
 export function closeBacking(backing: Backing): void {
   if (backing.tag === "shared") {

@@ -10,7 +10,7 @@ import { PageRuns } from "./page-runs.ts";
 import { UNIT_PAGES } from "./populated-pages.ts";
 import { PAGE_BYTES, planRamBlocks } from "./ram-blocks.ts";
 import { openShim, type Shim } from "./shim.ts";
-import { hasSoftDirty } from "./soft-dirty-tracker.ts";
+import { validateSoftDirty } from "./soft-dirty-tracker.ts";
 import { applyHole } from "./sparse-file.ts";
 import { takeAtOnce } from "./cooperative-yield.ts";
 
@@ -118,7 +118,11 @@ test("writes single blocks, in every block of RAM, and nothing beside them", () 
   expect(readAll().equals(expected)).toBe(true);
 });
 
-const methods = ["userfaultfd", "comparison", ...(hasSoftDirty() ? (["softDirty"] as const) : [])] as const;
+const methods = [
+  "userfaultfd",
+  "comparison",
+  ...(validateSoftDirty([]) === undefined ? (["softDirty"] as const) : []),
+] as const;
 
 describe.each(methods)("%s", (method) => {
   test("sees exactly the pages that were written, in every block", async () => {
@@ -227,10 +231,10 @@ test("a page that was given back is seen by no scan, and is known to be a hole",
 });
 
 describe("choice of the method", () => {
-  test("auto takes userfaultfd where the shim offers it", () => {
+  test("auto falls back to userfaultfd where QEMU does not export its dirty log", () => {
     open("auto").startTracking();
     expect(memory.method).toBe("userfaultfd");
-    expect(memory.passedOver).toEqual([]);
+    expect(memory.passedOver).toEqual([expect.stringMatching(/^dirtyLog: .*built with modules/)]);
   });
 
   test("where the kernel misses writes to huge pages, a guest that may have some is compared, and the remedy is named", () => {
@@ -249,13 +253,13 @@ describe("choice of the method", () => {
     memory = GuestMemory.open({ ...options, shim: { userfaultfd: shim.userfaultfd, mappings: ofOldShim } });
     memory.startTracking();
     expect(memory.method).toBe("comparison");
-    expect(memory.passedOver[0]).toMatch(/^userfaultfd: .*huge pages.*restart the guest/);
+    expect(memory.passedOver[1]).toMatch(/^userfaultfd: .*huge pages.*restart the guest/);
   });
 
   test("auto without a shim falls back and says why", () => {
     open("auto", false).startTracking();
-    expect(memory.method).toBe(hasSoftDirty() ? "softDirty" : "comparison");
-    expect(memory.passedOver[0]).toMatch(/^userfaultfd: .*shim/);
+    expect(memory.method).toBe(validateSoftDirty([]) === undefined ? "softDirty" : "comparison");
+    expect(memory.passedOver[1]).toMatch(/^userfaultfd: .*shim/);
   });
 
   test("memory is not compared where the guest would stand still for long, and the reasons are told once", () => {

@@ -4,54 +4,37 @@
  * Pages have global numbers (see ram-blocks.ts). A scan and the reading that follows give one moment of the guest only while it
  * is stopped; while it runs they are good for the first copy, which a later stopped scan completes.
  */
-import { Failure } from "../../lib/failure.ts";
+import { messageOf } from "../../lib/failure.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type Backing, closeBacking, openBacking } from "./backing-file.ts";
-import { openBpfFaults } from "./bpf-faults.ts";
 import { BulkCopy } from "./bulk-copy.ts";
-import { ComparisonTracker } from "./comparison-tracker.ts";
-import { findMissedWrites, type HugePageRules, readHugePageRules } from "./huge-pages.ts";
+import { type Steps, takeAtOnce, takeTurns } from "./cooperative-yield.ts";
+import { DirtyLogFailure } from "./dirty-log.ts";
 import { PageCopy } from "./page-copy.ts";
 import { PageFill } from "./page-fill.ts";
 import { type PageRuns } from "./page-runs.ts";
 import { listPopulated } from "./populated-pages.ts";
-import { type NotedMapping, PAGE_BYTES, planLayout, type PlacedBlock, type RamBlock } from "./ram-blocks.ts";
-import { hasSoftDirty, SoftDirtyTracker } from "./soft-dirty-tracker.ts";
+import { PAGE_BYTES, planLayout, type PlacedBlock, type RamBlock } from "./ram-blocks.ts";
 import { findData } from "./sparse-file.ts";
 import { type GuestActivity, type Tracker, type TrackingMethod } from "./tracker.ts";
-import { type Steps, takeAtOnce, takeTurns } from "./cooperative-yield.ts";
-import { UserfaultTracker } from "./userfault-tracker.ts";
+import { createTracker, type TrackerOptions, TRACKING_METHODS, TrackingFailure } from "./tracker-choice.ts";
 
-export class TrackingFailure extends Failure<{
-  readonly code: "TrackingUnavailable";
-  readonly method: TrackingMethod;
-}> {}
-
-export type GuestMemoryOptions = {
-  readonly pid: number;
+export type GuestMemoryOptions = TrackerOptions & {
   readonly blocks: readonly PlacedBlock[];
-  /** The shim of that QEMU; without it userfaultfd cannot be used. */
-  readonly shim?: { readonly userfaultfd: number; readonly mappings?: readonly NotedMapping[] } | undefined;
   readonly method: "auto" | TrackingMethod;
-  /** QEMU emulates the processors, and does not use KVM. */
-  readonly isEmulated?: boolean | undefined;
-  /** Receives messages about how much of the memory a checkpoint has to scan, and why. */
-  readonly log?: Pick<Log, "info" | "error"> | undefined;
-  /** How the kernel treats huge pages. Defaults to the rules of this machine. */
-  readonly hugePages?: HugePageRules;
+  /** Receives the method that was chosen, and why others were passed over. */
+  readonly log?: Pick<Log, "info"> | undefined;
 };
-
-const METHODS: readonly TrackingMethod[] = ["userfaultfd", "softDirty", "comparison"];
 
 export class GuestMemory {
   readonly blocks: readonly RamBlock[];
   readonly pageCount: number;
-  /** Why better methods were passed over; empty when the best or the demanded one is used. */
-  readonly passedOver: readonly string[];
   readonly #copy: PageCopy;
   readonly #options: GuestMemoryOptions;
   readonly #bulk: BulkCopy;
   #tracker: Tracker | undefined;
+  #method: TrackingMethod | undefined;
+  #passedOver: readonly string[] = [];
   #isClosed = false;
   #starting: Promise<void> = Promise.resolve();
   /** Opened when first needed. */
@@ -70,7 +53,6 @@ export class GuestMemory {
       backing: (index) => this.#backing(index),
       fill: shim === undefined || shim.userfaultfd < 0 ? undefined : new PageFill(shim.userfaultfd),
     });
-    this.passedOver = [];
   }
 
   /** Opens the memory for reading and writing; tracking costs something and begins with {@link startTracking}. */
@@ -78,9 +60,29 @@ export class GuestMemory {
     return new GuestMemory(options);
   }
 
-  /** The method in use; undefined before tracking has begun. */
+  /** The method that worked at the last start or probe. */
   get method(): TrackingMethod | undefined {
-    return this.#tracker?.method;
+    return this.#method;
+  }
+
+  /** Why better methods were passed over; empty when the best or the demanded one is used. */
+  get passedOver(): readonly string[] {
+    return this.#passedOver;
+  }
+
+  /** Finds out which method would work, and leaves tracking off. The result is in `method` and `passedOver`. */
+  async probeTracking(): Promise<void> {
+    try {
+      await takeTurns(this.#chooseTracker("probe"), () => this.#isClosed);
+    } finally {
+      this.stopTracking();
+    }
+  }
+
+  /** Ends tracking and its cost; not to be called during a start. The next scan reports all pages. */
+  stopTracking(): void {
+    this.#tracker?.close();
+    this.#tracker = undefined;
   }
 
   /** Begins to see writes: everything before counts as already known. Throws TrackingUnavailable when no method works. */
@@ -110,17 +112,24 @@ export class GuestMemory {
       return;
     }
     this.#tracker.scan(runs, guest);
+    if (this.#tracker.isReliable?.() === false) {
+      runs.clear();
+      runs.add(0, this.pageCount);
+    }
   }
 
   /** As {@link scan} while the guest runs, with turns of the event loop for others: all of a large guest takes 0.2 s. */
   async scanInTurns(runs: PageRuns): Promise<void> {
     const tracker = this.#tracker;
-    if (tracker?.scanInSteps === undefined) {
-      this.scan(runs, "running");
-      return;
-    }
     runs.clear();
-    await takeTurns(tracker.scanInSteps(runs), () => this.#isClosed);
+    if (tracker === undefined || tracker.isReliable?.() === false) {
+      await this.startTrackingInTurns();
+      runs.add(0, this.pageCount);
+    } else if (tracker.scanInSteps === undefined) {
+      tracker.scan(runs, "running");
+    } else {
+      await takeTurns(tracker.scanInSteps(runs), () => this.#tracker !== tracker);
+    }
   }
 
   /** Reads the pages of `runs`, one after another, into `target` from `offset` on. Returns the bytes read. */
@@ -183,78 +192,58 @@ export class GuestMemory {
 
   close(): void {
     this.#isClosed = true;
-    this.#tracker?.close();
-    this.#tracker = undefined;
+    this.stopTracking();
     this.#backings?.forEach(closeBacking);
     this.#backings = undefined;
   }
 
   #backing(index: number): Backing {
+    return this.#openBackings()[index] ?? { tag: "unknown" };
+  }
+
+  /**
+   * They stay open on purpose: else the kernel frees all of the guest's memory before it reports the death of its
+   * process, which takes a takeover's time (768 MiB on a busy host: 0.7 s).
+   */
+  #openBackings(): readonly Backing[] {
     this.#backings ??= this.blocks.map((block) => openBacking(this.#options.pid, block));
-    return this.#backings[index] ?? { tag: "unknown" };
+    return this.#backings;
   }
 
   *#stepsOfStart(): Steps {
-    if (this.#tracker !== undefined) {
-      yield* this.#tracker.start();
-      return;
+    this.stopTracking();
+    yield* this.#chooseTracker("start");
+    if (this.#method === undefined) {
+      const { method } = this.#options;
+      throw new TrackingFailure(
+        { code: "TrackingUnavailable", method: method === "auto" ? "comparison" : method },
+        `writes of the guest cannot be tracked (${this.passedOver.join("; ")}): set tracker to auto, or use the shim of this release`,
+      );
     }
-    const { method } = this.#options;
-    const reasons = this.passedOver as string[];
-    reasons.length = 0; // Keep only this start's reasons: a failed session is followed by another.
-    for (const candidate of method === "auto" ? METHODS : [method]) {
-      if (yield* this.#tryTracker(candidate, reasons)) {
-        // Held open on purpose: else the kernel frees all of the guest's memory before it reports the death of its process,
-        // which takes a takeover's time (768 MiB on a busy host: 0.7 s).
-        this.#backing(0);
-        return;
+  }
+
+  *#chooseTracker(purpose: "start" | "probe"): Steps {
+    const { method, log } = this.#options;
+    const passedOver: string[] = [];
+    for (const candidate of method === "auto" ? TRACKING_METHODS : [method]) {
+      try {
+        // The tracker is in place from its first step on, so that `close` finds it between two of them.
+        this.#tracker = createTracker(candidate, this.#options, this.blocks, this.#openBackings());
+        // Only the dirty log has a self-test, and a start that can be undone.
+        if (purpose === "start" || candidate === "dirtyLog") {
+          yield* this.#tracker.start();
+        }
+        break;
+      } catch (error) {
+        this.stopTracking();
+        if (error instanceof DirtyLogFailure && error.detail.code === "DirtyLogBusy") {
+          throw error;
+        }
+        passedOver.push(`${candidate}: ${messageOf(error)}`);
       }
     }
-    throw new TrackingFailure(
-      { code: "TrackingUnavailable", method: method === "auto" ? "comparison" : method },
-      `writes of the guest cannot be tracked (${reasons.join("; ")}): set tracker to auto, or use Linux 6.7 or later and the shim`,
-    );
-  }
-
-  /** The tracker is in place from its first step on, so that {@link close} finds it between two of them. */
-  *#tryTracker(method: TrackingMethod, reasons: string[]): Generator<undefined, boolean> {
-    try {
-      this.#tracker = this.#createTracker(method);
-      yield* this.#tracker.start();
-      return true;
-    } catch (error) {
-      this.#tracker?.close();
-      this.#tracker = undefined;
-      reasons.push(`${method}: ${error instanceof Error ? error.message : String(error)}`);
-      return false;
-    }
-  }
-
-  #assertAllShow(method: TrackingMethod): void {
-    const { blocks, shim, hugePages = readHugePageRules() } = this.#options;
-    const mappings = shim?.mappings ?? blocks.map((block) => ({ ...block, shared: true }));
-    const missed = findMissedWrites(method, mappings, hugePages);
-    if (missed !== undefined) {
-      throw new TrackingFailure({ code: "TrackingUnavailable", method }, missed);
-    }
-  }
-
-  #createTracker(method: TrackingMethod): Tracker {
-    const { pid, shim, log, isEmulated } = this.#options;
-    this.#assertAllShow(method);
-    switch (method) {
-      case "userfaultfd":
-        if (shim === undefined || shim.userfaultfd < 0) {
-          throw new TrackingFailure({ code: "TrackingUnavailable", method }, "QEMU has no userfaultfd of the shim");
-        }
-        return new UserfaultTracker(pid, this.blocks, shim.userfaultfd, { log, isEmulated, openFaults: openBpfFaults });
-      case "softDirty":
-        if (!hasSoftDirty()) {
-          throw new TrackingFailure({ code: "TrackingUnavailable", method }, "this kernel has no soft-dirty bits");
-        }
-        return new SoftDirtyTracker(pid, this.blocks);
-      case "comparison":
-        return new ComparisonTracker(pid, this.blocks);
-    }
+    this.#method = this.#tracker?.method;
+    this.#passedOver = passedOver;
+    log?.info({ tracker: this.#method ?? "none", passedOver }, "selected the dirty page tracker");
   }
 }

@@ -94,16 +94,8 @@ const syscall = c.func("long syscall(long number, long a, long b, long c, long d
   e: number,
 ) => number;
 
-const syscallWithBytes = c.func("long syscall(long number, long a, void *b, ulong c)") as (
-  number: number,
-  a: number,
-  b: Bytes,
-  c: number,
-) => number;
-
 /* eslint-enable max-params */
 
-const SYS_BPF = process.arch === "arm64" ? 280 : 321;
 // The pidfd calls have one number on all architectures; kcmp is older than that agreement.
 const SYS_KCMP = process.arch === "arm64" ? 272 : 312;
 const SYS_USERFAULTFD = process.arch === "arm64" ? 282 : 323;
@@ -154,13 +146,6 @@ export function enlargePipe(fd: number, bytes: number): number {
   const F_SETPIPE_SZ = 1031;
   // SAFETY: integers only.
   return fcntl(fd, F_SETPIPE_SZ, bytes);
-}
-
-/** `attributes` is a union bpf_attr. */
-export function bpf(command: number, attributes: BigUint64Array, bytes: number): number {
-  // SAFETY: the caller's array is alive until the call returns, and the caller keeps alive any memory that it points
-  // to.
-  return syscallWithBytes(SYS_BPF, command, attributes, bytes);
 }
 
 export function openPidfd(pid: number): number {

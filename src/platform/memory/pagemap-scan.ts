@@ -11,7 +11,6 @@ const PAGEMAP_SCAN = 0xc0606610;
 export const CHECK_WPASYNC = 2n;
 export const WP_MATCHING_AND_CHECK_WPASYNC = 3n;
 export const PAGE_IS_WRITTEN = 2n;
-export const PAGE_IS_PRESENT = 8n;
 const U32 = 0x1_0000_0000;
 
 /** One kind of PAGEMAP_SCAN, with its argument and the ranges that it finds. */

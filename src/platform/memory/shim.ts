@@ -200,9 +200,14 @@ class OpenShim implements Shim {
   }
 }
 
+/** Opens the memfd of QEMU `pid` that /proc shows as `wanted`. */
+export function openMemfd(pid: number, wanted: string): number | undefined {
+  const found = listLinks(pid).find(({ link }) => link === wanted);
+  return found === undefined ? undefined : reopenDescriptor(`/proc/${pid}/fd/${found.fd}`, found.link);
+}
+
 function openSharedMemory(pid: number): number {
-  const found = listLinks(pid).find(({ link }) => link === layout.SHIM_LINK);
-  const fd = found === undefined ? undefined : reopenDescriptor(`/proc/${pid}/fd/${found.fd}`, found.link);
+  const fd = openMemfd(pid, layout.SHIM_LINK);
   if (fd === undefined) {
     throw new ShimFailure(
       { code: "ShimMissing", pid },

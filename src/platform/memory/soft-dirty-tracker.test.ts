@@ -3,12 +3,12 @@
  * guest-memory.test.ts runs against the real thing as well.
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
+import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PageRuns } from "./page-runs.ts";
 import { PAGE_BYTES, planLayout } from "./ram-blocks.ts";
-import { SoftDirtyTracker } from "./soft-dirty-tracker.ts";
+import { SoftDirtyTracker, validateSoftDirty } from "./soft-dirty-tracker.ts";
 
 const FIRST = 0x40_0000;
 const SECOND = 0x80_0000;
@@ -17,6 +17,7 @@ const BLOCKS = planLayout([
   { name: "vram", bytes: 16 * PAGE_BYTES, address: BigInt(SECOND) },
 ]);
 
+let proc: string;
 let directory: string;
 let tracker: SoftDirtyTracker;
 const runs = new PageRuns();
@@ -35,7 +36,9 @@ function applyBits(pages: readonly number[]): void {
 const readCleared = (): string => readFileSync(join(directory, "clear_refs"), "utf8");
 
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), "twinrun-softdirty-"));
+  proc = mkdtempSync(join(tmpdir(), "twinrun-softdirty-"));
+  directory = join(proc, "1");
+  mkdirSync(directory);
   writeFileSync(join(directory, "clear_refs"), "");
   applyBits([]);
   tracker = new SoftDirtyTracker(1, BLOCKS, directory);
@@ -43,7 +46,7 @@ beforeEach(() => {
 
 afterEach(() => {
   tracker.close();
-  rmSync(directory, { recursive: true });
+  rmSync(proc, { recursive: true });
 });
 
 test("lists the marked pages of all blocks and of nothing else", () => {
@@ -65,4 +68,19 @@ test("clears the marks only while no write can fall between reading and clearing
   expect(readCleared()).toBe("");
   tracker.scan(runs, "stopped");
   expect(readCleared()).toBe("4");
+});
+
+test("is refused with swap, and stays unreliable once swap was on", () => {
+  const heading = "Filename\t\t\t\tType\t\tSize\t\tUsed\t\tPriority\n";
+  writeFileSync(join(proc, "swaps"), heading);
+  expect(tracker.isReliable()).toBe(true);
+  writeFileSync(join(proc, "swaps"), `${heading}/dev/zram0 partition 262140 0 100\n`);
+  expect(validateSoftDirty([], proc)).toMatch(/swap/);
+  expect(tracker.isReliable()).toBe(false);
+  writeFileSync(join(proc, "swaps"), heading);
+  expect(tracker.isReliable()).toBe(false);
+});
+
+test("is refused for huge pages and files", () => {
+  expect(validateSoftDirty([{ tag: "anonymous" }, { tag: "unknown" }], proc)).toMatch(/huge pages or in a file/);
 });

@@ -1,13 +1,14 @@
 /**
- * Tracking by soft-dirty bits, for kernels before 6.7 that were built with them (CONFIG_MEM_SOFT_DIRTY).
+ * Tracking by soft-dirty bits, for a QEMU with neither the dirty log nor userfaultfd. It needs CONFIG_MEM_SOFT_DIRTY.
  *
  * Reading the bits and clearing them are two steps, and a write between them would be lost. So bits are cleared only while the
  * guest is stopped; a scan of a running guest returns all that was written since the last stop.
  *
- * A page of a shared mapping that the kernel takes out of the page table under memory pressure loses its bit. Guest memory has to
- * be locked or swap has to be off; userfaultfd has no such gap, which is why this is second choice.
+ * A shared page that the kernel evicts loses its bit. So this method is refused on a host with swap, and for memory in a file on disk.
  */
-import { closeSync, openSync, readSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, openSync, readFileSync, readSync, writeFileSync } from "node:fs";
+import { dirname } from "node:path";
+import { type Backing, isSwapBacked } from "./backing-file.ts";
 import { addressOf } from "./libc.ts";
 import { type PageRuns } from "./page-runs.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
@@ -24,6 +25,7 @@ export class SoftDirtyTracker implements Tracker {
   readonly #pagemap: number;
   readonly #entries = Buffer.from(new ArrayBuffer(CHUNK_PAGES * 8));
   readonly #halves = new Uint32Array(this.#entries.buffer);
+  #hadSwap = false;
 
   /** `directory` is the process's directory in /proc; tests pass another one. */
   constructor(pid: number, blocks: readonly RamBlock[], directory = `/proc/${pid}`) {
@@ -49,6 +51,11 @@ export class SoftDirtyTracker implements Tracker {
     }
   }
 
+  isReliable(): boolean {
+    this.#hadSwap ||= hasSwap(dirname(this.#directory));
+    return !this.#hadSwap;
+  }
+
   close(): void {
     closeSync(this.#pagemap);
   }
@@ -68,6 +75,21 @@ export class SoftDirtyTracker implements Tracker {
     writeFileSync(`${this.#directory}/clear_refs`, "4");
   }
 }
+
+/** Returns why soft-dirty bits cannot track this memory, if they cannot. */
+export function validateSoftDirty(backings: readonly Backing[], proc = "/proc"): string | undefined {
+  if (hasSwap(proc)) {
+    return "the host has swap, and a page that is swapped out loses its soft-dirty bit";
+  }
+  if (!backings.every(isSwapBacked)) {
+    return "the memory is in huge pages or in a file, where soft-dirty bits miss writes";
+  }
+  return hasSoftDirty() ? undefined : "this kernel has no soft-dirty bits";
+}
+
+/** The file has a heading, and a line for each swap area. */
+const hasSwap = (proc: string): boolean =>
+  existsSync(`${proc}/swaps`) && readFileSync(`${proc}/swaps`, "latin1").trim().includes("\n");
 
 /** Whether this kernel has soft-dirty bits, found out on a page of this process: without them the bits are never set. */
 export function hasSoftDirty(): boolean {

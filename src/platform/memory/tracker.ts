@@ -1,5 +1,5 @@
 /**
- * Finds the pages a guest has written since it was last asked. Three ways, best first; which one is used is reported.
+ * Finds the pages a guest has written since it was last asked. tracker-choice.ts selects the method.
  *
  * Contract of a scan: it adds every page written since the last scan (it may add more) and starts watching those again. While
  * the guest runs, a page written during the scan is in this scan or in the next one, never in none.
@@ -7,7 +7,7 @@
 import { type PageRuns } from "./page-runs.ts";
 import { type Steps } from "./cooperative-yield.ts";
 
-export type TrackingMethod = "userfaultfd" | "softDirty" | "comparison";
+export type TrackingMethod = "dirtyLog" | "userfaultfd" | "softDirty" | "comparison";
 export type GuestActivity = "stopped" | "running";
 
 export interface Tracker {
@@ -26,5 +26,7 @@ export interface Tracker {
    * other content than it compares with later, a page that changed back in between would never be sent again.
    */
   readonly read?: (runs: PageRuns, target: Uint8Array, offset: number) => number;
+  /** False once the host has changed so that writes may be missed. Such a tracker has to be replaced. */
+  isReliable?(): boolean;
   close(): void;
 }

@@ -4,10 +4,11 @@
 #   usage: disk.sh            the last two lines on standard output are the folder, with root.ext4 and
 #                             KERNEL/{vmlinuz,initrd.img}, and a file system of this checkout's node_modules
 #
-# The system is that of the second QEMU (test/lab/qemu10.sh), Debian 13, with the programs the lab needs and two kernels:
+# The system is that of the second QEMU (test/lab/qemu10.sh), Debian 13, with the programs the lab needs and three kernels:
 #   trixie       Debian 13's newest, from its security archive
 #   backports    Debian 12's newest from its backports, 6.12.95, whose PAGEMAP_SCAN passes over memory that has no page table
-# Both are named by the hash of what they are made from, kept in $TWINRUN_CACHE/kvm, else ~/.cache/twinrun/kvm (1 GB), and replace
+#   bookworm     Debian 12's own, 6.1, which has no PAGEMAP_SCAN
+# The disks are named by the hash of what they are made from, kept in $TWINRUN_CACHE/kvm, else ~/.cache/twinrun/kvm (1 GB), and replace
 # older ones. Needs root and a Debian mirror; takes a minute or two.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -29,6 +30,7 @@ list_sources() {
   mirror=$(awk '$1 == "deb" { print $2; exit }' "$base/etc/apt/sources.list")
   echo "deb $(sed -E 's,/debian(/|$),/debian-security\1,' <<<"$mirror") trixie-security main"
   echo "deb $mirror bookworm-backports main"
+  echo "deb $mirror bookworm main"
 }
 
 in_root() { DEBIAN_FRONTEND=noninteractive chroot "$building/system" "$@"; }
@@ -55,11 +57,13 @@ make_initrd() {
   local version=$1 tree=$building/initrd
   mkdir -p "$tree"/{bin,dev,root}
   cp "$building/system/usr/bin/busybox" "$tree/bin/"
-  find "$building/system/usr/lib/modules/$version" -name virtio_blk.ko -exec cp {} "$tree/" \;
+  find "$building/system/usr/lib/modules/$version" -name 'virtio*.ko' -exec cp {} "$tree/" \;
   cat >"$tree/init" <<'INIT'
 #!/bin/busybox sh
 /bin/busybox mount -t devtmpfs dev /dev
-/bin/busybox insmod /virtio_blk.ko
+for module in _ring "" _pci_legacy_dev _pci_modern_dev _pci _blk; do
+  [ ! -e /virtio$module.ko ] || /bin/busybox insmod /virtio$module.ko
+done
 while [ ! -e /dev/vda ]; do /bin/busybox sleep 0.1; done
 /bin/busybox mount -t ext4 -o ro,noatime /dev/vda /root
 /bin/busybox umount /dev
@@ -78,6 +82,7 @@ build() {
   chmod 1777 "$building/system/tmp"
   add_kernel trixie trixie-security
   add_kernel backports bookworm-backports
+  add_kernel bookworm bookworm
   install -m 755 "$here/init.sh" "$building/system/usr/sbin/twinrun-init"
   mkdir -p "$building/system/project/twinrun" "$building/system/results"
   echo "127.0.0.1 localhost outer" >"$building/system/etc/hosts"

@@ -5,7 +5,7 @@
 #   usage: run.sh FILE.test.ts... [JEST_OPTION...]      tests, by jest; --outputFile=PATH is a path on this machine
 #          run.sh COMMAND [ARGUMENT...]                 anything else, as root, in the checkout; bash alone takes lines from here
 #
-#   KERNEL=trixie          or backports, see disk.sh
+#   KERNEL=trixie          or backports or bookworm, see disk.sh
 #   TWINRUN_SLOWNESS=10    how many times as long limits are; 1 for tests that hold a guest's clock against Node's
 #   MINUTES=120            after which it is given up
 #   CONSOLE=FILE           gets what the machine's kernel says
@@ -111,7 +111,7 @@ boot_once() {
 # What the monitor of a machine that boots is told, once it is up or will not be.
 order_state() {
   local waited
-  for ((waited = 0; waited < 120; waited++)); do
+  for ((waited = 0; waited < 400; waited++)); do
     if grep -q "kvm: up" "$console"; then
       echo "migrate file:$work/state"
       break

@@ -4,8 +4,8 @@
  *
  *   1. the output gate: a packet QEMU writes to a tap passes, waits in a ring of shared memory, or is dropped (`mode`). The
  *      engine releases what waits. Nobody else does, so when the engine is dead nothing leaves.
- *   2. opens the userfaultfd of QEMU's memory and notes which mappings are guest memory; the engine takes a duplicate of that
- *      descriptor (pidfd_getfd) and does the registering and scanning itself.
+ *   2. notes which mappings are guest memory, and exports QEMU's dirty log: dirty-log.c. As a fallback it opens the userfaultfd of
+ *      QEMU's memory; the engine takes a duplicate of that descriptor (pidfd_getfd) and does the registering and scanning itself.
  *   3. quiet checkpoints: swallows the STOP and RESUME of each on QEMU's monitors while `quiet` is set.
  *   4. refuses, while `button_only` is set, to let libvirt shut the guest down through the agent in it.
  *   5. keeps the guest's clocks right through checkpoints and takeovers: guest-clock.c.
@@ -263,6 +263,7 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags, int f
   }
   if (shared->clock == CLOCK_UNKNOWN) {
     keep_guest_clock();
+    offer_dirty_log();
   }
   static uint32_t order;
   uint32_t count = shared->mapping_count, slot = 0;

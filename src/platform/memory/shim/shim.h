@@ -45,6 +45,7 @@ extern struct shared *shared; /* NULL: this process is none of our business */
 
 /* Once, by the thread that starts QEMU, before the guest runs. */
 void keep_guest_clock(void);
+void offer_dirty_log(void);
 #pragma GCC visibility pop
 
 #endif

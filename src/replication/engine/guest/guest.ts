@@ -169,6 +169,7 @@ export class Guest {
     }
     if (machine.runState === "inmigrate") {
       const toOwn = (path: string): string => files.own(path);
+      await guest.memory.probeTracking();
       guest.#standby = await Standby.prepare(qmp, files.shared("incoming.sock").inQemu, toOwn);
       guest.#taps = StandbyTaps.open(found.pid);
     } else {

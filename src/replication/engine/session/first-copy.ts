@@ -31,7 +31,14 @@ import { slowdownMaxOf } from "./convergence.ts";
 import { type Figures } from "./checkpoint-stats.ts";
 import { type FrameSender } from "./frame-sender.ts";
 import { PayloadMemory } from "./payload-memory.ts";
-import { type CopiedGuest, type CopyStrain, type PageStream, RamCopy, splitZeroPages } from "./ram-copy.ts";
+import {
+  type CopiedGuest,
+  type CopyStrain,
+  copyWhileRunning,
+  type PageStream,
+  RamCopy,
+  splitZeroPages,
+} from "./ram-copy.ts";
 import { freshPace, notePiece } from "./resync-pace.ts";
 
 /** Limits the runs of zero pages in one frame, because each may cost the standby a system call or two. */
@@ -82,6 +89,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     const basis = disks.tag === "delta" && !this.#options.disks.isKnown ? "hashes" : disks.tag;
     const mustCompare = this.#options.disks.beginSession(stream, basis);
     if (ram.tag === "firmware") {
+      this.#options.guest.memory.stopTracking();
       this.#sendFirmware();
     }
     const disksDone = this.#copyDisks(mustCompare).then(() => {
@@ -186,13 +194,8 @@ export class FirstCopy implements PageStream, DiskCopies {
       return;
     }
     const { guest, lacking, brake, contract } = this.#options;
-    const { memory } = guest;
     this.#ramCopy = new RamCopy({
-      memory: {
-        pageCount: memory.pageCount,
-        scan: (runs) => memory.scanInTurns(runs),
-        read: (runs, target) => memory.readBulk(runs, target),
-      },
+      memory: copyWhileRunning(guest.memory),
       stream: this,
       lacking,
       runs: { scanned: new PageRuns(), chunk: new PageRuns() },

@@ -8,6 +8,7 @@
  * nothing is read before the disks have answered all that was asked of them before the last scan (guest-throttle.ts).
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { type PageRuns, type PageSet } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
@@ -28,6 +29,15 @@ export interface CopiedMemory {
   /** Lists the pages written since the last scan in `runs`. Returns a promise if that takes several turns. */
   scan(runs: PageRuns, guest: "running" | "stopped"): Promise<void> | void;
   read(runs: PageRuns, target: Uint8Array, offset?: number): number;
+}
+
+/** Scans yield to the event loop: they wait for QEMU, which the throttle may be holding in a checkpoint. */
+export function copyWhileRunning(memory: GuestMemory): CopiedMemory {
+  return {
+    pageCount: memory.pageCount,
+    scan: (runs) => memory.scanInTurns(runs),
+    read: (runs, target) => memory.readBulk(runs, target),
+  };
 }
 
 export interface PageStream {

@@ -40,6 +40,7 @@ import { GuestThrottle } from "./guest-throttle.ts";
 import { type Guest } from "../guest/guest.ts";
 import { observeEpoch, type PacingState, planCapture, startPacing } from "./pacing.ts";
 import { type DiskStream, type PrimaryDisks } from "../disks/primary-disks.ts";
+import { copyWhileRunning } from "./ram-copy.ts";
 import { Verification } from "./verification.ts";
 import { WriteBatches } from "../disks/write-batches.ts";
 
@@ -447,7 +448,7 @@ export class Replication implements DiskStream {
     if (this.#ended) {
       return;
     }
-    const { memory } = this.#guest;
+    const memory = copyWhileRunning(this.#guest.memory);
     const slowdownMax = (): number => slowdownMaxOf(this.#contract);
     const parts = { memory, sender: this.#sender, lacking: this.#lacking, guest: this.#brake, slowdownMax };
     this.#ahead ??= new CopyAhead({

@@ -1,0 +1,73 @@
+/** Tracking by QEMU's own dirty log (dirty-log.ts). It works on every kernel, and is the default. */
+import { assert } from "../../lib/assert.ts";
+import { type Steps, takeAtOnce } from "./cooperative-yield.ts";
+import type { DirtyLog, LoggedBlock } from "./dirty-log.ts";
+import type { PageRuns } from "./page-runs.ts";
+import type { GuestActivity, Tracker } from "./tracker.ts";
+
+/** 4 GiB, which take about 10 ms if every page is dirty. */
+const STEP_GROUPS = 1024;
+
+export class DirtyLogTracker implements Tracker {
+  readonly method = "dirtyLog";
+  readonly #log: DirtyLog;
+  #checkpointsCount = 0;
+  #lossesCount = 0;
+  /**
+   * Whether the caller has read memory while the VM ran, since the last checkpoint. It may then hold a value that a
+   * page had only between two comparisons.
+   */
+  #wasReadRunning = true;
+
+  constructor(log: DirtyLog) {
+    this.#log = log;
+  }
+
+  *start(): Steps {
+    yield* this.#log.start();
+    yield* this.#collect(undefined, "running");
+  }
+
+  /** A scan of a stopped VM has to run inside of a checkpoint, for which the shim has synced the log. */
+  scan(runs: PageRuns, guest: GuestActivity): void {
+    if (guest === "running") {
+      takeAtOnce(this.scanInSteps(runs));
+      return;
+    }
+    assert(this.#log.checkpointsCount !== this.#checkpointsCount, "the shim has synced the dirty log for a checkpoint");
+    takeAtOnce(this.#collect(runs, guest));
+  }
+
+  *scanInSteps(runs: PageRuns): Steps {
+    yield* this.#log.sync();
+    yield* this.#collect(runs, "running");
+  }
+
+  close(): void {
+    this.#log.close();
+  }
+
+  *#collect(runs: PageRuns | undefined, guest: GuestActivity): Steps {
+    const { blocks, checkpointsCount, lossesCount } = this.#log;
+    for (const block of blocks) {
+      const isAllDirty = lossesCount !== this.#lossesCount || (guest === "stopped" && this.#mayMissWrites(block));
+      if (isAllDirty) {
+        runs?.add(block.firstPage, block.pageCount);
+      }
+      for (let from = 0; from < block.groupsCount; from += STEP_GROUPS) {
+        if (from > 0) {
+          yield;
+        }
+        this.#log.take(block, isAllDirty ? undefined : runs, from, Math.min(from + STEP_GROUPS, block.groupsCount));
+      }
+    }
+    this.#checkpointsCount = checkpointsCount;
+    this.#lossesCount = lossesCount;
+    this.#wasReadRunning = guest === "running";
+  }
+
+  /** A thread of QEMU writes a TPM's response into its buffer (one page), even while the VM is paused. */
+  #mayMissWrites({ isCompared, name }: LoggedBlock): boolean {
+    return isCompared && (this.#wasReadRunning || name.includes("tpm-"));
+  }
+}

@@ -1,0 +1,342 @@
+/*
+ * Dirty page tracking by QEMU's own dirty log, the one that live migration uses. KVM, TCG and QEMU's devices all feed it, so it needs
+ * no feature of the host's kernel, and swap does not affect it. A disk read is logged when it completes, also with O_DIRECT.
+ *
+ * The engine (dirty-log.ts) and the shim share the memfd "twinrun-dirty-log":
+ *
+ *   0              struct header: the engine's request, the shim's response, and the RAM blocks to track
+ *   HEADER_BYTES   `groups_count` summary words; bit n of word g is set if word 32 g + n of the bitmap may be nonzero
+ *   after them     the bitmap: 32 words for each group, one bit for each page
+ *
+ * A sync moves dirty bits from QEMU to the bitmap, in QEMU's main thread. It happens on request, and when QEMU opens the FIFO of a
+ * checkpoint: by then the VM is paused and its disks are drained. The shim sets a word before its summary bit, and the engine clears
+ * them in the opposite order, so neither needs a lock.
+ *
+ * QEMU does not log its own writes to flash and to some device buffers. So small blocks are compared with a copy instead.
+ *
+ * A migration consumes the same bits. To detect one that began and ended between two syncs, each sync marks a page of ROM (the
+ * canary) and the next one expects to find it.
+ */
+#define _GNU_SOURCE
+#undef _FORTIFY_SOURCE /* It would define open64 inline. */
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+#include "shim.h"
+
+enum { LOG_VERSION = 1, HEADER_BYTES = 8192, PAGE_BYTES = 4096, GROUP_WORDS = 32 };
+enum { COMMAND_STOP, COMMAND_START, COMMAND_SYNC };
+enum status { STATUS_OK, STATUS_NO_SYMBOLS, STATUS_NOT_STARTED, STATUS_NO_MEMORY, STATUS_MIGRATING, STATUS_SELF_TEST_FAILED };
+enum { BLOCK_COMPARED = 1, BLOCK_CANARY = 2 };
+
+struct block { uint64_t address; uint32_t pages, first_group, flags, pad; };
+struct header {
+  uint32_t version, request_fd, status, responses;        /* 0: written by the shim */
+  uint32_t checkpoints, losses, sync_ns, pad;             /* 16: `losses` counts syncs that may have missed writes */
+  uint32_t command, requests, groups_count, blocks_count; /* 32: written by the engine */
+  struct block blocks[MAPPINGS];                          /* 48 */
+};
+_Static_assert(offsetof(struct header, blocks) == 48 && sizeof(struct header) <= HEADER_BYTES, "layout is shared with dirty-log.ts");
+
+/* QEMU's constants. Logging is requested in the name of the dirty limit, which KubeVirt never sets. */
+enum { DIRTY_MEMORY_MIGRATION = 2, GLOBAL_DIRTY_MIGRATION = 1 << 0, GLOBAL_DIRTY_LIMIT = 1 << 2 };
+struct snapshot { uint64_t start, end, words[]; };
+
+#define OF_QEMU __attribute__((weak, visibility("default")))
+extern unsigned global_dirty_tracking OF_QEMU;
+extern bool tcg_allowed OF_QEMU;
+extern void memory_global_dirty_log_start(unsigned flags, void **error) OF_QEMU; /* `error` is ignored before QEMU 9.1. */
+extern void memory_global_dirty_log_stop(unsigned flags) OF_QEMU;
+extern struct snapshot *memory_region_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes, unsigned client) OF_QEMU;
+extern void memory_region_set_dirty(void *region, uint64_t at, uint64_t bytes) OF_QEMU;
+extern void *memory_region_from_host(void *address, uint64_t *offset) OF_QEMU;
+extern void *qemu_ram_block_from_host(void *address, bool round_offset, uint64_t *offset) OF_QEMU;
+extern uint64_t qemu_ram_get_offset(void *block) OF_QEMU;
+extern uint64_t qemu_ram_get_used_length(void *block) OF_QEMU;
+extern void qemu_set_fd_handler(int fd, void (*on_read)(void *), void (*on_write)(void *), void *opaque) OF_QEMU;
+extern bool runstate_is_running(void) OF_QEMU;
+extern void pause_all_vcpus(void) OF_QEMU;
+extern void resume_all_vcpus(void) OF_QEMU;
+extern void g_free(void *memory) OF_QEMU;
+
+static int memfd;
+static struct header *header;
+static uint32_t *summary, *bitmap;
+static size_t mapped_bytes;
+/* A copy of the header's table, which the next engine may rewrite at any time. */
+static struct block blocks[MAPPINGS];
+static uint8_t *copies[MAPPINGS];
+static uint32_t blocks_count;
+static bool is_logging;
+
+/* ---- QEMU's log ---- */
+
+struct ram { void *region; uint64_t offset, pages; };
+
+/* Looked up for each use, because a block can be resized or unplugged. */
+static bool find_ram(const struct block *block, struct ram *ram) {
+  uint64_t within;
+  void *address = (void *)(uintptr_t)block->address, *found = qemu_ram_block_from_host(address, false, &within);
+  if (found == NULL || within != 0) {
+    return false;
+  }
+  ram->region = memory_region_from_host(address, &within);
+  ram->offset = qemu_ram_get_offset(found);
+  ram->pages = qemu_ram_get_used_length(found) / PAGE_BYTES;
+  return ram->pages > 0 && ram->pages <= block->pages;
+}
+
+/* NULL unless the snapshot has the expected layout: whole words, beginning with the block's first page. */
+static struct snapshot *take_snapshot(const struct ram *ram) {
+  struct snapshot *snapshot = memory_region_snapshot_and_clear_dirty(ram->region, 0, ram->pages * PAGE_BYTES, DIRTY_MEMORY_MIGRATION);
+  if (snapshot->start == ram->offset && snapshot->end == ram->offset + (ram->pages + 63) / 64 * 64 * PAGE_BYTES) {
+    return snapshot;
+  }
+  g_free(snapshot);
+  return NULL;
+}
+
+static void mark_last_page(const struct ram *ram) {
+  memory_region_set_dirty(ram->region, (ram->pages - 1) * PAGE_BYTES, PAGE_BYTES);
+}
+
+/* Clears the block's log, and returns whether its last page was dirty. */
+static bool take_last_page(const struct ram *ram) {
+  struct snapshot *snapshot = take_snapshot(ram);
+  bool is_dirty = snapshot != NULL && (snapshot->words[(ram->pages - 1) / 64] >> (ram->pages - 1) % 64 & 1);
+  g_free(snapshot);
+  return is_dirty;
+}
+
+/* ---- sync ---- */
+
+static void publish(const struct block *block, uint64_t word, uint32_t bits) {
+  if (bits != 0) {
+    word += (uint64_t)block->first_group * GROUP_WORDS;
+    __atomic_or_fetch(&bitmap[word], bits, __ATOMIC_SEQ_CST);
+    __atomic_or_fetch(&summary[word / GROUP_WORDS], 1u << word % GROUP_WORDS, __ATOMIC_SEQ_CST);
+  }
+}
+
+static bool sync_logged(const struct block *block, const struct ram *ram) {
+  struct snapshot *snapshot = take_snapshot(ram);
+  if (snapshot == NULL) {
+    return false;
+  }
+  for (uint64_t word = 0, words = (ram->pages + 63) / 64; word < words; word++) {
+    if (snapshot->words[word] != 0) {
+      publish(block, 2 * word, (uint32_t)snapshot->words[word]);
+      publish(block, 2 * word + 1, (uint32_t)(snapshot->words[word] >> 32));
+    }
+  }
+  g_free(snapshot);
+  return true;
+}
+
+static void sync_compared(const struct block *block, const struct ram *ram, uint8_t *copy) {
+  const uint8_t *memory = (const uint8_t *)(uintptr_t)block->address;
+  for (uint64_t page = 0; page < ram->pages; page++, memory += PAGE_BYTES, copy += PAGE_BYTES) {
+    if (memcmp(copy, memory, PAGE_BYTES) != 0) {
+      memcpy(copy, memory, PAGE_BYTES);
+      publish(block, page / 32, 1u << page % 32);
+    }
+  }
+}
+
+/* Returns false if writes may have been missed. */
+static bool sync_block(const struct block *block, uint8_t *copy) {
+  struct ram ram;
+  if (!find_ram(block, &ram)) {
+    return true; /* Unplugged, which the engine detects by the VM's devices. */
+  }
+  if (!(block->flags & BLOCK_COMPARED)) {
+    return sync_logged(block, &ram);
+  }
+  sync_compared(block, &ram, copy);
+  if (!(block->flags & BLOCK_CANARY)) {
+    return true;
+  }
+  bool has_canary = take_last_page(&ram);
+  mark_last_page(&ram);
+  return has_canary;
+}
+
+static uint64_t read_cpu_ns(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+  return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
+}
+
+static void sync_log(void) {
+  uint64_t started_ns = read_cpu_ns();
+  /* Taking the bits of a running migration would corrupt its target. */
+  bool is_available = (global_dirty_tracking & (GLOBAL_DIRTY_MIGRATION | GLOBAL_DIRTY_LIMIT)) == GLOBAL_DIRTY_LIMIT;
+  bool is_complete = is_available;
+  for (uint32_t index = 0; is_available && index < blocks_count; index++) {
+    is_complete &= sync_block(&blocks[index], copies[index]);
+  }
+  if (!is_complete) {
+    __atomic_add_fetch(&header->losses, 1, __ATOMIC_SEQ_CST);
+  }
+  header->sync_ns = (uint32_t)(read_cpu_ns() - started_ns);
+}
+
+/* ---- start and stop ---- */
+
+static void free_buffers(void) {
+  while (blocks_count > 0) {
+    free(copies[--blocks_count]);
+  }
+  if (summary != NULL) {
+    syscall(SYS_munmap, summary, mapped_bytes);
+    summary = NULL;
+  }
+}
+
+static bool allocate_buffers(void) {
+  mapped_bytes = (size_t)header->groups_count * (1 + GROUP_WORDS) * sizeof(uint32_t);
+  void *at = (void *)syscall(SYS_mmap, NULL, mapped_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, memfd, (off_t)HEADER_BYTES);
+  if (at == MAP_FAILED) {
+    return false;
+  }
+  summary = at;
+  bitmap = summary + header->groups_count;
+  for (; blocks_count < header->blocks_count && blocks_count < MAPPINGS; blocks_count++) {
+    struct block block = blocks[blocks_count] = header->blocks[blocks_count];
+    copies[blocks_count] = NULL;
+    if ((block.flags & BLOCK_COMPARED) && (copies[blocks_count] = calloc(block.pages, PAGE_BYTES)) == NULL) {
+      return false;
+    }
+  }
+  return true;
+}
+
+/*
+ * The loader checks neither signatures nor structures, so the log has to prove itself: a marked page is found, and in ROM, which the
+ * VM cannot write, it is found only once. This also clears the log, in which all pages begin as dirty.
+ */
+static bool passes_self_test(const struct block *block) {
+  struct ram ram;
+  if (!find_ram(block, &ram)) {
+    return false;
+  }
+  if (block->flags == BLOCK_COMPARED) {
+    return true;
+  }
+  take_last_page(&ram);
+  mark_last_page(&ram);
+  return take_last_page(&ram) && !((block->flags & BLOCK_CANARY) && take_last_page(&ram));
+}
+
+static enum status start_log(void) {
+  if (global_dirty_tracking & GLOBAL_DIRTY_MIGRATION) {
+    return STATUS_MIGRATING;
+  }
+  free_buffers();
+  if (!allocate_buffers()) {
+    return STATUS_NO_MEMORY;
+  }
+  memory_global_dirty_log_start(GLOBAL_DIRTY_LIMIT, NULL);
+  is_logging = true;
+  for (uint32_t index = 0; index < blocks_count; index++) {
+    if (!passes_self_test(&blocks[index])) {
+      return STATUS_SELF_TEST_FAILED;
+    }
+  }
+  sync_log(); /* Fills the copies and sets the canary. */
+  return STATUS_OK;
+}
+
+static void stop_log(void) {
+  if (is_logging && (global_dirty_tracking & GLOBAL_DIRTY_LIMIT)) {
+    memory_global_dirty_log_stop(GLOBAL_DIRTY_LIMIT);
+  }
+  is_logging = false;
+  free_buffers();
+}
+
+/* ---- entry points ---- */
+
+static enum status run_command(uint32_t command) {
+  if (command == COMMAND_START) {
+    return start_log();
+  }
+  if (command == COMMAND_SYNC && is_logging) {
+    sync_log();
+    return STATUS_OK;
+  }
+  return STATUS_NOT_STARTED;
+}
+
+static void on_request(void *opaque) {
+  (void)opaque;
+  eventfd_t count;
+  eventfd_read((int)header->request_fd, &count);
+  uint32_t request = __atomic_load_n(&header->requests, __ATOMIC_SEQ_CST);
+  if (request == header->responses) {
+    return;
+  }
+  /* TCG marks a page and then stops trapping writes to it, in two steps. A sync between them would lose all later writes. */
+  bool must_pause = &tcg_allowed != NULL && tcg_allowed && runstate_is_running();
+  if (must_pause) {
+    pause_all_vcpus();
+  }
+  header->status = run_command(header->command);
+  if (header->status != STATUS_OK) {
+    stop_log();
+  }
+  if (must_pause) {
+    resume_all_vcpus();
+  }
+  __atomic_store_n(&header->responses, request, __ATOMIC_SEQ_CST);
+}
+
+static bool has_symbols(void) {
+  return &global_dirty_tracking && memory_global_dirty_log_start && memory_global_dirty_log_stop
+    && memory_region_snapshot_and_clear_dirty && memory_region_set_dirty && memory_region_from_host && qemu_ram_block_from_host
+    && qemu_ram_get_offset && qemu_ram_get_used_length && qemu_set_fd_handler && runstate_is_running && pause_all_vcpus
+    && resume_all_vcpus && g_free;
+}
+
+void offer_dirty_log(void) {
+  memfd = memfd_create("twinrun-dirty-log", MFD_CLOEXEC);
+  int request_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+  void *at = memfd < 0 || request_fd < 0 || ftruncate(memfd, HEADER_BYTES) != 0 ? MAP_FAILED
+    : (void *)syscall(SYS_mmap, NULL, (size_t)HEADER_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, memfd, (off_t)0);
+  if (at == MAP_FAILED) {
+    close(memfd);
+    close(request_fd);
+    return;
+  }
+  header = at;
+  header->version = LOG_VERSION;
+  header->request_fd = (uint32_t)request_fd;
+  header->status = has_symbols() ? STATUS_NOT_STARTED : STATUS_NO_SYMBOLS;
+  if (has_symbols()) {
+    qemu_set_fd_handler(request_fd, on_request, NULL, NULL);
+  }
+}
+
+static bool is_checkpoint_fifo(const char *path, int flags) {
+  const char *name = strrchr(path, '/');
+  return (flags & O_ACCMODE) == O_WRONLY && name != NULL && strcmp(name, "/state.fifo") == 0;
+}
+
+int open64(const char *path, int flags, ...) {
+  va_list rest;
+  va_start(rest, flags);
+  mode_t mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(rest, mode_t) : 0;
+  va_end(rest);
+  if (is_logging && is_checkpoint_fifo(path, flags)) {
+    sync_log();
+    __atomic_add_fetch(&header->checkpoints, 1, __ATOMIC_SEQ_CST);
+  }
+  return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+}

@@ -1,0 +1,69 @@
+/** The dirty page trackers in order of preference, and the conditions under which each is correct. */
+import { Failure } from "../../lib/failure.ts";
+import type { Backing } from "./backing-file.ts";
+import { ComparisonTracker } from "./comparison-tracker.ts";
+import { DirtyLog } from "./dirty-log.ts";
+import { DirtyLogTracker } from "./dirty-log-tracker.ts";
+import { findMissedWrites, type HugePageRules, readHugePageRules } from "./huge-pages.ts";
+import type { NotedMapping, RamBlock } from "./ram-blocks.ts";
+import { SoftDirtyTracker, validateSoftDirty } from "./soft-dirty-tracker.ts";
+import type { Tracker, TrackingMethod } from "./tracker.ts";
+import { UserfaultTracker } from "./userfault-tracker.ts";
+
+export class TrackingFailure extends Failure<{
+  readonly code: "TrackingUnavailable";
+  readonly method: TrackingMethod;
+}> {}
+
+export type TrackerOptions = {
+  readonly pid: number;
+  /** The shim of that QEMU; the dirty log and userfaultfd need it. */
+  readonly shim?: { readonly userfaultfd: number; readonly mappings?: readonly NotedMapping[] } | undefined;
+  /** QEMU emulates the CPUs, and does not use KVM. */
+  readonly isEmulated?: boolean | undefined;
+  /** How the kernel treats huge pages. Defaults to the rules of this machine. */
+  readonly hugePages?: HugePageRules;
+};
+
+export const TRACKING_METHODS: readonly TrackingMethod[] = ["dirtyLog", "userfaultfd", "softDirty", "comparison"];
+
+/** Throws the reason if `method` is unavailable or could miss a write. */
+export function createTracker(
+  method: TrackingMethod,
+  options: TrackerOptions,
+  blocks: readonly RamBlock[],
+  backings: readonly Backing[],
+): Tracker {
+  const { pid, shim, isEmulated = false } = options;
+  const refuse = (reason: string | undefined): void => {
+    if (reason !== undefined) {
+      throw new TrackingFailure({ code: "TrackingUnavailable", method }, reason);
+    }
+  };
+  const userfaultfd = shim?.userfaultfd ?? -1;
+  switch (method) {
+    case "dirtyLog":
+      refuse(shim === undefined ? "QEMU runs without the shim" : undefined);
+      return new DirtyLogTracker(new DirtyLog(pid, blocks));
+    case "userfaultfd":
+      refuse(userfaultfd < 0 ? NO_USERFAULTFD : validateHugePages(method, options, blocks));
+      return new UserfaultTracker(pid, blocks, userfaultfd, isEmulated);
+    case "softDirty":
+      refuse(validateSoftDirty(backings) ?? validateHugePages(method, options, blocks));
+      return new SoftDirtyTracker(pid, blocks);
+    case "comparison":
+      return new ComparisonTracker(pid, blocks);
+  }
+}
+
+const NO_USERFAULTFD = "the shim got no userfaultfd: it needs Linux 6.7 or later and a seccomp profile that allows it";
+
+function validateHugePages(
+  method: TrackingMethod,
+  { shim, hugePages = readHugePageRules() }: TrackerOptions,
+  blocks: readonly RamBlock[],
+): string | undefined {
+  const mappings =
+    shim?.mappings ?? blocks.map(({ address, bytes }) => ({ address: BigInt(address), bytes, shared: true }));
+  return findMissedWrites(method, mappings, hugePages);
+}
