@@ -221,12 +221,6 @@ describe("a guest that cannot, or less well", () => {
       code: "MemoryEncrypted",
     },
     {
-      when: "huge pages",
-      spec: withDomain({ memory: { hugepages: { pageSize: "2Mi" } } }),
-      field: "spec.domain.memory.hugepages",
-      code: "HugePages",
-    },
-    {
       when: "UEFI that remembers",
       spec: withDomain({ firmware: { bootloader: { efi: { persistent: true } } } }),
       field: "spec.domain.firmware.bootloader.efi.persistent",

@@ -19,7 +19,6 @@ export type GuestObstacle = {
     | "DeviceStateIsElsewhere"
     | "DiskIsShared"
     | "HookHasNoWayIn"
-    | "HugePages"
     | "LivenessProbe"
     | "MemoryEncrypted"
     | "ObjectIsOfTheNamespace"
@@ -121,15 +120,6 @@ function listMachineObstacles(domain: Json): readonly GuestObstacle[] {
       field: "spec.domain.launchSecurity",
       message: "the memory is encrypted (SEV, SNP or TDX) and cannot be copied",
       remedy: "remove launchSecurity",
-    });
-  }
-  if (isThere(objectAt(domain, "memory")["hugepages"])) {
-    obstacles.push({
-      code: "HugePages",
-      severity: "refused",
-      field: "spec.domain.memory.hugepages",
-      message: "the memory is in huge pages, which would be sent whole at every checkpoint",
-      remedy: "remove memory.hugepages",
     });
   }
   if (domain["rebootPolicy"] === "Terminate") {

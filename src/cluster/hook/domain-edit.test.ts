@@ -23,6 +23,10 @@ describe("memory", () => {
       "<memoryBacking><locked/><source type='memfd'/><access mode='shared'/></memoryBacking>",
     ],
     [
+      "<memoryBacking><hugepages/><source type='memfd'/></memoryBacking>",
+      "<memoryBacking><hugepages/><source type='memfd'/><access mode='shared'/></memoryBacking>",
+    ],
+    [
       "<cpu><numa><cell id='0' memAccess='private'/><cell id='1'/></numa></cpu>",
       "<cell id='0' memAccess='shared'/><cell id='1' memAccess='shared'/>",
     ],
@@ -152,7 +156,6 @@ describe("refusals", () => {
   const ephemeral = overlay("/var/run/kubevirt-private/vmi-disks/data/disk.img");
 
   test.each<[xml: string, code: DomainObstacle["code"], says: string]>([
-    [domain("<memoryBacking><hugepages/></memoryBacking>"), "HugePages", "remove memory.hugepages"],
     [domain("<launchSecurity type='sev'/>"), "MemoryEncrypted", "launchSecurity"],
     [domain("", "<interface type='vhostuser'/>"), "DeviceWritesMemoryFromOutside", "interface (vhostuser)"],
     [domain("", "<interface type='vdpa'/>"), "DeviceWritesMemoryFromOutside", "masquerade"],

@@ -14,7 +14,6 @@ export type DomainObstacle = {
     | "DiskNotRaw"
     | "DiskIsShared"
     | "OutputCannotBeHeld"
-    | "HugePages"
     | "MemoryHotplug"
     | "MemoryEncrypted";
   /** What the obstacle is and what to do, for people. */
@@ -32,12 +31,6 @@ export function listDomainObstacles(domain: XmlElement): readonly DomainObstacle
 
 function listMemoryObstacles(domain: XmlElement): readonly DomainObstacle[] {
   const obstacles: DomainObstacle[] = [];
-  if (findChild(findChild(domain, "memoryBacking"), "hugepages") !== undefined) {
-    // A write of one byte makes a page dirty: at 2 MiB each, an epoch of a calm guest is hundreds of MiB.
-    const message =
-      "the memory is in huge pages, which would be sent whole at every checkpoint; remove memory.hugepages";
-    obstacles.push({ code: "HugePages", message });
-  }
   if (findChild(domain, "launchSecurity") !== undefined) {
     const message = "the memory is encrypted (launchSecurity) and cannot be copied; remove it";
     obstacles.push({ code: "MemoryEncrypted", message });

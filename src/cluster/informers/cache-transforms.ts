@@ -208,7 +208,10 @@ export function keepNode(object: Given): Kept<ClusterNode> {
     status: {
       conditions: keepReady(conditions, isNodeProblem),
       addresses,
-      allocatable: { memory: allocatable?.memory ?? "" },
+      allocatable: {
+        memory: allocatable?.["memory"] ?? "",
+        ...pick(allocatable, (name) => name.startsWith("hugepages-")),
+      },
     },
   };
 }

@@ -31,7 +31,7 @@ export type ClusterNode = ObjectHead & {
   readonly status?: {
     readonly conditions?: readonly ReadyCondition[] | undefined;
     readonly addresses?: readonly { readonly type: string; readonly address: string }[] | undefined;
-    readonly allocatable?: { readonly memory?: string | undefined } | undefined;
+    readonly allocatable?: Readonly<Record<string, string>> | undefined;
   };
 };
 

@@ -199,9 +199,12 @@ function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
 /** Checks only whether the node could ever have room; the scheduler decides about what is free at the moment. */
 function findLackOfRoom(node: ClusterNode | undefined, instanceSpec: Json): string | undefined {
   const needed = readMemorySize(instanceSpec) ?? "";
-  const has = readText(node?.status, "allocatable", "memory") ?? "";
+  // Kubernetes counts huge pages apart from a node's other memory.
+  const pageSize = readText(instanceSpec, "domain", "memory", "hugepages", "pageSize");
+  const resource = pageSize === undefined ? "memory" : `hugepages-${pageSize}`;
+  const has = readText(node?.status, "allocatable", resource) ?? "";
   const isTooLittle = (parseQuantity(needed) ?? 0) > (parseQuantity(has) ?? Infinity);
-  return isTooLittle ? `its ${has} of memory are less than the guest's ${needed}` : undefined;
+  return isTooLittle ? `its ${has} of ${resource} are less than the guest's ${needed}` : undefined;
 }
 
 function sayMissing(rule: PlacementRule, candidates: readonly Candidate[], fit: readonly Candidate[]): string {

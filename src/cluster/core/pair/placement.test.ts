@@ -1,0 +1,32 @@
+import { expect, test } from "@jest/globals";
+import { buildNode, buildPod } from "../../../../test/fixtures/ui/doctor-facts.ts";
+import { keepNode } from "../../informers/cache-transforms.ts";
+import { decidePlacement } from "./placement.ts";
+
+test("a VM with huge pages is placed by the nodes' huge pages, not by their other memory", () => {
+  const allocatable = {
+    "node-a": { memory: "256Gi", "hugepages-2Mi": "0" },
+    "node-b": { memory: "16Gi", "hugepages-2Mi": "240Gi" },
+    "node-c": { memory: "16Gi", "hugepages-2Mi": "240Gi" },
+  };
+  const placement = decidePlacement({
+    rule: { tag: "labels", nodeSelector: { "kubevirt.io/schedulable": "true" } },
+    instanceSpec: { domain: { memory: { guest: "64Gi", hugepages: { pageSize: "2Mi" } } } },
+    nodes: Object.entries(allocatable).map(([name, resources]) => {
+      const node = buildNode(name);
+      return keepNode({ ...node, status: { ...node.status, allocatable: resources } });
+    }),
+    agents: Object.keys(allocatable).map((name) => buildPod("agent", name)),
+    load: new Map(),
+    isolated: new Set(),
+    isolatedForOthers: new Set(),
+    current: undefined,
+    unreachable: new Map(),
+    avoided: new Map(),
+    fullLinks: new Map(),
+  });
+  expect(placement).toMatchObject({
+    first: { metadata: { name: "node-b" } },
+    second: { metadata: { name: "node-c" } },
+  });
+});
