@@ -39,7 +39,7 @@ NEEDS_hosts := for-hosts
 NEEDS_disaster := for-hosts
 NEEDS_existing := modules
 NEEDS_e2e := $(if $(filter existing,$(CLUSTER)),modules,for-lab for-kvm for-images)
-LONG_STAGES := integration-long e2e e2e-long kvm
+LONG_STAGES := integration-long e2e e2e-long kvm kvm-6.1
 NETWORK ?= replication
 
 .DEFAULT_GOAL := help
@@ -99,7 +99,7 @@ kubernetes: for-lab ## Test custom resources, chart and operator on a real API s
 	@$(NODEJS) test/main.ts kubernetes
 
 kvm: for-kvm ## Test checkpoints, memory and takeovers on KVM, in an emulated machine (1 hour); TEST=FILE for one file
-	@$(if $(TEST),bash test/kvm/machine/run.sh $(TEST),$(NODEJS) test/main.ts kvm)
+	@$(if $(TEST),bash test/kvm/machine/run.sh $(TEST),$(NODEJS) test/main.ts kvm kvm-6.1)
 
 e2e: $(NEEDS_e2e) ## Test every fault of a cluster of three nodes (hours); CLUSTER=existing uses your cluster
 	@$(QUIET) $(if $(filter existing,$(CLUSTER)),test/demo/chapters/existing.ts --faults all,test/main.ts $(LONG_STAGES))

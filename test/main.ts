@@ -105,6 +105,15 @@ const stages: readonly Stage[] = [
     onRequest: true,
   },
   {
+    name: "kvm-6.1",
+    command: [
+      ...["env", "KERNEL=bookworm", "bash", "test/kvm/machine/run.sh"],
+      ...["test/kvm/host-writes.test.ts", "test/kvm/swapping-hosts.test.ts"],
+    ],
+    countedBy: "jest",
+    onRequest: true,
+  },
+  {
     name: "e2e-long",
     command: jest(`${root}(${endToEndLong}|${labCommand})`, "--runInBand"),
     countedBy: "jest",

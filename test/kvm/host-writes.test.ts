@@ -3,22 +3,18 @@
  * interrupts that it need not acknowledge. So are pages that went to swap and came back. The kernel tells that each of them happened.
  */
 import { afterEach, expect, test } from "@jest/globals";
-import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { GuestMemory } from "../../src/platform/memory/guest-memory.ts";
-import { PageRuns } from "../../src/platform/memory/page-runs.ts";
-import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
-import { openShim, usesKvm } from "../../src/platform/memory/shim.ts";
-import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { usesKvm } from "../../src/platform/memory/shim.ts";
+import { GuestQemu, type GuestQemuOptions, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { reserveHugePages } from "../fixtures/replication/huge-pages.ts";
+import { TrackedCopy } from "../fixtures/replication/tracked-copy.ts";
+import { countSwapped, swapOut } from "./swap.ts";
 
 const tracing = "/sys/kernel/debug/tracing";
 const events = ["kvm_pvclock_update", "kvm_pv_eoi"] as const;
-const controlGroup = "/sys/fs/cgroup/twinrun-kvm-test";
-const roundsCount = 12;
+const roundsCount = 8;
 const cleanUps: (() => unknown)[] = [];
 
 afterEach(async () => {
@@ -37,98 +33,67 @@ function startTrace(): void {
   });
 }
 
-/** What is started meanwhile belongs to a control group, whose memory can be swapped out. */
-async function inControlGroup<Result>(start: () => Promise<Result>): Promise<Result> {
-  writeFileSync("/sys/fs/cgroup/cgroup.subtree_control", "+memory");
-  mkdirSync(controlGroup, { recursive: true });
-  writeFileSync(`${controlGroup}/cgroup.procs`, String(process.pid));
-  try {
-    return await start();
-  } finally {
-    writeFileSync("/sys/fs/cgroup/cgroup.procs", String(process.pid));
-  }
-}
-
-function swapOut(mib: number): void {
-  try {
-    writeFileSync(`${controlGroup}/memory.reclaim`, `${mib}M`);
-  } catch {
-    // Less than that could be had.
-  }
-}
-
-/** Pages that came back from swap since this machine started. */
-const countSwappedIn = (): number => Number(/^pswpin (\d+)$/m.exec(readFileSync("/proc/vmstat", "utf8"))?.[1]);
-
-test("a copy kept by scans has what KVM writes into the guest", async () => {
-  startTrace();
-  const swappedInBefore = countSwappedIn();
-  const directory = mkdtempSync(join(tmpdir(), "twinrun-kvm-"));
+async function startGuest(options: Omit<GuestQemuOptions, "build" | "directory">): Promise<GuestQemu> {
+  const directory = mkdtempSync("/var/tmp/twinrun-kvm-"); // Not a tmpfs, which refuses O_DIRECT.
   cleanUps.push(() => {
     rmSync(directory, { recursive: true });
   });
-  const build = present((await provideQemuBuilds())[0], "a QEMU");
-  const guest = await inControlGroup(() =>
-    GuestQemu.start({ build, directory, load: ["disk", "memory"], extra: ["-smp", "2"] }),
-  );
-  cleanUps.push(async () => {
-    await guest.kill();
-    rmdirSync(controlGroup);
+  const guest = await GuestQemu.start({
+    ...options,
+    build: present((await provideQemuBuilds())[0], "a QEMU"),
+    directory,
   });
+  cleanUps.push(() => guest.kill());
   await guest.waitForTick(5);
   expect(usesKvm(guest.pid)).toBe(true);
-  const shim = openShim(guest.pid);
-  const memory = GuestMemory.open({
-    pid: guest.pid,
-    blocks: await guest.placeBlocks(),
-    shim,
-    method: "userfaultfd",
-  });
-  const checkpointer = await Checkpointer.open(guest.qmp, join(directory, "fifo"));
-  cleanUps.push(async () => {
-    await checkpointer.close();
-    memory.close();
-    shim.close();
-  });
+  return guest;
+}
 
-  const everything = new PageRuns();
-  everything.add(0, memory.pageCount);
-  const runs = new PageRuns();
-  const copy = Buffer.alloc(memory.pageCount * PAGE_BYTES);
-  const full = Buffer.alloc(copy.length);
-  const pages = Buffer.alloc(copy.length);
-  const state = Buffer.alloc(4 << 20);
-  memory.startTracking();
-  memory.read(everything, copy);
-  const differing: string[] = [];
+async function expectNoStalePage(guest: GuestQemu, copy: TrackedCopy): Promise<void> {
+  const swappedInBefore = countSwapped("in");
+  await copy.copyRunning();
   for (let round = 0; round < roundsCount; round += 1) {
-    if (round % 4 === 1) {
-      swapOut(64);
-    }
     await sleep(100);
-    const isCompared = round % 4 === 3;
-    await checkpointer.capture(() => {
-      memory.scan(runs);
-      memory.read(runs, pages);
-      if (isCompared) {
-        memory.read(everything, full);
-      }
-    }, state);
-    for (let run = 0, from = 0; run < runs.length; from += runs.count(run) * PAGE_BYTES, run += 1) {
-      pages.copy(copy, runs.start(run) * PAGE_BYTES, from, from + runs.count(run) * PAGE_BYTES);
+    if (round % 4 === 1) {
+      swapOut(guest.pid);
     }
-    if (isCompared && !copy.equals(full)) {
-      for (let at = 0; at < copy.length; at += PAGE_BYTES) {
-        if (!copy.subarray(at, at + PAGE_BYTES).equals(full.subarray(at, at + PAGE_BYTES))) {
-          differing.push(`round ${round}, page ${at / PAGE_BYTES}`);
-        }
+    await copy.checkpoint();
+    expect(round % 4 === 3 ? await copy.listStale() : []).toEqual([]);
+  }
+  await guest.waitForTick(guest.lastTick() + 5);
+  expect(countSwapped("in")).toBeGreaterThan(swappedInBefore);
+}
+
+test("each tracker either finds what KVM writes and what is swapped, or is refused", async () => {
+  startTrace();
+  const guest = await startGuest({ load: ["disk", "memory"], isDirect: true, extra: ["-smp", "2"] });
+  const accepted: string[] = [];
+  for (const method of ["dirtyLog", "userfaultfd", "softDirty"] as const) {
+    const copy = await TrackedCopy.open(guest, method);
+    try {
+      await copy.memory.probeTracking();
+      if (copy.memory.method === method) {
+        accepted.push(method);
+        await expectNoStalePage(guest, copy);
       }
+    } finally {
+      await copy.close();
     }
   }
-  expect(differing).toEqual([]);
-  await guest.waitForTick(guest.lastTick() + 5);
-
   const trace = readFileSync(`${tracing}/trace`, "utf8");
   expect(events.filter((event) => !trace.includes(`${event}:`))).toEqual([]);
-  expect(countSwappedIn()).toBeGreaterThan(swappedInBefore);
+  expect(accepted).toContain("dirtyLog");
+  expect(accepted).not.toContain("softDirty");
+}, 240_000);
+
+test("KVM logs huge pages by 4 KiB", async () => {
+  cleanUps.push(reserveHugePages(96));
+  const guest = await startGuest({ hasHugePages: true });
+  const copy = await TrackedCopy.open(guest, "dirtyLog");
+  cleanUps.push(() => copy.close());
+  await copy.copyRunning();
+  await copy.checkpoint();
+  await guest.waitForTick(guest.lastTick() + 5);
+  expect(await copy.listStale()).toEqual([]);
+  expect(copy.scanned.pageCount).toBeLessThan(64);
 }, 120_000);

@@ -1,0 +1,30 @@
+/** Real agents and engines on hosts that swap. `make kvm` runs this on Debian 12's Linux 6.1, which has no PAGEMAP_SCAN. */
+import { expect, test } from "@jest/globals";
+import { present } from "../../src/lib/assert.ts";
+import { ask, patienceMs, type Story, tellToClients, waitUntilOnB } from "../integration/guest-story.ts";
+import { compareMemory } from "../lab/memory-comparison.ts";
+import { countSwapped, swapOut } from "./swap.ts";
+
+async function swapAndCompare({ cluster, guest }: Story): Promise<void> {
+  const { primary, sides, report } = await cluster.readGuest(guest.name);
+  const before = countSwapped("out");
+  swapOut(present(sides[present(primary, "a primary")]?.qemu, "its QEMU").pid);
+  expect((await compareMemory(cluster, guest.name)).differing).toEqual([]);
+  expect(countSwapped("out") - before).toBeGreaterThan(1_000);
+  expect(report?.tracker).toBe("dirtyLog");
+}
+
+test(
+  "no page differs on the standby, before and after a takeover",
+  async () => {
+    await tellToClients({ options: { secondMonitor: true } }, async (story) => {
+      const remembered = await ask(story, "remember");
+      await swapAndCompare(story);
+      await story.cluster.killQemu("a", story.guest.name);
+      await waitUntilOnB(story);
+      expect(await ask(story, "recall")).toBe(remembered);
+      await swapAndCompare(story);
+    });
+  },
+  patienceMs,
+);
