@@ -5,7 +5,7 @@ const layers = {
     ...["recovery", "live-protection", "monitoring", "transfer"],
     ...["agent", "operator", "ui", "main"],
   ],
-  "src/platform": ["telemetry", "linux", "net", "kube", "qemu", "memory"],
+  "src/platform": ["telemetry", "linux", "net", "kube", "memory", "qemu"],
   "src/replication": ["core", "quorum", "engine"],
   "src/replication/engine": ["disks", "journal", "guest", "session"],
   "src/cluster": ["core", "informers", "certificates", "hook"],

@@ -79,14 +79,13 @@ test.each(SWAPS)("a FIFO is made in the pod after $swapped became a link", async
   pipe.close();
 });
 
-test.each(SWAPS)("a checkpoint fills its own FIFO after $swapped became a link", async ({ swapped, file }) => {
+test.each(SWAPS)("a checkpoint uses its own FIFO after $swapped became a link", async ({ swapped, file }) => {
   const pipe = await BlockingPipe.create(name, 0o666);
   pod.swap(swapped, file);
-  pipe.fill(0);
   await pipe.wake(pipe.opened());
   expect(await pipe.drain(Buffer.alloc(0), 1000)).toBe(0);
   pipe.close();
-  expect(() => pipe.fill(0)).toThrow(/ENOENT/);
+  expect(() => pipe.limitCapacity(0)).toThrow(/closed/);
 });
 
 test("the mirrors' socket is made and removed in the pod, also under a name that is too long for a socket", async () => {

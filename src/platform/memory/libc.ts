@@ -63,6 +63,12 @@ export const posixFadvise = c.func("int posix_fadvise(int fd, int64_t offset, in
   advice: number,
 ) => number;
 export const flock = c.func("int flock(int fd, int operation)") as (fd: number, operation: number) => number;
+const poll = c.func("int poll(void *requests, ulong count, int timeoutMs)") as (
+  requests: Bytes,
+  count: number,
+  timeoutMs: number,
+) => number;
+const pollRequest = new Int32Array(new ArrayBuffer(8));
 const fcntl = c.func("int fcntl(int fd, int command, int argument)") as (
   fd: number,
   command: number,
@@ -141,8 +147,17 @@ export function openMapping(fd: number, bytes: number): Mapping {
   return { bytes: koffi.view(at, bytes), close: () => void munmap(at, bytes) };
 }
 
-/** Makes the pipe behind `fd` hold at least `bytes`; returns what it holds then, or -1 when the kernel refuses. */
-export function enlargePipe(fd: number, bytes: number): number {
+/** Blocks until a read would not, the timeout has passed, or a signal arrives. */
+export function waitUntilReadable(fd: number, timeoutMs: number): void {
+  const POLLIN = 1;
+  pollRequest[0] = fd;
+  pollRequest[1] = POLLIN;
+  // SAFETY: the array is one little-endian struct pollfd, and outlives the call.
+  poll(pollRequest, 1, timeoutMs);
+}
+
+/** Sets the capacity of a pipe, which the kernel rounds up to a power of two of pages. Returns the capacity, or -1. */
+export function resizePipe(fd: number, bytes: number): number {
   const F_SETPIPE_SZ = 1031;
   // SAFETY: integers only.
   return fcntl(fd, F_SETPIPE_SZ, bytes);

@@ -37,6 +37,7 @@ export const WORD = {
   tail: 33,
   packetsOut: 34,
   leasedUntil: 35,
+  queueSaving: 48,
 } as const;
 /** Byte offsets of the header's 64-bit words. */
 export const OUTPUT_SINCE_OFFSET = 88;
@@ -46,6 +47,15 @@ export const STATE_TAKEN_AT_OFFSET = 144;
 /** Whether the guest's clocks go on through checkpoints. An older shim does not handle clocks and leaves `unknown`. */
 export const CLOCKS = ["unknown", "kept", "loses"] as const;
 export type ClockKeeping = (typeof CLOCKS)[number];
+
+/** Why QEMU saves unused virtio queues the slow way, for each value of the word `queueSaving`. */
+export const SLOW_SAVING_REASONS = [
+  "QEMU was started with the shim of an older release: restart the VM",
+  undefined,
+  "the shim does not recognize how this build of QEMU describes its queues: report the QEMU version",
+  "the shim's self-test produced a different device state than QEMU: report the QEMU version",
+  "QEMU may not call mprotect on its own data: check its seccomp and SELinux policies",
+] as const;
 
 export const MODES = ["open", "held", "closed", "leased"] as const;
 export type GateMode = (typeof MODES)[number];

@@ -288,6 +288,13 @@ describe("mappings", () => {
     expect(shim.userfaultfd).toBeGreaterThan(2);
   });
 
+  test("a program without QEMU's descriptions of virtio queues runs on, and the fallback is reported", async () => {
+    await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
+    expect(shim.slowSavingReason).toContain("does not recognize");
+    guest.applyWord(WORD.queueSaving, 0);
+    expect(shim.slowSavingReason).toContain("older release");
+  });
+
   test("a program whose clocks cannot be kept says so, and one that an older shim is in says nothing", async () => {
     await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
     expect(shim.clock).toBe("loses");

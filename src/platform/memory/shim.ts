@@ -48,6 +48,8 @@ export interface Shim {
   setStateTakenAt(atMs: number): void;
   /** Whether a checkpoint costs the guest's clocks nothing. Decided when the guest first runs. */
   readonly clock: layout.ClockKeeping;
+  /** Why QEMU saves unused virtio queues field by field; undefined if it does not. Valid once the monitor responds. */
+  readonly slowSavingReason: string | undefined;
   /** Whether the last engine that said so lets the guest run; undefined while none has. */
   readonly mayRun: boolean | undefined;
   /** The setting outlives the engine. While the guest may not run, libvirt's `cont` is refused; the engine's is not. */
@@ -171,6 +173,10 @@ class OpenShim implements Shim {
 
   get clock(): layout.ClockKeeping {
     return layout.CLOCKS[Atomics.load(this.#words, WORD.clock)] ?? "unknown";
+  }
+
+  get slowSavingReason(): string | undefined {
+    return layout.SLOW_SAVING_REASONS[Atomics.load(this.#words, WORD.queueSaving)];
   }
 
   get mayRun(): boolean | undefined {

@@ -5,8 +5,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, unlinkSync,
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { enlargePipe } from "../memory/libc.ts";
-import { BlockingPipe, PIPE_PAGE_BYTES, releaseWriter } from "./blocking-pipe.ts";
+import { BlockingPipe, releaseWriter } from "./blocking-pipe.ts";
 
 let directory: string;
 let path: string;
@@ -31,12 +30,16 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-describe.each([1, PIPE_PAGE_BYTES, 100_000, 3_000_000])("a writer of %i bytes", (bytes) => {
+describe.each([
+  [4097, 4096],
+  [65_536, 32_768],
+  [262_145, 262_144],
+  [3_000_000, 1_048_576],
+])("a writer of %i bytes", (bytes, capacity) => {
   test("is held until it is drained, again and again", async () => {
     for (let round = 0; round < 4; round++) {
-      const roomBytes = pipe.fill(bytes / 2);
-      expect(roomBytes).toBeLessThanOrEqual(bytes / 2);
-      expect(roomBytes).toBe(round === 0 ? 0 : Math.min(Math.floor(bytes / 2 / PIPE_PAGE_BYTES), 15) * PIPE_PAGE_BYTES);
+      const isSmallest = round % 2 === 0;
+      expect(pipe.limitCapacity(isSmallest ? 0 : bytes - 1)).toBe(isSmallest ? 4096 : capacity);
       const opened = pipe.opened();
       const writer = write(bytes);
       await opened;
@@ -51,7 +54,6 @@ describe.each([1, PIPE_PAGE_BYTES, 100_000, 3_000_000])("a writer of %i bytes", 
 });
 
 test("more than fits is counted, not kept", async () => {
-  pipe.fill(0);
   const opened = pipe.opened();
   const writer = write(200_000);
   await opened;
@@ -62,7 +64,6 @@ test("more than fits is counted, not kept", async () => {
 });
 
 test("a writer that does not end is given up in time", async () => {
-  pipe.fill(0);
   const opened = pipe.opened();
   const writer = spawn("sh", ["-c", 'exec 3>"$0"; exec sleep 60', path], { stdio: "ignore" });
   await opened;
@@ -71,7 +72,6 @@ test("a writer that does not end is given up in time", async () => {
 });
 
 test("waiting for a writer can be ended", async () => {
-  pipe.fill(0);
   const opened = pipe.opened();
   await pipe.wake(opened);
   expect(await pipe.drain(Buffer.alloc(0), 1000)).toBe(0);
@@ -124,18 +124,9 @@ test("a place that takes no FIFO is told", async () => {
   await expect(nowhere).rejects.toMatchObject({ detail: { code: "FifoUnusable" } });
 });
 
-test("a pipe that can be enlarged leaves the room it is asked for", async () => {
-  pipe.close();
-  pipe = await BlockingPipe.create(path, 0o600, enlargePipe);
-  for (let round = 0; round < 3; round++) {
-    const room = pipe.fill(300_000);
-    expect(room).toBe(round === 0 ? 0 : Math.floor(300_000 / PIPE_PAGE_BYTES) * PIPE_PAGE_BYTES);
-    const opened = pipe.opened();
-    const writer = write(room + 1);
-    await opened;
-    await sleep(30);
-    expect(writer.isDone()).toBe(false);
-    expect(await pipe.drain(Buffer.alloc(room + 1), 10_000)).toBe(room + 1);
-    expect(await writer.ended).toBe(0);
-  }
+test("a writer that fits is not held, and a capacity that the kernel refuses is not reported", async () => {
+  const capacity = pipe.limitCapacity(300_000);
+  expect(await write(capacity / 2).ended).toBe(0);
+  expect(pipe.limitCapacity(0)).toBe(capacity);
+  expect(await pipe.drain(Buffer.alloc(0), 10_000)).toBe(capacity / 2);
 });

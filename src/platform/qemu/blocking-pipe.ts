@@ -1,8 +1,8 @@
 /**
  * A FIFO that holds its writer: the writer stays blocked until this side lets it go on.
  *
- * Before each use the pipe is filled with junk up to some room. A writer can put in as many bytes as there is room and
- * then blocks; only draining lets it finish. `opened` tells when a writer has opened the FIFO.
+ * The pipe is kept smaller than what the writer has to write, so the writer blocks and only draining lets it finish.
+ * `opened` tells when a writer has opened the FIFO.
  *
  * The pipe belongs to the FIFO's inode and lives as long as somebody has it open; the keeper, a non-blocking reader, does
  * all the time. It also makes the writer's open return at once: what a writer waits for is room, never a reader.
@@ -11,25 +11,25 @@
  * with the QEMU that was to write.
  */
 import { execFile } from "node:child_process";
-import { closeSync, constants, fchmodSync, fstatSync, open, openSync, readSync, writeSync } from "node:fs";
+import { closeSync, constants, fchmodSync, fstatSync, open, openSync, readSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { promisify } from "node:util";
+import { assert } from "../../lib/assert.ts";
 import { Failure, hasErrorCode } from "../../lib/failure.ts";
 import { removeEntry } from "../linux/pinned-files.ts";
 import { pinEntry } from "../linux/pinned-path.ts";
+import { check, resizePipe, waitUntilReadable } from "../memory/libc.ts";
 
 export type BlockingPipeFailureDetail =
   | { readonly code: "FifoUnusable"; readonly path: string }
   | { readonly code: "WriterTooSlow"; readonly afterMs: number };
 export class BlockingPipeFailure extends Failure<BlockingPipeFailureDetail> {}
 
-export const PIPE_PAGE_BYTES = 4096;
-
-/** Enlarges the pipe behind a descriptor to at least `bytes`; returns its size, or -1 when the kernel refuses. */
-export type EnlargePipe = (descriptor: number, bytes: number) => number;
+const CAPACITY_BYTES_MIN = 4096;
+/** The default of fs.pipe-max-size. */
+const CAPACITY_BYTES_MAX = 1024 * 1024;
 /** How long draining may keep the event loop; a slower writer is waited for with timers. */
 const SYNCHRONOUS_WAIT_MS = 20;
-const POLL_MS = 0.03;
 const WAKE_AGAIN_MS = 5;
 
 const AS_READER = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
@@ -41,26 +41,23 @@ export class BlockingPipe {
   readonly #keeper: number;
   /** Empty once the pipe is closed, because the keeper's number may be another file's then. */
   #keeperPath: string;
-  readonly #enlarge: EnlargePipe;
-  readonly #junk = Buffer.alloc(64 * 1024);
-  readonly #sleepCell = new Int32Array(new SharedArrayBuffer(4));
-  /** How much the pipe holds. The first fill measures it. */
-  #capacityBytes = 0;
-  #junkBytes = 0;
+  /** Receives the bytes that do not fit into the target of a drain. */
+  readonly #overflow = Buffer.alloc(64 * 1024);
+  #capacityBytes: number;
 
-  private constructor(path: string, keeper: number, enlarge: EnlargePipe) {
+  private constructor(path: string, keeper: number) {
     this.path = path;
     this.#keeper = keeper;
     this.#keeperPath = `/proc/self/fd/${keeper}`;
-    this.#enlarge = enlarge;
+    this.#capacityBytes = check(resizePipe(keeper, CAPACITY_BYTES_MIN), "fcntl", "the new FIFO must be empty");
   }
 
-  /** A fresh FIFO at the path. `mode` such as 0o660 lets a writer of another user in. Without `enlarge` it has 64 KiB. */
-  static async create(path: string, mode: number, enlarge: EnlargePipe = () => -1): Promise<BlockingPipe> {
+  /** A fresh FIFO at the path. `mode` such as 0o660 lets a writer of another user in. */
+  static async create(path: string, mode: number): Promise<BlockingPipe> {
     releaseWriter(path);
     try {
       const keeper = await pinEntry(path).useUntilSettled((entry) => makeFifo(entry, mode));
-      return new BlockingPipe(path, keeper, enlarge);
+      return new BlockingPipe(path, keeper);
     } catch (error) {
       const remedy = "the directory must exist, be writable and on a file system that takes FIFOs";
       throw new BlockingPipeFailure({ code: "FifoUnusable", path }, `no FIFO at ${path}: ${remedy}`, { cause: error });
@@ -68,33 +65,18 @@ export class BlockingPipe {
   }
 
   /**
-   * Fills the drained pipe so that a writer gets at most `roomBytes` in; returns the room there is, which is less when
-   * the pipe is small and cannot be enlarged, and none the first time.
+   * Gives the drained pipe the largest capacity that does not exceed `bytes`, but at least one page. Returns the
+   * capacity, which stays as it was if the kernel refuses.
    */
-  fill(roomBytes: number): number {
-    const writer = openSync(this.#keeperPath, constants.O_WRONLY | constants.O_NONBLOCK);
-    try {
-      if (this.#capacityBytes === 0) {
-        this.#capacityBytes = writeUntilFull(writer, this.#junk);
-        this.#junkBytes = this.#capacityBytes;
-        return 0;
-      }
-      if (roomBytes + PIPE_PAGE_BYTES > this.#capacityBytes) {
-        this.#capacityBytes = Math.max(this.#capacityBytes, this.#enlarge(this.#keeper, roomBytes + PIPE_PAGE_BYTES));
-      }
-      // The room is whole pages: a pipe counts pages, and junk that ends inside one would leave the rest of it as room.
-      const roomPages = Math.min(Math.floor(roomBytes / PIPE_PAGE_BYTES), this.#capacityBytes / PIPE_PAGE_BYTES - 1);
-      const room = Math.max(roomPages, 0) * PIPE_PAGE_BYTES;
-      const wantedBytes = this.#capacityBytes - room;
-      this.#junkBytes = 0;
-      while (this.#junkBytes < wantedBytes) {
-        const size = Math.min(wantedBytes - this.#junkBytes, this.#junk.length);
-        this.#junkBytes += writeSync(writer, this.#junk, 0, size);
-      }
-      return room;
-    } finally {
-      closeSync(writer);
+  limitCapacity(bytes: number): number {
+    assert(this.#keeperPath !== "", "resize of a closed pipe");
+    const limit = Math.min(Math.max(bytes, CAPACITY_BYTES_MIN), CAPACITY_BYTES_MAX);
+    const wanted = 2 ** Math.floor(Math.log2(limit));
+    if (wanted !== this.#capacityBytes) {
+      const granted = resizePipe(this.#keeper, wanted);
+      this.#capacityBytes = granted > 0 ? granted : this.#capacityBytes;
     }
+    return this.#capacityBytes;
   }
 
   /** Resolves when a writer has opened the FIFO, or when `wake` was called. Takes a thread of libuv's pool meanwhile. */
@@ -133,7 +115,7 @@ export class BlockingPipe {
   }
 
   /**
-   * Reads the junk away and then what the writer writes, until it closes; returns the number of its bytes, of which those
+   * Reads what the writer writes, until it closes; returns the number of its bytes, of which those
    * that fit are in `target`. Blocks the event loop for a short time on purpose: a way round through it costs more than
    * the whole reading, and the guest waits.
    */
@@ -141,6 +123,11 @@ export class BlockingPipe {
     const startedAtMs = performance.now();
     let bytes = 0;
     for (;;) {
+      const waitedMs = performance.now() - startedAtMs;
+      if (waitedMs < SYNCHRONOUS_WAIT_MS) {
+        // Before the read, because a read that finds nothing costs an exception.
+        waitUntilReadable(this.#keeper, Math.ceil(SYNCHRONOUS_WAIT_MS - waitedMs));
+      }
       const size = this.#read(target, bytes);
       if (size === 0) {
         return bytes;
@@ -149,17 +136,13 @@ export class BlockingPipe {
         bytes += size;
         continue;
       }
-      const waitedMs = performance.now() - startedAtMs;
-      if (waitedMs < SYNCHRONOUS_WAIT_MS) {
-        Atomics.wait(this.#sleepCell, 0, 0, POLL_MS);
-      } else if (waitedMs < timeoutMs) {
-        await new Promise((resolve) => setTimeout(resolve, 1));
-      } else {
+      if (waitedMs >= timeoutMs) {
         throw new BlockingPipeFailure(
           { code: "WriterTooSlow", afterMs: timeoutMs },
           `the writer of ${this.path} did not end within ${timeoutMs} ms; is its process stopped or the host overloaded?`,
         );
       }
+      await new Promise((resolve) => setTimeout(resolve, 1));
     }
   }
 
@@ -171,16 +154,9 @@ export class BlockingPipe {
 
   /** How many of the writer's bytes were read; 0 at the end of the file, -1 when it has to be waited for. */
   #read(target: Buffer, at: number): number {
-    while (this.#junkBytes > 0) {
-      const size = readNow(this.#keeper, this.#junk, 0, Math.min(this.#junkBytes, this.#junk.length));
-      if (size <= 0) {
-        return size;
-      }
-      this.#junkBytes -= size;
-    }
     return at < target.length
       ? readNow(this.#keeper, target, at, target.length - at)
-      : readNow(this.#keeper, this.#junk, 0, this.#junk.length);
+      : readNow(this.#keeper, this.#overflow, 0, this.#overflow.length);
   }
 }
 
@@ -225,19 +201,5 @@ function readNow(descriptor: number, target: Buffer, at: number, size: number): 
       return -1;
     }
     throw error;
-  }
-}
-
-function writeUntilFull(descriptor: number, junk: Buffer): number {
-  let bytes = 0;
-  try {
-    for (;;) {
-      bytes += writeSync(descriptor, junk);
-    }
-  } catch (error) {
-    if (!hasErrorCode(error, "EAGAIN")) {
-      throw error;
-    }
-    return bytes;
   }
 }

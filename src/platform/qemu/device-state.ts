@@ -20,17 +20,12 @@
  *   command and before QEMU's open does QEMU wait for a reader: the next process calls `releaseWriter` with the same path
  *   before it connects to the monitor (`Checkpointer.open` is too late: the monitor would not answer).
  *
- * Why there is room in the pipe: filled to the brim it keeps QEMU from working in parallel. The first capture finds it
- * full, later ones leave room for most of the smallest state seen. That QEMU had to write more than the room is the proof
- * that QEMU was blocked; it is checked each time.
+ * The pipe's capacity (the room) lets QEMU gather its state in parallel with `whileStopped`. It is one page for the first
+ * capture, and then as large as possible below the smallest state seen. That QEMU had to write more than the room is the
+ * proof that QEMU was blocked; it is checked each time.
  *
- * Measured on two cores under TCG with little else running, 300 checkpoints at 25/s, guest writing to its disk through a
- * write-blocking mirror, whileStopped 0.5 ms (pauseMs, p50/p99): 2.7/6.5 ms for a minimal q35 (78 KB of state), 4.7/9.3 for
- * one with VGA, USB, six root ports and five virtio devices (314 KB) on QEMU 7.2, 5.6/13 on 10.0; stop, save and cont as
- * three commands took 3.1/9 on the first. Of its 2.7: 0.9 until the CPUs stand (the guest still runs for most of that), 0.7
- * drain and flush (0.3 without a mirror), 0.5 whileStopped, 0.5 rest of the state. QEMU needs 0.8 ms of processor time for
- * each 100 KB of state: devices that are not needed cost pause. A host disk that takes 50 ms for an fdatasync makes that
- * stop 50 ms long, whatever the way of saving. ioeventfd=off made no difference that could be measured.
+ * The stop flushes the disks: a host disk that takes 50 ms for an fdatasync makes that stop 50 ms long, whatever the way of
+ * saving. docs/performance.md has the other costs.
  */
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -38,7 +33,7 @@ import { assert } from "../../lib/assert.ts";
 import { Failure } from "../../lib/failure.ts";
 import { firstWithin } from "../telemetry/sleep.ts";
 import { GuestSleep } from "./guest-sleep.ts";
-import { type EnlargePipe, BlockingPipe, BlockingPipeFailure } from "./blocking-pipe.ts";
+import { BlockingPipe, BlockingPipeFailure } from "./blocking-pipe.ts";
 import { countOwnStop } from "./own-stops.ts";
 import { type PrimedCommand, type QmpClient } from "./qmp-client.ts";
 import { type QmpCommands } from "./qmp-commands.ts";
@@ -82,7 +77,7 @@ type CaptureOrder = {
 
 const CAPTURE_TIMEOUT_MS = 10_000;
 /**
- * The room left in the pipe, as a share of the smallest state seen. A reboot shrinks the state by a few percent. QEMU writes
+ * The upper limit of the pipe's capacity, as a share of the smallest state seen. A reboot shrinks the state by a few percent. QEMU writes
  * 32 KiB at a time, and what it gathers after the write that blocks lengthens the pause.
  */
 const ROOM_SHARE = 0.9;
@@ -163,13 +158,12 @@ export class Checkpointer {
     fifoPath: string,
     options: {
       readonly mode?: number;
-      readonly enlarge?: EnlargePipe;
       readonly pathInQemu?: string;
     } = {},
   ): Promise<Checkpointer> {
     await qmp.assertCommands(["xen-save-devices-state"]);
     const sleep = await GuestSleep.watch(qmp);
-    const pipe = await BlockingPipe.create(fifoPath, options.mode ?? 0o600, options.enlarge);
+    const pipe = await BlockingPipe.create(fifoPath, options.mode ?? 0o600);
     return new Checkpointer(qmp, { pipe, sleep }, options.pathInQemu ?? fifoPath);
   }
 
@@ -189,7 +183,7 @@ export class Checkpointer {
     if (this.#attempt !== undefined) {
       throw new CheckpointFailure({ code: "CheckpointBusy" }, "the checkpoint before has not ended; wait for it");
     }
-    const roomBytes = this.#pipe.fill(this.#stateBytesMin * ROOM_SHARE);
+    const roomBytes = this.#pipe.limitCapacity(this.#stateBytesMin * ROOM_SHARE);
     const opened = this.#pipe.opened();
     const sentAtMs = performance.now();
     const attempt = new Attempt(opened, this.#save(needsRest));

@@ -49,7 +49,6 @@ _Static_assert(offsetof(struct header, blocks) == 48 && sizeof(struct header) <=
 enum { DIRTY_MEMORY_MIGRATION = 2, GLOBAL_DIRTY_MIGRATION = 1 << 0, GLOBAL_DIRTY_LIMIT = 1 << 2 };
 struct snapshot { uint64_t start, end, words[]; };
 
-#define OF_QEMU __attribute__((weak, visibility("default")))
 extern unsigned global_dirty_tracking OF_QEMU;
 extern bool tcg_allowed OF_QEMU;
 extern void memory_global_dirty_log_start(unsigned flags, void **error) OF_QEMU; /* `error` is ignored before QEMU 9.1. */

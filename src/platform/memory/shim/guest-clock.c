@@ -38,7 +38,6 @@ void keep_guest_clock(void) {
 #define MADE_UP_NS_MAX 300000000000ll
 enum { STATE_WORDS = 12, SLACK = 100000, MSR_TSC = 0x10 };
 
-#define OF_QEMU __attribute__((weak, visibility("default")))
 extern int64_t timers_state[STATE_WORDS] OF_QEMU;
 extern const char RunState_lookup[] OF_QEMU;
 extern const char *qapi_enum_lookup(const void *lookup, int value) OF_QEMU;

@@ -1,5 +1,5 @@
 /*
- * The preload shim: the part of Twinrun that has to sit inside QEMU. It is loaded with LD_PRELOAD and does seven things that
+ * The preload shim: the part of Twinrun that has to sit inside QEMU. It is loaded with LD_PRELOAD and does eight things that
  * no outside process can do:
  *
  *   1. the output gate: a packet QEMU writes to a tap passes, waits in a ring of shared memory, or is dropped (`mode`). The
@@ -11,6 +11,7 @@
  *   5. keeps the guest's clocks right through checkpoints and takeovers: guest-clock.c.
  *   6. refuses, while `may_run` says no, to let libvirt resume the guest.
  *   7. keeps the pages that a guest with free page reporting gives back.
+ *   8. shortens the pause of a checkpoint: virtio-queues.c and virtio-notifiers.c.
  *
  * Everything is shared through a memfd called "twinrun-shim", found by the engine in /proc/PID/fd. shim.h has its format;
  * src/platform/memory/shim.ts and output-gate.ts are the other side.
@@ -264,6 +265,8 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags, int f
   if (shared->clock == CLOCK_UNKNOWN) {
     keep_guest_clock();
     offer_dirty_log();
+    skip_unused_queues();
+    disable_idle_ioeventfds();
   }
   static uint32_t order;
   uint32_t count = shared->mapping_count, slot = 0;

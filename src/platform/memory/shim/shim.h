@@ -14,6 +14,7 @@ enum { LOCK_FREE, LOCK_QEMU, LOCK_ENGINE };
 enum { MAPPING_SHARED = 1, MAPPING_NEVER_HUGE = 2 };
 enum { MAY_RUN_UNKNOWN, MAY_RUN_NO, MAY_RUN_YES };
 enum { CLOCK_UNKNOWN, CLOCK_KEPT, CLOCK_LOSES };
+enum { QUEUES_UNKNOWN, QUEUES_FAST, QUEUES_NOT_FOUND, QUEUES_DIFFERENT, QUEUES_READ_ONLY };
 
 struct mapping { uint64_t address, bytes; uint32_t flags, order; };
 
@@ -33,11 +34,15 @@ struct shared {
   uint32_t leased_until;                         /* 140: milliseconds of CLOCK_MONOTONIC, modulo 2^32 */
   uint64_t state_taken_at;                       /* 144: nanoseconds of CLOCK_MONOTONIC; see guest-clock.c */
   uint32_t pad3[10];
-  uint32_t pad4[208];                            /* 192 */
+  uint32_t queue_saving;                         /* 192: written by QEMU; see virtio-queues.c */
+  uint32_t pad4[207];
   struct mapping mappings[MAPPINGS];             /* 1024 */
 };
 _Static_assert(offsetof(struct shared, mappings) == 1024, "layout is shared with shim.ts");
 _Static_assert(sizeof(struct shared) <= RING_OFFSET, "layout is shared with shim.ts");
+
+/* A symbol that QEMU exports to its modules; NULL if this QEMU lacks it. */
+#define OF_QEMU __attribute__((weak, visibility("default")))
 
 /* Not for QEMU, which looks for its own names in here first. */
 #pragma GCC visibility push(hidden)
@@ -46,6 +51,8 @@ extern struct shared *shared; /* NULL: this process is none of our business */
 /* Once, by the thread that starts QEMU, before the guest runs. */
 void keep_guest_clock(void);
 void offer_dirty_log(void);
+void skip_unused_queues(void);
+void disable_idle_ioeventfds(void);
 #pragma GCC visibility pop
 
 #endif

@@ -12,7 +12,6 @@ import {
 } from "../../core/assignment.ts";
 import { type MachineLayout } from "../../core/messages.ts";
 import { GuestMemory, type GuestMemoryOptions } from "../../../platform/memory/guest-memory.ts";
-import { enlargePipe } from "../../../platform/memory/libc.ts";
 import { placeRamBlocks } from "../../../platform/memory/ram-blocks.ts";
 import {
   applyNice,
@@ -164,6 +163,7 @@ export class Guest {
       guest.#cpuFds.push(openSync(`/proc/${found.pid}/task/${tid}/stat`, "r"));
     }
     guest.#raisePriority(log);
+    guest.#reportSlowSaving(log);
     if (guest.obstacles.length > 0) {
       return guest;
     }
@@ -297,7 +297,6 @@ export class Guest {
   async openCheckpointer(): Promise<void> {
     const options = {
       mode: 0o666,
-      enlarge: enlargePipe,
       pathInQemu: this.#fifo.inQemu,
     };
     this.checkpointer = await Checkpointer.open(this.qmp, this.#fifo.own, options);
@@ -352,6 +351,13 @@ export class Guest {
       once(`the monitor closed: ${why}`);
     });
     this.#unwatch = watchGuest(this.qmp, listener.onEvent);
+  }
+
+  #reportSlowSaving(log: Log): void {
+    const reason = this.#parts?.shim.slowSavingReason;
+    if (reason !== undefined) {
+      log.warn({ reason }, "checkpoints pause the VM longer, because QEMU saves unused virtio queues field by field");
+    }
   }
 
   #raisePriority(log: Log): void {

@@ -137,11 +137,16 @@ export class SentState {
     }
     this.changes.clear(Math.ceil((blocks * WIRE_BLOCK_BYTES) / PAGE_BYTES) + 1);
     state.fill(0, stateBytes, blocks * WIRE_BLOCK_BYTES);
+    const sentBytes = Buffer.from(this.#sent.buffer);
     for (let mask = 0; mask < this.masks.length; mask += 1) {
       const first = mask * STATE_MASK_BLOCKS;
       const at = first * BLOCK_WORDS;
       const count = Math.min(STATE_MASK_BLOCKS, blocks - first);
-      this.masks[mask] = takeChanges(words, at, this.#sent, at, this.changes, count);
+      const start = first * WIRE_BLOCK_BYTES;
+      const end = start + count * WIRE_BLOCK_BYTES;
+      // Most of a state is the zeros of unused virtio queues, which a native comparison passes several times faster.
+      const isSame = state.compare(sentBytes, start, end, start, end) === 0;
+      this.masks[mask] = isSame ? 0 : takeChanges(words, at, this.#sent, at, this.changes, count);
     }
     return true;
   }

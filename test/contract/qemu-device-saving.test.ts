@@ -1,0 +1,151 @@
+/** With the shim QEMU saves far fewer fields, and writes and loads the same device state as without it. */
+import { afterEach, describe, expect, test } from "@jest/globals";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { connect } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../src/lib/assert.ts";
+import { openShim } from "../../src/platform/memory/shim.ts";
+import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
+import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
+import { provideQemuBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
+import { addKubevirtDevices } from "../lab/kubevirt-devices.ts";
+
+const builds = await provideQemuBuilds();
+const cleanUps: (() => Promise<void>)[] = [];
+
+afterEach(async () => {
+  await Promise.all(cleanUps.splice(0).map((cleanUp) => cleanUp()));
+});
+
+const DISK_SLOT = 9;
+const CHIPSET_SLOT = 31;
+const DISK_REGISTERS = 0xe000_0000;
+const CHIPSET_REGISTERS = 0xfed1_c000;
+/** Offsets in virtio's common configuration. */
+const QUEUE = { select: 0x16, size: 0x18, enable: 0x1c, descriptors: 0x20, available: 0x28, used: 0x30 };
+
+type Qemu = { readonly pid: number; readonly qmp: QmpClient; readonly directory: string };
+type Options = { readonly hasShim: boolean; readonly queuesCount: number; readonly extra?: readonly string[] };
+
+/** The VM stays paused and its clocks are fixed, so that two processes have the same state. */
+async function start(build: QemuBuild, { hasShim, queuesCount, extra = [] }: Options): Promise<Qemu> {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-saving-"));
+  const words = [
+    ..."-S -nodefaults -display none -machine q35 -accel tcg -m 64 -rtc base=2020-01-01,clock=vm".split(" "),
+    ...addKubevirtDevices(["-device", "virtio-net-pci,romfile="], "null"),
+    ...["-blockdev", "null-co,node-name=disk,read-zeroes=on"],
+    ...["-device", `virtio-blk-pci,id=disk0,drive=disk,addr=${DISK_SLOT},num-queues=${queuesCount},ioeventfd=off`],
+    ...["-qmp", `unix:${directory}/qmp,server=on,wait=off`, "-global", "migration.send-configuration=off"],
+    ...["-qtest", `unix:${directory}/qtest,server=on,wait=off`, "-D", `${directory}/log`, ...extra],
+  ];
+  const env = { ...process.env, LD_PRELOAD: hasShim ? SHIM_PATH : "" };
+  const child = spawn("setpriv", ["--pdeathsig", "KILL", build.binary, ...words], { env, stdio: "ignore" });
+  const exited = once(child, "exit");
+  cleanUps.push(async () => {
+    child.kill("SIGKILL");
+    await exited;
+    rmSync(directory, { recursive: true });
+  });
+  const qmp = await connectWithRetry(join(directory, "qmp"), { withinMs: 30_000 });
+  return { pid: present(child.pid, "QEMU's pid"), qmp, directory };
+}
+
+/** Accesses registers as a guest would, through QEMU's qtest protocol. */
+async function writeRegisters({ directory }: Qemu, commands: readonly string[]): Promise<void> {
+  const socket = connect(join(directory, "qtest"));
+  const replies = createInterface(socket)[Symbol.asyncIterator]();
+  for (const command of commands) {
+    socket.write(`${command}\n`);
+    expect((await replies.next()).value).toBe("OK");
+  }
+  socket.destroy();
+}
+
+const writePciConfig = (slot: number, offset: number, value: number): string[] => [
+  `outl 0xcf8 ${0x8000_0000 + (slot << 11) + offset}`,
+  `outl 0xcfc ${value}`,
+];
+
+/** Enables the disk's last queue with a size of its own, and leaves marks in a queue that may not exist and in the chipset. */
+const listWrites = (queuesCount: number): string[] => [
+  ...writePciConfig(DISK_SLOT, 0x20, DISK_REGISTERS),
+  ...writePciConfig(DISK_SLOT, 0x04, 6),
+  `writew ${DISK_REGISTERS + QUEUE.select} ${queuesCount - 1}`,
+  `writew ${DISK_REGISTERS + QUEUE.size} 16`,
+  `writel ${DISK_REGISTERS + QUEUE.descriptors} 0x1230000`,
+  `writel ${DISK_REGISTERS + QUEUE.available} 0x1231000`,
+  `writel ${DISK_REGISTERS + QUEUE.used} 0x1232000`,
+  `writew ${DISK_REGISTERS + QUEUE.enable} 1`,
+  `writew ${DISK_REGISTERS + QUEUE.select} 700`,
+  `writel ${DISK_REGISTERS + QUEUE.used + 4} 0x4d41524b`, // "MARK"
+  ...writePciConfig(CHIPSET_SLOT, 0xf0, CHIPSET_REGISTERS + 1),
+  `writel ${CHIPSET_REGISTERS + 0x3ff0} 0x50494843`, // "CHIP"
+];
+
+const listMissingMarks = (state: Buffer): string[] =>
+  ["MARK", "CHIP", "virtio/ringsize"].filter((mark) => !state.includes(mark));
+
+async function save({ qmp, directory }: Qemu): Promise<Buffer> {
+  const filename = join(directory, "state");
+  await qmp.execute("xen-save-devices-state", { filename, live: false });
+  return readFileSync(filename);
+}
+
+const findDifference = (one: Buffer, other: Buffer): number | undefined =>
+  one.equals(other) ? undefined : one.findIndex((byte, at) => byte !== other[at]);
+
+describe.each(builds)("$name", (build) => {
+  const startBoth = (options: Omit<Options, "hasShim">): Promise<[stock: Qemu, withShim: Qemu]> =>
+    Promise.all([start(build, { ...options, hasShim: false }), start(build, { ...options, hasShim: true })]);
+
+  test.each([1, 200, 1024])("the state is that of stock QEMU, with a disk of %i queues", async (queuesCount) => {
+    const [stock, fast] = await startBoth({ queuesCount });
+    const shim = openShim(fast.pid);
+    expect(shim.slowSavingReason).toBeUndefined();
+    shim.close();
+    expect(findDifference(await save(fast), await save(stock))).toBeUndefined();
+    await Promise.all([stock, fast].map((qemu) => writeRegisters(qemu, listWrites(queuesCount))));
+    const state = await save(fast);
+    expect(listMissingMarks(state)).toEqual([]);
+    expect(findDifference(state, await save(stock))).toBeUndefined();
+  });
+
+  test("a state loads alike with and without the shim", async () => {
+    const queuesCount = 200;
+    const primary = await start(build, { hasShim: true, queuesCount });
+    await writeRegisters(primary, listWrites(queuesCount));
+    await save(primary);
+    const [stock, fast] = await startBoth({ queuesCount, extra: ["-incoming", `exec:cat ${primary.directory}/state`] });
+    for (const { qmp } of [stock, fast]) {
+      while ((await qmp.execute("query-status", {})).status === "inmigrate") {
+        await sleep(10);
+      }
+    }
+    const loaded = await save(fast);
+    expect(listMissingMarks(loaded)).toEqual([]);
+    expect(findDifference(loaded, await save(stock))).toBeUndefined();
+  });
+
+  test("a save visits neither unused queues nor single bytes of the chipset", async () => {
+    const qemu = await start(build, { hasShim: true, queuesCount: 1 });
+    await qemu.qmp.execute("human-monitor-command", { "command-line": "trace-event vmstate_save_state_loop on" });
+    await save(qemu);
+    const log = readFileSync(join(qemu.directory, "log"), "utf8");
+    expect(new Set(log.match(/(?<=virtqueues|modern_state|ICH9LPC)\/(vqs?|chip_config)\[\d+\]/g))).toEqual(
+      new Set(["/vq[0]", "/vqs[0]", "/chip_config[1]"]),
+    );
+  });
+
+  test("virtio-serial has no eventfds unless the command line asks for them, and SCSI keeps its own", async () => {
+    const extra = ["-device", "virtio-serial-pci,id=explicit,ioeventfd=on"];
+    const { qmp } = await start(build, { hasShim: true, queuesCount: 1, extra });
+    const read = (id: string): Promise<unknown> =>
+      qmp.execute("qom-get", { path: `/machine/peripheral/${id}`, property: "ioeventfd" });
+    expect(await Promise.all(["serial-bus", "explicit", "scsi0"].map(read))).toEqual([false, true, true]);
+  });
+});
