@@ -13,8 +13,8 @@ import { WIRE_BLOCK_BYTES } from "../../core/frames.ts";
 import { type PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 
-const BLOCK_WORDS = WIRE_BLOCK_BYTES / 4;
-const PAGE_WORDS = PAGE_BYTES / 4;
+const BLOCK_WORDS = WIRE_BLOCK_BYTES / 8;
+const PAGE_WORDS = PAGE_BYTES / 8;
 const STATE_MASK_BLOCKS = 32;
 /** The table has room for 8 MiB of pages. A guest that writes little touches little of that memory. */
 const PLACES = 2048;
@@ -43,12 +43,16 @@ export class DeltaBuffer {
   }
 }
 
+/** Two views of the same bytes. */
+type EpochPages = { readonly pages: Buffer; readonly words: BigInt64Array };
+
 export class SentPages {
   readonly #placeOf = new Map<number, number>();
   readonly #pageAt = new Float64Array(PLACES).fill(-1);
   /** 1 where the page was written again since the hand last passed its place. */
   readonly #isUsed = new Uint8Array(PLACES);
-  readonly #sent = new Int32Array(PLACES * PAGE_WORDS);
+  readonly #sent = new BigInt64Array(PLACES * PAGE_WORDS);
+  readonly #sentBytes = Buffer.from(this.#sent.buffer);
   #hand = 0;
 
   /**
@@ -59,11 +63,15 @@ export class SentPages {
     whole.clear();
     deltas.clear(runs.pageCount);
     const words = wordsOf(pages);
+    const source = { pages, words };
     let at = 0;
     for (let run = 0; run < runs.length; run += 1) {
       const end = runs.start(run) + runs.count(run);
       for (let page = runs.start(run); page < end; page += 1, at += 1) {
-        if (this.#addDelta(page, words, at * PAGE_WORDS, deltas)) {
+        const place = this.#placeOf.get(page);
+        if (place !== undefined) {
+          this.#isUsed[place] = 1;
+          this.#addDelta(place, source, at, deltas);
           continue;
         }
         this.#sent.set(words.subarray(at * PAGE_WORDS, (at + 1) * PAGE_WORDS), this.#takePlace(page) * PAGE_WORDS);
@@ -94,30 +102,27 @@ export class SentPages {
     return place;
   }
 
-  /** False when the page is not known. */
-  #addDelta(page: number, words: Int32Array, from: number, deltas: DeltaBuffer): boolean {
-    const place = this.#placeOf.get(page);
-    if (place === undefined) {
-      return false;
+  #addDelta(place: number, { pages, words }: EpochPages, at: number, deltas: DeltaBuffer): void {
+    // Many dirty pages are unchanged. The native comparison is faster, and loads the others into the CPU's cache.
+    const sentStart = place * PAGE_BYTES;
+    if (
+      pages.compare(this.#sentBytes, sentStart, sentStart + PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES) === 0
+    ) {
+      return;
     }
-    this.#isUsed[place] = 1;
+    const from = at * PAGE_WORDS;
     const sent = place * PAGE_WORDS;
-    const low = takeChanges(words, from, this.#sent, sent, deltas);
-    const high = takeChanges(words, from + PAGE_WORDS / 2, this.#sent, sent + PAGE_WORDS / 2, deltas);
-    if ((low | high) !== 0) {
-      const index = deltas.pageCount;
-      deltas.pages[index] = page;
-      deltas.masks[2 * index] = low;
-      deltas.masks[2 * index + 1] = high;
-      deltas.pageCount = index + 1;
-    }
-    return true;
+    const index = deltas.pageCount;
+    deltas.pages[index] = this.#pageAt[place] as number;
+    deltas.masks[2 * index] = takeChanges(words, from, this.#sent, sent, deltas);
+    deltas.masks[2 * index + 1] = takeChanges(words, from + PAGE_WORDS / 2, this.#sent, sent + PAGE_WORDS / 2, deltas);
+    deltas.pageCount = index + 1;
   }
 }
 
 /** Finds what has changed in the device state, most of which is as it was an epoch ago. */
 export class SentState {
-  #sent = new Int32Array(0);
+  #sent = new BigInt64Array(0);
   #bytes = 0;
   masks = new Uint32Array(0);
   readonly changes = new DeltaBuffer();
@@ -158,9 +163,9 @@ export class SentState {
  */
 // eslint-disable-next-line max-params -- places in two arrays, without an object for each call
 function takeChanges(
-  words: Int32Array,
+  words: BigInt64Array,
   from: number,
-  sent: Int32Array,
+  sent: BigInt64Array,
   sentFrom: number,
   changes: DeltaBuffer,
   blocks = 32,
@@ -171,13 +176,9 @@ function takeChanges(
   for (let block = 0; block < blocks; block += 1) {
     const at = from + block * BLOCK_WORDS;
     const sentAt = sentFrom + block * BLOCK_WORDS;
-    let different = 0;
-    for (let word = 0; word < BLOCK_WORDS; word += 1) {
-      different |= (words[at + word] as number) ^ (sent[sentAt + word] as number);
-    }
-    if (different !== 0) {
+    if (!isSameBlock(words, at, sent, sentAt)) {
       for (let word = 0; word < BLOCK_WORDS; word += 1) {
-        const value = words[at + word] as number;
+        const value = words[at + word] as bigint;
         out[outAt + word] = value;
         sent[sentAt + word] = value;
       }
@@ -189,8 +190,22 @@ function takeChanges(
   return mask >>> 0;
 }
 
-function wordsOf(bytes: Buffer): Int32Array {
-  return new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2);
+/** Unrolled and by 64 bits, which V8 compares without allocating: half the time of a loop over 32-bit words. */
+function isSameBlock(one: BigInt64Array, at: number, other: BigInt64Array, otherAt: number): boolean {
+  return (
+    one[at] === other[otherAt] &&
+    one[at + 1] === other[otherAt + 1] &&
+    one[at + 2] === other[otherAt + 2] &&
+    one[at + 3] === other[otherAt + 3] &&
+    one[at + 4] === other[otherAt + 4] &&
+    one[at + 5] === other[otherAt + 5] &&
+    one[at + 6] === other[otherAt + 6] &&
+    one[at + 7] === other[otherAt + 7]
+  );
+}
+
+function wordsOf(bytes: Buffer): BigInt64Array {
+  return new BigInt64Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 3);
 }
 
 function roundUp(value: number, unit: number): number {
