@@ -14,6 +14,8 @@ export function addKubevirtDevices(machine: readonly string[], agentChannel: str
   let portsCount = 0;
   const plugged = [
     ...machine,
+    // As libvirt does. The engine finds the threads whose priority it raises by their names.
+    ...["-name", "debug-threads=on"],
     ...["-device", "VGA,vgamem_mb=16,bus=pcie.0,addr=1"],
     ...["-device", "virtio-scsi-pci,id=scsi0"],
     ...["-device", "virtio-serial-pci,id=serial-bus"],
