@@ -1922,7 +1922,28 @@ spec:
                           - softDirty
                           - comparison
                           - none
-                        description: How changed pages are found.
+                        description: "The dirty-page tracker, for clients of earlier releases: none also stands for
+                          dirtyLog. Use tracking.method."
+                      tracking:
+                        description: How the engine finds dirty pages; absent while no engine reports.
+                        type: object
+                        properties:
+                          method:
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                            description: "The tracker in use: dirtyLog, userfaultfd, softDirty, comparison or none."
+                          passedOver:
+                            description: The preferred trackers that do not work with this QEMU, each with the reason.
+                            maxItems: 8
+                            type: array
+                            items:
+                              type: string
+                              minLength: 1
+                              maxLength: 1024
+                            x-kubernetes-list-type: atomic
+                        required:
+                          - method
                       disks:
                         maxItems: 64
                         type: array
@@ -5893,13 +5914,15 @@ spec:
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       terminationGracePeriodSeconds: 40
-      # The agent's ports are named here, where Prometheus finds them and the scheduler does not reserve them: a node would take no
-      # second pod that reserves the same ports.
       initContainers:
-        - name: ports
+        # Tries what works on this node. Doctor and placement read the result from its termination message.
+        - name: node-probe
           image: docker.io/twinrun/twinrun:0.1.0
           imagePullPolicy: IfNotPresent
-          args: [--version]
+          # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
+          args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
+          # The agent's ports are named here, where Prometheus finds them and the scheduler does not reserve them: a node would take
+          # no second pod that reserves the same ports.
           ports:
             - { name: heartbeat, containerPort: 7001 }
             - { name: metrics, containerPort: 9443 }
@@ -5908,10 +5931,13 @@ spec:
             requests:
               cpu: 100m
               memory: 256Mi
+          # Not privileged, so that it gets the node's default seccomp profile, as a launcher does. It attaches to its own child as
+          # an engine attaches to QEMU, for which hardened nodes require SYS_PTRACE.
           securityContext:
+            runAsUser: 0
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+            capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
           image: docker.io/twinrun/twinrun:0.1.0
