@@ -17,10 +17,11 @@ import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { type PgbenchResult, runPgbench, waitForPostgres } from "../lab/clients/pgbench.ts";
 import { LabClient } from "../lab/kubernetes/lab-client.ts";
 import { askLab, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
-import { findLongestWait, stopWitnesses, sumVerdicts, type Witness } from "../lab/load.ts";
+import { findLongestWait, stopWitnesses, sumVerdicts, type Witness, type WitnessResult } from "../lab/load.ts";
 import { type Check, checkClients, checkOfStop, checkPgbench, concludeDemo, concludeOnSignal } from "./checks.ts";
 import { Narrator } from "./narrator.ts";
 import { Shell } from "./shell.ts";
+import { SilenceProbe } from "./silence-probe.ts";
 
 export const guest = "shop";
 export const address = "10.77.0.61";
@@ -32,6 +33,11 @@ const bootTellMs = 30_000;
 const moveMsMax = 60_000;
 /** What a witness waits for a reply before it calls it lost; far above any takeover. */
 const stallMs = 120_000;
+/** The load leaves an emulated VM idle time, as a production VM has; otherwise clients mostly wait for each other. */
+const thinkMs = 500;
+const pgbenchRate = 2;
+/** Clients record waits from this length on. */
+const gapMs = 50;
 export const inLab = (name: string): string => relative(root, join(labDirectory, name));
 
 /** A row of the table in the end. */
@@ -50,6 +56,9 @@ export class ClusterDemo {
   readonly #rows: Row[] = [];
   #witnesses: Witness[] = [];
   #pgbench: Promise<PgbenchResult> | undefined;
+  #probe: SilenceProbe | undefined;
+  /** When the clients had connected and warmed up. */
+  #steadySinceMs = 0;
 
   constructor({ kubeconfigPath, clientNamespace }: LabFacts, narrator: Narrator, shell: Shell) {
     this.narrator = narrator;
@@ -107,7 +116,7 @@ export class ClusterDemo {
   /** Connections are opened once and never again. */
   async startClients(pgbenchSeconds: number): Promise<void> {
     const client = this.client;
-    const base = { host: address, connectionsCount: 4, thinkMs: 100, stallMs };
+    const base = { host: address, connectionsCount: 4, thinkMs, gapMs, stallMs };
     const redis = { ...base, mode: "increment" as const, session: `witness-${Date.now()}` };
     this.#witnesses = [
       { name: "synced requests", guest, client: startClient(client, "counted", base) },
@@ -115,8 +124,14 @@ export class ClusterDemo {
       { name: "postgres ledger", guest, client: startClient(client, "ledger", { ...base, firstConnection: 1000 }) },
     ];
     this.narrator.announce("pgbench works with two clients, and three more clients count every answer");
-    this.#pgbench = runPgbench(client, { host: address, clientsCount: 2, durationSeconds: pgbenchSeconds });
-    await sleep(10_000);
+    this.#probe = new SilenceProbe(client, address);
+    const started = Promise.withResolvers<unknown>();
+    const load = { host: address, clientsCount: 2, rate: pgbenchRate, durationSeconds: pgbenchSeconds };
+    this.#pgbench = runPgbench(client, { ...load, onProgress: started.resolve });
+    await Promise.race([started.promise, this.#pgbench]);
+    await sleep(4_000);
+    this.#steadySinceMs = Date.now();
+    await sleep(6_000);
   }
 
   /** The guest, once it is protected. */
@@ -156,24 +171,44 @@ export class ClusterDemo {
     const endMs = Date.now();
     const results = await stopWitnesses(this.#witnesses);
     const verdicts = sumVerdicts(results);
-    const waits = this.#incidents.map(({ what, atMs }, index): Row => {
-      const wait = findLongestWait(results, guest, atMs, this.#incidents[index + 1]?.atMs ?? endMs);
-      return [`longest wait for a reply: ${what}`, `${wait.toFixed(0)} ms`];
-    });
     this.narrator.table("What the clients saw", [
       ["connections opened / survived", `${verdicts.connections} / ${verdicts.survived}`],
       ["replies, each checked", String(verdicts.replies)],
       ["lost / duplicated / reordered", `${verdicts.lost} / ${verdicts.duplicated} / ${verdicts.reordered}`],
       ["connections broken / wrong answers", `${verdicts.broken} / ${verdicts.wrong}`],
-      ...waits,
-      ["pgbench transactions lost", `${lostCount} of ${transactionsCount}, ${tps.toFixed(1)} /s`],
+      ...this.#listWaits(results, endMs),
+      [
+        "pgbench transactions lost",
+        `${lostCount} of ${transactionsCount}, ${tps.toFixed(1)} /s (limit ${pgbenchRate})`,
+      ],
       ["accounts, tellers, branches, history", sumsAgree ? "agree" : "DISAGREE"],
       ...this.#rows,
     ]);
     return [checkClients(verdicts), checkPgbench("while the faults happen", pgbench)];
   }
 
+  #listWaits(results: readonly WitnessResult[], endMs: number): readonly Row[] {
+    const probe = present(this.#probe, "the probe");
+    const formatWait = (ms: number): string => (ms < gapMs ? `under ${gapMs} ms` : `${ms.toFixed(0)} ms`);
+    const faultAtMs = this.#incidents[0]?.atMs ?? endMs;
+    const waitsBefore = results
+      .flatMap(({ result }) => result.gaps)
+      .filter(({ startedAtMs, ms }) => startedAtMs >= this.#steadySinceMs && startedAtMs + ms < faultAtMs)
+      .map(({ ms }) => ms);
+    return [
+      ["longest wait for a reply: before the fault", formatWait(Math.max(0, ...waitsBefore))],
+      ...this.#incidents.flatMap(({ what, atMs }, index): Row[] => {
+        const untilMs = this.#incidents[index + 1]?.atMs ?? endMs;
+        return [
+          [`longest wait for a reply: ${what}`, formatWait(findLongestWait(results, guest, atMs, untilMs))],
+          [`longest silence of the VM: ${what}`, `${probe.findLongestSilence(atMs, untilMs)} ms`],
+        ];
+      }),
+    ];
+  }
+
   close(): void {
+    this.#probe?.stop();
     this.cluster.cluster.close();
   }
 }
