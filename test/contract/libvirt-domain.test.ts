@@ -157,6 +157,23 @@ withLibvirt("libvirt", () => {
     expect(() => openShim(pid)).toThrow(/could not be copied.*free disk space/);
   });
 
+  test("starts QEMU although the hook's volume is noexec, and the error has the fix", async () => {
+    const volume = join(folder, "kubevirt-hooks");
+    const runInPod = (...command: string[]): Buffer =>
+      execFileSync("nsenter", ["--mount", `--target=${virsh.child.pid ?? 0}`, ...command]);
+    await virsh.run("version"); // Its mount namespace exists once it replies.
+    mkdirSync(volume);
+    runInPod("mount", "-t", "tmpfs", "-o", "noexec", "tmpfs", volume);
+    try {
+      expect(await deliverShim(shim, `/proc/${virsh.child.pid ?? 0}/root${volume}`)).toBe(false);
+      const paths = { shimPath: join(volume, "lib/twinrun-shim.so"), emulatorPath: undefined };
+      const pid = await startDomain(planDomainEdit(given, { ...request, ...paths }));
+      expect(() => openShim(pid)).toThrow(/noexec; mount the kubelet's directory/);
+    } finally {
+      runInPod("umount", volume);
+    }
+  });
+
   test.each<[VmiShape, runState: string]>([
     ["primary", "prelaunch"],
     ["standby", "inmigrate"],

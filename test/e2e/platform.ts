@@ -18,6 +18,7 @@ import { collectOutput } from "../lab/command-output.ts";
 import { etcdImage, provideTwinrunImages } from "../lab/kubernetes/images.ts";
 import { type LabKubevirt, startKubevirt } from "../lab/kubernetes/kubevirt/lab-kubevirt.ts";
 import {
+  type LauncherProfile,
   provideContainerDisk,
   provideKernelImage,
   provideLauncherImage,
@@ -43,6 +44,8 @@ export type PlatformOptions = {
   readonly installChart?: (platform: Platform) => Promise<void>;
   /** Other releases whose images the nodes get; the first of them is installed instead of the present one. */
   readonly releases?: readonly Release[];
+  /** Default: strict. */
+  readonly launcherProfile?: LauncherProfile;
   /** The cluster has what hook.mode=Plugin needs. */
   readonly hasPlugins?: true;
   readonly say: (line: string) => void;
@@ -66,7 +69,7 @@ export function chartValues(store: PlatformOptions["store"]): {
 /** Resolves when everything of Twinrun is ready. */
 export async function startPlatform(options: PlatformOptions): Promise<Platform> {
   const { kinds, containerDisks = [], releases = [], say } = options;
-  const launcher = await provideLauncherImage(say);
+  const launcher = await provideLauncherImage(say, options.launcherProfile);
   const own = options.images ?? (await provideTwinrunImages(say));
   const images = [launcher.archive, ...own, ...releases.flatMap((each) => each.images)];
   const disks: Record<string, string> = { ...options.webImages };

@@ -25,7 +25,7 @@ import { collectOutput } from "../lab/command-output.ts";
 import { cachePath, lockFile } from "../lab/images.ts";
 
 /** Commits of the releases that people may come from, and go back to. Add one for each release. */
-export const earlierReleases = ["ffce80a"] as const;
+export const earlierReleases = ["ffce80a", "377fd027"] as const;
 
 export type Release = {
   /** The tag of its images. */

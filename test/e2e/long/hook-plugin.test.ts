@@ -1,10 +1,11 @@
-/** hook.mode is changed to Plugin and back under a guest that runs: each new instance gets the hook of the mode, and takes over. */
+/** hook.mode goes through all its values under a guest that runs: each new instance gets the hook of the mode, and takes over. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { GUEST_LABEL } from "../../../src/api/vmi-contract.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readObjects, readText } from "../../../src/lib/json-merge.ts";
+import { hookImage } from "../../lab/kubernetes/images.ts";
 import { chartValues, type Platform, startPlatform, systemNamespace } from "../platform.ts";
 import { component, coreFaults } from "../strikes.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "../witness.ts";
@@ -79,6 +80,22 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
       expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
     },
     2 * faultMsMax,
+  );
+
+  test(
+    "a standby whose hook is a network binding takes over",
+    async () => {
+      const binding = { twinrun: { sidecarImage: hookImage, domainAttachmentType: "managedTap" } };
+      const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: "kubevirt", name: "kubevirt" };
+      await platform.cluster.patch(kubevirt, { spec: { configuration: { network: { binding } } } });
+      await changeMode("NetworkBinding");
+      await endure("the standby's VirtualMachineInstance is deleted by hand");
+      await endure("a user asks for a switchover");
+      const { items } = await platform.cluster.list(kindOf("kubevirt.io/v1", "VirtualMachineInstance"));
+      const interfaces = items.flatMap((vmi) => readObjects(vmi, "spec", "domain", "devices", "interfaces"));
+      expect(interfaces.map((nic) => readText(nic, "binding", "name"))).toEqual(["twinrun", "twinrun"]);
+    },
+    3 * faultMsMax,
   );
 
   testNothingLost(() => witness);

@@ -73,7 +73,14 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   beforeAll(async () => {
     earlier = await provideEarlierRelease(commit, say);
     next = await provideNextProtocol(say);
-    platform = await startPlatform({ store: "etcd", kinds: [common.kind], releases: [earlier, next], say });
+    // The earlier releases cannot protect a VM in the strict launcher.
+    platform = await startPlatform({
+      store: "etcd",
+      kinds: [common.kind],
+      releases: [earlier, next],
+      launcherProfile: "permissive",
+      say,
+    });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -35,6 +35,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { cachePath, lockFile } from "../images.ts";
 import { writeDockerArchive, writeTar } from "./docker-archive.ts";
+import { provideImageShim } from "./image-shim.ts";
 import { requireDebianRoot, requirePrograms } from "./programs.ts";
 
 const checkout = join(import.meta.dirname, "../../..");
@@ -86,7 +87,7 @@ export async function provideTwinrunImages(say: Say): Promise<readonly string[]>
   try {
     const base = provideLayer(folder, "base", hashOf(listBaseFiles()), fillBase);
     const modules = provideLayer(folder, "modules", hashOf([join(checkout, "package-lock.json")]), fillModules);
-    const source = await provideSource(folder, [base, modules]);
+    const source = await provideSource(folder, [base, modules], await provideImageShim(say));
     const etcd = provideLayer(folder, "etcd", hashOf(listLoaded(findEtcd())), fillEtcd);
     const etcdConfig = { Entrypoint: ["etcd"], Env: [searchPath], User: "65532:65532" };
     return [
@@ -191,8 +192,6 @@ function fillEtcd(root: string): void {
   mkdirSync(join(root, "var/lib/etcd"), { recursive: true });
 }
 
-const shimPath = join(checkout, "build/twinrun-shim.so");
-
 const listSource = (): string[] =>
   ["src", "build/console"]
     .flatMap((folder) => readdirSync(join(checkout, folder), { recursive: true, withFileTypes: true }))
@@ -201,8 +200,8 @@ const listSource = (): string[] =>
     .sort();
 
 /** What is in the checkout, and the hook's code as Node compiled it. */
-async function provideSource(folder: string, below: readonly Layer[]): Promise<Layer> {
-  execFileSync("bash", ["config/tools/setup.sh", "shim", "pages"], { cwd: checkout, stdio: "ignore" });
+async function provideSource(folder: string, below: readonly Layer[], shimPath: string): Promise<Layer> {
+  execFileSync("bash", ["config/tools/setup.sh", "pages"], { cwd: checkout, stdio: "ignore" });
   const key = hashOf(
     [...listSource(), shimPath, join(checkout, "package.json")],
     below.map(({ hash }) => hash),
@@ -214,7 +213,7 @@ async function provideSource(folder: string, below: readonly Layer[]): Promise<L
       for (const layer of below) {
         execFileSync("tar", ["--extract", "--file", layer.path, "--directory", root]);
       }
-      fillSource(root);
+      fillSource(root, shimPath);
       await compileHook(root);
       writeTar(path, root, ["disk", ...["package.json", "src", "build", ".cache"].map((part) => join(home, part))]);
     } finally {
@@ -224,7 +223,7 @@ async function provideSource(folder: string, below: readonly Layer[]): Promise<L
   return { path, hash: key };
 }
 
-function fillSource(root: string): void {
+function fillSource(root: string, shimPath: string): void {
   const target = join(root, home);
   for (const path of listSource()) {
     const copy = join(target, path.slice(checkout.length));
@@ -233,8 +232,8 @@ function fillSource(root: string): void {
   }
   copyFileSync(join(checkout, "package.json"), join(target, "package.json"));
   mkdirSync(join(target, "build"), { recursive: true });
-  copyFileSync(shimPath, join(target, "build", basename(shimPath)));
   execFileSync(findNode(), ["src/main/smoke-test-disk.ts", join(root, "disk")], { cwd: checkout });
+  copyFileSync(shimPath, join(target, "build/twinrun-shim.so"));
 }
 
 /** Starts the hook once, in the image and as its user, both of which are part of the compiled code's name; ends it in order. */

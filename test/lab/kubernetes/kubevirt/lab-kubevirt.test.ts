@@ -227,6 +227,9 @@ describeLab("KubeVirt of the lab", () => {
       expect(await lab.nodeExec(node, ["cat", `/proc/${pid}/maps`])).toContain("twinrun-shim.so");
       const status = await lab.nodeExec(node, ["cat", `/proc/${pid}/status`]);
       expect(status).toMatch(/^Uid:\s+107\s+107\s+107\s+107$/m);
+      expect(status).toMatch(/^Name:\s+qemu-kvm$/m);
+      const capability = await lab.nodeExec(node, ["getcap", `/proc/${pid}/root/usr/libexec/qemu-kvm`]);
+      expect(capability).toContain("cap_net_bind_service=ep");
       expect(status).toMatch(/^CapEff:\s+0+$/m);
       const monitor = `/proc/${pid}/root/var/run/kubevirt-private/twinrun.qmp`;
       await lab.nodeExec(node, ["test", "-S", monitor]);

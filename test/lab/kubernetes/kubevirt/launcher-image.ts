@@ -34,7 +34,14 @@ const run = promisify(execFile);
 
 export class LauncherImageFailure extends Failure<{ readonly code: "LauncherImageNotBuilt" | "DebianNotUnpacked" }> {}
 
+/**
+ * `strict`: QEMU has KubeVirt's file capability, and the pod has the seccomp profile RuntimeDefault, which denies userfaultfd.
+ * `permissive`: neither, for releases that cannot protect a VM otherwise.
+ */
+export type LauncherProfile = "strict" | "permissive";
+
 export type LauncherImage = {
+  readonly profile: LauncherProfile;
   /** The docker-archive. */
   readonly archive: string;
   /** What its QEMU has, as labels of nodes say it: versioned q35 machines and processor models that emulation has in full. */
@@ -56,23 +63,29 @@ export const containerDiskImage = "docker.io/lab/container-disk:1";
 const recipe = join(import.meta.dirname, "launcher/recipe.sh");
 const programPath = "usr/share/virt-launcher";
 
-export async function provideLauncherImage(say: Say = () => undefined): Promise<LauncherImage> {
+export async function provideLauncherImage(
+  say: Say = () => undefined,
+  profile: LauncherProfile = "strict",
+): Promise<LauncherImage> {
   const { path: base, hash: baseHash } = await provideBase(say);
   const files = await listProgramFiles();
   const efi = listEfiFiles();
   const hashes = [baseHash, ...(await hashFiles(files)), ...(await Promise.all([...efi.values()].map(hashFile)))];
-  const archive = await provideArchive("virt-launcher", hashes, async (directory) => {
+  const archive = await provideArchive("virt-launcher", [profile, ...hashes], async (directory) => {
     const program = join(directory, "program");
     await writeProgram(program, files);
     for (const [path, source] of efi) {
       await mkdir(dirname(join(program, path)), { recursive: true });
       await cp(source, join(program, path), { dereference: true });
     }
+    if (profile === "permissive") {
+      await run("tar", ["--extract", "--file", join(base, "permissive.tar"), "--directory", program]);
+    }
     await link(join(base, "base.tar"), join(directory, "base.tar"));
     const layer = await makeLayer(directory, program, "program.tar");
     writeArchive(directory, launcherImageName, [{ name: "base.tar", hash: baseHash }, layer]);
   });
-  return { archive, machineTypes: await readMachineTypes(base), cpuModels: await readCpuModels(base) };
+  return { profile, archive, machineTypes: await readMachineTypes(base), cpuModels: await readCpuModels(base) };
 }
 
 /** This machine's OVMF, by the paths that KubeVirt's image has for it. Without it guests with UEFI do not start. */

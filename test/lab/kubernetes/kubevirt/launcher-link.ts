@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../../src/lib/assert.ts";
 import { type DomainReport } from "./domain-report.ts";
-import { findLauncher, type LauncherProcess } from "./pod-processes.ts";
+import { findLauncher, hasQemu, type LauncherProcess } from "./pod-processes.ts";
 import { podPaths, type Vmi } from "./vmi.ts";
 
 export type LauncherCommand = "pause" | "unpause" | "reset" | "shutdown" | "destroy";
@@ -38,6 +38,7 @@ export class LauncherLink {
   #launcher: LauncherProcess | undefined;
   #isStopped = false;
   #isSyncing = false;
+  #hasFoundQemu = false;
   #mustSync = false;
 
   constructor(options: LinkOptions) {
@@ -122,6 +123,14 @@ export class LauncherLink {
   }
 
   #take(report: DomainReport): void {
+    if (!this.#hasFoundQemu && ["running", "paused"].includes(report.state)) {
+      // virt-handler needs the process to set its limits and CPU affinity.
+      this.#hasFoundQemu = hasQemu(present(this.#launcher, "the launcher whose events are read"));
+      if (!this.#hasFoundQemu) {
+        this.#setTrouble("no QEMU process found among the children of virt-launcher-monitor");
+        return;
+      }
+    }
     this.#report = report;
     this.#options.onChange();
     this.sync();

@@ -23,6 +23,15 @@ export function findLauncher(podUid: string): LauncherProcess | undefined {
   return undefined;
 }
 
+/** As virt-handler's GetQEMUProcess: a child of the launcher's monitor, by the prefix of its process name. */
+export function hasQemu(launcher: LauncherProcess): boolean {
+  const monitor = readParent(launcher.pid);
+  return readdirSync("/proc")
+    .filter((name) => /^[0-9]+$/.test(name))
+    .map(Number)
+    .some((pid) => /^qemu-(system|kvm)/.test(readProc(pid, "comm")) && readParent(pid) === monitor);
+}
+
 function isLauncherOf(pid: number, podUid: string): boolean {
   return (
     readProc(pid, "cgroup").includes(podUid) && /\/bin\/node\0.*\/virt-launcher[.]ts\0/.test(readProc(pid, "cmdline"))

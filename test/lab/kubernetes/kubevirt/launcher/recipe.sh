@@ -1,9 +1,11 @@
 #!/bin/bash
-# Builds the file system of the virt-launcher image: Debian 13 with QEMU 10 and libvirt, and the user `qemu` of KubeVirt's images.
+# Builds the file system of the virt-launcher image: Debian 13 with QEMU 10 and libvirt, laid out as KubeVirt's image is
+# (cmd/virt-launcher/BUILD.bazel and rpm/BUILD.bazel there).
 #
 # usage: recipe.sh OUT      OUT is an empty directory; the caller renames it when this script ends well. Needs root.
 # Leaves in OUT: base.tar, manifest.txt (every package with its version), machines.txt and cpu-models.json (what this QEMU offers
-# under emulation). The launcher's program is a layer of its own, see launcher-image.ts.
+# under emulation). The launcher's program is a layer of its own, see launcher-image.ts. Also permissive.tar, a layer with a
+# QEMU that has no file capability, and compiler/, the root in which ../../image-shim.ts builds the shim.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(cd "$1" && pwd)
@@ -23,12 +25,15 @@ if [ -d /etc/apt/apt.conf.d ]; then # A proxy that the machine needs is needed i
   grep -rhi '^ *acquire::.*proxy' /etc/apt/apt.conf /etc/apt/apt.conf.d 2>/dev/null >"$root/etc/apt/apt.conf.d/90proxy" || true
 fi
 
-echo "  QEMU and libvirt"
+echo "  QEMU, libvirt, and the compiler for the shim"
 {
   DEBIAN_FRONTEND=noninteractive chroot "$root" apt-get -q update &&
+    cp -a "$root" "$out/compiler" &&
+    DEBIAN_FRONTEND=noninteractive chroot "$out/compiler" apt-get install --yes --no-install-recommends gcc libc6-dev &&
+    chroot "$out/compiler" apt-get clean &&
     DEBIAN_FRONTEND=noninteractive chroot "$root" apt-get -q -y --no-install-recommends install \
       qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu \
-      libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso
+      libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso libcap2-bin
 } >>"$out/setup.log" 2>&1 || { tail -n 20 "$out/setup.log" >&2; exit 1; }
 # shellcheck disable=SC2016 # dpkg-query fills these in, not the shell.
 chroot "$root" dpkg-query --show --showformat '${Package} ${Version}\n' >"$out/manifest.txt"
@@ -40,9 +45,15 @@ done | chroot "$root" qemu-system-x86_64 -machine none -accel tcg -display none 
   grep '"id": "query-cpu-definitions"' >"$out/cpu-models.json"
 
 echo "  file system"
+tar --create --file "$out/permissive.tar" --numeric-owner --directory "$root" ./usr/bin/qemu-system-x86_64
+# The dynamic loader ignores LD_PRELOAD for a program that has a file capability.
+mv "$root/usr/bin/qemu-system-x86_64" "$root/usr/libexec/qemu-kvm"
+rm -f "$root"/usr/bin/{kvm,qemu-system-amd64}
+chroot "$root" setcap cap_net_bind_service=ep /usr/libexec/qemu-kvm
+ln -sfn bash "$root/usr/bin/sh"
 # KubeVirt's user. Whoever has this id in Debian runs nothing in the image.
 sed -i '/^[^:]*:[^:]*:107:/d' "$root/etc/passwd" "$root/etc/group"
-echo 'qemu:x:107:107::/var/run/kubevirt-private:/usr/sbin/nologin' >>"$root/etc/passwd"
+echo 'qemu:x:107:107::/home/qemu:/bin/bash' >>"$root/etc/passwd"
 echo 'qemu:x:107:' >>"$root/etc/group"
 rm -rf "$root"/usr/share/{doc,man,locale,info,bash-completion,perl} "$root"/var/{cache,lib/apt,lib/dpkg,log}/* \
   "$root"/usr/bin/qemu-system-{i386,x86_64-microvm} "$root/usr/share/qemu-efi-aarch64" "$root/etc/apt/apt.conf.d/90proxy"
