@@ -71,7 +71,8 @@ export class Controller {
     const request = (): void => {
       this.#request();
     };
-    this.#vmiTurn = new VmiTurn({ ...options, caches: this.#caches, onChange: request });
+    const hasSeccomp = options.launcher.profile === "strict";
+    this.#vmiTurn = new VmiTurn({ ...options, hasSeccomp, caches: this.#caches, onChange: request });
     this.#turns = [
       new NodeTurn(cluster, this.#caches, options.launcher),
       new DataVolumeTurn(cluster, this.#caches),

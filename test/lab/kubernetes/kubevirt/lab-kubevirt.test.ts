@@ -231,6 +231,10 @@ describeLab("KubeVirt of the lab", () => {
       const capability = await lab.nodeExec(node, ["getcap", `/proc/${pid}/root/usr/libexec/qemu-kvm`]);
       expect(capability).toContain("cap_net_bind_service=ep");
       expect(status).toMatch(/^CapEff:\s+0+$/m);
+      // The shim would hold a userfaultfd if seccomp allowed one.
+      const descriptors = await lab.nodeExec(node, ["ls", "-l", `/proc/${pid}/fd`]);
+      expect(descriptors).toContain("memfd:twinrun-shim");
+      expect(descriptors).not.toContain("userfaultfd");
       const monitor = `/proc/${pid}/root/var/run/kubevirt-private/twinrun.qmp`;
       await lab.nodeExec(node, ["test", "-S", monitor]);
     },

@@ -23,6 +23,8 @@ type Mount = { readonly name: string; readonly mountPath: string; readonly subPa
 
 export type PodOptions = {
   readonly launcherImage: string;
+  /** The seccomp profile RuntimeDefault, which KubeVirt or the kubelet may be configured to set. */
+  readonly hasSeccomp: boolean;
   /** Ends the pod's name. */
   readonly suffix: string;
   /** Sidecars of network bindings, by the binding's name; they come after those of the annotation. */
@@ -77,7 +79,13 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       tolerations: spec.tolerations,
       priorityClassName: spec.priorityClassName,
       readinessGates: [{ conditionType: unpausedGate }],
-      securityContext: { runAsUser: user, runAsGroup: user, runAsNonRoot: true, fsGroup: user },
+      securityContext: {
+        runAsUser: user,
+        runAsGroup: user,
+        runAsNonRoot: true,
+        fsGroup: user,
+        seccompProfile: options.hasSeccomp ? { type: "RuntimeDefault" } : undefined,
+      },
       initContainers: [
         ...planKernelBoot(vmi, isGuaranteed(resources)),
         ...planContainerDisks(vmi, isGuaranteed(resources)),

@@ -20,6 +20,7 @@ export type VmiTurnOptions = {
   readonly cluster: Cluster;
   readonly caches: Caches;
   readonly launcherImage: string;
+  readonly hasSeccomp: boolean;
   readonly images: Readonly<Record<string, string>>;
   readonly onChange: () => void;
 };
@@ -99,7 +100,7 @@ export class VmiTurn {
 
   /** The pod's name follows from the VMI, so two turns cannot make two. */
   async #createPod(vmi: Vmi): Promise<void> {
-    const { cluster, caches, launcherImage } = this.#options;
+    const { cluster, caches, launcherImage, hasSeccomp } = this.#options;
     if (lacksHint(vmi)) {
       const tscFrequency = findLowestFrequency(caches.nodes.list(), caches.vmis.list());
       await cluster.patch(refOf(vmi), { status: { topologyHints: { tscFrequency } } });
@@ -111,7 +112,7 @@ export class VmiTurn {
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
       const pluginSockets = await readPluginSockets(cluster, vmi);
-      const pod = planLauncherPod(vmi, { launcherImage, suffix, bindingSidecars, pluginSockets, claims });
+      const pod = planLauncherPod(vmi, { launcherImage, hasSeccomp, suffix, bindingSidecars, pluginSockets, claims });
       await cluster.create(pod as KubeObject);
       this.#troubles.delete(vmi.metadata.uid);
     } catch (cause) {
