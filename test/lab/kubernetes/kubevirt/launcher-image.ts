@@ -187,7 +187,7 @@ function runRecipe(target: string, say: Say): Promise<void> {
 async function listProgramFiles(): Promise<string[]> {
   const own = [
     "test/fixtures/cluster/hook-client.ts",
-    ...["vmi.ts", "interfaces.ts", "domain-xml.ts", "domain-report.ts"].map(
+    ...["vmi.ts", "interfaces.ts", "domain-xml.ts", "domain-report.ts", "topology-hints.ts"].map(
       (name) => `test/lab/kubernetes/kubevirt/${name}`,
     ),
     ...(await readdir(join(import.meta.dirname, "launcher")))
