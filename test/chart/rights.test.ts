@@ -601,6 +601,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await patch({ labels: null }), "Twinrun's to write");
       expectRefused(await patch({ labels: { "twinrun.dev/hook": "plugin" } }), "Twinrun's to write");
       expectRefused(await patch({ annotations: { "twinrun.dev/running-machine": "{}" } }), "Twinrun's to write");
+      expectRefused(await patch({ annotations: { "twinrun.dev/tsc-frequency": "1000" } }), "Twinrun's to write");
       expectDone(await patch({ annotations: { note: "mine" } }));
       expectDone(await send(administrator, "DELETE", `${vmis(shop)}/web-y`));
     });
@@ -754,7 +755,9 @@ async function waitForPolicies(): Promise<void> {
       const small = size(1, "1Gi");
       expectDone(await send(operator, "POST", vmis(shop), { body: { ...vmi("web-s", guestMarks), ...small } }));
       expectDone(await send(administrator, "POST", vmis(shop), { body: { ...vmi("plain-s"), ...small } }));
-      for (const body of [size(2, "1Gi"), size(1, "2Gi")]) {
+      const feature = { spec: { domain: { cpu: { features: [{ name: "avx2" }] } } } };
+      const hyperv = { spec: { domain: { features: { hyperv: { relaxed: {} } } } } };
+      for (const body of [size(2, "1Gi"), size(1, "2Gi"), feature, hyperv]) {
         const call = { body, type: jsonMergePatch };
         const says = "processors and memory of a guest cannot be changed while Twinrun protects it";
         expectRefused(await send(virtController, "PATCH", `${vmis(shop)}/web-s`, call), says);

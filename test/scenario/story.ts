@@ -176,6 +176,7 @@ function sayTwin({ metadata: { name, annotations = {} }, spec }: ClusterObject):
     macs: readObjects(devices, "interfaces").map(({ macAddress }) => macAddress),
     isPlugged: JSON.stringify(spec).includes("hotpluggable"),
     isDescribed: vmiAnnotations.runningMachine in annotations,
+    tscFrequency: annotations[vmiAnnotations.tscFrequency],
   };
   return `${name} ${JSON.stringify(facts)}`;
 }

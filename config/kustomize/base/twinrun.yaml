@@ -6837,11 +6837,13 @@ spec:
       expression: >-
         [dyn(variables.before.?domain.?cpu.?sockets.orValue(0)), dyn(variables.before.?domain.?cpu.?cores.orValue(0)),
         dyn(variables.before.?domain.?cpu.?threads.orValue(0)), dyn(variables.before.?domain.?memory.?guest.orValue('')),
+        dyn(variables.before.?domain.?cpu.?features.orValue([])), dyn(variables.before.?domain.?features.?hyperv.orValue({})),
         dyn(variables.before.?domain.?resources.?requests.?memory.orValue(''))]
     - name: sizeAfter
       expression: >-
         [dyn(variables.after.?domain.?cpu.?sockets.orValue(0)), dyn(variables.after.?domain.?cpu.?cores.orValue(0)),
         dyn(variables.after.?domain.?cpu.?threads.orValue(0)), dyn(variables.after.?domain.?memory.?guest.orValue('')),
+        dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({})),
         dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))]
   validations:
     - expression: variables.volumesAfter == variables.volumesBefore
@@ -6924,6 +6926,11 @@ spec:
         && variables.after.?annotations[?'twinrun.dev/running-machine'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/running-machine'].orValue('')
       message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are Twinrun's to write: make a ProtectedVM instead"
+      reason: Forbidden
+    - expression: >-
+        variables.after.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
+        == variables.before.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
+      message: "annotation twinrun.dev/tsc-frequency is Twinrun's to write: set minimumClusterTSCFrequency in KubeVirt instead"
       reason: Forbidden
     - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')

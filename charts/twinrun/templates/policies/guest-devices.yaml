@@ -54,11 +54,13 @@ spec:
       expression: >-
         [dyn(variables.before.?domain.?cpu.?sockets.orValue(0)), dyn(variables.before.?domain.?cpu.?cores.orValue(0)),
         dyn(variables.before.?domain.?cpu.?threads.orValue(0)), dyn(variables.before.?domain.?memory.?guest.orValue('')),
+        dyn(variables.before.?domain.?cpu.?features.orValue([])), dyn(variables.before.?domain.?features.?hyperv.orValue({})),
         dyn(variables.before.?domain.?resources.?requests.?memory.orValue(''))]
     - name: sizeAfter
       expression: >-
         [dyn(variables.after.?domain.?cpu.?sockets.orValue(0)), dyn(variables.after.?domain.?cpu.?cores.orValue(0)),
         dyn(variables.after.?domain.?cpu.?threads.orValue(0)), dyn(variables.after.?domain.?memory.?guest.orValue('')),
+        dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({})),
         dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))]
   validations:
     - expression: variables.volumesAfter == variables.volumesBefore

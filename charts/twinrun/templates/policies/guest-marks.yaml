@@ -59,6 +59,11 @@ spec:
       message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are Twinrun's to write: make a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
+        variables.after.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
+        == variables.before.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
+      message: "annotation twinrun.dev/tsc-frequency is Twinrun's to write: set minimumClusterTSCFrequency in KubeVirt instead"
+      reason: Forbidden
+    - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))
       message: >-

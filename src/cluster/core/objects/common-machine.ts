@@ -66,7 +66,7 @@ function findMissingFeature(instanceSpec: Json, node: ClusterNode): string | und
     .filter(({ policy = "require" }) => policy === "require")
     .flatMap((feature) => readText(feature, "name") ?? [])
     .find((name) => !hasProcessor(node, { cpuFeatures: [name] }));
-  return missing && `${node.metadata.name} lacks the CPU feature ${missing}`;
+  return missing === undefined ? undefined : `${node.metadata.name} lacks the CPU feature ${missing}`;
 }
 
 type Choice =

@@ -22,7 +22,7 @@ test.each([
   ["re-enlightenment, and the faster node scales", windows, node(3000, true), node(2000), true],
   ["re-enlightenment, and the slower node scales", windows, node(3000), node(2000, true), false],
   ["a missing CPU feature", requiring("avx2"), node(2000), node(2000), false],
-])("placement with %s", (_, domain, first, second, fits) => {
+])("placement with %s", (...[, domain, first, second, fits]) => {
   expect(chooseMachine({ domain }, first, second).tag).toBe(fits ? "chosen" : "none");
   expect(canFollow(second, first, { domain }, {})).toBe(fits);
 });
