@@ -1,14 +1,14 @@
 /**
- * The devices of a KubeVirt VM as QEMU arguments, for a VM that runs without libvirt. They are those of the VMs on the lab's cluster
- * (kubernetes/kubevirt/domain-xml.ts): KubeVirt's defaults and a random number generator. Every checkpoint stops, saves and restarts
- * each of them, so a pause that is measured without them is too short.
+ * The devices of a KubeVirt VM as QEMU arguments, for a VM that runs without libvirt. They are those of the VMs on the
+ * lab's cluster (kubernetes/kubevirt/domain-xml.ts): KubeVirt's defaults and a random number generator. Every checkpoint
+ * stops, saves and restarts each of them, so a pause that is measured without them is too short.
  */
 const FUNCTIONS_PER_SLOT = 8;
 const FIRST_PORT_SLOT = 2;
 
 /**
- * Completes the arguments of a q35 machine that has only its disks and NICs. As with libvirt, each virtio device gets a PCIe root port,
- * and one more port stays free. `agentChannel` is the character device of the guest agent, without an id.
+ * Completes the arguments of a q35 machine that has only its disks and NICs. As with libvirt, each virtio device gets a
+ * PCIe root port, and one more port stays free. `agentChannel` is the character device of the guest agent, without an id.
  */
 export function addKubevirtDevices(machine: readonly string[], agentChannel: string): string[] {
   let portsCount = 0;

@@ -77,8 +77,8 @@ type CaptureOrder = {
 
 const CAPTURE_TIMEOUT_MS = 10_000;
 /**
- * The upper limit of the pipe's capacity, as a share of the smallest state seen. A reboot shrinks the state by a few percent. QEMU writes
- * 32 KiB at a time, and what it gathers after the write that blocks lengthens the pause.
+ * The upper limit of the pipe's capacity, as a share of the smallest state seen. A reboot shrinks the state by a few
+ * percent. QEMU writes 32 KiB at a time, and what it gathers after the write that blocks lengthens the pause.
  */
 const ROOM_SHARE = 0.9;
 /** "QEVM": how every QEMU migration stream begins. */
@@ -88,8 +88,8 @@ const SECTION_FOOTER = 0x7e;
 const FOOTER_BYTES = 5;
 
 /**
- * Number of the section that a state ends with; QEMU counts them up and lays the newest device's last, so another number says that a
- * device may have come or gone. 0 where a machine is too old to write section footers.
+ * Number of the section that a state ends with; QEMU counts them up and lays the newest device's last, so another number
+ * says that a device may have come or gone. 0 where a machine is too old to write section footers.
  */
 export function readLastSection(state: Buffer, stateBytes: number): number {
   const footer = stateBytes - 1 - FOOTER_BYTES;

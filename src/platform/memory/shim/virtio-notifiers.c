@@ -1,11 +1,12 @@
 /*
  * Turns `ioeventfd` off for the virtio devices that carry no disk or network traffic.
  *
- * With it QEMU has an eventfd for each queue, which every checkpoint unregisters, closes, creates, registers and signals, and which every
- * iteration of the main loop polls. virtio-serial alone has 64 queues. Without it the vCPU's thread serves the rare notifications.
+ * With it QEMU has an eventfd for each queue, which every checkpoint unregisters, closes, creates, registers and signals,
+ * and which every iteration of the main loop polls. virtio-serial alone has 64 queues. Without it the vCPU's thread serves
+ * the rare notifications.
  *
- * The property is neither visible to the guest nor part of the device state, so the replicas of a VM may differ in it. Only the default
- * changes: a value on QEMU's command line wins.
+ * The property is neither visible to the guest nor part of the device state, so the replicas of a VM may differ in it. Only
+ * the default changes: a value on QEMU's command line wins.
  */
 #include <stdbool.h>
 #include "shim.h"

@@ -1,8 +1,9 @@
 /*
  * Makes QEMU save the unused queues of a virtio device as one block of zeros. The stream stays byte for byte that of stock QEMU.
  *
- * QEMU saves arrays of 1,024 queues for every virtio device, field by field, however few the device has. With KubeVirt's devices that
- * is three quarters of its work for a checkpoint. The description of each array gets two more fields, which load nothing:
+ * QEMU saves arrays of 1,024 queues for every virtio device, field by field, however few the device has. With KubeVirt's
+ * devices that is three quarters of its work for a checkpoint. The description of each array gets two more fields, which
+ * load nothing:
  *
  *   before the array   shortens the array to the last queue that is not all zeros
  *   after the array    writes the zeros of the other queues, and restores the length
@@ -10,8 +11,9 @@
  * The length comes from the data and not from the device's number of queues, because a guest can write to the registers of a queue
  * that does not exist. QEMU saves and loads devices under its big lock, so one description serves all devices.
  *
- * QEMU does not export the descriptions, and their layout is no stable interface. So they are found by name and validated, and samples
- * are saved both ways and compared. A description that fails a step stays as it is, and `queue_saving` reports why.
+ * QEMU does not export the descriptions, and their layout is no stable interface. So they are found by name and validated,
+ * and samples are saved both ways and compared. A description that fails a step stays as it is, and `queue_saving` reports
+ * why.
  *
  * The only other large array of a q35 machine is treated here too: see save_chipset_as_block.
  */
@@ -248,7 +250,7 @@ static bool write_constant(void *target, const void *value, size_t bytes) {
   return true;
 }
 
-/* A description that calls QEMU's code while it is saved must not get a sample device. Only `needed` is expected, which is not called. */
+/* QEMU's hooks must not get a sample device. Only `needed` is expected, which the comparison does not call. */
 static bool has_hooks(void **description, int fields_word, int expected) {
   int pointers = 0;
   for (int word = 1; word <= fields_word + 1; word++) {
@@ -273,8 +275,8 @@ static uint32_t replace_fields(void **description, void *context) {
 }
 
 /*
- * QEMU saves the 16 KiB of the chipset's registers as an array of bytes, one call each. As a buffer they are the same bytes in the device
- * state. Only the JSON that follows a migration's stream, which QEMU does not interpret, names another type.
+ * QEMU saves the 16 KiB of the chipset's registers as an array of bytes, one call each. As a buffer they are the same bytes
+ * in the device state. Only the JSON that follows a migration's stream, which QEMU does not interpret, names another type.
  */
 static uint32_t save_chipset_as_block(void **found, void *unused) {
   (void)unused;
