@@ -1,8 +1,9 @@
 /** `kubectl twinrun doctor --smoke-test` on a cluster that has no image but Twinrun's own and KubeVirt's launcher. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { once } from "node:events";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { kubectl, spawnTwinrun, twinrun } from "../kubectl.ts";
+import { kubectl, spawnTwinrun } from "../kubectl.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, say, setUpMsMax } from "../witness.ts";
 
@@ -26,8 +27,11 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
   test(
     "passes on nodes that report their probes, and leaves nothing",
     async () => {
-      const output = await twinrun(platform, ...command, "--output", "wide");
+      const child = spawnTwinrun(platform, [...command, "--output", "wide"]);
+      child.stderr.pipe(process.stderr);
+      const [output] = await Promise.all([text(child.stdout), once(child, "exit")]);
       say(output);
+      expect(child.exitCode).toBe(0);
       expect(output.match(/ok +Shim:/g)).toHaveLength(3);
       for (const check of [
         "Protect",

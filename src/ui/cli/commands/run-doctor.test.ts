@@ -8,6 +8,7 @@ import { PlayedApiServer, type PlayedObject } from "../../../../test/fixtures/cl
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { requestAnnotations, VERIFY_ANNOTATION } from "../../../api/requests.ts";
+import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { listTemplateObstacles, sayRefusal } from "../../../cluster/core/objects/template-obstacles.ts";
 import { plainPaint } from "../../../lib/colors.ts";
 import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
@@ -130,6 +131,19 @@ test("a VM that never becomes protected is deleted after the timeout", async () 
   const { status, steps } = await doctor(`${SMOKE_TEST} --timeout 200ms`);
   expect(steps[0]).toMatch(/^failure Protect: not done after/);
   expect([status, findVm()]).toEqual([1, undefined]);
+});
+
+test("after a failure the launchers' logs are shown before they are deleted", async () => {
+  const labels = { "kubevirt.io": "virt-launcher", [GUEST_LABEL]: "smoke" };
+  const pod = {
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { namespace: "empty", name: "launcher", labels },
+    spec: { containers: [{ name: "compute" }] },
+  };
+  api.put(pod);
+  operate(() => ({ status: { guest: "smoke", conditions: [buildCondition("Stalled", "True", "NodesMissing", "")] } }));
+  expect((await doctor(SMOKE_TEST)).errors).toContain("log of empty/launcher, container compute:");
 });
 
 test("Ctrl-C deletes the VM, even while it is being created", async () => {

@@ -11,6 +11,7 @@ import { failure, type Finding, type FindingGroup, hasFailure, ok, writeFinding 
 import { checkGuest } from "../../doctor/core/guest-checks.ts";
 import { encodeSmokeTestVm, type SmokeTestSettings } from "../../doctor/core/smoke-test-vm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
+import { readLauncherLogs } from "../../doctor/launcher-logs.ts";
 import { readGuestFacts } from "../../doctor/read-facts.ts";
 import { type Invocation } from "../shell/command-line.ts";
 import { waitUntil } from "../shell/follow.ts";
@@ -144,6 +145,9 @@ async function diagnose(
   const { findings } = checkGuest({ ...facts, nowMs: Date.now() }, await readGuestFacts(session, facts, vm));
   if (!hasFailed) {
     return findings.filter(({ check }) => check === "Tracking");
+  }
+  for (const line of await readLauncherLogs(session, vm)) {
+    session.terminal.say(line);
   }
   const events = valueOr(await ask(listEvents(session, [vm])), []).filter(({ type }) => type === "Warning");
   const messages = new Set(events.map(({ reason = "", note = "" }) => `${reason}: ${note}`));
