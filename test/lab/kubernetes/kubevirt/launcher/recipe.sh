@@ -53,7 +53,7 @@ chroot "$root" setcap cap_net_bind_service=ep /usr/libexec/qemu-kvm
 ln -sfn bash "$root/usr/bin/sh"
 # KubeVirt's user. Whoever has this id in Debian runs nothing in the image.
 sed -i '/^[^:]*:[^:]*:107:/d' "$root/etc/passwd" "$root/etc/group"
-echo 'qemu:x:107:107::/home/qemu:/bin/bash' >>"$root/etc/passwd"
+echo 'qemu:x:107:107::/nonexistent:/bin/bash' >>"$root/etc/passwd"
 echo 'qemu:x:107:' >>"$root/etc/group"
 rm -rf "$root"/usr/share/{doc,man,locale,info,bash-completion,perl} "$root"/var/{cache,lib/apt,lib/dpkg,log}/* \
   "$root"/usr/bin/qemu-system-{i386,x86_64-microvm} "$root/usr/share/qemu-efi-aarch64" "$root/etc/apt/apt.conf.d/90proxy"
