@@ -4,7 +4,8 @@
  * Reading the bits and clearing them are two steps, and a write between them would be lost. So bits are cleared only while the
  * guest is stopped; a scan of a running guest returns all that was written since the last stop.
  *
- * A shared page that the kernel evicts loses its bit. So this method is refused on a host with swap, and for memory in a file on disk.
+ * A shared page that the kernel evicts loses its bit. So this method is refused on a host with swap, and for
+ * memory in a file on disk.
  */
 import { closeSync, existsSync, openSync, readFileSync, readSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";

@@ -8,8 +8,8 @@
 #   trixie       Debian 13's newest, from its security archive
 #   backports    Debian 12's newest from its backports, 6.12.95, whose PAGEMAP_SCAN passes over memory that has no page table
 #   bookworm     Debian 12's own, 6.1, which has no PAGEMAP_SCAN
-# The disks are named by the hash of what they are made from, kept in $TWINRUN_CACHE/kvm, else ~/.cache/twinrun/kvm (1 GB), and replace
-# older ones. Needs root and a Debian mirror; takes a minute or two.
+# The disks are named by the hash of what they are made from, kept in $TWINRUN_CACHE/kvm, else ~/.cache/twinrun/kvm (1 GB), and
+# replace older ones. Needs root and a Debian mirror; takes a minute or two.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 shared=${TWINRUN_CACHE:-${HOME:-/root}/.cache/twinrun}

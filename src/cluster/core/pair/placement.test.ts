@@ -14,7 +14,8 @@ test("a VM with huge pages is placed by the nodes' huge pages, not by their othe
     instanceSpec: { domain: { memory: { guest: "64Gi", hugepages: { pageSize: "2Mi" } } } },
     nodes: Object.entries(allocatable).map(([name, resources]) => {
       const node = buildNode(name);
-      return keepNode({ ...node, status: { ...node.status, allocatable: resources } });
+      const given = { ...node, apiVersion: "v1", kind: "Node", status: { ...node.status, allocatable: resources } };
+      return keepNode(given);
     }),
     agents: Object.keys(allocatable).map((name) => buildPod("agent", name)),
     load: new Map(),
