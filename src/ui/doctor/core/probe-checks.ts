@@ -45,7 +45,7 @@ function checkFallbacks({ userfaultfd, softDirty, swapBytes }: NodeReport): Find
   const softDirtyError = softDirty.error ?? (swapBytes > 0 ? "the node has swap" : undefined);
   const fallback =
     softDirtyError === undefined
-      ? `softDirty, for VMs up to 2 GiB (userfaultfd: ${userfaultfd.error})`
+      ? `softDirty, which is slow for large VMs (userfaultfd: ${userfaultfd.error})`
       : `comparison, for VMs up to 1 GiB (userfaultfd: ${userfaultfd.error}; softDirty: ${softDirtyError})`;
   return note("Kernel", `${message} ${fallback}`);
 }
