@@ -179,7 +179,7 @@ export class ClusterDemo {
       ...this.#listWaits(results, endMs),
       [
         "pgbench transactions lost",
-        `${lostCount} of ${transactionsCount}, ${tps.toFixed(1)} /s (limit ${pgbenchRate})`,
+        `${lostCount} of ${transactionsCount}, ${tps.toFixed(1)} /s (target ${pgbenchRate})`,
       ],
       ["accounts, tellers, branches, history", sumsAgree ? "agree" : "DISAGREE"],
       ...this.#rows,
