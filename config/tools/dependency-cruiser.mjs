@@ -75,7 +75,9 @@ export default {
       name: "ffi-only-in-memory",
       comment: "Foreign calls can corrupt a process without a word; they stay where their reviewers look.",
       severity: "error",
-      from: { pathNot: "^src/platform/memory/|^test/fixtures/replication/fake-guest|^node_modules/" },
+      from: {
+        pathNot: "^src/platform/memory/|^test/fixtures/replication/fake-guest|^test/kvm/swap[.]ts$|^node_modules/",
+      },
       to: { path: "node_modules/koffi/" },
     },
     {

@@ -10,8 +10,11 @@ import type { PageRuns } from "./page-runs.ts";
 import type { RamBlock } from "./ram-blocks.ts";
 import { openMemfd } from "./shim.ts";
 
-/** `DirtyLogBusy` is temporary, and so no reason to fall back to another tracker. */
-export class DirtyLogFailure extends Failure<{ readonly code: "DirtyLogUnavailable" | "DirtyLogBusy" }> {}
+class DirtyLogFailure extends Failure<{ readonly code: "DirtyLogUnavailable" | "DirtyLogBusy" }> {}
+
+/** Such an error is temporary, and so no reason to fall back to another tracker. */
+export const isDirtyLogBusy = (error: unknown): boolean =>
+  error instanceof DirtyLogFailure && error.detail.code === "DirtyLogBusy";
 
 export type LoggedBlock = RamBlock & {
   /** Where the block begins in the bitmap. */

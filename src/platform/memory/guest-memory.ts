@@ -9,7 +9,7 @@ import { type Log } from "../telemetry/log.ts";
 import { type Backing, closeBacking, openBacking } from "./backing-file.ts";
 import { BulkCopy } from "./bulk-copy.ts";
 import { type Steps, takeAtOnce, takeTurns } from "./cooperative-yield.ts";
-import { DirtyLogFailure } from "./dirty-log.ts";
+import { isDirtyLogBusy } from "./dirty-log.ts";
 import { PageCopy } from "./page-copy.ts";
 import { PageFill } from "./page-fill.ts";
 import { type PageRuns } from "./page-runs.ts";
@@ -236,7 +236,7 @@ export class GuestMemory {
         break;
       } catch (error) {
         this.stopTracking();
-        if (error instanceof DirtyLogFailure && error.detail.code === "DirtyLogBusy") {
+        if (isDirtyLogBusy(error)) {
           throw error;
         }
         passedOver.push(`${candidate}: ${messageOf(error)}`);
