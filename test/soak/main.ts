@@ -2,7 +2,10 @@
  * `make soak KILLS=n [SEED=s]`: see soak.ts.
  *
  *   node test/soak/main.ts [--kills N] [--seed N] [--faults NAME,NAME] [--vault] [--json FILE] [--directory DIRECTORY]
+ *   node test/soak/main.ts --each NAME,NAME [--seed N] [--vault] [--json FILE] [--directory DIRECTORY]
  *
+ * --faults draws from the named faults at random. --each runs each of them once, in order, and no other; the seed still chooses the
+ * guest and how long a fault lasts.
  * With --vault the guests also send recovery points, see points/soak-vault.ts.
  * DIRECTORY (build/soak) gets the traces of the engines, and the logs of everything. Exit status 1 after a violation.
  */
@@ -17,7 +20,6 @@ import { provideImage } from "../lab/images.ts";
 import { placeGuest, type PlacedGuest } from "../lab/placement.ts";
 import { roundNames } from "./catalogue.ts";
 import { SoakClients } from "./clients.ts";
-import { type FaultName } from "./fault.ts";
 import { FaultyDisks } from "./faulty-disks.ts";
 import { quorumVolumeBytes, quorumVolumeOf } from "./faults.ts";
 import { SoakVault } from "./points/soak-vault.ts";
@@ -26,18 +28,21 @@ import { Soak, type SoakOutcome } from "./soak.ts";
 
 const { values: flags } = parseArgs({
   options: {
-    kills: { type: "string", default: "30" },
+    kills: { type: "string" },
     seed: { type: "string" },
     faults: { type: "string" },
+    each: { type: "string" },
     vault: { type: "boolean", default: false },
     json: { type: "string" },
     directory: { type: "string", default: "build/soak" },
   },
 });
 const seed = Number(flags.seed ?? Math.floor(Math.random() * 1_000_000));
-const killsMax = Number(flags.kills);
-const chosen = flags.faults?.split(",") as readonly FaultName[] | undefined;
-const unknown = chosen?.find((name) => !roundNames.includes(name));
+const killsMax = Number(flags.kills ?? 30);
+const faults = flags.faults?.split(",");
+const each = flags.each?.split(",");
+assert(each === undefined || (flags.kills ?? faults) === undefined, "use --each without --kills and --faults");
+const unknown = (each ?? faults)?.find((name) => !roundNames.includes(name));
 assert(unknown === undefined, `there is no fault ${unknown ?? ""}: ${roundNames.join(", ")}`);
 assert(Number.isInteger(seed) && Number.isInteger(killsMax), "--kills and --seed are whole numbers");
 const directory = resolve(flags.directory);
@@ -80,15 +85,14 @@ async function runSoak(lab: Lab, signal: AbortSignal): Promise<boolean> {
 }
 
 async function soakCluster(cluster: Cluster, disks: FaultyDisks, signal: AbortSignal): Promise<boolean> {
-  say(`seed ${seed}, ${killsMax} faults; starting ${cluster.guests.length} guests`);
+  say(`seed ${seed}, ${each?.length ?? killsMax} faults; starting ${cluster.guests.length} guests`);
   cluster.start();
   await Promise.all(cluster.guests.map((guest) => waitForGuest(guest, 300_000)));
   await cluster.waitUntilProtected(300_000);
   const vault = flags.vault ? await SoakVault.start(cluster, seed, say) : undefined;
   const clients = new SoakClients(cluster);
   clients.start();
-  const chosenFaults = chosen === undefined ? {} : { faults: chosen };
-  const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, say, signal, ...chosenFaults }).run();
+  const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, say, signal, faults, each }).run();
   say("the clients finish and check everything they were ever told");
   const missingOnDisk = await clients.stop();
   const isComplete = outcome.violation === undefined && !signal.aborted;
@@ -119,7 +123,11 @@ async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk:
       `${clients.doomedReplies} replies of guests that were to boot, all on their disks`,
   );
   if (!passed) {
-    say(`again: make soak KILLS=${killsMax} SEED=${seed}`);
+    say(
+      each === undefined
+        ? `again: make soak KILLS=${killsMax} SEED=${seed}`
+        : `again: node test/soak/main.ts --each ${each.join(",")} --seed ${seed}`,
+    );
   }
   return passed;
 }

@@ -19,7 +19,7 @@ import { type LatencyFigures, summarizeLatencies } from "../lab/clients/figures.
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
-import { duringCopy, type Round, RoundChoice } from "./catalogue.ts";
+import { duringCopy, findRound, type Round, RoundChoice } from "./catalogue.ts";
 import { type SoakClients } from "./clients.ts";
 import { type FaultName, lastSome, NobodyThere, type Situation, type Struck } from "./fault.ts";
 import { type FaultyDisks } from "./faulty-disks.ts";
@@ -52,7 +52,9 @@ export type SoakOptions = {
   readonly killsMax: number;
   readonly seed: number;
   /** Only these; all when left out. */
-  readonly faults?: readonly FaultName[];
+  readonly faults?: readonly FaultName[] | undefined;
+  /** Exactly these rounds, in this order, instead of `killsMax` random faults. */
+  readonly each?: readonly FaultName[] | undefined;
   readonly say: (line: string) => void;
   readonly signal: AbortSignal;
 };
@@ -99,9 +101,9 @@ export class Soak {
   }
 
   async run(): Promise<SoakOutcome> {
-    const { killsMax, signal, say } = this.#options;
+    const { signal, say } = this.#options;
     let violation = await this.#check();
-    while (violation === undefined && this.#faultsCount < killsMax && !signal.aborted) {
+    while (violation === undefined && this.#progress.done < this.#progress.total && !signal.aborted) {
       violation = await this.#strike();
     }
     if (violation !== undefined && !signal.aborted) {
@@ -115,6 +117,14 @@ export class Soak {
       memoriesComparedCount: this.#memoryComparisonsMs.length,
       memoryComparisonMs: summarizeLatencies(this.#memoryComparisonsMs),
     };
+  }
+
+  /** Named rounds count one each, although a round may consist of several faults. */
+  get #progress(): { readonly done: number; readonly total: number } {
+    const { each, killsMax } = this.#options;
+    return each === undefined
+      ? { done: this.#faultsCount, total: killsMax }
+      : { done: this.#kills.length, total: each.length };
   }
 
   async #strike(): Promise<Violation | undefined> {
@@ -137,7 +147,8 @@ export class Soak {
     const { cluster, disks } = this.#options;
     const random = this.#random;
     const guest = present(cluster.guests[random.below(cluster.guests.length)], "a guest").name;
-    const round = this.#choice.draw();
+    const named = this.#options.each?.[this.#kills.length];
+    const round = named === undefined ? this.#choice.draw() : findRound(named);
     this.#current = `${round.name} (${guest})`;
     // A slow machine may have lost its protection by itself while we slept.
     const views = await cluster.waitUntilProtected(protectTimeoutMs);
@@ -178,7 +189,7 @@ export class Soak {
   }
 
   async #playSingle({ name, fault }: Extract<Round, { readonly tag: "single" }>, situation: Situation): Promise<Done> {
-    const alsoDuringCopy = this.#random.chance(0.2);
+    const alsoDuringCopy = this.#options.each === undefined && this.#random.chance(0.2);
     const { atMs, heal } = await fault.strike(situation);
     if (heal !== undefined) {
       await lastSome(this.#random, fault.lastsMs);
@@ -427,15 +438,16 @@ export class Soak {
     }
   }
 
-  #tell({ number, says, survival, takeover, protectedAfterMs }: Kill): void {
-    const { killsMax, clients, say } = this.#options;
-    const width = String(killsMax).length;
+  #tell({ says, survival, takeover, protectedAfterMs }: Kill): void {
+    const { clients, say } = this.#options;
+    const { done, total } = this.#progress;
+    const width = String(total).length;
     const moved = takeover === undefined ? survival : `${survival}, takeover ${takeover.totalMs} ms`;
     const again =
       protectedAfterMs === 0
         ? "protected all the time"
         : `protected again after ${(protectedAfterMs / 1000).toFixed(1)} s`;
-    say(`${String(number).padStart(width)}/${killsMax} ${says}: ${moved}, ${again}, ${clients.repliesCount} replies`);
+    say(`${String(done).padStart(width)}/${total} ${says}: ${moved}, ${again}, ${clients.repliesCount} replies`);
   }
 }
 
