@@ -37,15 +37,18 @@ describe("a guest that can be protected", () => {
     },
     { when: "with cloud-init", spec: withDisk(asDisk, { cloudInitNoCloud: { userData: "a" } }) },
     { when: "with empty lists and false switches", spec: withDevices({ gpus: [], autoattachVSOCK: false }) },
-    { when: "with a TPM that is switched off", spec: withDevices({ tpm: { enabled: false } }) },
-    { when: "with several queues for each card", spec: withDevices({ networkInterfaceMultiqueue: true }) },
+    { when: "[tpm-disabled] with a TPM that is switched off", spec: withDevices({ tpm: { enabled: false } }) },
+    {
+      when: "[multiqueue-accepted] with several queues for each card",
+      spec: withDevices({ networkInterfaceMultiqueue: true }),
+    },
     { when: "with UEFI that forgets", spec: withDomain({ firmware: { bootloader: { efi: { secureBoot: false } } } }) },
   ])("$when", ({ spec }) => {
     expect(listOthers(spec)).toEqual([]);
   });
 });
 
-test("what KubeVirt adds is judged, too", () => {
+test("[kubevirt-defaults] what KubeVirt adds is judged, too", () => {
   expect(listGuestObstacles({ domain: {} })).toMatchObject([{ code: "AddressBelongsToPod", severity: "limited" }]);
   const volumes = [{ name: "archive", hostDisk: { path: "/srv/archive.img" } }];
   expect(listOthers({ domain: {}, volumes })).toMatchObject([
@@ -76,7 +79,7 @@ describe("a guest that cannot, or less well", () => {
     readonly severity?: GuestObstacle["severity"];
   }>([
     {
-      when: "an instance that is to end at a reboot",
+      when: "[reboot-policy-check] an instance that is to end at a reboot",
       spec: withDomain({ rebootPolicy: "Terminate" }),
       field: "spec.domain.rebootPolicy",
       code: "RebootStaysInPlace",

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-test("a configuration that Windows has saved in UTF-16 is read, as far as its wrong field", () => {
+test("[agent-config-utf16] a configuration that Windows has saved in UTF-16 is read, as far as its wrong field", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-agent-config-"));
   const path = join(directory, "agent.yaml");
   // The wrong level keeps the agent from starting.

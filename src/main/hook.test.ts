@@ -67,7 +67,7 @@ async function startHook(args: readonly string[] = [], compileCache?: string, co
 
 const onDefineDomain = (vmi = aVmi()): object => ({ domainXML, vmi: Buffer.from(vmi) });
 
-test("behind another sidecar the socket appears seconds after the shim, under the name of the container", async () => {
+test("[hook-socket-late] behind another sidecar the socket appears seconds after the shim, under the name of the container", async () => {
   const { directory, socketPath } = await startHook([], undefined, "hook-sidecar-1");
   const [shim] = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isDirectory());
   const deliveredMs = statSync(join(directory, present(shim, "the shim's folder").name)).mtimeMs;

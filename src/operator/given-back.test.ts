@@ -33,7 +33,7 @@ test.each<Case>([
   { when: "it is a side of a guest", labels: { "twinrun.dev/guest": "db-1" }, does: "nothing" },
   { when: "somebody took the marks off a side", hasPair: true, does: "nothing" },
   { when: "it is about to be protected again", isProtected: true, does: "nothing" },
-])("an instance that was given back, drained when $when: $does", async (given) => {
+])("[unprotected-vmi-drained] an instance that was given back, drained when $when: $does", async (given) => {
   const {
     strategy,
     cluster,

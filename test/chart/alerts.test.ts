@@ -155,7 +155,7 @@ const ofNodes: readonly AlertCase[] = [
     fires: { TwinrunNodeLost: [lost("node-a"), lost("node-b")], TwinrunGuestNotRunning: stopped },
   })),
   {
-    when: "everything is lost but Prometheus",
+    when: "[alert-all-lost] everything is lost but Prometheus",
     series: Object.fromEntries(Object.entries(calm).map(([name, values]) => [name, values.replace("x60", "x9 stale")])),
     atMinute: 15,
     fires: {

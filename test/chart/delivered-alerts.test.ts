@@ -111,7 +111,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
 
 (remedy === undefined ? describe : describe.skip)("a person is told", () => {
   test.concurrent(
-    "once of a lost node with ten guests, and of that node",
+    "[alert-once-per-node] once of a lost node with ten guests, and of that node",
     async () => {
       const expected = ["node-a is lost. Guests with a side there: 10."];
       expect((await deliver([writeOperator(["node-a"]), writeAgent(true)], expected)).told).toEqual(expected);
@@ -120,7 +120,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
   );
 
   test.concurrent(
-    "of both nodes and their guests when no agent is left",
+    "[alert-no-agents] of both nodes and their guests when no agent is left",
     async () => {
       const expected = [
         ...names.map((name) => `No node runs guest ${guestOf(name)}. It ran on node-b last.`),

@@ -18,16 +18,19 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
   objects.find((object) => object.kind === kind && object.metadata.name === name);
 
 (remedy === undefined ? describe : describe.skip)("the chart", () => {
-  test.each(Object.entries(optionalParts))("lets its %s use a critical priority class on GKE", (part, wanted) => {
-    const none = { priorityClassName: "" };
-    const critical = { ...wanted, priorityClassName: "system-cluster-critical" };
-    const objects = renderChart({ operator: none, quorum: none, agent: none, [part]: critical });
-    expect(findObject(objects, "ResourceQuota", "twinrun-priority")).toMatchObject({
-      spec: { scopeSelector: { matchExpressions: [{ values: ["system-cluster-critical"] }] } },
-    });
-  });
+  test.each(Object.entries(optionalParts))(
+    "[gke-priority] lets its %s use a critical priority class on GKE",
+    (part, wanted) => {
+      const none = { priorityClassName: "" };
+      const critical = { ...wanted, priorityClassName: "system-cluster-critical" };
+      const objects = renderChart({ operator: none, quorum: none, agent: none, [part]: critical });
+      expect(findObject(objects, "ResourceQuota", "twinrun-priority")).toMatchObject({
+        spec: { scopeSelector: { matchExpressions: [{ values: ["system-cluster-critical"] }] } },
+      });
+    },
+  );
 
-  test("asks OpenShift for QEMU's user in the pods that fill volumes, and leaves the users of its own pods to it", () => {
+  test("[openshift-users] asks OpenShift for QEMU's user in the pods that fill volumes, and leaves the users of its own pods to it", () => {
     const objects = renderChart(optionalParts, "--api-versions", "security.openshift.io/v1");
     const rule = {
       apiGroups: ["security.openshift.io"],
@@ -43,7 +46,7 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
     expect(JSON.stringify(renderChart(optionalParts))).not.toContain("securitycontextconstraints");
   });
 
-  test("takes every image from a private registry, with its Secret", () => {
+  test("[private-registry] takes every image from a private registry, with its Secret", () => {
     const global = { imageRegistry: "registry.example/mirror" };
     const pods = listPodSpecs(renderChart({ ...optionalParts, imagePullSecrets: ["registry"], global }));
     for (const { name, spec } of pods) {

@@ -75,7 +75,7 @@ function writeOperator(): string {
 
   afterAll(() => prometheus.stop());
 
-  test("alerts name the node that failed, and the guest's namespace", async () => {
+  test("[alert-labels] alerts name the node that failed, and the guest's namespace", async () => {
     const alerts = await until("both alerts fire", async () => {
       const found = (await prometheus.listAlerts()) ?? [];
       return ["TwinrunNodeLost", "TwinrunComponentIsolated"].every((name) =>

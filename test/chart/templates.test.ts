@@ -93,7 +93,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(stderr).toContain(place);
   });
 
-  test("takes what Kubernetes takes", () => {
+  test("[chart-quantities] takes what Kubernetes takes", () => {
     const values = {
       global: { imageRegistry: "registry.example:5000/mirror/" },
       imagePullSecrets: ["registry.example.com"],
@@ -114,7 +114,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(etcd).toMatch(/^registry[.]example:5000[/]mirror[/]etcd:/);
   });
 
-  test("advises no patch of a KubeVirt whose HyperConverged would take it back", () => {
+  test("[notes-hyperconverged] advises no patch of a KubeVirt whose HyperConverged would take it back", () => {
     const asBinding = ["--set", "hook.mode=NetworkBinding"];
     expect(renderNotes(...asBinding)).toContain("kubectl patch kubevirt");
     const owned = renderNotes(...asBinding, "--api-versions", "hco.kubevirt.io/v1beta1");
@@ -128,7 +128,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     );
   });
 
-  test("may use the critical priority classes where these are limited", () => {
+  test("[priority-quota] may use the critical priority classes where these are limited", () => {
     const valuesOf = (values: Json): unknown =>
       ofKind(renderChart(values), "ResourceQuota").map(
         ({ spec }) => (spec?.["scopeSelector"] as { readonly matchExpressions: readonly Json[] }).matchExpressions,
@@ -139,7 +139,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(valuesOf({ operator: none, quorum: none, agent: none })).toEqual([]);
   });
 
-  test("asks OpenShift for the agent's rights only, and leaves the users of other pods to it", () => {
+  test("[openshift-agent-scc] asks OpenShift for the agent's rights only, and leaves the users of other pods to it", () => {
     const openShift = renderChart({}, "--api-versions", "security.openshift.io/v1");
     const isOfConstraints = (object: ChartObject): boolean =>
       JSON.stringify(object).includes("securitycontextconstraints");

@@ -99,7 +99,7 @@ function openMark(): PauseMark {
 }
 
 describe("while the engine means it to stand", () => {
-  test("libvirt's cont is refused: the guest does not run for a moment", async () => {
+  test("[cont-refused] libvirt's cont is refused: the guest does not run for a moment", async () => {
     const events: string[] = [];
     const pause = await holdGuest(openMark());
     await pause.begin();

@@ -177,7 +177,7 @@ withLibvirt("libvirt", () => {
   test.each<[VmiShape, runState: string]>([
     ["primary", "prelaunch"],
     ["standby", "inmigrate"],
-  ])("starts a %s that the engine can take over", async (startedAs, runState) => {
+  ])("[libvirt-starts-qemu] starts a %s that the engine can take over", async (startedAs, runState) => {
     const pid = await startDomain(planDomainEdit(given, { ...request, startedAs }));
     expect(listQemuProcesses()).toContain(pid);
     const [qemu] = listQemus();

@@ -186,7 +186,7 @@ describe.each(builds)("$name", (build) => {
 
   // Before QEMU 8.0 such a start ends QEMU with a segmentation fault, unless the guest stands still. On a busy host any QEMU may also
   // end by an assertion of its own, once in some hundred rounds and with or without a stop: that is no fault of the start.
-  test("a disk with a thread of its own is mirrored again and again while the guest writes without pause", async () => {
+  test("[mirror-iothread] a disk with a thread of its own is mirrored again and again while the guest writes without pause", async () => {
     await guest.kill();
     rmSync(guest.directory, { recursive: true });
     const disk = { format: "raw", bus: "virtio" } as const;

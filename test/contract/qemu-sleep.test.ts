@@ -42,7 +42,7 @@ async function expectAwakeAfter(guest: GuestQemu, wake: string): Promise<void> {
 }
 
 describe.each(builds)("$name", (build) => {
-  test("a guest that sleeps is captured asleep, wakes up, and survives a takeover in its sleep", async () => {
+  test("[sleeping-guest] a guest that sleeps is captured asleep, wakes up, and survives a takeover in its sleep", async () => {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-sleep-"));
     cleanUps.push(() => {
       rmSync(directory, { recursive: true });

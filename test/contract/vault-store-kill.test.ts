@@ -93,21 +93,21 @@ test.each([
   "pointMoved",
   "layersRemoved",
 ])(
-  "a kill at the step %s hurts no point",
+  "[vault-kill-steps] a kill at the step %s hurts no point",
   async (step) => {
     await comparePoints(await writeUntilKilled([step, victims[seed % 3] ?? ""]));
   },
   120_000,
 );
 
-test("a kill in the middle of the rename that ends a merge hurts no point", async () => {
+test("[vault-kill-rename] a kill in the middle of the rename that ends a merge hurts no point", async () => {
   const ended = await writeUntilKilled(["rename"]);
   expect(ended.said).toContain("renames");
   expect(await comparePoints(ended)).toBeGreaterThan(1);
 }, 120_000);
 
 test(
-  "a kill at any moment hurts no point",
+  "[vault-kill-random] a kill at any moment hurts no point",
   async () => {
     for (let count = 0; count < randomKills; count++) {
       await comparePoints(await writeUntilKilled([], random.below(1500)));

@@ -113,7 +113,7 @@ async function losePower(disk: string, seed: number, afterMs: number): Promise<s
 }
 
 test(
-  "a loss of power hurts no point",
+  "[vault-power-loss] a loss of power hurts no point",
   async () => {
     for (let seed = 1; seed <= powerCuts; seed++) {
       // A new one each time: other tests that make mount namespaces may hold the old one for a while.

@@ -37,7 +37,7 @@ test("a demo in which everything is as it should be says so", () => {
   expect(conclude(checks)).toEqual({ status: 0, said: `${times}\nthe demo went well` });
 });
 
-test("a demo that fails names each check that failed, with what was seen", () => {
+test("[demo-failed-checks] a demo that fails names each check that failed, with what was seen", () => {
   const { status, said } = conclude([
     checkClients({ ...flawless, survived: 11, lost: 1 }),
     checkPgbench("during the fault", transactions),

@@ -31,7 +31,7 @@ const detectionTimeoutMs = 1_500;
 const faults: readonly ClusterFault[] = [
   ...coreFaults,
   {
-    what: "the API server is away, and then the primary's node loses power",
+    what: "[api-server-outage] the API server is away, and then the primary's node loses power",
     ends: "elsewhere",
     strike: async ({ platform: { lab }, primary }) => {
       await lab.stopApiServer();

@@ -152,49 +152,69 @@ function decideForSource(scene: MigrationScene): Promise<void> {
 
 /** After these the guest goes on in its ordinary instance; `reason` is what the source reports, where only one is right. */
 export const faultsThatKeep: readonly (MigrationFault & { readonly reason?: StayReason })[] = [
-  { what: "the target's QEMU dies while disks are copied", at: "disks", strike: killTargetQemu, reason: "TargetLost" },
-  { what: "the target's QEMU dies while memory is copied", at: "memory", strike: killTargetQemu, reason: "TargetLost" },
   {
-    what: "the target's agent dies while memory is copied",
+    what: "[live-target-qemu-disks] the target's QEMU dies while disks are copied",
+    at: "disks",
+    strike: killTargetQemu,
+    reason: "TargetLost",
+  },
+  {
+    what: "[live-target-qemu-memory] the target's QEMU dies while memory is copied",
+    at: "memory",
+    strike: killTargetQemu,
+    reason: "TargetLost",
+  },
+  {
+    what: "[live-target-agent] the target's agent dies while memory is copied",
     at: "memory",
     strike: (scene) => withoutAgent(scene, scene.machine.target, () => scene.witness.hear()),
     reason: "TargetLost",
   },
-  { what: "the links fall silent while disks are copied", at: "disks", strike: cutLinks },
+  { what: "[live-links-cut] the links fall silent while disks are copied", at: "disks", strike: cutLinks },
   {
-    what: "the target's QEMU dies when the guest has stopped",
+    what: "[live-target-qemu-stopped] the target's QEMU dies when the guest has stopped",
     at: "preSwitchover",
     strike: killTargetQemu,
     reason: "TargetLost",
   },
-  { what: "the target's QEMU dies when it has everything", at: "loaded", strike: killTargetQemu, reason: "TargetLost" },
-  { what: "the target's QEMU dies after the hand-over", at: "granted", strike: killTargetQemu, reason: "TargetLost" },
   {
-    what: "the source's agent dies while memory is copied",
+    what: "[live-target-qemu-loaded] the target's QEMU dies when it has everything",
+    at: "loaded",
+    strike: killTargetQemu,
+    reason: "TargetLost",
+  },
+  {
+    what: "[live-target-qemu-granted] the target's QEMU dies after the hand-over",
+    at: "granted",
+    strike: killTargetQemu,
+    reason: "TargetLost",
+  },
+  {
+    what: "[live-source-agent-memory] the source's agent dies while memory is copied",
     at: "memory",
     strike: killSourceAgent,
     reason: "Interrupted",
   },
   {
-    what: "the source's agent dies when the guest has stopped",
+    what: "[live-source-agent-stopped] the source's agent dies when the guest has stopped",
     at: "preSwitchover",
     strike: killSourceAgent,
     reason: "Interrupted",
   },
   {
-    what: "the source's agent dies when the target has everything",
+    what: "[live-source-agent-loaded] the source's agent dies when the target has everything",
     at: "loaded",
     strike: killSourceAgent,
     reason: "Interrupted",
   },
   {
-    what: "the source's agent dies when the source is frozen",
+    what: "[live-source-agent-frozen] the source's agent dies when the source is frozen",
     at: "frozen",
     strike: (scene) => withoutAgent(scene, scene.machine.source, () => expectSilence(scene)),
     reason: "Interrupted",
   },
   {
-    what: "the target's node loses power after the hand-over, and a person decides",
+    what: "[live-target-power] the target's node loses power after the hand-over, and a person decides",
     at: "granted",
     strike: decideForSource,
   },
@@ -203,7 +223,7 @@ export const faultsThatKeep: readonly (MigrationFault & { readonly reason?: Stay
 /** After these the guest is protected, and runs at the target. */
 export const faultsThatMove: readonly MigrationFault[] = [
   {
-    what: "the source's agent dies after the hand-over",
+    what: "[live-source-agent-granted] the source's agent dies after the hand-over",
     at: "handedOver",
     strike: (scene) =>
       withoutAgent(scene, scene.machine.source, async () => {
@@ -213,7 +233,7 @@ export const faultsThatMove: readonly MigrationFault[] = [
   },
   {
     // Either side may win when the quorum is back. If the source does, the next attempt moves the guest.
-    what: "the quorum is away in the switch",
+    what: "[live-quorum-switch] the quorum is away in the switch",
     at: "declared",
     strike: (scene) =>
       withoutQuorum(scene.platform, async () => {
@@ -222,7 +242,7 @@ export const faultsThatMove: readonly MigrationFault[] = [
       }),
   },
   {
-    what: "the source's node loses power after the target was declared in sync",
+    what: "[live-source-power-late] the source's node loses power after the target was declared in sync",
     at: "declared",
     strike: (scene) => withoutPower(scene, scene.machine.source, () => scene.witness.hear()),
   },

@@ -119,12 +119,12 @@ async function tryDeleteDefinitions({ platform }: Scene): Promise<void> {
 
 export const coreFaults: readonly ClusterFault[] = [
   {
-    what: "the primary's node loses power",
+    what: "[power-loss-primary] the primary's node loses power",
     ends: "elsewhere",
     strike: (scene) => cyclePower(scene.platform, scene.primary),
   },
   {
-    what: "the standby's node loses power",
+    what: "[power-loss-standby] the standby's node loses power",
     ends: "there",
     strike: (scene) => cyclePower(scene.platform, scene.standby),
   },
@@ -134,7 +134,7 @@ export const coreFaults: readonly ClusterFault[] = [
     strike: (scene) => cyclePower(scene.platform, findThird(scene)),
   },
   {
-    what: "a user asks for a switchover",
+    what: "[switchover-requested] a user asks for a switchover",
     ends: "elsewhere",
     strike: (scene) => request(scene, requestAnnotations.switchoverTo, scene.standby),
   },
@@ -143,34 +143,34 @@ export const coreFaults: readonly ClusterFault[] = [
     ends: "elsewhere",
     strike: (scene) => request(scene, requestAnnotations.failoverFrom, scene.primary),
   },
-  { what: "the primary's node is drained", ends: "elsewhere", strike: drain },
+  { what: "[primary-drained] the primary's node is drained", ends: "elsewhere", strike: drain },
   {
-    what: "the kubelet of the primary's node is stopped for a while",
+    what: "[kubelet-stopped] the kubelet of the primary's node is stopped for a while",
     ends: "there",
     strike: restKubelet,
   },
   {
-    what: "the agent of the standby is killed",
+    what: "[standby-agent-killed] the agent of the standby is killed",
     ends: "there",
     strike: ({ platform, standby }) => deletePods(platform, component("agent"), standby),
   },
   {
-    what: "both operators are killed",
+    what: "[operators-killed] both operators are killed",
     ends: "there",
     strike: ({ platform }) => deletePods(platform, component("operator")),
   },
   {
-    what: "all replicas of the quorum service are killed",
+    what: "[quorum-killed] all replicas of the quorum service are killed",
     ends: "there",
     strike: ({ platform }) => deletePods(platform, component("quorum")),
   },
   {
-    what: "both replication links between the nodes are cut for a while",
+    what: "[all-links-cut] both replication links between the nodes are cut for a while",
     ends: "there",
     strike: cutReplication,
   },
   {
-    what: "the standby's VirtualMachineInstance is deleted by hand",
+    what: "[standby-vmi-deleted] the standby's VirtualMachineInstance is deleted by hand",
     ends: "there",
     strike: (scene) => deleteVmi(scene, "standby"),
   },

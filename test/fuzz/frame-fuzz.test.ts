@@ -81,7 +81,7 @@ describe("corpus", () => {
     { wrong: "a message in an epoch", bytes: frame(1, [json("{}")], { epoch: 1 }), code: "BadFrame", says: /epoch 1/ },
     { wrong: "device state before epoch 1", bytes: frame(6, [some(9)]), code: "BadFrame", says: /epoch 0/ },
     {
-      wrong: "compressed device state",
+      wrong: "[compressed-state] compressed device state",
       bytes: frame(6, [u32(300), some(2)], { epoch: 1, flags: 1 }),
       code: "BadFrame",
       says: /flags/,

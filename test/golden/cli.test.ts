@@ -301,7 +301,7 @@ test("maintenance", () => {
   expectGolden("maintenance", [...writeTable(guestColumns, listGuestsOn(facts)), judgeNode(facts).says]);
 });
 
-test("help", () => {
+test("[cli-help] help", () => {
   expectGolden("help", writeHelp());
   expectGolden(
     "help-commands",

@@ -4,7 +4,7 @@ import { present } from "../../src/lib/assert.ts";
 import { ask, patienceMs, tellOfGuest } from "./guest-story.ts";
 
 test(
-  "a silent guest that waits for its standby gets its clients' packets back from the other host",
+  "[announce-while-waiting] a silent guest that waits for its standby gets its clients' packets back from the other host",
   async () => {
     await tellOfGuest({ options: { withoutIpv6: true } }, async (story) => {
       const { lab, cluster, guest } = story;

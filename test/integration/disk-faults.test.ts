@@ -86,7 +86,7 @@ const isRunBy =
 
 describe("the primary's disk", () => {
   test.each(["write", "read"] as const)(
-    "fails a %s: the standby goes on from the last epoch, and the guest has seen nothing",
+    "[primary-disk-fails] fails a %s: the standby goes on from the last epoch, and the guest has seen nothing",
     async (operation) => {
       const failing = await settle();
       const failedAtMs = Date.now();
@@ -104,7 +104,7 @@ describe("the primary's disk", () => {
   );
 
   test(
-    "hangs: the guest goes on at the other side instead of waiting with it",
+    "[primary-disk-hangs] hangs: the guest goes on at the other side instead of waiting with it",
     async () => {
       const hanging = await settle();
       disks[hanging].freeze();
@@ -118,7 +118,7 @@ describe("the primary's disk", () => {
   );
 
   test(
-    "becomes slow: that is said before it holds anybody up, and not any more when it is well",
+    "[primary-disk-slow] becomes slow: that is said before it holds anybody up, and not any more when it is well",
     async () => {
       const running = await settle();
       await disks[running].slowDown(2);
@@ -138,7 +138,7 @@ describe("the primary's disk", () => {
 
 describe("the standby's disk", () => {
   test(
-    "fails: the guest is served on without it, and is protected again when it works",
+    "[standby-disk-fails] fails: the guest is served on without it, and is protected again when it works",
     async () => {
       const running = await settle();
       const failing = otherOf(running);
@@ -160,7 +160,7 @@ describe("the standby's disk", () => {
   );
 
   test(
-    "hangs: the guest is served on without it",
+    "[standby-disk-hangs] hangs: the guest is served on without it",
     async () => {
       const running = await settle();
       disks[otherOf(running)].freeze();
@@ -174,7 +174,7 @@ describe("the standby's disk", () => {
 });
 
 test(
-  "both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room",
+  "[both-disks-fail] both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room",
   async () => {
     const running = await settle();
     await disks[otherOf(running)].fail("write", "EIO");

@@ -11,7 +11,7 @@ import { placeGuest } from "../lab/placement.ts";
 const patienceMs = 300_000;
 
 test(
-  "a guest that is taken over while it boots comes up on the other host",
+  "[failover-during-boot] a guest that is taken over while it boots comes up on the other host",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

@@ -17,7 +17,7 @@ const smallBytes = 128 * 1024;
 const enoughBytes = 256 * 1024 * 1024;
 
 test(
-  "a full volume of the standby costs protection, nothing else, until it is enlarged",
+  "[standby-volume-full] a full volume of the standby costs protection, nothing else, until it is enlarged",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

@@ -16,7 +16,7 @@ import { readResyncs } from "../lab/resyncs.ts";
 const patienceMs = 300_000;
 
 test(
-  "without a quorum the guest waits, and with the quorum it starts once and is protected; without it again it goes on where it is",
+  "[quorum-late] without a quorum the guest waits, and with the quorum it starts once and is protected; without it again it goes on where it is",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

@@ -28,7 +28,7 @@ if (trial.status !== 0) {
 }
 
 (trial.status === 0 ? test : test.skip)(
-  "the image's shim loads with glibc 2.34, and a failover loses nothing",
+  "[old-glibc] the image's shim loads with glibc 2.34, and a failover loses nothing",
   async () => {
     expect(execFileSync(loader, ["--version"], { encoding: "utf8" })).toContain("version 2.34");
     const shim = await provideImageShim(() => undefined);

@@ -10,7 +10,7 @@ const links = ["replication1", "replication2"] as const;
 const isWhole = ({ alive, rttMs }: LinkFigures): boolean => alive && rttMs !== null;
 
 test(
-  "a guest that loses one replication link after the other stays protected, and its host may die while one is cut",
+  "[one-link-lost] a guest that loses one replication link after the other stays protected, and its host may die while one is cut",
   async () => {
     const options = { secondMonitor: true, devices: ["balloon"] as const };
     await tellToClients({ disksCount: 2, options }, async (story) => {

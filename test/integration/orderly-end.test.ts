@@ -14,7 +14,7 @@ import { pressPowerButton } from "./guest-story.ts";
 const patienceMs = 300_000;
 
 test(
-  "a QEMU that is told to end loses its clients nothing",
+  "[qemu-terminated] a QEMU that is told to end loses its clients nothing",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);
@@ -38,7 +38,7 @@ test(
 );
 
 test(
-  "a power button that is pressed on a protected guest loses its clients nothing; on one that is alone it shuts the guest down",
+  "[power-button] a power button that is pressed on a protected guest loses its clients nothing; on one that is alone it shuts the guest down",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

@@ -149,7 +149,7 @@ class PointWatch {
 const hasLogOnly = ({ copiedCount }: TakenPoint): boolean => copiedCount === 0;
 
 test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mode: "HighAvailability" }])(
-  "points of a guest in $mode hold what its clients were told, whatever happens to the pair",
+  "[points-survive-faults] points of a guest in $mode hold what its clients were told, whatever happens to the pair",
   async ({ mode }) => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

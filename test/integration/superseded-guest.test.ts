@@ -23,7 +23,7 @@ import { pairHosts, placeGuest } from "../lab/placement.ts";
 const patienceMs = 300_000;
 
 test(
-  "a guest that runs at another site by now is neither run, taken over nor booted here",
+  "[superseded-guest] a guest that runs at another site by now is neither run, taken over nor booted here",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

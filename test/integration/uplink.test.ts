@@ -18,7 +18,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 const patienceMs = 300_000;
 
 test(
-  "a guest whose clients cannot reach it any more moves to the other host, without losing a connection",
+  "[uplink-lost] a guest whose clients cannot reach it any more moves to the other host, without losing a connection",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

@@ -28,7 +28,7 @@ const objectiveSeconds = 5;
 const connectionBytes = syncedLayout.sectorsEach * syncedLayout.sectorBytes;
 
 test(
-  "every point is one instant of the guest's disk, whatever dies on the way, also in a takeover while the vault is down",
+  "[points-consistent] every point is one instant of the guest's disk, whatever dies on the way, also in a takeover while the vault is down",
   async () => {
     await tellOfGuest({ mode: "FaultTolerant" }, async (story) => {
       const { lab, cluster, guest } = story;

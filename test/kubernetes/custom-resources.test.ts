@@ -232,7 +232,7 @@ const kinds = [
     );
   });
 
-  describe("of what people copy takes everything, and finds nothing unknown in it:", () => {
+  describe("[samples-accepted] of what people copy takes everything, and finds nothing unknown in it:", () => {
     beforeAll(async () => {
       for (const definition of customResourceDefinitions) {
         kubectlWith(JSON.stringify(definition), "apply", "--server-side", "-f", "-");

@@ -44,7 +44,7 @@ describe("the npm package", () => {
     execFileSync("npm", ["install", ...quiet, findArchive("npm")], { cwd: installation, stdio: "ignore" });
   }, makeMs);
 
-  test("brings the shim and programs whose every file loads, and neither tests nor TypeScript", () => {
+  test("[npm-contents] brings the shim and programs whose every file loads, and neither tests nor TypeScript", () => {
     const home = join(installation, "node_modules/twinrun");
     const paths = readdirSync(home, { recursive: true, encoding: "utf8" });
     expect(paths).toContain("build/twinrun-shim.so");
@@ -63,7 +63,7 @@ describe("the npm package", () => {
     expect(readdirSync(assets).some(isMinified)).toBe(true);
   });
 
-  test("runs each of its commands in that folder", () => {
+  test("[npm-commands] runs each of its commands in that folder", () => {
     expect(npx("twinrun", "help")).toMatchObject({ status: 0, said: expect.stringContaining("twinrun agent") });
     expect(npx("twinrun", "start")).toMatchObject({ status: 2, said: expect.stringContaining("usage: twinrun pki") });
     expect(npx("twinrun", "quorum")).toMatchObject({ status: 2, said: expect.stringContaining("--listen is missing") });
@@ -88,7 +88,7 @@ describe("the npm package", () => {
   );
 });
 
-test("the chart's archive renders what the chart of the checkout does", () => {
+test("[chart-archive] the chart's archive renders what the chart of the checkout does", () => {
   const render = (chart: string): string => {
     const { status, stdout, stderr } = runHelm("template", "twinrun", chart, "--namespace", "twinrun");
     expect({ status, stderr }).toEqual({ status: 0, stderr: "" });
@@ -113,7 +113,7 @@ describe("the kubectl plugin for krew", () => {
   };
   const findFile = ({ uri }: Platform): string => join(packages, "krew", present(uri.split("/").at(-1), uri));
 
-  test("has an archive with the named checksum for each platform of its manifest", () => {
+  test("[krew-checksums] has an archive with the named checksum for each platform of its manifest", () => {
     const platforms = readPlatforms();
     expect(platforms.map(({ selector }) => selector.matchLabels)).toEqual([
       { os: "linux", arch: "amd64" },
@@ -140,7 +140,7 @@ describe("the kubectl plugin for krew", () => {
     }
   });
 
-  test("runs where krew unpacks it, with the Node that it brings", () => {
+  test("[krew-runs] runs where krew unpacks it, with the Node that it brings", () => {
     const arch = process.arch === "x64" ? "amd64" : process.arch;
     const platform = present(
       readPlatforms().find(({ selector }) => selector.matchLabels.arch === arch),

@@ -4,7 +4,7 @@ import { type PointMutant, pointMutants, PointWorld } from "./point-world.ts";
 
 const seeds = Array.from({ length: Number(process.env["TWINRUN_POINT_SEEDS"] ?? 200) }, (_, index) => index + 1);
 
-test("in simulated lives of couriers and their vault no point is torn, and points go on after the faults", () => {
+test("[point-simulation] in simulated lives of couriers and their vault no point is torn, and points go on after the faults", () => {
   for (const seed of seeds) {
     expect({ seed, violation: new PointWorld(seed).run() }).toEqual({ seed, violation: undefined });
   }

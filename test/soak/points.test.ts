@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PointSoak } from "./points/point-soak.ts";
 
-test("points that a vault has kept are what the disks held, whatever is killed on the way", async () => {
+test("[points-soak] points that a vault has kept are what the disks held, whatever is killed on the way", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-points-"));
   const said: string[] = [];
   const options = { directory, pointsMin: 50, guestsCount: 4, seed: 19, signal: new AbortController().signal };

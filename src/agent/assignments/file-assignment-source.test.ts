@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { FileAssignmentSource } from "./file-assignment-source.ts";
 
-test("a file that Windows has saved in UTF-16 is read", () => {
+test("[assignments-utf16] a file that Windows has saved in UTF-16 is read", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-assignments-"));
   const path = join(directory, "assignments.yaml");
   writeFileSync(path, Buffer.from("\ufeffguests: []\r\n", "utf16le"));

@@ -209,7 +209,7 @@ describe("an engine that asks for a QEMU", () => {
   });
 
   test.each(["run/libvirt/qemu/run", "run/libvirt/qemu"])(
-    "gets nothing while libvirt is still at it, which says so in %s",
+    "[libvirt-status-paths] gets nothing while libvirt is still at it, which says so in %s",
     async (folder) => {
       const wait = newWait();
       const status = "<domstatus state='paused' reason='starting up' pid='7'>";

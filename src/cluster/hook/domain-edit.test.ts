@@ -79,7 +79,7 @@ describe("sleep", () => {
     ["", `<pm>${off("suspend-to-mem")}${off("suspend-to-disk")}</pm>`],
     ["<pm/>", `<pm>${off("suspend-to-mem")}${off("suspend-to-disk")}</pm>`],
     ["<pm><suspend-to-mem enabled='yes'/></pm>", `<pm><suspend-to-mem enabled='yes'/>${off("suspend-to-disk")}</pm>`],
-  ])("%s: both kinds are off where nobody has decided", (given, expected) => {
+  ])("[sleep-disabled] %s: both kinds are off where nobody has decided", (given, expected) => {
     const edited = edit(pc(given));
     expect(edited).toContain(expected);
     expect(edit(edited)).toBe(edited);

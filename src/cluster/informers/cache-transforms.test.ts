@@ -12,7 +12,7 @@ const instance = {
   status: { phase: "Running", nodeName: "node-b", fsFreezeStatus: "frozen" },
 } as Given;
 
-test("a guest that was frozen when it was taken over is thawed", () => {
+test("[thaw-after-failover] a guest that was frozen when it was taken over is thawed", () => {
   const at = "2026-11-28T02:00:00Z";
   const primary = {
     vmiName: { namespace: "twinrun-guests", name: "web-node-b" },
@@ -40,7 +40,7 @@ test.each([
   },
   { when: "it has just been made", state: { waiting: { reason: "PodInitializing" } }, says: undefined },
   { when: "all is well", state: { running: { startedAt: "2026-11-28T02:00:00Z" } }, says: undefined },
-])("the pod's own words are known when $when", ({ state, says }) => {
+])("[pod-start-error] the pod's own words are known when $when", ({ state, says }) => {
   const pod = {
     apiVersion: "v1",
     kind: "Pod",

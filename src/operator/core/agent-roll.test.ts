@@ -239,7 +239,7 @@ describe("between releases whose engines do not understand each other", () => {
     ["an upgrade from a release that does not tell its version", undefined, 5],
     ["a rollback to one", 5, undefined],
     ["an upgrade that changes nothing between engines", undefined, 4],
-  ])("%s comes to its end without waiting for anything", (_, from, to) => {
+  ])("[agent-rollout-protocol] %s comes to its end without waiting for anything", (_, from, to) => {
     expect(roll(from, to)).toEqual(["node-a", "node-c", "node-b", "done"]);
   });
 });

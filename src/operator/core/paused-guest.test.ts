@@ -18,7 +18,7 @@ test.each<{ guestState: GuestState | undefined; says: RegExp }>([
     says: /^the guest is paused on node-a [(]virtctl unpause vmi \S+ -n \S+[)], and node-b could/,
   },
   { guestState: "Asleep", says: /^the guest sleeps on node-a, .*, and node-b could go on/ },
-])("a guest that is as well protected as ever: $guestState", ({ guestState, says }) => {
+])("[paused-status] a guest that is as well protected as ever: $guestState", ({ guestState, says }) => {
   const said = { primaryNode: "node-a", guestState };
   const inSync = {
     type: "InSync",

@@ -116,7 +116,7 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     [{ as: "Юля" }, { "impersonate-user": Buffer.from("Юля").toString("latin1") }],
     [{ "as-uid": "7" }, {}],
     [{ token: null, username: "", as: null, "as-groups": null, exec: null }, {}],
-  ])("%j => %j", async (user, headers) => {
+  ])("[kubeconfig-headers] %j => %j", async (user, headers) => {
     const access = await openKubeconfigs([write("config", config(user))]).read();
     expect(access.headers).toEqual(headers);
     expect(access.namespace).toBe("shop");
@@ -155,7 +155,7 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     await expect(openKubeconfigs([broken]).read()).rejects.toThrow(/kubectl get nodes/);
   });
 
-  test("tells the plug-in which cluster it is for, and runs one that lies beside the file", async () => {
+  test("[exec-plugin-info] tells the plug-in which cluster it is for, and runs one that lies beside the file", async () => {
     mkdirSync(join(directory, "bin"));
     const script = `#!/bin/sh
 printf '%s' "$KUBERNETES_EXEC_INFO $OWN" > "$1"
@@ -194,7 +194,7 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     });
   });
 
-  test("shows what the plug-in says, such as the page to open", () => {
+  test("[exec-plugin-output] shows what the plug-in says, such as the page to open", () => {
     const exec = {
       apiVersion: "client.authentication.k8s.io/v1",
       command: "sh",
@@ -213,7 +213,7 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     ["IfAvailable", "Bearer typed-1234"],
     ["Never", "Bearer typed-"],
   ])(
-    "lets the plug-in read what is typed at a terminal, if its interactiveMode allows: %s",
+    "[exec-plugin-input] lets the plug-in read what is typed at a terminal, if its interactiveMode allows: %s",
     (interactiveMode, header) => {
       const apiVersion = "client.authentication.k8s.io/v1";
       const credential = JSON.stringify({ apiVersion, kind: "ExecCredential", status: { token: "typed-%s" } });
@@ -248,7 +248,7 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     await expect(openKubeconfigs([path]).read()).rejects.toThrow(says);
   });
 
-  test("as kubectl leaves it when it is emptied, and a file that is not there, hide nothing of the next", async () => {
+  test("[kubeconfig-missing] as kubectl leaves it when it is emptied, and a file that is not there, hide nothing of the next", async () => {
     const emptied = write("emptied", { clusters: null, contexts: null, users: null, "current-context": "" });
     const good = write("good", config({ token: "t" }));
     const nulls = write("nulls", { clusters: [null, { name: "k", cluster: null }], contexts: [{ name: "d" }] });
@@ -257,7 +257,7 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     expect(access.headers).toEqual({ authorization: "Bearer t" });
   });
 
-  test("in UTF-16, as PowerShell writes it", async () => {
+  test("[kubeconfig-utf16] in UTF-16, as PowerShell writes it", async () => {
     const path = join(directory, "config");
     writeFileSync(path, Buffer.from(`\ufeff${JSON.stringify(config({ token: "t" }))}`, "utf16le"));
     expect((await openKubeconfigs([path]).read()).headers).toEqual({ authorization: "Bearer t" });
@@ -299,7 +299,7 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     ["127.0.0.1:8080", {}, "http://127.0.0.1:8080/"],
     ["k", { "insecure-skip-tls-verify": true }, "https://k/"],
     ["k:6443", { "certificate-authority-data": "YQ==" }, "https://k:6443/"],
-  ])("whose server is %s, with %j: %s", async (server, cluster, href) => {
+  ])("[kubeconfig-scheme] whose server is %s, with %j: %s", async (server, cluster, href) => {
     const access = await openKubeconfigs([write("config", config({ token: "t" }, { server, ...cluster }))]).read();
     expect(access.server.href).toBe(href);
     // Nobody on the way is to read a token.

@@ -142,7 +142,7 @@ describe("with a proxy in the environment", () => {
     expect(await connection.send(get)).toBe("direct");
   });
 
-  test("a SOCKS proxy is used, and looks up the server's name", async () => {
+  test("[socks-proxy] a SOCKS proxy is used, and looks up the server's name", async () => {
     const asked: string[] = [];
     const socks = createTcpServer((socket) => {
       let step = 0;

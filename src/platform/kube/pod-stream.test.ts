@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
 import { PodStream } from "./pod-stream.ts";
 
-test("who may only create pods/exec, as kubectl's older way needs it, is told which verbs are missing", async () => {
+test("[exec-verbs] who may only create pods/exec, as kubectl's older way needs it, is told which verbs are missing", async () => {
   const server = createServer();
   server.on("upgrade", (_request, socket) => {
     const body = JSON.stringify({ kind: "Status", code: 403, message: 'cannot get resource "pods/exec"' });
@@ -32,7 +32,7 @@ test("who may only create pods/exec, as kubectl's older way needs it, is told wh
   }
 });
 
-test("the role that the message names has them, and editors of a namespace have the role", () => {
+test("[exec-role] the role that the message names has them, and editors of a namespace have the role", () => {
   const base = readFileSync(join(import.meta.dirname, "../../../config/kustomize/base/twinrun.yaml"), "utf8");
   const objects = parseAllDocuments(base).map((document) => document.toJS() as Record<string, unknown> | null);
   const role = objects.find(

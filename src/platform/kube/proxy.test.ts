@@ -29,7 +29,7 @@ test.each<{ server: string; except?: string; isDirect: boolean }>([
   { server: "https://notexample:6443", except: "example", isDirect: false },
   { server: "https://k.example:6443", except: "*", isDirect: true },
   { server: "https://k.example:6443", except: ", ,:443,10.0.0.0/64", isDirect: false },
-])("$server with NO_PROXY=$except: direct $isDirect", ({ server, except, isDirect }) => {
+])("[no-proxy] $server with NO_PROXY=$except: direct $isDirect", ({ server, except, isDirect }) => {
   expect(find(server, { HTTPS_PROXY: proxy, NO_PROXY: except })).toBe(isDirect ? undefined : `${proxy}/`);
 });
 

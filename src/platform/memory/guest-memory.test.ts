@@ -237,7 +237,7 @@ describe("choice of the method", () => {
     expect(memory.passedOver).toEqual([expect.stringMatching(/^dirtyLog: .*built with modules/)]);
   });
 
-  test("where the kernel misses writes to huge pages, a guest that may have some is compared, and the remedy is named", () => {
+  test("[huge-pages-compared] where the kernel misses writes to huge pages, a guest that may have some is compared, and the remedy is named", () => {
     const hugePages = { reportsUnmapped: false, areAllowed: true };
     const options = {
       pid: guest.pid,

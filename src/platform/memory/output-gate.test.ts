@@ -313,7 +313,7 @@ describe("waiting output", () => {
     expect(calls.count).toBe(1);
   });
 
-  test("is measured from when it was sent, however late the engine gets to see it", async () => {
+  test("[held-packet-time] is measured from when it was sent, however late the engine gets to see it", async () => {
     shim.gate.onOutput(() => undefined);
     expect(shim.gate.outputSinceMs).toBeUndefined();
     const times: number[] = [];

@@ -145,7 +145,7 @@ test("every RAM block of QEMU is found", async () => {
   expect(listed.some(({ name }) => name.endsWith("vga.vram"))).toBe(true);
 });
 
-test("QEMU, which asks for huge pages for all of the guest's memory, gets none where it is shared", () => {
+test("[no-huge-pages] QEMU, which asks for huge pages for all of the guest's memory, gets none where it is shared", () => {
   const shared = shim.mappings.filter((mapping) => mapping.shared);
   expect(shared.map(({ isNeverHuge }) => isNeverHuge)).toEqual([true]);
   const smaps = readFileSync(`/proc/${qemu.pid ?? -1}/smaps`, "utf8");

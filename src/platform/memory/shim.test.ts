@@ -199,7 +199,7 @@ describe("a guest that has to stand still", () => {
     shim.setMayRun(true);
   });
 
-  test("libvirt's cont is refused in QEMU's place, by its id, and what follows is QEMU's again", async () => {
+  test("[shim-refuses-cont] libvirt's cont is refused in QEMU's place, by its id, and what follows is QEMU's again", async () => {
     const libvirt = await openChannel("monitor");
     shim.setMayRun(false);
     const answered = once(libvirt, "data") as Promise<[Buffer]>;

@@ -7,7 +7,7 @@ import { FakeQemu } from "../../../test/fixtures/replication/guest-qemu-fake.ts"
 import { DiskMirror } from "./mirror.ts";
 import { QmpClient } from "./qmp-client.ts";
 
-test("before QEMU 8.0 the guest stands still until its mirror is set up, and then goes on", async () => {
+test("[mirror-pauses-guest] before QEMU 8.0 the guest stands still until its mirror is set up, and then goes on", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-mirror-"));
   const fake = await FakeQemu.listen(join(directory, "qmp"));
   for (const name of ["query-block-jobs", "query-named-block-nodes"]) {

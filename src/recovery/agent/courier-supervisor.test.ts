@@ -181,7 +181,7 @@ test("a guest that ran elsewhere when its vault was heard last is not booted whi
   expect((await host.guest("web"))?.recovery).toMatchObject({ state: "connecting", trouble: { reason: "Superseded" } });
 });
 
-test("a guest whose vault is away boots all the same, and the log says so", async () => {
+test("[boot-without-vault] a guest whose vault is away boots all the same, and the log says so", async () => {
   const gone = { host: "127.0.0.1", port: await findFreePort() };
   host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, vault: gone }) });
   host.script("web", { wants: "primary" });

@@ -17,7 +17,7 @@ const pointAt = (seconds: number): PointSummary => ({
   bytes: 1,
 });
 
-test("a clock that is set back neither makes points younger nor keeps the next one waiting", () => {
+test("[courier-clock-back] a clock that is set back neither makes points younger nor keeps the next one waiting", () => {
   const status = new CourierStatus();
   expect(status.report(60, after(0))).toMatchObject({ ageSeconds: null, clockSkewMs: null });
   status.whenCut(MIB, after(10));
@@ -39,7 +39,7 @@ test("a test of which the vault knows neither success nor failure is not reporte
   expect([report.lastTest, report.fullInDays]).toEqual([undefined, 2]);
 });
 
-test("what is on its way belongs to the backlog, and a line that is too slow for it is named with what it needs", () => {
+test("[vault-link-slow] what is on its way belongs to the backlog, and a line that is too slow for it is named with what it needs", () => {
   const status = new CourierStatus();
   status.whenCut(0, after(0));
   status.whenKept("p1", after(1));

@@ -93,7 +93,7 @@ test("points follow one another within the objective, and only what the guest wr
   expect(vault.receivedBytes).toBe(receivedBytes);
 });
 
-test("a line that breaks in the midst of points costs none of those that are there, and makes none that is not whole", async () => {
+test("[vault-link-breaks] a line that breaks in the midst of points costs none of those that are there, and makes none that is not whole", async () => {
   source.startWriting();
   startCourier();
   for (const frames of [0, 1, 2]) {
@@ -106,7 +106,7 @@ test("a line that breaks in the midst of points costs none of those that are the
   await expectPoints(3);
 });
 
-test("a courier that is killed is followed by one that goes on", async () => {
+test("[courier-killed] a courier that is killed is followed by one that goes on", async () => {
   source.startWriting();
   for (let round = 0; round < 3; round += 1) {
     const courier = startCourier();
@@ -117,7 +117,7 @@ test("a courier that is killed is followed by one that goes on", async () => {
   await expectPoints(2);
 });
 
-test("a log that was full: what it lacks is copied from the disks", async () => {
+test("[journal-full-copy] a log that was full: what it lacks is copied from the disks", async () => {
   source.startWriting();
   startCourier();
   for (let round = 0; round < 3; round += 1) {
@@ -130,7 +130,7 @@ test("a log that was full: what it lacks is copied from the disks", async () => 
   await expectPoints(2);
 });
 
-test("a vault that forgot points, and an engine that knows nothing: hashes are compared, and only differences sent", async () => {
+test("[vault-hash-resync] a vault that forgot points, and an engine that knows nothing: hashes are compared, and only differences sent", async () => {
   source.startWriting();
   startCourier();
   await expectPoints(3);
@@ -145,7 +145,7 @@ test("a vault that forgot points, and an engine that knows nothing: hashes are c
   expect(vault.receivedBytes).toBe(receivedBytes);
 });
 
-test("a full vault is trouble for as long as it is full, and says so", async () => {
+test("[courier-vault-full] a full vault is trouble for as long as it is full, and says so", async () => {
   source.startWriting();
   const courier = startCourier();
   await expectPoints(1);
@@ -159,7 +159,7 @@ test("a full vault is trouble for as long as it is full, and says so", async () 
   expect(findFull()).toBeUndefined();
 });
 
-test("a vault that is away is trouble; once it is there, one point has all that was written meanwhile", async () => {
+test("[vault-outage] a vault that is away is trouble; once it is there, one point has all that was written meanwhile", async () => {
   const port = await findFreePort();
   order = { ...order, vault: { host: "127.0.0.1", port } };
   source.startWriting();

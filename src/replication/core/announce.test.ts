@@ -93,7 +93,7 @@ describe("a hand-over", () => {
   });
 });
 
-test("a primary whose standby appears announces the guest, whose address was on the standby's network card for a while", () => {
+test("[announce-new-standby] a primary whose standby appears announces the guest, whose address was on the standby's network card for a while", () => {
   const alone = sideIn("a", { role: "primary", tag: "alone", last: null }, ["one"]);
   const message: Message = {
     tag: "welcome",

@@ -46,9 +46,12 @@ test.each([
   [71, 0.5],
   [71, 40],
   [1_430, 0.5],
-])("with heartbeats every %d ms the round trip is that of the link alone: twice %d ms", (heartbeatMs, wayMs) => {
-  expect(measure(heartbeatMs, wayMs, (sent) => sent)).toBeCloseTo(2 * wayMs, 3);
-});
+])(
+  "[heartbeat-round-trip] with heartbeats every %d ms the round trip is that of the link alone: twice %d ms",
+  (heartbeatMs, wayMs) => {
+    expect(measure(heartbeatMs, wayMs, (sent) => sent)).toBeCloseTo(2 * wayMs, 3);
+  },
+);
 
 test("of a peer that does not say how long it waited nothing is said", () => {
   expect(measure(71, 0.5, ({ sequence, echo }) => ({ sequence, echo }))).toBeNull();

@@ -128,7 +128,7 @@ describe("the rules over the wire", () => {
     expect(await reading(a)).toEqual(taken.tag === "granted" ? taken.record : undefined);
   });
 
-  test("of both sides asking at once on one version exactly one is granted", async () => {
+  test("[quorum-grants-once] of both sides asking at once on one version exactly one is granted", async () => {
     const { port } = await serve(await newStore());
     const [a, b] = [ask("a", [port]), ask("b", [port])];
     await a.ask(request("a", "create", 0, { tag: "create", peer: "b" }));

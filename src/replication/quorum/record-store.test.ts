@@ -146,7 +146,7 @@ describe("an etcd that has authentication switched on", () => {
       attemptTimeoutMs: 4_000,
     });
 
-  test("knows the quorum by its user, also after the token has ended", async () => {
+  test("[etcd-auth] knows the quorum by its user, also after the token has ended", async () => {
     const store = open("password");
     expect(await store.compareAndSet("web", undefined, record)).toMatchObject({ tag: "stored" });
     await new Promise((resolve) => setTimeout(resolve, 2_500));
@@ -166,7 +166,7 @@ describe("an etcd that has authentication switched on", () => {
   });
 });
 
-test("an etcd without space: certainly not stored, with the remedy, and known before a change is needed", async () => {
+test("[etcd-no-space] an etcd without space: certainly not stored, with the remedy, and known before a change is needed", async () => {
   const etcd = await startEtcd(1, ["--quota-backend-bytes", String(2 ** 21)]);
   const url = present(etcd.urls[0], "url");
   const store = new EtcdStore({ urls: etcd.urls });

@@ -131,7 +131,7 @@ describe("taken", () => {
       bytes: 1024 * 1024,
     },
     {
-      what: "a VHD of fixed size, without its footer",
+      what: "[vhd-fixed] a VHD of fixed size, without its footer",
       given: start(raw([0, "x"]), { name: "azure.vhd", tail: footer, fileBytes: 1024 * 1024 + 512 }),
       format: "raw",
       bytes: 1024 * 1024,
@@ -239,12 +239,12 @@ describe("refused", () => {
       says: /does not begin like a disk.*--format raw/,
     },
     {
-      what: "a later part of a split VMDK",
+      what: "[vmdk-split-later] a later part of a split VMDK",
       given: start(raw(), { name: "web-f002.vmdk" }),
       says: /^FormatRefused: .*does not begin like a disk/,
     },
     {
-      what: "the first part of one",
+      what: "[vmdk-split-first] the first part of one",
       given: start(partitioned(4_000_000), { name: "web-f001.vmdk" }),
       says: /^Damaged: its partitions reach to 1.9 GiB, and the file has 1 MiB: .*--format raw/,
     },
@@ -253,7 +253,11 @@ describe("refused", () => {
       given: start(withGuids(2048)),
       says: /^Damaged: its partitions reach/,
     },
-    { what: "a 7z archive", given: start(raw([0, "7z\xbc\xaf\x27\x1c"])), says: /^FormatRefused: it is a 7z archive/ },
+    {
+      what: "[archive-7z] a 7z archive",
+      given: start(raw([0, "7z\xbc\xaf\x27\x1c"])),
+      says: /^FormatRefused: it is a 7z archive/,
+    },
     { what: "a rar archive", given: start(raw([0, "Rar!\x1a\x07"])), says: /^FormatRefused: it is a rar archive/ },
     { what: "lz4", given: start(raw([0, "\x04\x22\x4d\x18"])), says: /^FormatRefused: it is packed by lz4/ },
     {

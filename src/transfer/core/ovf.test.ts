@@ -71,7 +71,7 @@ describe("the firmware", () => {
     { by: "nobody", text: bios, isEfi: false },
     { by: "VMware", text: VMWARE, isEfi: true },
     { by: "VirtualBox", text: ofVirtualBox("EFI"), isEfi: true },
-    { by: "VirtualBox, for 64 bits", text: ofVirtualBox("EFI64"), isEfi: true },
+    { by: "[ovf-virtualbox-efi] VirtualBox, for 64 bits", text: ofVirtualBox("EFI64"), isEfi: true },
     { by: "VirtualBox, which also names the other", text: ofVirtualBox("BIOS"), isEfi: false },
   ])("named by $by: UEFI $isEfi", ({ text, isEfi }) => {
     expect(parseOvf(text).isEfi).toBe(isEfi);
@@ -96,7 +96,7 @@ describe("sizes to choose from", () => {
     );
   test.each<{ what: string; marked: string; wanted?: string; cores: number; mib: number }>([
     { what: "the default", marked: "usual", cores: 8, mib: 1024 },
-    { what: "the first where none is marked", marked: "", cores: 1, mib: 1024 },
+    { what: "[ovf-first-size] the first where none is marked", marked: "", cores: 1, mib: 1024 },
     { what: "the one that the user wants", marked: "usual", wanted: "large", cores: 8, mib: 16_384 },
   ])("$what", ({ marked, wanted, cores, mib }) => {
     expect(parseOvf(offer(marked), wanted)).toMatchObject({
@@ -106,7 +106,7 @@ describe("sizes to choose from", () => {
     });
   });
 
-  test("disks of other sizes are left out, however many they are", () => {
+  test("[ovf-size-disks] disks of other sizes are left out, however many they are", () => {
     const disk = (at: number): string =>
       item(
         17,
@@ -123,7 +123,7 @@ describe("sizes to choose from", () => {
     expect(() => parseOvf(VMWARE, "huge")).toThrow(/has no configurations/);
   });
 
-  test("a bound is no size, nor is a part of a size that is not offered", () => {
+  test("[ovf-bounds] a bound is no size, nor is a part of a size that is not offered", () => {
     const bounds =
       item(3, quantity(1), ' ovf:bound="min"') + item(3, quantity(2), named("other")) + item(3, quantity(4));
     expect(parseOvf(withItems(bounds)).cores).toBe(4);
@@ -161,7 +161,7 @@ test.each([
   expect(parseOvf(withItems("", section)).isWindows).toBe(is);
 });
 
-test("a disk without a file is an empty one", () => {
+test("[ovf-blank-disk] a disk without a file is an empty one", () => {
   const disk = '<Disk ovf:diskId="data" ovf:capacity="10" ovf:capacityAllocationUnits="byte * 2^30"/></DiskSection>';
   const text = withItems(item(17, "<rasd:HostResource>/disk/data</rasd:HostResource>")).replace("</DiskSection>", disk);
   expect(parseOvf(text).disks).toEqual([
@@ -213,9 +213,13 @@ test.each<{ what: string; items?: string; more?: string; extras: readonly string
 });
 
 test.each([
-  { what: "a vApp of one machine", from: /<(\/?)VirtualSystem\b([^>]*)>/g, to: "" },
-  { what: "disks as URLs with an empty host", from: "ovf:/disk/", to: "ovf://disk/" },
-  { what: "a file that is said not to be packed", from: "ovf:size", to: 'ovf:compression="identity" ovf:size' },
+  { what: "[ovf-vapp] a vApp of one machine", from: /<(\/?)VirtualSystem\b([^>]*)>/g, to: "" },
+  { what: "[ovf-disk-url] disks as URLs with an empty host", from: "ovf:/disk/", to: "ovf://disk/" },
+  {
+    what: "[ovf-identity] a file that is said not to be packed",
+    from: "ovf:size",
+    to: 'ovf:compression="identity" ovf:size',
+  },
 ])("$what", ({ from, to }) => {
   const text =
     typeof from === "string"
@@ -227,7 +231,7 @@ test.each([
   expect(parseOvf(text)).toMatchObject({ name: "Web Server 01", disks: [{ tag: "file", file: "web-disk1.vmdk" }] });
 });
 
-test("a machine without a name is called by its id, as in each export of VirtualBox", () => {
+test("[ovf-no-name] a machine without a name is called by its id, as in each export of VirtualBox", () => {
   expect(parseOvf(VMWARE.replace("<Name>Web Server 01</Name>", "")).name).toBe("web");
 });
 
@@ -244,7 +248,7 @@ test("what is written here is read here", () => {
   });
 });
 
-test("what is written here has its disks where vSphere takes them: on LSI Logic SCSI, whose address 7 is the adapter's", () => {
+test("[ovf-export-scsi] what is written here has its disks where vSphere takes them: on LSI Logic SCSI, whose address 7 is the adapter's", () => {
   const disks = Array.from({ length: 8 }, (_, at) => ({ file: `${at}.vmdk`, fileBytes: 10, virtualBytes: 2 ** 30 }));
   const text = encodeOvf({ name: "web", cores: 1, memoryBytes: 2 ** 30, isEfi: true, networks: [], disks });
   const controller = /<Item>(?:(?!<\/Item>).)*<rasd:ResourceType>6<.*?<\/Item>/.exec(text)?.[0];
@@ -301,7 +305,7 @@ describe("refused", () => {
       says: /^FormatRefused: the OVF describes 2 machines \(Web Server 01, Web Server 01\)/,
     },
     {
-      what: "OVF 0.9",
+      what: "[ovf-old-version] OVF 0.9",
       text: VMWARE.replaceAll("VirtualSystem", "Content"),
       says: /^FormatRefused: it is OVF 0.9.*ovftool/,
     },
@@ -317,7 +321,7 @@ describe("refused", () => {
       says: /^RefersToFiles/,
     },
     {
-      what: "a packed file",
+      what: "[ovf-gzip] a packed file",
       text: VMWARE.replace("ovf:size", 'ovf:compression="gzip" ovf:size'),
       says: /^FormatRefused: web-disk1.vmdk is packed \(gzip\).*tar xOf FILE.ova 'web-disk1.vmdk' \| gunzip/,
     },

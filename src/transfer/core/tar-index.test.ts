@@ -65,7 +65,7 @@ test("names that do not fit into the header: of pax, as a Mac and Python write t
 });
 
 test.each([
-  { what: "the folder itself", block: header("./", 0, [[156, "5"]]) },
+  { what: "[tar-directory] the folder itself", block: header("./", 0, [[156, "5"]]) },
   { what: "a folder", block: header("exported/", 0, [[156, "5"]]) },
   { what: "a folder of the oldest form", block: header("exported/", 0, [[156, "\0"]]) },
   { what: "a Mac's attributes", block: header("./._web.ovf", 0) },

@@ -50,19 +50,23 @@ describe("an archive", () => {
   const ledger = (href: string): TarFile => ({ path: "ledger.ovf", content: ovfOf(href) });
   const decomposed = "Pru\u0308fstand.vmdk";
   test.each<{ what: string; files: readonly TarFile[]; disk: string }>([
-    { what: "of plain names", files: [ledger("disk.vmdk"), { path: "disk.vmdk", content: DISK }], disk: "disk.vmdk" },
     {
-      what: "with letters that are not English",
+      what: "[ova-manifest] of plain names",
+      files: [ledger("disk.vmdk"), { path: "disk.vmdk", content: DISK }],
+      disk: "disk.vmdk",
+    },
+    {
+      what: "[ova-unicode] with letters that are not English",
       files: [ledger("Prüfstand.vmdk"), { path: "Prüfstand.vmdk", content: DISK }],
       disk: "Prüfstand.vmdk",
     },
     {
-      what: "whose letters a Mac took apart",
+      what: "[ova-unicode-nfd] whose letters a Mac took apart",
       files: [ledger("Prüfstand.vmdk"), { path: decomposed, content: DISK }],
       disk: decomposed,
     },
     {
-      what: "whose descriptor has URIs",
+      what: "[ova-uris] whose descriptor has URIs",
       files: [ledger("main%20ledger.vmdk"), { path: "main ledger.vmdk", content: DISK }],
       disk: "main ledger.vmdk",
     },
@@ -72,7 +76,7 @@ describe("an archive", () => {
       disk: "100%.vmdk",
     },
     {
-      what: "packed with its folder, on a Mac",
+      what: "[ova-macos] packed with its folder, on a Mac",
       files: [
         { path: "export/._ledger.ovf", content: "attributes" },
         { path: "export/ledger.ovf", content: ovfOf("disk.vmdk") },
@@ -81,7 +85,7 @@ describe("an archive", () => {
       disk: "export/disk.vmdk",
     },
     {
-      what: "with a descriptor in UTF-16",
+      what: "[ovf-utf16] with a descriptor in UTF-16",
       files: [
         { path: "ledger.ovf", content: Buffer.from(`\ufeff${ovfOf("disk.vmdk")}`, "utf16le") },
         { path: "disk.vmdk", content: DISK },
@@ -97,7 +101,7 @@ describe("an archive", () => {
     expect(said).toEqual([`checking ${ovf?.path ?? ""}`, `checking ${disk}`]);
   });
 
-  test("of the oldest form of tar", async () => {
+  test("[ova-v7-tar] of the oldest form of tar", async () => {
     const archive = encodeTar([ledger("disk.vmdk"), { path: "disk.vmdk", content: DISK }], 0);
     for (let at = archive.indexOf("ustar"); at >= 0; at = archive.indexOf("ustar")) {
       const header = archive.subarray(at - 257, at + 255);
@@ -120,7 +124,7 @@ describe("a folder, as vSphere exports it", () => {
     return join(directory, folder, "ledger.ovf");
   };
 
-  test("its files are found beside the descriptor, and checked", async () => {
+  test("[ovf-directory] its files are found beside the descriptor, and checked", async () => {
     const ovf = ovfOf("disk.vmdk");
     const sums = line("ledger.ovf", ovf) + line("disk.vmdk", DISK);
     const path = write("whole", {
@@ -153,7 +157,7 @@ describe("a folder, as vSphere exports it", () => {
   });
 });
 
-test("an empty disk becomes a file of its size that takes no room", async () => {
+test("[blank-disk-sparse] an empty disk becomes a file of its size that takes no room", async () => {
   const blank = "<Disk ovf:diskId='disk1' ovf:capacity='3' ovf:capacityAllocationUnits='byte * 2^30'/>";
   const path = pack("blank.ova", [{ path: "a.ovf", content: ovfOf("disk.vmdk").replace(/<Disk [^>]*>/, blank) }]);
   const [disk] = await inspect(path);

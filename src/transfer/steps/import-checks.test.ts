@@ -130,6 +130,6 @@ test.each<Case>([
     says: /^KubeVirt would not take the guest: too many cores/,
   },
   { when: "the user may not make instances", refusals: { VirtualMachineInstance: refuse("Forbidden") }, says: taken },
-])("before a disk is read: $when", async (given) => {
+])("[import-preflight] before a disk is read: $when", async (given) => {
   expect(await judge(given)).toMatch(given.says);
 });

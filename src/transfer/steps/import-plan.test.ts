@@ -119,7 +119,7 @@ test("where CDI is, it makes the volume, and adds the file system's share itself
   expect(readPath(vm, "spec", "storage", "second")).toEqual({ storageClassName: "fast" });
 });
 
-test("what an OVF says, and what the command line says against it", () => {
+test("[import-ovf-settings] what an OVF says, and what the command line says against it", () => {
   const flags = ["--network", "lan", "--cpus", "2", "--disk-bus", "sata", "--nic-model", "e1000e"];
   const { vm, volumes } = plan({ machine: ovf, flags, disksCount: 2 });
   expect(volumes.map(({ claim }) => claim)).toEqual(["web-server-01-disk", "web-server-01-disk2"]);
@@ -140,7 +140,7 @@ test("what an OVF says, and what the command line says against it", () => {
   });
 });
 
-describe("hardware that the OVF names", () => {
+describe("[import-ovf-hardware] hardware that the OVF names", () => {
   test.each<{ what: string; machine: Partial<OvfMachine>; flags?: readonly string[]; bus: string; says?: RegExp }>([
     { what: "nothing", machine: {}, bus: "virtio" },
     {
@@ -152,7 +152,7 @@ describe("hardware that the OVF names", () => {
     { what: "virtio-scsi", machine: { diskController: "virtio-scsi" }, bus: "scsi" },
     { what: "another adapter", machine: { diskController: "another" }, bus: "virtio", says: /--disk-bus sata/ },
     {
-      what: "another, for Windows",
+      what: "[import-windows-sata] another, for Windows",
       machine: { diskController: "another", isWindows: true },
       bus: "sata",
       says: /Windows/,
@@ -203,18 +203,21 @@ test.each([
   { disk: 300, least: 331 },
   { disk: 400, least: 439 },
   { disk: 512, least: 538 },
-])("a disk of $disk MiB gets a volume of $least MiB at least, with CDI or without", ({ disk: mib, least }) => {
-  const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...named]);
-  const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template: {} });
-  const [claim, dataVolume] = [false, true].map((hasDataVolumes) => {
-    const [volume] = planImport(wish, [{ virtualBytes: mib * MIB, identity: "a" }], hasDataVolumes).volumes;
-    return volume?.object;
-  });
-  const asked = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
-  const askedOfCdi = Number(readPath(dataVolume, "spec", "storage", "resources", "requests", "storage")) / MIB;
-  expect(asked).toBeGreaterThanOrEqual(least);
-  expect(Math.ceil(askedOfCdi / 0.94)).toBeGreaterThanOrEqual(least);
-});
+])(
+  "[import-volume-size] a disk of $disk MiB gets a volume of $least MiB at least, with CDI or without",
+  ({ disk: mib, least }) => {
+    const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...named]);
+    const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template: {} });
+    const [claim, dataVolume] = [false, true].map((hasDataVolumes) => {
+      const [volume] = planImport(wish, [{ virtualBytes: mib * MIB, identity: "a" }], hasDataVolumes).volumes;
+      return volume?.object;
+    });
+    const asked = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
+    const askedOfCdi = Number(readPath(dataVolume, "spec", "storage", "resources", "requests", "storage")) / MIB;
+    expect(asked).toBeGreaterThanOrEqual(least);
+    expect(Math.ceil(askedOfCdi / 0.94)).toBeGreaterThanOrEqual(least);
+  },
+);
 
 const template = {
   kind: "ProtectedVM",

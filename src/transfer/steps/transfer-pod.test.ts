@@ -7,7 +7,7 @@ const pod = {
   volume: { namespace: "shop", claim: "web-root", isBlock: false },
 } as const;
 
-test("the pod of a transfer pulls its image with the Secret that was named, or with those of its account", () => {
+test("[transfer-pull-secret] the pod of a transfer pulls its image with the Secret that was named, or with those of its account", () => {
   expect(buildTransferPod(pod, "registry")).toMatchObject({ spec: { imagePullSecrets: [{ name: "registry" }] } });
   expect(buildTransferPod(pod)).not.toHaveProperty("spec.imagePullSecrets");
 });

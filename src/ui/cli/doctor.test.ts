@@ -119,7 +119,7 @@ describe("of the cluster", () => {
       remedy: /install/,
     },
     {
-      when: "an old KubeVirt",
+      when: "[doctor-old-kubevirt] an old KubeVirt",
       facts: kubevirt(gates, "v1.3.1"),
       level: "failure",
       check: "KubeVirt",
@@ -197,7 +197,7 @@ describe("of the cluster", () => {
       says: /no flag/,
     },
     {
-      when: "etcd without a majority, though the first member is well",
+      when: "[doctor-etcd-majority] etcd without a majority, though the first member is well",
       facts: members({ ready: 1 }, { ready: 0 }, { ready: 0 }),
       level: "failure",
       check: "QuorumStore",
@@ -211,7 +211,7 @@ describe("of the cluster", () => {
       says: /1 of 3/,
     },
     {
-      when: "etcd whose first member alone is away",
+      when: "[doctor-etcd-member] etcd whose first member alone is away",
       facts: members({ ready: 0 }, { ready: 1 }, { ready: 1 }),
       level: "warning",
       check: "QuorumStore",
@@ -232,7 +232,7 @@ describe("of the cluster", () => {
       says: /0 of 3/,
     },
     {
-      when: "image volumes that Kubernetes drops",
+      when: "[doctor-image-volumes] image volumes that Kubernetes drops",
       facts: kubevirt({ developerConfiguration: { featureGates: ["Sidecar"] } }),
       level: "warning",
       check: "ImageVolume",
@@ -240,7 +240,7 @@ describe("of the cluster", () => {
       remedy: /"disabledFeatureGates":\["ImageVolume"\]/,
     },
     {
-      when: "a network binding without its gate",
+      when: "[doctor-binding-gate] a network binding without its gate",
       facts: {
         ...kubevirt({ network: { binding: { twinrun: {} } } }, "v1.4.1"),
         ...instead("operator", { args: ["--hook-mode=NetworkBinding"] }),
@@ -343,7 +343,7 @@ describe("of the cluster", () => {
     expectFinding(checkCluster(buildClusterFacts(facts)).findings, wrong);
   });
 
-  test("a private registry is named where the hook cannot be pulled from it", () => {
+  test("[doctor-private-registry] a private registry is named where the hook cannot be pulled from it", () => {
     const [operator = buildWorkload("operator"), ...others] = calmWorkloads;
     const template = { spec: { ...operator.spec?.template?.spec, imagePullSecrets: [{ name: "registry" }] } };
     const cluster = buildClusterFacts({
@@ -664,7 +664,7 @@ describe("of a ProtectedVM", () => {
       remedy: /hook.mode=Sidecar/,
     },
     {
-      when: "an instance type",
+      when: "[doctor-instance-type] an instance type",
       guest: {
         ...withSpec({ domain: {} }, { instancetype: { name: "u1.medium" } }),
         vm: { ...buildShownVm(), status: {} },
@@ -798,7 +798,7 @@ describe("of a ProtectedVM", () => {
       remedy: /annotation twinrun.dev[/]replication-mib-per-second of both nodes/,
     },
     {
-      when: "a guest whose memory is compared as a whole",
+      when: "[doctor-memory-compared] a guest whose memory is compared as a whole",
       guest: {
         pair: known({
           ...buildPairOn("web", {}),

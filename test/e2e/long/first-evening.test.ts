@@ -32,7 +32,7 @@ function listCommands(heading: string): readonly string[] {
   );
 }
 
-describeOnCluster(import.meta.filename)("the installation page, word for word", () => {
+describeOnCluster(import.meta.filename)("[install-page] the installation page, word for word", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-evening-"));
   const programs = join(directory, "bin");
   const packages = join(directory, "packages");

@@ -16,9 +16,9 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
   let platform: Platform;
   let witness: ClusterWitness;
 
-  async function endure(what: string): Promise<void> {
-    const fault = coreFaults.find((each) => each.what === what);
-    await witness.endure(present(fault, what));
+  async function endure(id: string): Promise<void> {
+    const fault = coreFaults.find(({ what }) => what.startsWith(`[${id}]`));
+    await witness.endure(present(fault, id));
   }
 
   /** Resolves when no operator of the earlier mode is left. */
@@ -57,7 +57,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
     async () => {
       await changeMode("Plugin");
       expect(await listHooks()).toEqual(["hook-sidecar-0", "hook-sidecar-0"]);
-      await endure("the standby's VirtualMachineInstance is deleted by hand");
+      await endure("standby-vmi-deleted");
       expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
     },
     2 * faultMsMax,
@@ -66,7 +66,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
   test(
     "that standby takes over, and then both sides have the Plugin",
     async () => {
-      await endure("the primary's node loses power");
+      await endure("power-loss-primary");
       expect(await listHooks()).toEqual(["twinrun-hook", "twinrun-hook"]);
     },
     faultMsMax,
@@ -76,7 +76,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
     "after the change back the guest goes on, and a new standby gets the sidecar",
     async () => {
       await changeMode("Sidecar");
-      await endure("a user asks for a switchover");
+      await endure("switchover-requested");
       expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
     },
     2 * faultMsMax,
@@ -89,8 +89,8 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
       const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: "kubevirt", name: "kubevirt" };
       await platform.cluster.patch(kubevirt, { spec: { configuration: { network: { binding } } } });
       await changeMode("NetworkBinding");
-      await endure("the standby's VirtualMachineInstance is deleted by hand");
-      await endure("a user asks for a switchover");
+      await endure("standby-vmi-deleted");
+      await endure("switchover-requested");
       const { items } = await platform.cluster.list(kindOf("kubevirt.io/v1", "VirtualMachineInstance"));
       const interfaces = items.flatMap((vmi) => readObjects(vmi, "spec", "domain", "devices", "interfaces"));
       expect(interfaces.map((nic) => readText(nic, "binding", "name"))).toEqual(["twinrun", "twinrun"]);

@@ -125,7 +125,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   }
 
   test(
-    "the quorum is away from the start: nothing is begun until it answers",
+    "[live-quorum-start] the quorum is away from the start: nothing is begun until it answers",
     async () => {
       const scene = await prepare();
       const { machine, watch, witness } = scene;
@@ -185,7 +185,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   );
 
   test(
-    "the source's node loses power before the target was declared in sync: the guest boots there from its disk",
+    "[live-source-power-early] the source's node loses power before the target was declared in sync: the guest boots there from its disk",
     async () => {
       const scene = await prepare({ ...freshSectors, stallMs: 90_000 });
       const { machine, witness, senders } = scene;

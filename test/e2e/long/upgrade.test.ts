@@ -196,7 +196,7 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   );
 
   test(
-    "to this one: every guest is protected until all new agents run",
+    "[upgrade-protected] to this one: every guest is protected until all new agents run",
     async () => {
       await expectAgentsAhead(await change("upgrade", () => upgrade(chart, {}), isOf(ownTag)));
       await wake();
@@ -219,7 +219,7 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   );
 
   test(
-    "helm rollback goes back to the earlier release",
+    "[helm-rollback] helm rollback goes back to the earlier release",
     async () => {
       await change("rollback", () => platform.helm(["rollback", "twinrun", "1"]), isOf(earlier.tag));
       await wake();
@@ -229,7 +229,7 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   );
 
   test(
-    "engines that do not understand those of before: each guest is protected as soon as both of its agents are new",
+    "[upgrade-protocol] engines that do not understand those of before: each guest is protected as soon as both of its agents are new",
     async () => {
       await expectAgentsAhead(
         await change("other protocol", () => upgrade(next.chart, next.values), isOf(next.tag), 3),
@@ -239,7 +239,7 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   );
 
   test(
-    "helm rollback goes back from them, too, although the operator of before knows nothing of protocols",
+    "[rollback-protocol] helm rollback goes back from them, too, although the operator of before knows nothing of protocols",
     async () => {
       const goBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
       await change("rollback of the protocol", goBack, isOf(earlier.tag), 3);
@@ -249,7 +249,7 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
   );
 
   test(
-    "in the end no reply was lost, duplicated or reordered, and no connection broke",
+    "[upgrade-no-loss] in the end no reply was lost, duplicated or reordered, and no connection broke",
     async () => {
       for (const witness of witnesses) {
         await witness.expectNothingLost();

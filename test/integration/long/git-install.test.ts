@@ -12,7 +12,7 @@ import { expectNone, root } from "../../repository.ts";
 const installMsMax = 1_200_000;
 
 test(
-  "npm install git+file://… gives programs that run in an empty folder, with the shim and without tests",
+  "[git-install] npm install git+file://… gives programs that run in an empty folder, with the shim and without tests",
   async () => {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-git-"));
     const run = (program: string, ...args: string[]): Promise<string> =>

@@ -31,7 +31,7 @@ async function waitForEveryQueue(story: Story, host: PairHost): Promise<void> {
 }
 
 test(
-  "a guest that sends on several queues goes on with all of them after a takeover, and back, and no reply is lost",
+  "[multiqueue-failover] a guest that sends on several queues goes on with all of them after a takeover, and back, and no reply is lost",
   async () => {
     await tellOfGuest({ options: { vcpuCount: 2, nicQueuesCount: 2, secondMonitor: true } }, async (story) => {
       const { lab, cluster, guest } = story;

@@ -113,7 +113,7 @@ describe("the twin recipe", () => {
     expect(encodeInstance(recipe({ source: { ...source, ...adopted } }), first)).toEqual(adopted);
   });
 
-  test("after an upgrade an adopted one has the new hook in place of the old, and whatever else it had", () => {
+  test("[hook-replaced] after an upgrade an adopted one has the new hook in place of the old, and whatever else it had", () => {
     const hooksOf = (image: string, annotations: Readonly<Record<string, string>>): unknown[] => {
       const hook = { image, mode: "Sidecar" } as const;
       const { annotations: given } = encodeInstance(recipe({ source: { ...source, annotations }, hook }), first);
@@ -134,13 +134,16 @@ describe("the twin recipe", () => {
   });
 
   const modes = ["Sidecar", "NetworkBinding", "Plugin"] as const;
-  test.each(modes)("an adopted one that was made in another mode has the hook of %s, and only that", (mode) => {
-    const encode = (given: typeof source, mode: (typeof modes)[number]): ReturnType<typeof encodeInstance> =>
-      encodeInstance(recipe({ source: given, hook: { image: "twinrun/hook", mode } }), first);
-    for (const earlier of modes) {
-      expect(encode({ ...source, ...encode(source, earlier) }, mode)).toEqual(encode(source, mode));
-    }
-  });
+  test.each(modes)(
+    "[hook-mode-changed] an adopted one that was made in another mode has the hook of %s, and only that",
+    (mode) => {
+      const encode = (given: typeof source, mode: (typeof modes)[number]): ReturnType<typeof encodeInstance> =>
+        encodeInstance(recipe({ source: given, hook: { image: "twinrun/hook", mode } }), first);
+      for (const earlier of modes) {
+        expect(encode({ ...source, ...encode(source, earlier) }, mode)).toEqual(encode(source, mode));
+      }
+    },
+  );
 
   test("with KubeVirt's Plugin the hook comes by a label, and the interfaces stay as they are", () => {
     const vmi = encodeVmi(recipe({ hook: { image: "twinrun/hook", mode: "Plugin" } }), first);
@@ -149,7 +152,7 @@ describe("the twin recipe", () => {
     expect(readObjects(vmi.spec, "domain", "devices", "interfaces")[0]).toHaveProperty("bridge");
   });
 
-  test("an adopted guest keeps the UUID that KubeVirt works out from its name, and has no serial number if it had none", () => {
+  test("[legacy-uuid] an adopted guest keeps the UUID that KubeVirt works out from its name, and has no serial number if it had none", () => {
     const virtualMachine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "web" } };
     for (const side of [first, second]) {
       const { spec } = encodeInstance(recipe({ source: { ...source, virtualMachine } }), side);
@@ -161,7 +164,7 @@ describe("the twin recipe", () => {
     expect(readObject(named.spec, "domain", "firmware")).toEqual(firmware);
   });
 
-  test("a reboot does not end the instance, whatever the template says", () => {
+  test("[reboot-in-place] a reboot does not end the instance, whatever the template says", () => {
     const policyOf = (domain: object): unknown => {
       const spec = { ...source.spec, domain };
       return readPath(encodeInstance(recipe({ source: { ...source, spec } }), first).spec, "domain", "rebootPolicy");

@@ -19,23 +19,26 @@ test.each([
   },
   { when: "another one", sidecars: [{ image: "example/disks:1" }], says: blame("example/disks:1") },
   { when: "one without an image", sidecars: [{ args: [] }], says: blame("KubeVirt's own") },
-])("a hook sidecar that may have undone the edit of the domain is named: $when", ({ sidecars, says }) => {
-  const subject = {
-    observed: { launchers: [], settings: { hookImage } },
-    source: { annotations: { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }, spec: {} },
-  };
-  const side = {
-    node: "node-a",
-    state: {},
-    vmiName: { namespace: "shop", name: "web" },
-    vmi: { metadata: { name: "web" }, status: { phase: "Running" } },
-    report: { role: "primary", wantedShape: "primary" },
-  };
-  const view = { faults: [], notes: {} };
-  const plan = planSideInstance(
-    subject as unknown as Subject,
-    view as unknown as PairView,
-    side as unknown as PairSide,
-  );
-  expect(plan).toMatchObject({ actions: [], waitsFor: says });
-});
+])(
+  "[foreign-sidecar-named] a hook sidecar that may have undone the edit of the domain is named: $when",
+  ({ sidecars, says }) => {
+    const subject = {
+      observed: { launchers: [], settings: { hookImage } },
+      source: { annotations: { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }, spec: {} },
+    };
+    const side = {
+      node: "node-a",
+      state: {},
+      vmiName: { namespace: "shop", name: "web" },
+      vmi: { metadata: { name: "web" }, status: { phase: "Running" } },
+      report: { role: "primary", wantedShape: "primary" },
+    };
+    const view = { faults: [], notes: {} };
+    const plan = planSideInstance(
+      subject as unknown as Subject,
+      view as unknown as PairView,
+      side as unknown as PairSide,
+    );
+    expect(plan).toMatchObject({ actions: [], waitsFor: says });
+  },
+);

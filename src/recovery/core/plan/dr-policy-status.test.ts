@@ -116,7 +116,7 @@ test.each([
   ["RecoveryTested True Passed", "Fresh", { lastTest: passed }],
   ["RecoveryTested False NotPassed", "Fresh", { lastTest: { ...passed, passed: false } }],
   ["RecoveryTested Unknown NotTested", "Fresh", { lastTest: undefined }],
-])("a policy repeats what its vault says: %s", (condition, reason, outlook) => {
+])("[policy-vault-conditions] a policy repeats what its vault says: %s", (condition, reason, outlook) => {
   const guest = buildGuest("web", reason);
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, ...outlook } } as ProtectedVmStatus;
   expect(sayConditions({ guests: [{ ...guest, status }] })).toContain(condition);

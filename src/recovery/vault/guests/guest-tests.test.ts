@@ -70,7 +70,7 @@ test(
 );
 
 test(
-  "where the newest point does not start, the one is found that still does",
+  "[point-does-not-start] where the newest point does not start, the one is found that still does",
   async () => {
     await sendPoints("broken", ["the system is up", "the system is up", null, null]);
     const guest = find("broken");

@@ -26,7 +26,7 @@ async function sendPoint(courier: VaultPeer, id: string): Promise<void> {
   await courier.expect("pointKept");
 }
 
-test("points are verified by schedule, and a whole copy follows damage of the newest one", async () => {
+test("[vault-scrub] points are verified by schedule, and a whole copy follows damage of the newest one", async () => {
   const config = { sites: { hamburg: {} }, verify: { everyDays: 7 } };
   const vault = await bench.start(config);
   const courier = await connect(null);

@@ -18,7 +18,7 @@ function play(...phases: readonly Phase[]): number | undefined {
   return unusual && unusual.sinceMs / MINUTE_MS;
 }
 
-test("a guest that begins to encrypt its disks stands out, and the last point before it is named", () => {
+test("[ransomware-detected] a guest that begins to encrypt its disks stands out, and the last point before it is named", () => {
   expect(play([129, 1], [3, 600])).toBe(120);
   expect(play([129, 1], [60, 600], [600, 1])).toBe(120);
   const points = [130, 120, 60].map((number) => ({

@@ -55,7 +55,7 @@ test("the same devices stand on the vault's own disks, networks and console, and
   expect(valuesOf("-serial")).toEqual(["chardev:console"]);
 });
 
-describe("a guest boots, and it is known why", () => {
+describe("[recovery-cold-boot] a guest boots, and it is known why", () => {
   const without = (name: string): readonly string[] => command.filter((word) => word !== name);
   test.each<[string, readonly string[], RegExp]>([
     ["an accelerator that is not here", [...without("-accel"), "-enable-kvm"], /with KVM, .* uses emulation/],

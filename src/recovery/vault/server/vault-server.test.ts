@@ -107,7 +107,7 @@ test("what a courier sends becomes points, and each can be read as it was, also 
   reader.close();
 });
 
-test("a point whose counts do not fit is refused, and what was sent counts for nothing", async () => {
+test("[point-count-mismatch] a point whose counts do not fit is refused, and what was sent counts for nothing", async () => {
   const courier = await greet("hamburg", helloOf("torn", diskBytes));
   await courier.send(encodeZeros(0, [{ offset: 0, bytes: 512 }]));
   courier.endPoint("torn", { frames: 2 });
@@ -118,7 +118,7 @@ test("a point whose counts do not fit is refused, and what was sent counts for n
   again.close();
 });
 
-test("whoever has stolen a source's certificate adds points, and takes none away that is locked", async () => {
+test("[stolen-certificate] whoever has stolen a source's certificate adds points, and takes none away that is locked", async () => {
   const owner = await greet("hamburg", helloOf("robbed", diskBytes));
   const data = randomBytes(MIB);
   await owner.send(encodeBlocks(0, [{ offset: 0, bytes: MIB }], data));
@@ -150,7 +150,7 @@ describe("one site", () => {
     courier.close();
   });
 
-  test("neither sees nor reads what another one sent, nor sends in its place", async () => {
+  test("[site-isolation] neither sees nor reads what another one sent, nor sends in its place", async () => {
     const stranger = await bench.connect("site", "bremen");
     expect((await stranger.ask({ tag: "guestsWanted", name: null }, "guests")).guests).toEqual([]);
     stranger.say({ tag: "readWanted", guest: "private", point: 1, disk: 0, offset: 0, bytes: 512 });
@@ -258,7 +258,7 @@ test("a guest whose points get older than its objective is late, and monitors se
   courier.close();
 });
 
-test("the courier of the highest term is listened to, and of equal ones the newest", async () => {
+test("[courier-term] the courier of the highest term is listened to, and of equal ones the newest", async () => {
   const old = await greet("hamburg", helloOf("pair", diskBytes, { term: 3 }));
   const lower = await bench.connect("site", "hamburg");
   expect(await lower.ask(helloOf("pair", diskBytes, { term: 2 }), "refused")).toMatchObject({ code: "StaleTerm" });
@@ -269,7 +269,7 @@ test("the courier of the highest term is listened to, and of equal ones the newe
   newer.close();
 });
 
-test("a source is superseded when its guest is started elsewhere, and nothing that it says ends that", async () => {
+test("[superseded-source] a source is superseded when its guest is started elsewhere, and nothing that it says ends that", async () => {
   const courier = await greet("hamburg", helloOf("moved", diskBytes));
   const admin = await bench.connect("operator", "admin");
   const started = await admin.ask({ tag: "startWanted", guest: "moved", by: "ann", reason: "flood" }, "started");

@@ -226,7 +226,7 @@ describe("a store", () => {
     expect([...hashes.subarray(0, 16), ...hashes.subarray(32, 16 * 16)].every((byte) => byte === 0)).toBe(true);
   });
 
-  test("merges what retention does not keep, whatever a clock says, and leaves what somebody reads", async () => {
+  test("[merge-wrong-clock] merges what retention does not keep, whatever a clock says, and leaves what somebody reads", async () => {
     await openStore({ retention: { ...optionsOf().retention, dailyMs: 10 * 24 * 60 * MINUTE_MS } });
     await keepMany(6);
     wallMs += 10 * YEAR_MS;
@@ -247,7 +247,7 @@ describe("a store", () => {
     expect(await listChanged()).toEqual([]);
   });
 
-  test("gives files to boot from, and holds the point until they are gone", async () => {
+  test("[point-held] gives files to boot from, and holds the point until they are gone", async () => {
     await openStore();
     await keepMany(3);
     const files = await store.makeOverlays(2, join(directory, "test"));
@@ -313,7 +313,7 @@ describe("a store", () => {
     expect(await refusalOf(others)).toMatch(/^StoreOptions: disk root is another one/);
   });
 
-  test("follows disks that are enlarged, added, removed or made anew", async () => {
+  test("[vault-disk-changes] follows disks that are enlarged, added, removed or made anew", async () => {
     await openStore();
     await write(0, 4 * MIB - 512, randomBytes(512));
     await keepMany(2);
@@ -344,7 +344,7 @@ describe("a store", () => {
     expect(readdirSync(join(folder, "layers")).filter((file) => file.startsWith("0002"))).toEqual([]);
   });
 
-  test("finds damage on its disk, and the points that show it", async () => {
+  test("[vault-damage] finds damage on its disk, and the points that show it", async () => {
     await openStore();
     await write(0, 0, Buffer.alloc(65536, "first"));
     await keep();
@@ -508,7 +508,7 @@ describe("a store", () => {
   });
 });
 
-test("a full volume costs no point, and takes new ones as soon as it has room", async () => {
+test("[vault-volume-full] a full volume costs no point, and takes new ones as soon as it has room", async () => {
   mkdirSync(folder);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m", "tmpfs", folder]);
   try {
@@ -571,7 +571,7 @@ describe("a nearly full volume", () => {
     await store.makeRoom();
   }
 
-  test("merges what fits, also behind points that do not", () =>
+  test("[vault-nearly-full] merges what fits, also behind points that do not", () =>
     onVolume(24, async () => {
       await openStore(options);
       await store.zero(0, 0, 4 * MIB); // The layer has all of the disk then, but no room for any of it.

@@ -104,7 +104,7 @@ describe("the schedule of retention", () => {
   test.each<[string, (ranMs: number) => number]>([
     ["was a month ahead at a daily point", (ranMs) => (ranMs < HOUR_MS ? ranMs + 30 * DAY_MS : ranMs)],
     ["stands still", () => 0],
-  ])("a group keeps hourly and daily points although its clock %s", (_, readClock) => {
+  ])("[retention-wrong-clock] a group keeps hourly and daily points although its clock %s", (_, readClock) => {
     const group = { name: "shop/db", size: 2 };
     const points: AgedPoint[] = [];
     for (let ranMs = 0; ranMs < 4 * DAY_MS; ranMs += 5 * MINUTE_MS) {
@@ -130,7 +130,7 @@ describe("the schedule of retention", () => {
     expect(recent.length).toBeGreaterThan(23);
   });
 
-  test("a shorter schedule does not shorten what is locked already", () => {
+  test("[retention-locked] a shorter schedule does not shorten what is locked already", () => {
     const { points } = live({ everyMs: 10 * MINUTE_MS, forMs: 9 * DAY_MS });
     const nowMs = points.at(-1)?.ranMs ?? 0;
     const shorter = { ...DEFAULT_RETENTION, hourlyMs: 0, dailyMs: 0, lockedForMs: 0 };

@@ -75,7 +75,7 @@ function attach(): GuestPause {
 
 const settle = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 5));
 
-test("whoever lets it go on while it has to stand still, it is stopped again", async () => {
+test("[resumed-guest-stopped] whoever lets it go on while it has to stand still, it is stopped again", async () => {
   const pause = attach();
   await pause.begin();
   expect([monitor.status, mark.mayRun]).toEqual(["paused", false]);

@@ -64,7 +64,7 @@ class Life {
 
 const tags = ["write", "write", "write", "cut", "cut", "endEpoch", "endEpoch", "keep", "hear"] as const;
 
-test("in every order of events all that was written since a known point counts as lacking", () => {
+test("[changed-blocks] in every order of events all that was written since a known point counts as lacking", () => {
   const step = fc.record({ tag: fc.constantFrom<Step["tag"]>(...tags, "newSession", "unseen"), which: fc.nat(1_000) });
   const known = { points: 0, shrunk: 0 };
   fc.assert(

@@ -130,7 +130,7 @@ class PairPoints {
 }
 
 test(
-  "every point of a pair is what the disks held, in every order of events",
+  "[pair-points] every point of a pair is what the disks held, in every order of events",
   async () => {
     const totals = { points: 0, byStandby: 0, compared: 0 };
     for (let seed = 1; seed <= seedsCount; seed += 1) {

@@ -170,7 +170,7 @@ test("a point that is made while the guest writes is what its disks held at one 
   }
 });
 
-test("a log at its limit becomes marks, and the next piece has one again", async () => {
+test("[journal-limit] a log at its limit becomes marks, and the next piece has one again", async () => {
   await source.close();
   source = start({ limits: { bytesMax: 1024 * 1024 } });
   await taker.connect(socketPath());
@@ -182,7 +182,7 @@ test("a log at its limit becomes marks, and the next piece has one again", async
   expect(await expectPoint()).toMatchObject({ copiedCount: 0 });
 });
 
-test("a folder that cannot be written to costs the log, and nothing else", async () => {
+test("[journal-unwritable] a folder that cannot be written to costs the log, and nothing else", async () => {
   writeFileSync(join(directory, "logs"), "in the way");
   await taker.connect(socketPath());
   await expectPoint();
@@ -190,7 +190,7 @@ test("a folder that cannot be written to costs the log, and nothing else", async
   expect((await expectPoint()).copiedCount).toBeGreaterThan(0);
 });
 
-test("the next engine knows what the vault lacks, unless somebody may have written in between", async () => {
+test("[journal-restart] the next engine knows what the vault lacks, unless somebody may have written in between", async () => {
   await taker.connect(socketPath());
   await expectPoint();
   await taker.cut(); // Answered only after the engine has heard that the point is kept.

@@ -49,7 +49,7 @@ class Session {
 
 const steps: readonly Step[] = ["primaryKeeps", "standbyKeeps", "toStandby", "toPrimary", "loseWords", "patience"];
 
-test("in every order of points, words and losses somebody sends, and in the end the standby alone", () => {
+test("[sender-election] in every order of points, words and losses somebody sends, and in the end the standby alone", () => {
   fc.assert(
     fc.property(fc.array(fc.constantFrom(...steps), { maxLength: 60 }), (order) => {
       const session = new Session();

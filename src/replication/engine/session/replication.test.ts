@@ -92,7 +92,7 @@ test("a copy ahead that fails ends the session, and what it left is not copied i
   replication.end(0);
 });
 
-test("added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
+test("[added-latency] added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
   const { replication, stopped, looked, captured, broken, figures } = beginCheckpoint(10, monotonicMs() - 60_000);
   stopped.resolve(undefined);
   looked.resolve(true);

@@ -81,12 +81,15 @@ test.each([
   { flags: ["--memory", "2GB"], says: /^error: the guest's memory must be a size/ },
   { flags: ["--network", "Office-LAN"], says: /^error: --network must name networks/ },
   { flags: ["--nodes", "node-a,node-x"], says: /^error: there is no node node-x/ },
-])("an import with $flags is refused before a disk is read or a volume is made", async ({ flags, says }) => {
-  const before = api.objects.length;
-  const { said } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
-  expect(said).toMatch(says);
-  expect(api.objects).toHaveLength(before);
-});
+])(
+  "[import-invalid-flags] an import with $flags is refused before a disk is read or a volume is made",
+  async ({ flags, says }) => {
+    const before = api.objects.length;
+    const { said } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
+    expect(said).toMatch(says);
+    expect(api.objects).toHaveLength(before);
+  },
+);
 
 test("a folder is refused with what to name instead", async () => {
   expect((await twinrun("import", directory, ...GUEST)).said).toMatch(/it is no file but a folder: name the OVF/);

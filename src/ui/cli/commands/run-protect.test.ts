@@ -89,7 +89,7 @@ function refuse(more: Json = {}): void {
   report({ phase: "Refused", reason: "MemoryTooBusy", ...more }, { conditions, observedGeneration: 1 });
 }
 
-test("a VM with an instance type is refused at once, and nothing is made", async () => {
+test("[protect-instance-type] a VM with an instance type is refused at once, and nothing is made", async () => {
   changeSample(api, "VirtualMachine", "billing", { spec: { instancetype: { name: "u1.medium" } } });
   const before = api.objects.length;
   const { status, said } = await twinrun(`${PROTECT} --allow-restart`);

@@ -12,7 +12,7 @@ test.each([
   { line: "faults clear web", waits: true, minutes: 5 },
   { line: "maintenance node-a begin", waits: true, minutes: 30 },
   { line: "verify web", waits: true, minutes: 1_440 },
-])("$line", ({ line, waits, minutes }) => {
+])("[wait-flags] $line", ({ line, waits, minutes }) => {
   const parse = (...flags: readonly string[]) => ({ invocation: parseCommandLine([...line.split(" "), ...flags]) });
   expect(isToWait(parse())).toBe(waits);
   expect(isToWait(parse("--wait"))).toBe(true);

@@ -59,10 +59,13 @@ test.each([
   { useEmulation: true, cpu: { sockets: 2, threads: 2 }, says: ["4 processors"] },
   { useEmulation: true, cpu: { cores: 1 }, says: [] },
   { useEmulation: undefined, cpu: { cores: 4 }, says: [] },
-])("QEMU's abort in a boot, with useEmulation $useEmulation and $cpu", ({ useEmulation, cpu, says }) => {
-  const virtualMachine = known({ metadata: {}, spec: { template: { spec: { domain: { cpu } } } } });
-  const kubevirts = known([{ metadata: {}, spec: { configuration: { developerConfiguration: { useEmulation } } } }]);
-  expect(listWarnings("Emulation", { virtualMachine }, { kubevirts })).toEqual(
-    says.map((text) => expect.stringContaining(text)),
-  );
-});
+])(
+  "[doctor-emulation-abort] QEMU's abort in a boot, with useEmulation $useEmulation and $cpu",
+  ({ useEmulation, cpu, says }) => {
+    const virtualMachine = known({ metadata: {}, spec: { template: { spec: { domain: { cpu } } } } });
+    const kubevirts = known([{ metadata: {}, spec: { configuration: { developerConfiguration: { useEmulation } } } }]);
+    expect(listWarnings("Emulation", { virtualMachine }, { kubevirts })).toEqual(
+      says.map((text) => expect.stringContaining(text)),
+    );
+  },
+);

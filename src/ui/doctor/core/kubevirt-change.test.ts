@@ -50,7 +50,7 @@ test.each<[string, KubeVirtChange, string]>([
   expect(advice).not.toContain("patch kubevirt");
 });
 
-test("doctor gives that advice for every change of a KubeVirt that a HyperConverged owns", () => {
+test("[doctor-hyperconverged] doctor gives that advice for every change of a KubeVirt that a HyperConverged owns", () => {
   const { findings } = checkCluster(buildClusterFacts({ kubevirts: known([build(owned("HyperConverged"))]) }));
   const advised = findings.filter(({ remedy }) => remedy?.includes("kubevirt.kubevirt.io/jsonpatch") === true);
   expect(advised.map(({ check }) => check).toSorted()).toEqual(["HookAdmission", "ImageVolume"]);

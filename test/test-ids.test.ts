@@ -1,0 +1,48 @@
+/** The fault table and docs/other-systems.md refer to tests by id, so that titles and file names can change. */
+import { expect, test } from "@jest/globals";
+import { faultTable } from "./fault-table.ts";
+import { expectNone, paths, read, sources } from "./repository.ts";
+
+/** An id starts a title. The title may be a case in a table, also in a helper module of test/. */
+const DEFINITION = /["'`]\[([a-z][a-z\d]*(?:-[a-z\d]+)+)\] /g;
+const COMMENT = /^\s*(\/\/|\/?\*).*$/gm;
+
+const definitions = sources
+  .filter(({ path }) => path.startsWith("test/") || path.endsWith(".test.ts"))
+  .flatMap(({ path, text }) => [...text.replaceAll(COMMENT, "").matchAll(DEFINITION)].map(([, id]) => ({ id, path })));
+
+const countDefinitions = (wanted: string | undefined): number => definitions.filter(({ id }) => id === wanted).length;
+
+/** A reference is an id in backticks, or a link to the timeline of a story. */
+function isValidReference(reference: string): boolean {
+  const id = /^`\[(.+)\]`$/.exec(reference)?.[1];
+  const story = /^\[[^\]]+\]\([.][.]\/(test\/scenario\/[^/]+\/timeline[.]txt)\)$/.exec(reference)?.[1];
+  return story === undefined ? countDefinitions(id) > 0 : paths.includes(story);
+}
+
+test("no two tests have the same id", () => {
+  expectNone(definitions.filter(({ id }) => countDefinitions(id) > 1).map(({ id = "", path }) => `${id} in ${path}`));
+});
+
+test("every row of the fault table refers to tests that exist", () => {
+  expect(faultTable.filter(({ tests }) => tests.length === 0)).toEqual([]);
+  expectNone(faultTable.flatMap(({ tests }) => tests).filter((id) => countDefinitions(id) === 0));
+});
+
+test("every row of the page about other systems refers to tests that exist", () => {
+  const lines = read("docs/other-systems.md").text.split("\n");
+  const rows = lines.filter((line) => line.startsWith("|") && !/[|] (test|---) [|]$/.test(line));
+  expect(rows).not.toEqual([]);
+  expectNone(rows.filter((row) => !(row.split("|").at(-2) ?? "").trim().split(", ").every(isValidReference)));
+});
+
+test.each([
+  ["`[power-loss-primary]`", true],
+  ["`[power-loss]`", false],
+  ["[thaw](../test/scenario/thaw/timeline.txt)", true],
+  ["[gone](../test/scenario/gone/timeline.txt)", false],
+  ["[pages](../test/pages.test.ts)", false],
+  ["", false],
+])("the reference %j is valid: %s", (reference, isValid) => {
+  expect(isValidReference(reference)).toBe(isValid);
+});
