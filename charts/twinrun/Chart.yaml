@@ -2,8 +2,8 @@ apiVersion: v2
 name: twinrun
 description: Keeps a virtual machine of KubeVirt running when the server under it dies.
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.2.0
+appVersion: 0.2.0
 # Tokens of pods name their node since 1.32; the policies and the certificates of agents rest on it.
 kubeVersion: ">=1.32.0-0"
 keywords: [kubevirt, fault tolerance, high availability, virtual machine, replication]
@@ -15,11 +15,11 @@ annotations:
   artifacthub.io/prerelease: "true"
   artifacthub.io/images: |
     - name: twinrun
-      image: docker.io/twinrun/twinrun:0.1.0
+      image: docker.io/twinrun/twinrun:0.2.0
     - name: twinrun-hook
-      image: docker.io/twinrun/twinrun-hook:0.1.0
+      image: docker.io/twinrun/twinrun-hook:0.2.0
     - name: twinrun-vault
-      image: docker.io/twinrun/twinrun-vault:0.1.0
+      image: docker.io/twinrun/twinrun-vault:0.2.0
     - name: etcd
       image: registry.k8s.io/etcd:3.6.5-0
   artifacthub.io/crds: |

@@ -6,9 +6,9 @@ kind: Namespace
 metadata:
   name: twinrun-guests
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -28,9 +28,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -55,9 +55,9 @@ metadata:
   name: twinrun-quorum
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -79,9 +79,9 @@ metadata:
   name: twinrun-etcd
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -126,9 +126,9 @@ metadata:
   name: twinrun-priority
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -145,9 +145,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -166,9 +166,9 @@ metadata:
   name: twinrun-quorum
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -187,9 +187,9 @@ metadata:
   name: twinrun-etcd
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -210,9 +210,9 @@ metadata:
   name: twinrun-agent
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -225,9 +225,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -240,9 +240,9 @@ metadata:
   name: twinrun-quorum
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -255,9 +255,9 @@ metadata:
   name: twinrun-etcd
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -270,9 +270,9 @@ metadata:
   name: twinrun-dashboard
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -876,9 +876,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -1179,9 +1179,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -2684,9 +2684,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -4987,9 +4987,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5306,9 +5306,9 @@ kind: ClusterRole
 metadata:
   name: twinrun-agent
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5325,9 +5325,9 @@ kind: ClusterRole
 metadata:
   name: twinrun-edit
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5348,9 +5348,9 @@ kind: ClusterRole
 metadata:
   name: twinrun-view
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5377,9 +5377,9 @@ kind: ClusterRole
 metadata:
   name: twinrun-transfer
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5412,9 +5412,9 @@ kind: ClusterRole
 metadata:
   name: twinrun-operator-probing
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5440,9 +5440,9 @@ kind: ClusterRole
 metadata:
   name: twinrun-operator
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5533,9 +5533,9 @@ kind: ClusterRoleBinding
 metadata:
   name: twinrun-agent
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5553,9 +5553,9 @@ kind: ClusterRoleBinding
 metadata:
   name: twinrun-operator-probing
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5573,9 +5573,9 @@ kind: ClusterRoleBinding
 metadata:
   name: twinrun-operator
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5595,9 +5595,9 @@ metadata:
   name: twinrun-agent
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5627,9 +5627,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5677,9 +5677,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun-guests
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5696,9 +5696,9 @@ metadata:
   name: twinrun-agent
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5717,9 +5717,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5738,9 +5738,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun-guests
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5760,9 +5760,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5781,9 +5781,9 @@ metadata:
   name: twinrun-quorum
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5804,9 +5804,9 @@ metadata:
   name: twinrun-etcd-0
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5829,9 +5829,9 @@ metadata:
   name: twinrun-etcd-1
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5854,9 +5854,9 @@ metadata:
   name: twinrun-etcd-2
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5879,9 +5879,9 @@ metadata:
   name: twinrun-agent
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -5899,9 +5899,9 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.1.0
+        helm.sh/chart: twinrun-0.2.0
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/instance: twinrun
         app.kubernetes.io/name: twinrun
@@ -5917,7 +5917,7 @@ spec:
       initContainers:
         # Tries what works on this node. Doctor and placement read the result from its termination message.
         - name: node-probe
-          image: docker.io/twinrun/twinrun:0.1.0
+          image: docker.io/twinrun/twinrun:0.2.0
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -5940,7 +5940,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: docker.io/twinrun/twinrun:0.1.0
+          image: docker.io/twinrun/twinrun:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - src/main/agent.ts
@@ -6027,9 +6027,9 @@ metadata:
   name: twinrun-operator
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6043,9 +6043,9 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.1.0
+        helm.sh/chart: twinrun-0.2.0
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/instance: twinrun
         app.kubernetes.io/name: twinrun
@@ -6061,7 +6061,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: operator
-          image: docker.io/twinrun/twinrun:0.1.0
+          image: docker.io/twinrun/twinrun:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             # Of what an operator remembers little is young.
@@ -6070,7 +6070,7 @@ spec:
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
             - --guests-namespace=twinrun-guests
-            - --hook-image=docker.io/twinrun/twinrun-hook:0.1.0
+            - --hook-image=docker.io/twinrun/twinrun-hook:0.2.0
             - --hook-mode=Sidecar
             - --ports=7100-8099
             - --quorum-service=twinrun-quorum
@@ -6088,7 +6088,7 @@ spec:
               value: >-
                 {
                   "agentPort": 9443,
-                  "image": "docker.io/twinrun/twinrun:0.1.0",
+                  "image": "docker.io/twinrun/twinrun:0.2.0",
                   "pullPolicy": "IfNotPresent",
                   "pullSecrets": [],
                   "resources": {
@@ -6162,9 +6162,9 @@ metadata:
   name: twinrun-quorum
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6182,9 +6182,9 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.1.0
+        helm.sh/chart: twinrun-0.2.0
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/instance: twinrun
         app.kubernetes.io/name: twinrun
@@ -6201,7 +6201,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: quorum
-          image: docker.io/twinrun/twinrun:0.1.0
+          image: docker.io/twinrun/twinrun:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - src/main/quorum.ts
@@ -6274,9 +6274,9 @@ metadata:
   name: twinrun-etcd-0
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6295,9 +6295,9 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.1.0
+        helm.sh/chart: twinrun-0.2.0
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/instance: twinrun
         app.kubernetes.io/name: twinrun
@@ -6407,9 +6407,9 @@ metadata:
   name: twinrun-etcd-1
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6428,9 +6428,9 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.1.0
+        helm.sh/chart: twinrun-0.2.0
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/instance: twinrun
         app.kubernetes.io/name: twinrun
@@ -6540,9 +6540,9 @@ metadata:
   name: twinrun-etcd-2
   namespace: twinrun
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6561,9 +6561,9 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.1.0
+        helm.sh/chart: twinrun-0.2.0
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/instance: twinrun
         app.kubernetes.io/name: twinrun
@@ -6673,9 +6673,9 @@ kind: APIService
 metadata:
   name: v1alpha1.subresources.twinrun.dev
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6698,9 +6698,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-agent-reports
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6746,9 +6746,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-crd-deletion
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6787,9 +6787,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-devices
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6874,9 +6874,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-marks
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6948,9 +6948,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-migrations
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -6981,9 +6981,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-snapshots
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7033,9 +7033,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-starts
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7077,9 +7077,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-template
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7138,9 +7138,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-one-protection
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7176,9 +7176,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-owner-overrides
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7228,9 +7228,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-prober-pods
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7258,9 +7258,9 @@ spec:
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
       message: Twinrun's operator may make and delete only the pods of probers
       reason: Forbidden
-    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.1.0'
+    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.2.0'
       message: >-
-        a prober has to run the image docker.io/twinrun/twinrun:0.1.0;
+        a prober has to run the image docker.io/twinrun/twinrun:0.2.0;
         if a webhook rewrites images, put what it makes into the chart's value image
       reason: Forbidden
     - expression: >-
@@ -7299,9 +7299,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-prober-secrets
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7329,9 +7329,9 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-recovery-starts
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7361,9 +7361,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-agent-reports
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7377,9 +7377,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-crd-deletion
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7397,9 +7397,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-devices
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7413,9 +7413,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-marks
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7429,9 +7429,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-migrations
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7449,9 +7449,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-snapshots
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7469,9 +7469,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-starts
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7489,9 +7489,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-template
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7505,9 +7505,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-one-protection
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7525,9 +7525,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-owner-overrides
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7541,9 +7541,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-prober-pods
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7557,9 +7557,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-prober-secrets
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
@@ -7573,9 +7573,9 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-recovery-starts
   labels:
-    helm.sh/chart: twinrun-0.1.0
+    helm.sh/chart: twinrun-0.2.0
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
     app.kubernetes.io/name: twinrun
