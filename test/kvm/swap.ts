@@ -11,8 +11,11 @@ const processMadvise = koffi.load(null).func("long process_madvise(int, void *, 
 export function swapOut(pid: number): void {
   const ranges = BigUint64Array.from(readNotedMappings(pid).flatMap(({ address, bytes }) => [address, BigInt(bytes)]));
   const pidfd = openPidfd(pid);
-  // SAFETY: `ranges` is an array of struct iovec, which the kernel only reads.
-  check(Number(processMadvise(pidfd, ranges, ranges.length / 2, MADV_PAGEOUT, 0)), "process_madvise", "run as root");
+  // Older kernels keep a page that KVM has marked as accessed, and only clear the mark.
+  for (let pass = 0; pass < 3; pass += 1) {
+    // SAFETY: `ranges` is an array of struct iovec, which the kernel only reads.
+    check(Number(processMadvise(pidfd, ranges, ranges.length / 2, MADV_PAGEOUT, 0)), "process_madvise", "run as root");
+  }
   closeSync(pidfd);
 }
 
