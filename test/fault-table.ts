@@ -171,7 +171,7 @@ export const faultTable: readonly FaultRow[] = [
   {
     fault: "the primary's node, agent or link is silent",
     answer: "missed heartbeats on every link, quorum, takeover",
-    tests: ["power-loss-primary", "kubelet-stopped", "failover-during-boot"],
+    tests: ["cluster-power-loss", "kubelet-stopped", "failover-during-boot"],
   },
   {
     fault: "the standby is lost",

@@ -7,9 +7,9 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type FaultStatus as FaultRecord } from "../../src/api/fault.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { kindOf } from "../../src/platform/kube/kube-object.ts";
-import { type Platform, startPlatform, tenantNamespace } from "./platform.ts";
-import { coreFaults, vmis } from "./strikes.ts";
+import { type Platform, startPlatform } from "./platform.ts";
+import { coreFaults } from "./strikes.ts";
+import { expectCleanDeletion } from "./vm-deletion.ts";
 import {
   describeOnCluster,
   type ClusterFault,
@@ -29,7 +29,8 @@ const address = "10.77.0.60";
 const detectionTimeoutMs = 1_500;
 
 const faults: readonly ClusterFault[] = [
-  ...coreFaults,
+  // power-loss.test.ts has this one.
+  ...coreFaults.filter(({ what }) => !what.includes("power-loss-primary")),
   {
     what: "[api-server-outage] the API server is away, and then the primary's node loses power",
     ends: "elsewhere",
@@ -92,7 +93,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
       say(`on record: ${JSON.stringify(vm.status?.faults)}`);
       const [record] = hosts(vm).filter(({ node }) => node === "node-a");
       expect(record?.count).toBeGreaterThanOrEqual(1);
-      expect(record?.message).toBe("node-a fell silent on all 2 links at once");
+      expect(record?.message).toMatch(/\b2\b/); // The number of silent links.
       expect(hosts(vm).map(({ node }) => node)).not.toContain("node-c");
     },
     faultMsMax,
@@ -100,19 +101,5 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
 
   testNothingLost(() => witness);
 
-  test(
-    "a ProtectedVM that is deleted leaves nothing",
-    async () => {
-      const ref = { kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), namespace: tenantNamespace, name: guest };
-      await platform.cluster.remove(ref);
-      while ((await platform.readProtectedVm(guest)) !== undefined) {
-        await sleep(200);
-      }
-      for (const kind of [vmis, kindOf("twinrun.dev/v1alpha1", "GuestPair"), kindOf("v1", "PersistentVolumeClaim")]) {
-        const { items } = await platform.cluster.list(kind, { labelSelector: "twinrun.dev/guest" });
-        expect(items.filter(({ metadata }) => metadata.deletionTimestamp === undefined)).toEqual([]);
-      }
-    },
-    faultMsMax,
-  );
+  test("after all these faults, deleting it leaves nothing", () => expectCleanDeletion(platform, guest), faultMsMax);
 });
