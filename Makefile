@@ -1,13 +1,8 @@
 # Everything a developer or CI runs. Each target brings what it needs (config/tools/setup.sh) and is quick when that is there.
 NODEJS := node_modules/.bin/node
 SETUP := bash config/tools/setup.sh
-# What there has to be for tests without a lab; for two hosts; for a cluster; for everything. What commas join is made side by side.
-FOR_UNIT := programs modules shim seaweedfs
-FOR_HOSTS := packages modules shim guests
-FOR_LAB := packages modules shim pages kubernetes,launcher,guests
-FOR_ALL := packages modules shim seaweedfs glibc pages kubernetes,launcher,guests,qemu10
-FOR_KVM := packages modules shim guests,qemu10 kvm
-FOR_IMAGES := buildah
+SETUPS := for-lint for-system for-hosts for-api for-oldest-api for-lab for-debian-guest for-qemu10 for-contract for-browser \
+  for-prometheus for-s3 for-kvm for-images for-demo for-bench
 # Node says of several things that work that they may change.
 QUIET := $(NODEJS) --disable-warning=ExperimentalWarning
 JEST := $(QUIET) --experimental-vm-modules node_modules/jest/bin/jest.js \
@@ -35,8 +30,8 @@ CHAPTERS := $(patsubst test/demo/chapters/%.ts,%,$(wildcard test/demo/chapters/*
 ifeq ($(filter $(CHAPTER),$(CHAPTERS)),)
 $(error there is no CHAPTER $(CHAPTER): $(CHAPTERS))
 endif
-NEEDS_hosts := for-hosts
-NEEDS_disaster := for-hosts
+NEEDS_hosts := for-debian-guest
+NEEDS_disaster := for-debian-guest
 NEEDS_existing := modules
 NEEDS_e2e := $(if $(filter existing,$(CLUSTER)),modules,for-lab for-kvm for-images)
 LONG_STAGES := integration-long e2e e2e-long kvm kvm-6.1
@@ -44,7 +39,7 @@ NETWORK ?= replication
 
 .DEFAULT_GOAL := help
 .PHONY: help setup modules build pages pictures generate format lint unit test sim model soak points demo traces bench clean \
-  recordings package lab-binaries kubernetes kvm e2e for-unit for-hosts for-lab for-kvm for-images \
+  recordings package lab-binaries kubernetes kvm e2e for-unit named-setups $(SETUPS) \
   lab lab-down lab-power-off lab-power-on lab-cut-link \
   lab-mend-link lab-api-outage \
   lab-frail-disks lab-fail-disk lab-mend-disk
@@ -56,7 +51,7 @@ help: ## Print this list
 	  /^[a-z0-9-]+:.*## / { if (length($$2) > 81) sub(/; /, sprintf("\n%19s", ""), $$2); \
 	    printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: $(or $(NEEDS_$(CHAPTER)),for-lab) ## Show how a guest survives a power loss (3 min); CHAPTER=hosts, maintenance, ...
+demo: $(or $(NEEDS_$(CHAPTER)),for-demo) ## Show how a guest survives a power loss (3 min); CHAPTER=hosts, maintenance, ...
 	@$(QUIET) test/demo/chapters/$(CHAPTER).ts
 
 test: setup ## Run all checks but the long ones of e2e and kvm (45 min)
@@ -75,7 +70,7 @@ lint: modules ## Check types, lint rules, imports, formatting and shell scripts 
 	$(DEPCRUISE) src test || failed=yes; \
 	$(PRETTIER) --check . || failed=yes; \
 	if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS) || failed=yes; \
-	else echo "lint: shell scripts are not checked, there is no shellcheck (make setup)"; fi; \
+	else echo "lint: shell scripts are not checked, there is no shellcheck (make for-lint)"; fi; \
 	wait $$rules || failed=yes; \
 	[ -z "$$failed" ]
 
@@ -107,7 +102,7 @@ e2e: $(NEEDS_e2e) ## Test every fault of a cluster of three nodes (hours); CLUST
 soak: for-hosts ## Test real guests with random faults, KILLS=30 of them (2 min); SEED=N repeats the choices of a run
 	@$(NODEJS) test/soak/main.ts --vault --kills $(KILLS) $(if $(SEED),--seed $(SEED))
 
-points: for-unit ## Check POINTS=1000 recovery points while processes are killed (15 min); SEED=N repeats the choices of a run
+points: for-system ## Check POINTS=1000 recovery points while processes are killed (15 min); SEED=N repeats the choices of a run
 	@$(NODEJS) test/soak/points/main.ts --points $(POINTS) $(if $(SEED),--seed $(SEED))
 
 scores: modules ## Score the causes that monitoring names on the kept recordings (seconds); RECORDINGS="FILE..." for others
@@ -118,11 +113,10 @@ recordings: for-hosts ## Record 12 injected causes of slowness to FILE (25 min);
 	  $(if $(MACHINE),--machine $(MACHINE)) $(if $(CAUSES),--causes $(CAUSES)) $(if $(STRENGTHS),--strengths $(STRENGTHS)) \
 	  $(if $(RUNS),--runs $(RUNS)) $(if $(CALM),--calm $(CALM))
 
-bench: setup ## Measure every promised figure (1 hour); JSON=FILE gets the figures, with the samples beside it
+bench: for-bench ## Measure every promised figure (1 hour); JSON=FILE gets the figures, with the samples beside it
 	@$(NODEJS) test/bench/main.ts --json $(JSON)
 
-pictures: modules ## Take the console's pictures in docs/pictures (1 min, needs chromium)
-	@$(SETUP) pages
+pictures: for-browser ## Take the console's pictures in docs/pictures (1 min)
 	@$(NODEJS) test/console/pictures.ts docs/pictures
 	@$(NODEJS) test/console/transfer-pictures.ts docs/pictures
 
@@ -133,7 +127,7 @@ package: modules ## Make the npm package, the chart's archive and the kubectl pl
 
 ##@ Break things in a cluster on this machine
 
-lab: for-lab ## Start a Kubernetes of three nodes with Twinrun on it (1 min); the first time up to 10 min
+lab: for-demo ## Start a Kubernetes of three nodes with Twinrun on it (1 min); the first time up to 10 min
 	@$(LAB) up
 
 lab-down: modules ## Remove the lab with everything in it
@@ -166,7 +160,7 @@ lab-api-outage: ## Stop the API server for SECONDS=60
 ##@ Set-up (the other targets do it by themselves)
 
 setup: ## Install and build what all other targets need (10 min, as root); Debian packages, node_modules, guest images
-	@$(SETUP) $(FOR_ALL)
+	@$(SETUP) for-all
 
 modules: ## Install node_modules, with Node 24
 	@$(SETUP) modules
@@ -177,24 +171,27 @@ build: ## Compile the preload shim, the only C there is, and the console's pages
 pages: ## Build the pages of the web console, build/console
 	@$(SETUP) pages
 
-lab-binaries: ## Build a real Kubernetes, once (6 min); PROGRAMS=kube-apiserver builds only that program
+lab-binaries: ## Get Kubernetes and Helm (15 s with micromamba, else 9 min); PROGRAMS=kube-apiserver gets only that program
 	@bash test/lab/kubernetes/build.sh $(PROGRAMS)
 
 clean: ## Remove build/, dist/, node_modules/ and the remains of dead labs; caches outside the checkout stay
 	@if [ -x $(NODEJS) ] && [ "$$(id -u)" = 0 ]; then $(LAB) down && $(NODEJS) test/lab/hosts.ts clean; fi
 	@rm -rf build dist node_modules
 
-for-unit:
-	@$(SETUP) $(FOR_UNIT)
+# Only Node, unless TEST names a file that needs more. If that cannot be installed, the other files still run.
+for-unit: modules
+ifneq ($(TEST),)
+	@files=$$($(JEST) --listTests $(TEST) | sed 's|^$(CURDIR)/||' | \
+	  grep -E '[.]system[.]test[.]ts$$|^test/(chart|console|contract|e2e|integration|kubernetes|lab|packages)/'); \
+	[ -z "$$files" ] || $(SETUP) for-system $$(grep -q s3-server $$files && echo for-s3) \
+	  $$(grep -qE '/(real-alertmanager|third-place|alert-rules|scrape)[.]ts' $$files && echo for-prometheus) || \
+	  echo "setup: incomplete, so tests that need more than Node may fail"
+endif
 
-for-hosts:
-	@$(SETUP) $(FOR_HOSTS)
+# Those on the command line share one run of the script, so that apt runs once and images are built in parallel.
+NAMED_SETUPS := $(sort $(filter $(SETUPS),$(MAKECMDGOALS)))
+$(SETUPS): named-setups
+	@$(if $(filter $@,$(NAMED_SETUPS)),:,$(SETUP) $@)
 
-for-lab:
-	@$(SETUP) $(FOR_LAB)
-
-for-kvm:
-	@$(SETUP) $(FOR_KVM)
-
-for-images:
-	@$(SETUP) $(FOR_IMAGES)
+named-setups:
+	@$(if $(NAMED_SETUPS),$(SETUP) $(NAMED_SETUPS),:)

@@ -1,23 +1,23 @@
 #!/usr/bin/env bash
-# Makes this machine ready to build, test and run Twinrun. Run again it only checks, in under a second.
+# Installs and builds what a make target needs, and nothing else. A second run only checks, in about a second.
 #
-# usage: setup.sh STEP[,STEP...]...      one after the other, but side by side what commas join. Steps, in the order they are needed:
-#   packages     Debian packages (QEMU, etcd, Go, client programs); their services are not started
-#   programs     only those of them that `make unit` starts; where they cannot be installed it says so and goes on
-#   modules      node_modules as package-lock.json names them, Node 24 among them (node_modules/.bin/node)
-#   shim         the preload shim, build/twinrun-shim.so
-#   pages        the pages of the web console, build/console
-#   guests       the guest images of the lab: a busybox and a whole Debian with PostgreSQL and Redis
-#   qemu10       a second, newer QEMU beside the machine's own, for the tests that run against both
-#   kubernetes   the programs of a Kubernetes, and Helm, built from their Go modules
-#   kvm          the disk of a machine that has KVM where this one has none, made from that of qemu10
-#   seaweedfs    an S3 server with Object Lock, for the tests of a vault's copies; only where there is micromamba
-#   glibc        glibc 2.34 as in KubeVirt's launcher image, to test the shim with; only where there is micromamba
-#   buildah      builds the images of config/image/Containerfile, for `make e2e`
-#   launcher     the file system of the virt-launcher that the lab has instead of KubeVirt's: Debian 13 with libvirt and QEMU 10
+# usage: setup.sh NEED...      in any order. A need is a group of list_members below, a Debian package of `requirements`, or a step:
+#   modules        node_modules from package-lock.json, with Node 24 (node_modules/.bin/node)
+#   shim           the preload shim, build/twinrun-shim.so
+#   pages          the pages of the web console, build/console
+#   busybox_guest  the small guest image
+#   debian_guest   the guest image with PostgreSQL and Redis
+#   qemu10         a second, newer QEMU beside the machine's own, for the tests that run against both
+#   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
+#   kubernetes     the same, and the programs of a node
+#   oldest_api     the control plane of the oldest supported Kubernetes
+#   kvm            the disk of a machine that has KVM where this one has none, made from that of qemu10
+#   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; only where there is micromamba
+#   glibc          glibc 2.34 as in KubeVirt's launcher image, to test the shim with; only where there is micromamba
+#   launcher       the file system of the virt-launcher that the lab has instead of KubeVirt's: Debian 13 with libvirt and QEMU 10
 #
-# What takes long is kept outside the checkout, in ${TWINRUN_CACHE:-~/.cache/twinrun}, so that a second clone is ready at
-# once. Installing packages needs root and apt; everything that is there already is left as it is.
+# What takes long is cached outside the checkout, in ${TWINRUN_CACHE:-~/.cache/twinrun}, so that a second clone is ready at
+# once. Installing packages needs root and apt. `modules` also has to work on macOS: bash 3.2, no GNU tools.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -26,6 +26,41 @@ logs=$cache/logs
 node=node_modules/.bin/node
 modules_stamp=node_modules/.twinrun-lock-hash
 
+# What a group consists of, or what a step depends on. The groups for-* are targets of the Makefile.
+list_members() {
+  case $1 in
+    for-lint) echo modules shellcheck ;;
+    for-system) echo host-tools etcd-server lua5.4 postgresql-contrib ;;
+    for-hosts) echo host-tools busybox_guest ;;
+    for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
+    for-oldest-api) echo for-api oldest_api ;;
+    for-lab) echo for-hosts for-api npm nftables curl syslinux mtools pages kubernetes launcher ;;
+    for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
+    for-qemu10) echo qemu10 ;;
+    for-contract) echo for-hosts libvirt swtpm libcap2-bin qemu10 glibc launcher ;;
+    for-browser) echo pages chromium openssl qemu-utils ;;
+    for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
+    for-s3) echo host-tools seaweedfs ;;
+    for-kvm) echo for-hosts kvm ;;
+    for-images) echo modules bootstrap buildah ;;
+    for-demo) echo for-lab for-debian-guest ;;
+    for-bench) echo for-demo for-qemu10 for-browser for-prometheus ;;
+    for-all) echo for-bench for-lint for-system for-contract for-s3 for-oldest-api ;;
+    host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
+    libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
+    bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
+    modules) has_modules || echo npm nodejs ;;
+    shim) echo gcc libc6-dev ;;
+    pages) echo modules ;;
+    busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
+    debian_guest | launcher) echo modules bootstrap ;;
+    qemu10) echo bootstrap ;;
+    kvm) echo modules qemu10 cpio e2fsprogs ;;
+    control_plane | kubernetes | oldest_api | seaweedfs | glibc) echo ca-certificates ;;
+    *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the head of $0" ;;
+  esac
+}
+
 # What has to be there, and the Debian package it comes from. A path or a command name; the first that exists will do.
 requirements=(
   "/etc/ssl/certs/ca-certificates.crt ca-certificates"
@@ -33,6 +68,10 @@ requirements=(
   "node nodejs"
   "gcc gcc"
   "/usr/include/stdio.h libc6-dev"
+  "git git"
+  "curl curl"
+  "sysctl procps"
+  "losetup mount"
   "ip iproute2"
   "nft nftables"
   "openssl openssl"
@@ -43,7 +82,6 @@ requirements=(
   "swtpm swtpm"
   "go golang-go"
   "etcd etcd-server"
-  "redis-benchmark redis-tools"
   "psql postgresql-client"
   "/usr/lib/postgresql/*/bin/pgbench|/usr/libexec/postgresql*/pgbench postgresql-contrib"
   "debootstrap debootstrap"
@@ -62,11 +100,8 @@ requirements=(
   "promtool prometheus"
   "prometheus-alertmanager prometheus-alertmanager"
   "chromium chromium"
+  "buildah buildah"
 )
-
-# Packages whose programs are started by tests that need no lab.
-for_unit="npm nodejs gcc libc6-dev iproute2 openssl qemu-system-x86 qemu-utils etcd-server util-linux lua5.4"
-for_unit+=" prometheus prometheus-alertmanager"
 
 say() { echo "setup: $*"; }
 fail() {
@@ -102,13 +137,28 @@ run_logged() {
   fi
 }
 
+needs=" "
+is_needed() { [[ $needs == *" $1 "* ]]; }
+
+add_needs() {
+  local need members
+  for need in "$@"; do
+    if ! is_needed "$need"; then
+      needs="$needs$need "
+      members=$(list_members "$need")
+      # shellcheck disable=SC2086 # A list of words.
+      [ "$members" = "" ] || add_needs $members
+    fi
+  done
+}
+
 has_requirement() {
   local candidates candidate
   IFS='|' read -r -a candidates <<<"$1"
   for candidate in "${candidates[@]}"; do
     case $candidate in
       /*) compgen -G "$candidate" >/dev/null && return 0 ;;
-      *) command -v "$candidate" >/dev/null && return 0 ;;
+      *) PATH=$PATH:/usr/sbin:/sbin command -v "$candidate" >/dev/null && return 0 ;;
     esac
   done
   return 1
@@ -118,7 +168,9 @@ has_requirement() {
 list_missing_packages() {
   local requirement
   for requirement in "${requirements[@]}"; do
-    has_requirement "${requirement% *}" || echo "${requirement##* }"
+    if is_needed "${requirement##* }" && ! has_requirement "${requirement% *}"; then
+      echo "${requirement##* }"
+    fi
   done
 }
 
@@ -156,35 +208,6 @@ setup_packages() {
   install_packages $missing
   missing=$(list_missing_packages)
   [ "$missing" = "" ] || fail "still missing after apt-get install:" $missing
-}
-
-# shellcheck disable=SC2086
-setup_programs() {
-  local missing
-  missing=$(list_missing_packages | grep -xF "${for_unit// /$'\n'}" || true)
-  if [ "$(id -u)" != 0 ]; then
-    say "you are not root: tests that need mounts, devices or network namespaces fail (src/agent, src/replication/engine, src/platform/memory)"
-  fi
-  if [ "$missing" = "" ]; then
-    return
-  fi
-  if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-    say "tests that start a program of these Debian packages fail until they are installed:" $missing
-    return
-  fi
-  say "installing Debian packages:" $missing
-  install_packages $missing
-}
-
-setup_buildah() {
-  if command -v buildah >/dev/null; then
-    return
-  fi
-  if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-    fail "there is no buildah, and only root can install it, with apt-get"
-  fi
-  say "installing Debian packages: buildah"
-  install_packages buildah
 }
 
 # Its makers publish it neither for Debian nor for npm. Where it cannot be had the tests that need it are skipped.
@@ -232,16 +255,17 @@ setup_glibc() {
 }
 
 hash_modules() {
-  sha256sum <package-lock.json | cut -d' ' -f1
+  if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi <package-lock.json | cut -d' ' -f1
+}
+
+has_modules() {
+  [ -x "$node" ] && [ "$(cat "$modules_stamp" 2>/dev/null)" = "$(hash_modules)" ]
 }
 
 setup_modules() {
-  local hash
-  hash=$(hash_modules)
-  if [ "$(cat "$modules_stamp" 2>/dev/null)" = "$hash" ] && [ -x "$node" ]; then
+  if has_modules; then
     return
   fi
-  command -v npm >/dev/null || setup_packages
   say "installing node_modules from package-lock.json (npm ci)"
   # No package needs its install script: what is native comes ready in a package of its own. --loglevel=error: the npm of
   # an older Node would warn that the packages want Node 24, which is what they get.
@@ -250,9 +274,13 @@ setup_modules() {
   if [ ! -e "$node" ] && compgen -G "node_modules/node-linux-*/bin/node" >/dev/null; then
     (cd node_modules/.bin && ln -s ../node-linux-*/bin/node node)
   fi
-  [ -x "$node" ] || fail "npm ci left no $node: there is no Node 24 for this kind of machine ($(uname -sm)) in package.json"
-  "$node" -e 'process.exit(process.versions.node.startsWith("24.") ? 0 : 1)' || fail "$node is not Node 24: $("$node" --version)"
-  echo "$hash" >"$modules_stamp"
+  # package.json has Node only for Linux.
+  [ -e "$node" ] || ln -sf "$(node -p process.execPath)" "$node"
+  case $("$node" --version) in
+    v24.1[5-9].* | v24.[2-9][0-9].*) ;;
+    *) fail "Node is $("$node" --version): put Node 24 (24.15 or later) on the PATH, then run make again" ;;
+  esac
+  hash_modules >"$modules_stamp"
 }
 
 setup_shim() {
@@ -261,7 +289,6 @@ setup_shim() {
   if [ "$(cat build/twinrun-shim.hash 2>/dev/null)" = "$hash" ] && [ -e build/twinrun-shim.so ]; then
     return
   fi
-  command -v gcc >/dev/null || setup_packages
   say "compiling build/twinrun-shim.so"
   sh src/platform/memory/shim/build.sh
   echo "$hash" >build/twinrun-shim.hash
@@ -274,22 +301,24 @@ setup_pages() {
   if [ "$(cat build/console.hash 2>/dev/null)" = "$hash" ] && [ -e build/console/index.html ]; then
     return
   fi
-  setup_modules
   say "building the pages of the web console, build/console"
   "$node" node_modules/vite/bin/vite.js build --config config/tools/vite.mjs
   echo "$hash" >build/console.hash
 }
 
 # The builder says what it does and, at the end, where the images are; the latter is nobody's question here.
-setup_guests() {
+build_guest() {
   local line
-  "$node" test/lab/images.ts | while IFS= read -r line; do
+  "$node" test/lab/images.ts "$1" | while IFS= read -r line; do
     case $line in
       busybox:* | debian:*) ;;
       *) say "$line" ;;
     esac
   done
 }
+
+setup_busybox_guest() { build_guest busybox; }
+setup_debian_guest() { build_guest debian; }
 
 setup_qemu10() {
   local line
@@ -311,6 +340,16 @@ setup_kubernetes() {
   bash test/lab/kubernetes/build.sh >/dev/null
 }
 
+setup_control_plane() {
+  # One build of all programs is faster than two builds.
+  is_needed kubernetes || bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} kubectl helm >/dev/null
+}
+
+setup_oldest_api() {
+  TWINRUN_KUBERNETES=oldest bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} >/dev/null ||
+    say "the oldest Kubernetes was not installed: tests with TWINRUN_KUBERNETES=oldest are skipped"
+}
+
 setup_launcher() {
   local line
   "$node" test/lab/kubernetes/kubevirt/launcher-image.ts base | while IFS= read -r line; do
@@ -318,22 +357,22 @@ setup_launcher() {
   done
 }
 
-# Two runs at once take turns: both would write node_modules. What takes long has locks of its own.
+# Two runs at once take turns: both would write node_modules. What takes long has locks of its own. macOS has no flock.
 take_turns() {
-  exec 9>"$cache/setup.lock"
-  flock --nonblock 9 || {
+  mkdir -p "$logs"
+  exec 9>"$cache/$1.lock"
+  if command -v flock >/dev/null && ! flock --nonblock 9; then
     say "another set-up is running, waiting for it"
     flock 9
-  }
+  fi
   "$@"
   exec 9>&-
 }
 
 run_step() {
   case $1 in
-    packages | programs | buildah | seaweedfs | glibc | modules | shim | pages) take_turns "setup_$1" ;;
-    guests | qemu10 | kvm | kubernetes | launcher) "setup_$1" ;;
-    *) fail "unknown step $1: packages, programs, buildah, seaweedfs, glibc, modules, shim, pages, guests, qemu10, kvm, kubernetes, launcher" ;;
+    packages | seaweedfs | glibc | modules | shim | pages) take_turns "setup_$1" ;;
+    *) "setup_$1" ;;
   esac
 }
 
@@ -342,33 +381,34 @@ run_side_by_side() {
   local step group failed=
   set -m
   for step in "$@"; do
-    run_step "$step" </dev/null &
-    groups+=("$!")
+    if is_needed "$step"; then
+      run_step "$step" </dev/null &
+      groups="$groups $!"
+    fi
   done
   set +m
-  for group in "${groups[@]}"; do
+  for group in $groups; do
     wait "$group" || failed=yes
   done
-  groups=()
+  groups=
   [ "$failed" = "" ]
 }
 
-groups=()
+groups=
 end_groups() {
   local group
-  for group in "${groups[@]}"; do
+  for group in $groups; do
     kill -- "-$group" 2>/dev/null || true
   done
 }
 trap 'end_groups; exit 130' INT TERM HUP
 
-mkdir -p "$logs"
-for step in "$@"; do
-  case $step in
-    *,*)
-      IFS=, read -r -a steps <<<"$step"
-      run_side_by_side "${steps[@]}"
-      ;;
-    *) run_step "$step" ;;
-  esac
-done
+add_needs "$@"
+if [ "$(list_missing_packages)" != "" ]; then
+  run_step packages
+fi
+if is_needed modules && ! has_modules; then
+  run_step modules
+fi
+run_side_by_side launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs glibc pages shim
+run_side_by_side kvm

@@ -6,7 +6,7 @@
  * that could be mistaken for an image, and the next build of it removes the rest. Two runs that want the same image build it
  * once (a lock by link(2), broken when its holder is dead).
  *
- * Run directly (`node test/lab/images.ts`) it provides both and prints where they are.
+ * Run directly (`node test/lab/images.ts [KIND]`) it provides that one, or both, and prints where they are.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -128,7 +128,7 @@ if (import.meta.main) {
   const say = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
-  for (const kind of ["busybox", "debian"] as const) {
+  for (const kind of (["busybox", "debian"] as const).filter((each) => each === (process.argv[2] ?? each))) {
     const image = await provideImage(kind, say);
     say(`${kind}: ${image.rootDisk ?? image.initrd}`);
   }

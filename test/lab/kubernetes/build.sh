@@ -53,7 +53,7 @@ can_build() {
 # A Go that is too old can still fetch modules and check them, and a newer Go is a module as well. As modules carry no
 # permissions and no go.mod of others, those are put right in a copy.
 provide_go() {
-  command -v go >/dev/null || fail "there is no Go. Install any (Debian: golang-go): an old one will do to fetch Go 1.24"
+  bash "$here/../../../config/tools/setup.sh" golang-go >&2
   if can_build; then
     return
   fi
