@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type FaultStatus as FaultRecord } from "../../src/api/fault.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { type Platform, startPlatform } from "./platform.ts";
+import { type Platform, sharePlatform } from "./platform.ts";
 import { coreFaults } from "./strikes.ts";
 import { expectCleanDeletion } from "./vm-deletion.ts";
 import {
@@ -49,7 +49,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -19,7 +19,6 @@ import { etcdImage, provideTwinrunImages } from "../lab/kubernetes/images.ts";
 import { type LabKubevirt, startKubevirt } from "../lab/kubernetes/kubevirt/lab-kubevirt.ts";
 import {
   type LauncherProfile,
-  provideContainerDisk,
   provideKernelImage,
   provideLauncherImage,
 } from "../lab/kubernetes/kubevirt/launcher-image.ts";
@@ -29,13 +28,12 @@ import { requirePrograms } from "../lab/kubernetes/programs.ts";
 import { type GuestKind } from "../lab/guests.ts";
 import { provideImage } from "../lab/images.ts";
 import { type Release } from "./releases.ts";
+import type { SharedCluster, SharedOptions } from "./shared-cluster.ts";
 
 export type PlatformOptions = {
   readonly store: "etcd" | "lease";
   /** The guests that will be made; their kernels and disks are brought along. */
   readonly kinds: readonly GuestKind[];
-  /** Images in containers, for guests whose disks live in the pod. */
-  readonly containerDisks?: readonly GuestKind[];
   /** Disk images by their names, which volumes can be filled from; see kubevirt/data-volumes.ts. */
   readonly webImages?: Readonly<Record<string, string>>;
   /** docker-archives with the images of Twinrun; the lab's own when left out. */
@@ -66,9 +64,22 @@ export function chartValues(store: PlatformOptions["store"]): {
   return { quorum: { store, etcd: { image: { repository, tag }, storageClassName: "lab-local" } } };
 }
 
-/** Resolves when everything of Twinrun is ready. */
+/** Set by config/tools/environment.mjs, so only in a test file. */
+const { sharedCluster } = globalThis as { readonly sharedCluster?: SharedCluster };
+
+/**
+ * Like {@link startPlatform} with the busybox guest, but `stop` leaves the cluster running for the next test file, unless this one
+ * fails. The file may leave VMs, volumes, node labels and powered-off nodes behind. It has to restore links and Twinrun's own objects.
+ */
+export async function sharePlatform(options: SharedOptions): Promise<Platform> {
+  const lab = await present(sharedCluster, "Jest's test environment").acquire(options);
+  return new Platform(lab, () => Promise.resolve());
+}
+
+/** Starts a new cluster. Resolves when everything of Twinrun is ready. */
 export async function startPlatform(options: PlatformOptions): Promise<Platform> {
-  const { kinds, containerDisks = [], releases = [], say } = options;
+  await sharedCluster?.stop(); // Even an idle cluster takes CPU time.
+  const { kinds, releases = [], say } = options;
   const launcher = await provideLauncherImage(say, options.launcherProfile);
   const own = options.images ?? (await provideTwinrunImages(say));
   const images = [launcher.archive, ...own, ...releases.flatMap((each) => each.images)];
@@ -80,12 +91,12 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
       disks[kind] = rootDisk;
     }
   }
-  for (const kind of containerDisks) {
-    images.push(await provideContainerDisk(kind));
-  }
   const lab = await startLab({ images, hasMutatingPolicies: options.hasPlugins, say });
   let kubevirt: LabKubevirt | undefined;
-  let platform: Platform | undefined;
+  const platform = new Platform(lab, async () => {
+    await kubevirt?.stop();
+    await lab.stop();
+  });
   try {
     kubevirt = await startKubevirt({
       plane: lab.plane,
@@ -95,12 +106,10 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
       featureGates: listFeatureGates(options),
       say,
     });
-    platform = new Platform(lab, kubevirt);
     await platform.install(options);
     return platform;
   } catch (cause) {
-    await (platform ?? kubevirt)?.stop();
-    await lab.stop();
+    await platform.stop();
     throw cause;
   }
 }
@@ -121,7 +130,7 @@ export class Installation {
   /** Installs the chart, or upgrades it, and waits for everything of Twinrun. */
   async installChart(values: object, say: (line: string) => void, from = chart): Promise<void> {
     await this.helm(["upgrade", "--install", "twinrun", from, "--create-namespace"], values);
-    await this.#waitForPods(say);
+    await this.waitForPods(say);
   }
 
   /** Runs Helm in the system namespace, with values where the command takes any; throws what it said when it failed. */
@@ -191,7 +200,7 @@ export class Installation {
     return sides.some(({ role, state, term }) => role === "primary" && state === "protected" && term === latest);
   }
 
-  async #waitForPods(say: (line: string) => void): Promise<void> {
+  async waitForPods(say: (line: string) => void): Promise<void> {
     const deadlineMs = Date.now() + 240_000;
     const pods = kindOf("v1", "Pod");
     for (;;) {
@@ -209,21 +218,20 @@ export class Installation {
   }
 }
 
-/** The lab's, made by {@link startPlatform}. */
+/** The lab's, made by {@link startPlatform} or {@link sharePlatform}. */
 export class Platform extends Installation {
   readonly lab: KubernetesLab;
-  readonly #kubevirt: LabKubevirt;
+  readonly #release: () => Promise<void>;
 
-  constructor(lab: KubernetesLab, kubevirt: LabKubevirt) {
+  constructor(lab: KubernetesLab, release: () => Promise<void>) {
     super(lab.kubeconfigPath);
     this.lab = lab;
-    this.#kubevirt = kubevirt;
+    this.#release = release;
   }
 
   async stop(): Promise<void> {
-    await this.#kubevirt.stop();
     this.cluster.close();
-    await this.lab.stop();
+    await this.#release();
   }
 
   /** Used while the platform is being made; again for an upgrade. */

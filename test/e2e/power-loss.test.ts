@@ -1,6 +1,6 @@
 /** The main promise on a cluster with the chart installed: the primary's node loses power, and a client loses no reply. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { type Platform, startPlatform } from "./platform.ts";
+import { type Platform, sharePlatform } from "./platform.ts";
 import { expectCleanDeletion } from "./vm-deletion.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "./witness.ts";
 
@@ -18,7 +18,7 @@ describeOnCluster(import.meta.filename)("a power loss on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -8,7 +8,7 @@ import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { devicePathOf } from "../../lab/kubernetes/kubevirt/vmi.ts";
-import { type Platform, startPlatform } from "../platform.ts";
+import { type Platform, sharePlatform } from "../platform.ts";
 import { rootOf } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
@@ -21,7 +21,7 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
     const wish = { name: guest, kind: "busybox", address, placement: { nodes }, volumeMode: "Block" } as const;
     witness = await ClusterWitness.start(platform, wish);
   }, setUpMsMax);

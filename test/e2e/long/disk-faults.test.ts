@@ -16,7 +16,7 @@ import { compareDisks } from "../../lab/disk-comparison.ts";
 import { guestPorts } from "../../lab/guests.ts";
 import { type FaultyVolumes } from "../../lab/kubernetes/faulty-volumes.ts";
 import { forceOwner, twinrun } from "../kubectl.ts";
-import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { diskOf } from "../side-files.ts";
 import {
   describeOnCluster,
@@ -40,7 +40,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
     volumes = platform.lab.provideFaultyVolumes();
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement: { nodes } });
   }, setUpMsMax);

@@ -15,7 +15,8 @@ import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { hookImage } from "../../lab/kubernetes/images.ts";
 import { mountToken, writeTokenKubeconfig } from "../../lab/kubernetes/service-accounts.ts";
 import { kubectl } from "../kubectl.ts";
-import { isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { components } from "../rollout.ts";
 import { describeOnCluster, say, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const root = join(import.meta.dirname, "../../..");
@@ -132,6 +133,12 @@ async function endCalmOperator(platform: Platform): Promise<void> {
   await kubectl(platform, "--namespace", systemNamespace, "wait", "--for=delete", ...pods);
 }
 
+async function restoreOperator(platform: Platform): Promise<void> {
+  const deployment = ["--namespace", systemNamespace, "deployment/twinrun-operator"];
+  await kubectl(platform, "scale", ...deployment, `--replicas=${components.operator.all}`);
+  await kubectl(platform, "rollout", "status", ...deployment, "--timeout=3m");
+}
+
 /** Whether a bound is kept is for the machine to say, and no end that anything comes to. */
 const endOf = ({ status }: ProtectedVm): unknown =>
   status?.conditions
@@ -144,7 +151,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   let dying: DyingOperator | undefined;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
     for (const name of platform.lab.nodeNames) {
       await platform.cluster.patch({ kind: kindOf("v1", "Node"), name }, { metadata: { labels: pool } });
     }
@@ -152,6 +159,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
 
   afterAll(async () => {
     await dying?.stop();
+    await restoreOperator(platform);
     await platform.stop();
   }, setUpMsMax);
 

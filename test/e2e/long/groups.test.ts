@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
-import { isReady, type Platform, startPlatform, systemNamespace } from "../platform.ts";
+import { isReady, type Platform, sharePlatform, systemNamespace } from "../platform.ts";
 import { qemuOf } from "../side-files.ts";
 import { cyclePower, vmis } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
   let witnesses: readonly ClusterWitness[];
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -17,7 +17,7 @@ import { compareDisks } from "../../lab/disk-comparison.ts";
 import { buildMachine, buildProtection, type ManifestWish } from "../guest-manifests.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl } from "../kubectl.ts";
-import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { diskOf, qemuOf, SerialLine } from "../side-files.ts";
 import { vmis } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, type Scene, setUpMsMax, ClusterWitness } from "../witness.ts";
@@ -47,7 +47,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
     await platform.apply(buildProtectedGuest(wish));
     await platform.waitUntilReady(guest, faultMsMax / 2);
   }, setUpMsMax);

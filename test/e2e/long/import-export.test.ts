@@ -15,7 +15,7 @@ import { type Json, mergeJson } from "../../../src/lib/json-merge.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { spawnTwinrun } from "../kubectl.ts";
-import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax as testMsMax, say, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
@@ -34,7 +34,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-images-"));
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "lease", say });
     writeFileSync(file("source.raw"), randomBytes(contentBytes));
     execFileSync("truncate", ["--size", String(diskBytes), file("source.raw")]);
     qemuImg("convert", "-f", "raw", "-O", "qcow2", file("source.raw"), file("source.qcow2"));

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { kubectl } from "../kubectl.ts";
-import { type Platform, startPlatform, systemNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, systemNamespace } from "../platform.ts";
 import { coreFaults } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
@@ -17,7 +17,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "lease", say });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: "leased", kind: "busybox", address, placement });
   }, setUpMsMax);

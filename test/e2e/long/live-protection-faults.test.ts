@@ -20,7 +20,7 @@ import {
 } from "../migration-faults.ts";
 import { MigrationWatch } from "../migration-watch.ts";
 import { OrdinaryMachine } from "../ordinary-machine.ts";
-import { type Platform, startPlatform } from "../platform.ts";
+import { type Platform, sharePlatform } from "../platform.ts";
 import { keepPodLogs } from "../pod-logs.ts";
 import { SenderWatch } from "../sender-watch.ts";
 import { waitUntil } from "../wait-until.ts";
@@ -42,8 +42,8 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   let current: Scene | undefined;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
-    await allowFailPoints(platform);
+    platform = await sharePlatform({ store: "lease", say });
+    await allowFailPoints(platform); // Later files keep these agents, which differ only while a fail point is armed.
   }, setUpMsMax);
 
   afterEach(async () => {

@@ -7,7 +7,7 @@ import { isSameJson, type Json } from "../../../src/lib/json-merge.ts";
 import { twinrun } from "../kubectl.ts";
 import { MigrationWatch } from "../migration-watch.ts";
 import { askGuestAgent, OrdinaryMachine, PATIENT_DETECTION_MS } from "../ordinary-machine.ts";
-import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { keepPodLogs } from "../pod-logs.ts";
 import { SenderWatch } from "../sender-watch.ts";
 import { waitUntil } from "../wait-until.ts";
@@ -25,7 +25,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
   let watch: MigrationWatch;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "lease", say });
   }, setUpMsMax);
 
   afterAll(async () => {

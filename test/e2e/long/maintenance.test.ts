@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OUTDATED_LABEL } from "../../../src/api/vmi-contract.ts";
 import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { spawnTwinrun } from "../kubectl.ts";
-import { isReady, type Platform, startPlatform } from "../platform.ts";
+import { isReady, type Platform, sharePlatform } from "../platform.ts";
 import { rollAgents, vmis } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
@@ -36,7 +36,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
   }, setUpMsMax);

@@ -22,7 +22,7 @@ import {
   shop,
 } from "../monitored-shop.ts";
 import { findLeader, scrapeLeader } from "../operator-metrics.ts";
-import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { component } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
@@ -115,7 +115,7 @@ const story = (name: string, body: () => Promise<void>): void => {
 
 describeOnCluster(import.meta.filename)("a shop and its database with probes", () => {
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "lease", say });
     monitored = new MonitoredShop(platform, platform.lab);
     platform.lab.provideFaultyVolumes();
     await platform.apply(buildDatabase());

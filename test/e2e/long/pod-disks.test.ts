@@ -9,8 +9,9 @@ import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { defaultDiskBytes } from "../../lab/guests.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
+import { provideContainerDisk } from "../../lab/kubernetes/kubevirt/launcher-image.ts";
 import { emptyDiskPathOf, overlayPathOf } from "../../lab/kubernetes/kubevirt/vmi.ts";
-import { type Platform, startPlatform } from "../platform.ts";
+import { type Platform, sharePlatform } from "../platform.ts";
 import { rootOf } from "../side-files.ts";
 import { describeOnCluster, say, setUpMsMax, ClusterWitness } from "../witness.ts";
 
@@ -29,7 +30,9 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], containerDisks: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
+    const archive = await provideContainerDisk("busybox");
+    await Promise.all(platform.lab.nodeNames.map((node) => platform.lab.importImage(node, archive)));
   }, setUpMsMax);
 
   afterAll(async () => {

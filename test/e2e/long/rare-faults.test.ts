@@ -10,7 +10,7 @@ import { assert, present } from "../../../src/lib/assert.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { kubectl } from "../kubectl.ts";
-import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { component, cyclePower, deletePods, rollAgents } from "../strikes.ts";
 import {
   describeOnCluster,
@@ -135,7 +135,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "etcd", say });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
   }, setUpMsMax);

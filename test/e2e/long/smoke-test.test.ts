@@ -1,10 +1,10 @@
-/** `kubectl twinrun doctor --smoke-test` on a cluster that has no image but Twinrun's own and KubeVirt's launcher. */
+/** `kubectl twinrun doctor --smoke-test` on a cluster without a registry, so its VM has to boot from Twinrun's own image. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kubectl, spawnTwinrun } from "../kubectl.ts";
-import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, say, setUpMsMax } from "../witness.ts";
 
 const timeoutMs = 600_000;
@@ -17,7 +17,7 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
   const listLeftovers = (): Promise<string> => list("protectedvms,guestpairs,virtualmachineinstances");
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: [], say });
+    platform = await sharePlatform({ store: "lease", say });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -5,7 +5,7 @@ import { readPath } from "../../../src/lib/json-merge.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { tscFrequencyLabel } from "../../lab/kubernetes/kubevirt/topology-hints.ts";
 import { NodeProcess } from "../node-processes.ts";
-import { isReady, type Platform, startPlatform } from "../platform.ts";
+import { isReady, type Platform, sharePlatform } from "../platform.ts";
 import { vmis } from "../strikes.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "../witness.ts";
 
@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
     present(NodeProcess.list(platform.lab, node, /,tsc-frequency=/)[0], `a QEMU on ${node}`);
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "lease", say });
     await labelNodes(FIRST_HZ);
     const cpu = { features: [{ name: "invtsc", policy: "require" }] };
     witness = await ClusterWitness.start(platform, {

@@ -12,7 +12,7 @@ import { isSameJson, readText } from "../../../src/lib/json-merge.ts";
 import { healthOf, lua } from "../../fixtures/cluster/argocd-health.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
-import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const guestsNamespace = "twinrun-guests";
@@ -40,7 +40,7 @@ describeOnCluster(import.meta.filename)("users", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await sharePlatform({ store: "lease", say });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -111,9 +111,9 @@ export class FaultyVolumes {
     await Promise.all(this.#volumes.map(({ disk }) => this.#mendDisk(disk)));
   }
 
-  /** The nodes are gone. */
+  /** No node may use the volumes any more. */
   async close(): Promise<void> {
-    await Promise.all(this.#volumes.map(({ disk }) => disk.eject()));
+    await Promise.all(this.#volumes.splice(0).map(({ disk }) => disk.eject()));
   }
 
   async #mount({ node, path, disk }: FaultyVolume): Promise<void> {

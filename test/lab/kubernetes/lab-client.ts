@@ -5,6 +5,7 @@ import { type SpawnOptions } from "../hosts.ts";
 
 export class LabClient {
   readonly #namespace: string;
+  readonly #children = new Set<ChildProcess>();
 
   constructor(namespace: string) {
     this.#namespace = namespace;
@@ -12,11 +13,19 @@ export class LabClient {
 
   /** As hosts of test/lab/hosts.ts do. */
   spawn(_host: "c", command: readonly string[], options: SpawnOptions = {}): ChildProcess {
-    return spawn("ip", ["netns", "exec", this.#namespace, ...command], {
+    const child = spawn("ip", ["netns", "exec", this.#namespace, ...command], {
       detached: true,
       stdio: options.stdio ?? ["ignore", "pipe", "pipe"],
       env: { ...process.env, ...options.environment },
     });
+    this.#children.add(child);
+    return child.once("exit", () => this.#children.delete(child));
+  }
+
+  /** Kills its programs and flushes its ARP cache: the next VM may have the same IP address with another MAC address. */
+  async reset(): Promise<void> {
+    this.#children.forEach((child) => child.kill("SIGKILL"));
+    await this.execute("c", ["ip", "neighbour", "flush", "all"]);
   }
 
   /** Runs such a program to its end; its standard output, or a failure with what it said. */

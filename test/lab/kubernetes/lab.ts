@@ -176,6 +176,19 @@ export class KubernetesLab {
     return this.#storage.faulty;
   }
 
+  /** New volumes are directories again. The claims of all faulty volumes must have been deleted. */
+  async removeFaultyVolumes(): Promise<void> {
+    await this.#storage.faulty?.close();
+    this.#storage.faulty = undefined;
+  }
+
+  /** Resets the client, repairs all disks, and powers all nodes on. */
+  async heal(): Promise<void> {
+    await this.#client.reset();
+    await this.#storage.faulty?.mendDisks();
+    await Promise.all(this.nodeNames.map((name) => this.powerOn(name)));
+  }
+
   /** The API server crashes, and is not started again before {@link startApiServer}. */
   stopApiServer(): Promise<void> {
     return this.plane.kill("kube-apiserver");

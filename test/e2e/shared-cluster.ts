@@ -1,0 +1,38 @@
+/**
+ * The cluster that consecutive test files of one `jest --runInBand` share.
+ *
+ * Jest loads all modules again for each file, so this one is loaded outside of its sandbox: by the test environment, which passes
+ * it to each file as a global, and as the global teardown. Test files use it through `sharePlatform` and must not import it.
+ */
+import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
+import type { PlatformOptions } from "./platform.ts";
+import type { ReusablePlatform } from "./reusable-platform.ts";
+
+export type SharedOptions = Pick<PlatformOptions, "store" | "say">;
+export type SharedCluster = { readonly acquire: typeof acquireCluster; readonly stop: typeof stopCluster };
+
+let current: Promise<ReusablePlatform> | undefined;
+
+/** Resets the previous file's cluster. Starts a new one if there is none with this store, or if the reset fails. */
+export async function acquireCluster({ store, say }: SharedOptions): Promise<KubernetesLab> {
+  const previous = await current;
+  if (previous?.store === store) {
+    try {
+      await previous.reset(say);
+      return previous.lab;
+    } catch (error) {
+      say(`the shared cluster cannot be reset, so it is replaced: ${String(error)}`);
+    }
+  }
+  await stopCluster();
+  // Every run of Jest loads this module, and most need no lab.
+  current = import("./reusable-platform.ts").then(({ ReusablePlatform }) => ReusablePlatform.start({ store, say }));
+  return (await current).lab;
+}
+
+export default async function stopCluster(): Promise<void> {
+  // A start that failed has cleaned up, and has failed its test file.
+  const running = await current?.catch(() => undefined);
+  current = undefined;
+  await running?.stop();
+}
