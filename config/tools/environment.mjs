@@ -2,11 +2,16 @@
  * Jest's own environment with plain globals. Jest puts a proxy behind the global object of each test file, to find what a test
  * leaves there, and every `Promise`, `Array` or `Math` of the code under test goes through it: the stories of test/scenario took
  * three times as long.
+ *
+ * It also gives each test file the cluster that outlives it.
  */
 import vm from "node:vm";
 import { TestEnvironment } from "jest-environment-node";
+import { acquireCluster, stopCluster } from "../../test/e2e/shared-cluster.ts";
 
 export default class PlainGlobals extends TestEnvironment {
+  #hasFailed = false;
+
   constructor(config, context) {
     const { createContext } = vm;
     vm.createContext = () => createContext(vm.constants.DONT_CONTEXTIFY);
@@ -15,5 +20,18 @@ export default class PlainGlobals extends TestEnvironment {
     } finally {
       vm.createContext = createContext;
     }
+    this.global.sharedCluster = { acquire: acquireCluster, stop: stopCluster };
+  }
+
+  handleTestEvent({ name }) {
+    this.#hasFailed ||= ["test_fn_failure", "hook_failure", "error"].includes(name);
+  }
+
+  async teardown() {
+    // After a failure the cluster's state is unknown. The global teardown does not reach a worker process.
+    if (this.#hasFailed || process.send !== undefined) {
+      await stopCluster();
+    }
+    await super.teardown();
   }
 }

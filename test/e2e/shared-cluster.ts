@@ -2,7 +2,7 @@
  * The cluster that consecutive test files of one `jest --runInBand` share.
  *
  * Jest loads all modules again for each file, so this one is loaded outside of its sandbox: by the test environment, which passes
- * it to each file as a global, and as the global teardown. Test files use it through `sharePlatform` and must not import it.
+ * it to each file as a global, and by the global teardown. Test files use it through `sharePlatform` and must not import it.
  */
 import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
 import type { PlatformOptions } from "./platform.ts";
@@ -30,7 +30,7 @@ export async function acquireCluster({ store, say }: SharedOptions): Promise<Kub
   return (await current).lab;
 }
 
-export default async function stopCluster(): Promise<void> {
+export async function stopCluster(): Promise<void> {
   // A start that failed has cleaned up, and has failed its test file.
   const running = await current?.catch(() => undefined);
   current = undefined;
