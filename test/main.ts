@@ -95,7 +95,7 @@ const stages: readonly Stage[] = [
   {
     name: "kvm",
     command: [
-      ...["bash", "test/kvm/machine/run.sh", "src/platform/memory/qemu.test.ts"],
+      ...["bash", "test/kvm/machine/run.sh", "src/platform/memory/qemu.system.test.ts"],
       "test/kvm/host-writes.test.ts",
       "test/contract/qemu-checkpoint.test.ts",
       "test/integration/standby-memory.test.ts",

@@ -51,7 +51,7 @@ describe("names", () => {
   });
 
   test("files are named in kebab case after what is inside", () => {
-    const form = /^([a-z0-9]+(-[a-z0-9]+)*)([.](test|bench))?[.]tsx?$/;
+    const form = /^([a-z0-9]+(-[a-z0-9]+)*)([.](test|system[.]test|bench))?[.]tsx?$/;
     expectNone(sources.map(({ path }) => posix.basename(path)).filter((name) => !form.test(name)));
   });
 

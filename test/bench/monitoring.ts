@@ -31,7 +31,7 @@ export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
     (100 * roundMs.reduce((sum, ms) => sum + ms)) / roundMs.length / ROUND_MS;
   const http = present(probers[0], "the cost of HTTP probes").percent;
   const agents = toPercent(rounds.map(({ agentsMs }) => agentsMs));
-  // Steady rounds need one question in the time for which a balloon's statistics serve; totals-reader.test.ts holds that.
+  // Steady rounds need one question in the time for which a balloon's statistics serve; totals-reader.system.test.ts holds that.
   const engines = (100 * MONITORED_COUNT * Math.max(0, median(answers))) / BALLOON_AGE_MS_MAX;
   const operator = toPercent(rounds.map(({ operatorMs }) => operatorMs));
   const parts = { http, agents, engines, operator };

@@ -1,4 +1,4 @@
-/** Leases as the fake keeps them; what every store has to do is in record-store.test.ts. */
+/** Leases as the fake keeps them; what every store has to do is in record-store.system.test.ts. */
 import { describe, expect, test } from "@jest/globals";
 import { FakeLeases, type Fate } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord } from "../../../test/fixtures/quorum/records.ts";

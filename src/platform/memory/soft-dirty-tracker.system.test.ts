@@ -1,6 +1,6 @@
 /**
  * Few kernels have soft-dirty bits, so the tracker is shown a directory that looks like theirs; where the kernel has them,
- * guest-memory.test.ts runs against the real thing as well.
+ * guest-memory.system.test.ts runs against the real thing as well.
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";

@@ -8,7 +8,7 @@ import { healthOf, lua } from "../fixtures/cluster/argocd-health.ts";
 type Json = Readonly<Record<string, unknown>>;
 
 if (lua === undefined) {
-  process.stderr.write("SKIPPED in argocd.test.ts: there is no Lua (Debian: apt-get install lua5.4)\n");
+  process.stderr.write("SKIPPED in argocd.system.test.ts: there is no Lua (Debian: apt-get install lua5.4)\n");
 }
 
 const metadata = { name: "web", generation: 2 };
