@@ -2,7 +2,7 @@
 NODEJS := node_modules/.bin/node
 SETUP := bash config/tools/setup.sh
 SETUPS := for-lint for-system for-hosts for-api for-oldest-api for-lab for-debian-guest for-qemu10 for-contract for-browser \
-  for-prometheus for-s3 for-kvm for-images for-demo for-bench
+  for-prometheus for-s3 for-kvm for-images for-release for-demo for-bench
 # Node says of several things that work that they may change.
 QUIET := $(NODEJS) --disable-warning=ExperimentalWarning
 JEST := $(QUIET) --experimental-vm-modules node_modules/jest/bin/jest.js \
@@ -40,6 +40,7 @@ NETWORK ?= replication
 .DEFAULT_GOAL := help
 .PHONY: help setup modules build pages pictures generate format lint unit test sim model soak points demo traces bench clean \
   recordings package lab-binaries kubernetes kvm e2e for-unit named-setups $(SETUPS) \
+  release github-shards github-release \
   lab lab-down lab-power-off lab-power-on lab-cut-link \
   lab-mend-link lab-api-outage \
   lab-frail-disks lab-fail-disk lab-mend-disk
@@ -64,20 +65,24 @@ unit: for-unit ## Run the tests that need no lab (5 min, some need root, QEMU an
 
 lint: modules ## Check types, lint rules, imports, formatting and shell scripts (1 min)
 	@failed=; \
-	$(NODEJS) node_modules/eslint/bin/eslint.js -c config/tools/eslint.mjs src test & rules=$$!; \
+	$(NODEJS) node_modules/eslint/bin/eslint.js -c config/tools/eslint.mjs src test config/release & rules=$$!; \
 	$(NODEJS) node_modules/typescript/bin/tsc -p . || failed=yes; \
 	$(NODEJS) node_modules/typescript/bin/tsc -p src/ui/web || failed=yes; \
 	$(DEPCRUISE) src test || failed=yes; \
 	$(PRETTIER) --check . || failed=yes; \
 	if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS) || failed=yes; \
 	else echo "lint: shell scripts are not checked, there is no shellcheck (make for-lint)"; fi; \
+	PATH=$$PATH:$${TWINRUN_CACHE:-$$HOME/.cache/twinrun}/actionlint/bin; \
+	if command -v actionlint >/dev/null; then actionlint || failed=yes; \
+	else echo "lint: workflows are not checked, there is no actionlint (make for-lint)"; fi; \
 	wait $$rules || failed=yes; \
 	[ -z "$$failed" ]
 
 format: modules ## Format all files
 	@$(PRETTIER) --write .
 
-generate: modules ## Write crds/ from src/api, and config/kustomize from the chart; a test says when they are out of date
+generate: modules ## Write crds/, config/kustomize and the copies of the version; a test says when they are out of date
+	@$(NODEJS) config/release/version.ts
 	@$(NODEJS) src/main/generate.ts
 	@$(NODEJS) test/chart/kustomize.ts
 
@@ -124,6 +129,18 @@ pictures: for-browser ## Take the console's pictures in docs/pictures (1 min)
 
 package: modules ## Make the npm package, the chart's archive and the kubectl plugin (1 min); they are written to build/packages
 	@bash config/tools/packages.sh build/packages
+
+release: for-release ## Push the images and the chart to REGISTRY, and write build/release; see docs/releasing.md
+	@$(NODEJS) config/release/main.ts --registry="$(REGISTRY)" \
+	  $(if $(BASE_IMAGE),--base-image="$(BASE_IMAGE)") $(if $(TAG),--tag="$(TAG)")
+
+# For .github/workflows.
+github-shards: modules
+	@shards=$$($(MAKE) -s shards) && echo "shards=$$shards" >>"$$GITHUB_OUTPUT"
+
+github-release:
+	@gh release create "$(TAG)" --verify-tag --title "$(TAG)" --notes-file build/release/release-notes.md \
+	  $(if $(findstring -,$(TAG)),--prerelease) build/release/*
 
 ##@ Break things in a cluster on this machine
 

@@ -1,5 +1,5 @@
 /** package.json is the only source of the version. Run as a program (`make generate`), this file updates every copy. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 export const checkout = join(import.meta.dirname, "../..");
@@ -12,17 +12,19 @@ export const VERSION_PATTERN = String.raw`\d+[.]\d+[.]\d+(?:-(?:alpha|beta|rc)[.
 
 const imageOrArchive = "twinrun(?:-hook|-vault)?[:-]";
 
-/** For each file with copies, a pattern for the text before them. */
+/** For each glob of files with copies, a pattern for the text before them. */
 const PREFIXES = {
   "charts/twinrun/Chart.yaml": `^version: |^appVersion: |${imageOrArchive}`,
-  "config/samples/existing-cluster.yaml": imageOrArchive,
-  "docs/install.md": imageOrArchive,
-  "docs/two-hosts.md": imageOrArchive,
+  "config/samples/*.yaml": imageOrArchive,
+  "{README,charts/twinrun/README,docs/!(release-notes)}.md": `charts/twinrun --version |${imageOrArchive}`,
 };
 
 /** The files that name another version, each with its corrected text. */
 export function listOutdatedCopies(version: string): { readonly path: string; readonly text: string }[] {
-  return Object.entries(PREFIXES).flatMap(([path, prefix]) => {
+  const files = Object.entries(PREFIXES).flatMap(([glob, prefix]) =>
+    globSync(glob, { cwd: checkout }).map((path) => ({ path, prefix })),
+  );
+  return files.flatMap(({ path, prefix }) => {
     const before = readFileSync(join(checkout, path), "utf8");
     const text = before.replaceAll(new RegExp(`(?<=${prefix})${VERSION_PATTERN}`, "gm"), version);
     return text === before ? [] : [{ path, text }];

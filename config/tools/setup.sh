@@ -11,6 +11,8 @@
 #   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
 #   kubernetes     the same, and the programs of a node
 #   oldest_api     the control plane of the oldest supported Kubernetes
+#   helm           only Helm
+#   actionlint     the linter for GitHub workflows; only where there is micromamba
 #   kvm            the disk of a machine that has KVM where this one has none, made from that of qemu10
 #   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; only where there is micromamba
 #   glibc          glibc 2.34 as in KubeVirt's launcher image, to test the shim with; only where there is micromamba
@@ -29,7 +31,7 @@ modules_stamp=node_modules/.twinrun-lock-hash
 # What a group consists of, or what a step depends on. The groups for-* are targets of the Makefile.
 list_members() {
   case $1 in
-    for-lint) echo modules shellcheck ;;
+    for-lint) echo modules shellcheck actionlint ;;
     for-system) echo host-tools etcd-server lua5.4 postgresql-contrib ;;
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
@@ -42,7 +44,8 @@ list_members() {
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
     for-s3) echo host-tools seaweedfs ;;
     for-kvm) echo for-hosts kvm ;;
-    for-images) echo modules bootstrap buildah ;;
+    for-release) echo modules shim git npm buildah crun helm ;;
+    for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-qemu10 for-browser for-prometheus ;;
     for-all) echo for-bench for-lint for-system for-contract for-s3 for-oldest-api ;;
@@ -56,7 +59,7 @@ list_members() {
     debian_guest | launcher) echo modules bootstrap ;;
     qemu10) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
-    control_plane | kubernetes | oldest_api | seaweedfs | glibc) echo ca-certificates ;;
+    control_plane | kubernetes | oldest_api | helm | actionlint | seaweedfs | glibc) echo ca-certificates ;;
     *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the head of $0" ;;
   esac
 }
@@ -101,6 +104,8 @@ requirements=(
   "prometheus-alertmanager prometheus-alertmanager"
   "chromium chromium"
   "buildah buildah"
+  "crun|runc crun"
+  "docker-registry docker-registry"
 )
 
 say() { echo "setup: $*"; }
@@ -345,6 +350,22 @@ setup_control_plane() {
   is_needed kubernetes || bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} kubectl helm >/dev/null
 }
 
+setup_helm() {
+  bash test/lab/kubernetes/build.sh helm >/dev/null
+}
+
+setup_actionlint() {
+  local place=$cache/actionlint
+  if command -v actionlint >/dev/null || [ -x "$place/bin/actionlint" ] || ! command -v micromamba >/dev/null; then
+    return
+  fi
+  say "installing actionlint"
+  rm -rf "$place" "$place.packages"
+  run_logged actionlint micromamba create --yes --quiet --root-prefix "$place.packages" --prefix "$place" \
+    --override-channels --channel conda-forge actionlint=1.7
+  rm -rf "$place.packages"
+}
+
 setup_oldest_api() {
   TWINRUN_KUBERNETES=oldest bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} >/dev/null ||
     say "the oldest Kubernetes was not installed: tests with TWINRUN_KUBERNETES=oldest are skipped"
@@ -371,7 +392,7 @@ take_turns() {
 
 run_step() {
   case $1 in
-    packages | seaweedfs | glibc | modules | shim | pages) take_turns "setup_$1" ;;
+    packages | actionlint | seaweedfs | glibc | modules | shim | pages) take_turns "setup_$1" ;;
     *) "setup_$1" ;;
   esac
 }
@@ -411,4 +432,4 @@ if is_needed modules && ! has_modules; then
   run_step modules
 fi
 run_side_by_side launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs glibc pages shim
-run_side_by_side kvm
+run_side_by_side kvm helm actionlint

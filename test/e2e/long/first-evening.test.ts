@@ -1,125 +1,199 @@
 /**
- * docs/install.md as somebody follows it who has a cluster with KubeVirt. The checkout gives the images of the Containerfile and the
- * packages; Twinrun is installed from these, in an empty folder, by the page's commands as they stand there. A guest is protected in
- * the end, and outlives its node.
+ * A new user follows docs/install.md: `make release` to a real registry, then an installation from there, once with Helm and once
+ * with install.yaml. The nodes start without Twinrun's images, and the plugin comes from the release's archive.
  */
-import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { assert, present } from "../../../src/lib/assert.ts";
+import { basename, join } from "node:path";
+import { parse } from "yaml";
+import { type Sbom } from "../../../config/release/sbom.ts";
+import { readVersion } from "../../../config/release/version.ts";
+import { present } from "../../../src/lib/assert.ts";
+import { type Json, readText } from "../../../src/lib/json-merge.ts";
 import { collectOutput } from "../../lab/command-output.ts";
-import { buildContainerfile } from "../../lab/kubernetes/containerfile.ts";
+import { publishBaseImage } from "../../lab/kubernetes/containerfile.ts";
+import { etcdImage, provideTwinrunImages } from "../../lab/kubernetes/images.ts";
+import { containerdSocket } from "../../lab/kubernetes/node.ts";
 import { requirePrograms } from "../../lab/kubernetes/programs.ts";
-import { read, root } from "../../repository.ts";
+import { LoopbackRegistry } from "../../release/loopback-registry.ts";
+import { commitAll } from "../../release/scratch-repository.ts";
+import { paths, read, root } from "../../repository.ts";
 import { OrdinaryMachine } from "../ordinary-machine.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { coreFaults } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
-const page = read("docs/install.md").text;
+const version = readVersion();
+const imageNames = ["twinrun", "twinrun-hook", "twinrun-vault"];
 
-/** What a section of the page says to type. */
-function listCommands(heading: string): readonly string[] {
-  const section = page.split(/^## /m).find((part) => part.startsWith(`${heading}\n`)) ?? "";
-  const blocks = [...section.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
-  return blocks.flatMap((block) =>
-    block
-      .replaceAll(/\\\n\s*/g, "")
-      .trim()
-      .split("\n"),
+/** The first command on the page that starts with these words. */
+function findCommand(start: string): string {
+  const blocks = [...read("docs/install.md").text.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
+  const commands = blocks.flatMap((block) => block.replaceAll(/\\\n\s*/g, "").split("\n"));
+  return present(
+    commands.find((command) => command.startsWith(start)),
+    `${start} on the page`,
   );
 }
 
 describeOnCluster(import.meta.filename)("[install-page] the installation page, word for word", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-evening-"));
   const programs = join(directory, "bin");
-  const packages = join(directory, "packages");
+  const tree = join(directory, "checkout");
+  const files = join(tree, "build/release");
+  const env: NodeJS.ProcessEnv = { ...process.env, PATH: `${programs}:${process.env["PATH"] ?? ""}` };
+  let registry: LoopbackRegistry;
   let platform: Platform;
-  let witness: ClusterWitness;
+  let baseImage: string;
 
-  /** What it puts into /usr/local/bin stays in a directory of this test. */
-  async function type(command: string, { lab }: Platform, cwd = packages): Promise<string> {
+  /** Runs a command with this test's registry, and with its own directories in place of the system's. */
+  function type(text: string, cwd = files): Promise<string> {
+    const command = text
+      .replaceAll("registry.example", registry.host)
+      .replaceAll("/usr/local/bin", programs)
+      .replaceAll("/opt/", `${directory}/`);
     say(command);
-    const script = 'mount --bind "$0" /usr/local/bin && exec sh -c "$1"';
-    const child = spawn("unshare", ["--mount", "sh", "-c", script, programs, command], {
-      cwd,
-      env: { ...process.env, KUBECONFIG: lab.kubeconfigPath, PATH: `/usr/local/bin:${process.env["PATH"] ?? ""}` },
-      stdio: ["ignore", "pipe", "pipe"],
-    });
+    const child = spawn("sh", ["-c", command], { cwd, env, stdio: ["ignore", "pipe", "pipe"] });
     return collectOutput(child, [command], "here");
   }
 
-  async function buildImages(): Promise<readonly string[]> {
-    const tags = [...page.matchAll(/--target (\w+) --tag (\S+)/g)].map(([, target = "", name = ""]) => [target, name]);
-    const names = Object.fromEntries(tags) as Record<string, string>;
-    expect(Object.keys(names)).toEqual(["twinrun", "hook"]);
-    const archives = await buildContainerfile(directory, names);
-    say("the images of the Containerfile are built");
-    return archives;
+  const release = (more = ""): Promise<string> =>
+    type(`${findCommand("make release")} BASE_IMAGE=${baseImage} ${more}`, tree);
+
+  /** With KubeVirt and without Twinrun. The lab reaches no public registry, so its etcd gets the name of the chart's. */
+  async function startCluster(): Promise<void> {
+    const images = (await provideTwinrunImages(say)).filter((path) => basename(path).startsWith("etcd-"));
+    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], images, installChart: async () => {}, say });
+    env["KUBECONFIG"] = platform.lab.kubeconfigPath;
+    const values = parse(read("charts/twinrun/values.yaml").text) as Json;
+    const etcd = ["repository", "tag"].map((key) => readText(values, "quorum", "etcd", "image", key)).join(":");
+    const ctr = ["ctr", "--address", containerdSocket, "--namespace", "k8s.io", "images"];
+    for (const name of platform.lab.nodeNames) {
+      await platform.lab.node(name).execute([...ctr, "tag", etcdImage, etcd]);
+      expect(await platform.lab.node(name).execute([...ctr, "list", "--quiet"])).not.toContain("/twinrun/twinrun");
+    }
+    await registry.exposeTo(platform.lab);
   }
 
-  async function makePackages(): Promise<void> {
-    const args = [join(root, "config/tools/packages.sh"), packages];
-    await collectOutput(spawn("bash", args, { stdio: ["ignore", "pipe", "pipe"] }), args, "here");
-    say("the packages are made");
+  async function stopCluster(): Promise<void> {
+    await (platform as Platform | undefined)?.stop();
   }
 
-  async function followPage(on: Platform): Promise<void> {
-    const [linkCheckout, doctor] = listCommands("The kubectl plugin");
-    await type(present(linkCheckout, "the plugin's command"), on, root);
-    // It fails, for Twinrun is missing.
-    const missing = await type(`${present(doctor, "doctor's command")} || true`, on);
-    assert(/helm upgrade --install/.test(missing), `doctor says what to do first: ${missing}`);
-    const [unpack, link, install, check] = listCommands("Packages");
-    // A cluster takes one installation. That from the checkout differs in nothing but the place of the chart.
-    expect(listCommands("The chart")).toEqual([install?.replace(/helm\/\S+/, "charts/twinrun"), check]);
-    await type(present(unpack, "the command that installs the npm package"), on);
-    await type(present(link, "the command that links its plugin"), on);
-    // For clusters without a storage class for etcd, as the page's table has it.
-    await type(`${present(install, "the chart's command")} --set quorum.store=lease`, on);
-    await type(present(check, "the command that tests the installation"), on).catch(async (cause: unknown) => {
-      say(await type("kubectl logs --namespace twinrun --selector app.kubernetes.io/component=agent --tail 5", on));
-      throw cause;
-    });
+  async function expectPulled(name: string): Promise<void> {
+    const ids = await type("kubectl get pods -A -o 'jsonpath={.items[*].status.containerStatuses[*].imageID}'");
+    const digest = await registry.readDigest(`twinrun/${name}`, version);
+    expect(ids.split(" ")).toContain(`${registry.host}/twinrun/${name}@${digest}`);
   }
 
   beforeAll(async () => {
     mkdirSync(programs);
     for (const [name, path] of requirePrograms(["kubectl", "helm"])) {
-      copyFileSync(path, join(programs, name)); // What is in /usr/local/bin itself is hidden then.
+      symlinkSync(path, join(programs, name));
     }
-    const images = await buildImages();
-    await makePackages();
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], images, installChart: followPage, say });
+    for (const path of paths) {
+      cpSync(join(root, path), join(tree, path));
+    }
+    symlinkSync(join(root, "node_modules"), join(tree, "node_modules"));
+    commitAll(tree);
+    registry = await LoopbackRegistry.start(join(directory, "registry"));
+    Object.assign(env, await publishBaseImage(directory, `${registry.host}/debian:trixie`));
+    baseImage = `${registry.host}/debian@${await registry.readDigest("debian", "trixie")}`;
+    await release();
+    for (const start of ["mkdir", "tar", "ln -sf"]) {
+      await type(findCommand(start));
+    }
   }, setUpMsMax);
 
   afterAll(async () => {
-    rmSync(directory, { recursive: true });
-    await (platform as Platform | undefined)?.stop();
+    try {
+      await type(`buildah rmi ${imageNames.map((name) => `registry.example/twinrun/${name}:${version}`).join(" ")}`, tree);
+    } finally {
+      await registry.stop();
+      rmSync(directory, { recursive: true });
+    }
   }, faultMsMax);
 
-  test("the API server takes the sample as it is", async () => {
-    const [apply] = listCommands("Protect a guest");
-    expect(await type(present(apply, "the sample's command"), platform, root)).toContain("web created");
-    await type(`kubectl delete protectedvm web --namespace ${tenantNamespace}`, platform);
+  describe("the release", () => {
+    test("has a checksum for every file", async () => {
+      const verified = (await type(findCommand("sha256sum"))).match(/^.+(?=:)/gm) ?? [];
+      expect([...verified, "SHA256SUMS"].sort()).toEqual(readdirSync(files).sort());
+    });
+
+    test.each(imageNames)("has an SBOM with the digest, base image and packages of %s", async (name) => {
+      const { components, dependencies } = JSON.parse(readFileSync(join(files, "sbom.cdx.json"), "utf8")) as Sbom;
+      const digest = encodeURIComponent(await registry.readDigest(`twinrun/${name}`, version));
+      const image = components.find(({ purl }) => purl.startsWith(`pkg:oci/${name}@${digest}`));
+      expect(image).toMatchObject({ properties: [{ value: baseImage }] });
+      const contents = dependencies.find(({ ref }) => ref === image?.purl)?.dependsOn ?? [];
+      const names = components.filter(({ purl }) => contents.includes(purl)).map((each) => each["name"]);
+      expect(names).toEqual(expect.arrayContaining(["openssl", "koffi", "react", "scheduler", `node-linux-${process.arch}`]));
+      expect(names).not.toContain("jest");
+      expect(names.includes("qemu-utils")).toBe(name === "twinrun-vault");
+    });
+
+    test("is tagged, and cannot be published again or under another tag", async () => {
+      expect(await type("git tag --points-at HEAD")).toBe(`v${version}\n`);
+      await expect(release()).rejects.toThrow("AlreadyReleased");
+      await expect(release("TAG=v99.0.0")).rejects.toThrow("WrongTag");
+    });
   });
 
-  test(
-    "a machine that runs is protected then, and its clients notice nothing when its node loses power",
-    async () => {
-      const machine = await OrdinaryMachine.start(platform, { name: "web", address: "10.77.0.62", memoryMiB: 256 });
-      witness = await ClusterWitness.watch(platform, machine);
-      const protect = present(listCommands("Protect a guest").at(-1), "the command that protects a machine");
-      // The page's nodes are an example, and the scheduler has chosen where this machine runs.
-      await type(protect.replace("node-a,node-b", `${machine.source},${machine.target}`), platform);
-      const described = await type(`kubectl twinrun describe web --namespace ${tenantNamespace}`, platform);
-      expect(described).toContain(machine.target);
-      await witness.endure(present(coreFaults[0], "a fault"));
-    },
-    2 * faultMsMax,
-  );
+  describe("with Helm", () => {
+    let witness: ClusterWitness;
+    beforeAll(startCluster, setUpMsMax);
+    afterAll(stopCluster, faultMsMax);
 
-  testNothingLost(() => witness);
+    test(
+      "one command installs Twinrun",
+      async () => {
+        // It fails, because Twinrun is missing, and names the command to run.
+        expect(await type(`! ${findCommand("kubectl twinrun doctor")}`)).toContain("helm upgrade --install");
+        await type(`${findCommand("helm install twinrun oci:")} --plain-http`);
+        await expectPulled("twinrun");
+        await type(findCommand("helm test"));
+      },
+      faultMsMax,
+    );
+
+    test("the API server takes the sample as it is", async () => {
+      expect(await type(findCommand("kubectl apply --filename config"), root)).toContain("web created");
+      await type(`kubectl delete protectedvm web --namespace ${tenantNamespace}`);
+    });
+
+    test(
+      "one more protects a running VM, whose clients notice nothing when its node loses power",
+      async () => {
+        const machine = await OrdinaryMachine.start(platform, { name: "web", address: "10.77.0.62", memoryMiB: 256 });
+        witness = await ClusterWitness.watch(platform, machine);
+        // The page's nodes are an example, and the scheduler has chosen where this VM runs.
+        await type(findCommand("kubectl twinrun protect").replace("node-a,node-b", `${machine.source},${machine.target}`));
+        expect(await type(`kubectl twinrun describe web --namespace ${tenantNamespace}`)).toContain(machine.target);
+        await expectPulled("twinrun-hook");
+        await witness.endure(present(coreFaults[0], "a fault"));
+      },
+      2 * faultMsMax,
+    );
+
+    testNothingLost(() => witness);
+  });
+
+  describe("with install.yaml", () => {
+    beforeAll(startCluster, setUpMsMax);
+    afterAll(stopCluster, faultMsMax);
+
+    test(
+      "one command installs Twinrun, can be repeated, and a VM then survives a failover",
+      async () => {
+        const apply = findCommand("kubectl apply --filename install.yaml");
+        await type(apply);
+        await type(findCommand("kubectl rollout status"));
+        await expectPulled("twinrun");
+        await type(apply);
+        await type(`${findCommand("kubectl twinrun doctor --smoke-test")} --namespace ${tenantNamespace} --timeout 4m >&2`);
+      },
+      2 * faultMsMax,
+    );
+  });
 });

@@ -3,6 +3,8 @@
 # Debian that debootstrap makes. The first run takes two minutes; what did not change since is kept in $TWINRUN_CACHE/kubernetes.
 #
 # usage: containerfile.sh DIRECTORY TARGET=NAME...     leaves DIRECTORY/TARGET.tar, a docker-archive with the image NAME
+#        containerfile.sh DIRECTORY --base NAME        pushes that Debian to a registry on loopback, and leaves
+#                                                      DIRECTORY/storage.conf, with which buildah uses the same cache
 set -euo pipefail
 out=$(cd "$1" && pwd)
 shift
@@ -38,6 +40,11 @@ make_base() {
 
 mkdir -p "$storage"
 run_buildah inspect --type image "$base" >/dev/null 2>&1 || make_base
+if [ "$1" = --base ]; then
+  printf '[storage]\ndriver = "overlay"\ngraphroot = "%s"\nrunroot = "%s/run"\n' "$storage" "$storage" >"$out/storage.conf"
+  run_buildah push --tls-verify=false "$base" "docker://$2"
+  exit
+fi
 for image in "$@"; do
   target=${image%%=*}
   name=${image#*=}

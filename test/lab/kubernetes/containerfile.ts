@@ -9,7 +9,17 @@ export async function buildContainerfile(
   names: Readonly<Record<string, string>>,
 ): Promise<readonly string[]> {
   const targets = Object.entries(names).map(([target, name]) => `${target}=${name}`);
-  const args = [join(import.meta.dirname, "containerfile.sh"), directory, ...targets];
-  await collectOutput(spawn("bash", args, { stdio: ["ignore", "pipe", "pipe"] }), args, "here");
+  await runScript(directory, ...targets);
   return Object.keys(names).map((target) => join(directory, `${target}.tar`));
+}
+
+/** Pushes the lab's Debian to a registry on loopback. Returns the environment in which buildah builds as it does above. */
+export async function publishBaseImage(directory: string, name: string): Promise<NodeJS.ProcessEnv> {
+  await runScript(directory, "--base", name);
+  return { CONTAINERS_STORAGE_CONF: join(directory, "storage.conf"), BUILDAH_ISOLATION: "chroot" };
+}
+
+async function runScript(...words: string[]): Promise<void> {
+  const args = [join(import.meta.dirname, "containerfile.sh"), ...words];
+  await collectOutput(spawn("bash", args, { stdio: ["ignore", "pipe", "pipe"] }), args, "here");
 }

@@ -1,0 +1,34 @@
+name: Nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  lint:
+    uses: ./.github/workflows/make.yml
+    with: { target: lint }
+  test:
+    uses: ./.github/workflows/make.yml
+    with: { target: test }
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      shards: ${{ steps.list.outputs.shards }}
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - id: list
+        run: make github-shards
+  shard:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: ${{ fromJSON(needs.list.outputs.shards) }}
+    uses: ./.github/workflows/make.yml
+    with:
+      target: shard
+      shard: ${{ matrix.shard }}

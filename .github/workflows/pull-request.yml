@@ -1,0 +1,17 @@
+name: Pull request
+on:
+  pull_request:
+  push:
+    branches: [main]
+permissions:
+  contents: read
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+jobs:
+  lint:
+    uses: ./.github/workflows/make.yml
+    with: { target: lint }
+  test:
+    uses: ./.github/workflows/make.yml
+    with: { target: test }

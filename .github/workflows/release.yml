@@ -1,0 +1,42 @@
+# See docs/releasing.md.
+name: Release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  tests:
+    uses: ./.github/workflows/nightly.yml
+  registry:
+    needs: tests
+    runs-on: ubuntu-24.04
+    permissions: { contents: read, packages: write }
+    steps:
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0, persist-credentials: false }
+      # buildah and Helm both read Docker's credentials.
+      - uses: docker/login-action@v3
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - run: make release REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" TAG="$GITHUB_REF_NAME"
+        env:
+          BASE_IMAGE: ${{ vars.BASE_IMAGE }}
+          RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
+      - uses: actions/upload-artifact@v4
+        with: { name: release, path: build/release }
+  # A separate job, so that it can be retried: make release refuses a version that is published.
+  files:
+    needs: registry
+    runs-on: ubuntu-24.04
+    permissions: { contents: write }
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: actions/download-artifact@v5
+        with: { name: release, path: build/release }
+      - run: make github-release TAG="$GITHUB_REF_NAME"
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,78 @@
+/** `make release`: pushes the images and the chart, and writes the other files to build/release. See docs/releasing.md. */
+import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { locateChart, packageChart, pushChart, renderInstallYaml, requireUnpublished } from "./chart.ts";
+import { ReleaseFailure, run } from "./commands.ts";
+import { type Build, buildImages, pushImage } from "./images.ts";
+import { readNotes } from "./notes.ts";
+import { parseRegistry } from "./registry.ts";
+import { buildSbom } from "./sbom.ts";
+import { recordRelease, validateCheckout } from "./tags.ts";
+import { checkout, listOutdatedCopies, readVersion } from "./version.ts";
+
+const output = join(checkout, "build/release");
+const { values: flags } = parseArgs({
+  options: { registry: { type: "string", default: "" }, "base-image": { type: "string" }, tag: { type: "string" } },
+});
+
+function validate(): Build {
+  const registry = parseRegistry(flags.registry);
+  const version = readVersion();
+  if (flags.tag !== undefined && flags.tag !== `v${version}`) {
+    throw new ReleaseFailure({ code: "WrongTag" }, `TAG is ${flags.tag}, but package.json has ${version}: tag v${version}`);
+  }
+  const [outdated] = listOutdatedCopies(version);
+  if (outdated !== undefined) {
+    throw new ReleaseFailure({ code: "OutdatedFiles" }, `${outdated.path} names another version: run make generate`);
+  }
+  const commit = validateCheckout();
+  requireUnpublished(registry, version);
+  return { registry, version, commit };
+}
+
+function publish(build: Build, scratch: string): void {
+  const { registry, version, commit } = build;
+  const notes = readNotes(version);
+  const built = buildImages(build, flags["base-image"]);
+  const packages = join(scratch, "packages");
+  run("bash", ["config/tools/packages.sh", packages]);
+  const chart = packageChart(registry, scratch);
+
+  recordRelease(commit);
+  const images = built.map((image) => pushImage(image, scratch));
+
+  rmSync(output, { recursive: true, force: true });
+  for (const folder of ["npm", "krew"]) {
+    cpSync(join(packages, folder), output, { recursive: true });
+  }
+  copyFileSync(chart, join(output, `twinrun-chart-${version}.tgz`));
+  writeFileSync(join(output, "install.yaml"), renderInstallYaml(chart, images));
+  const sbom = buildSbom(build, images);
+  writeFileSync(join(output, "sbom.cdx.json"), `${JSON.stringify(sbom, undefined, 2)}\n`);
+  writeFileSync(join(output, "release-notes.md"), notes);
+  writeFileSync(join(output, "SHA256SUMS"), `${run("sha256sum", readdirSync(output).sort(), { cwd: output })}\n`);
+
+  // Last, because the chart marks the release as complete: a run that failed earlier can be repeated.
+  pushChart(chart, registry);
+  process.stdout.write(`
+Released ${version} to ${registry}. The other files are in build/release.
+The git tag v${version} records the release. After a mere trial, remove it: git tag --delete v${version}
+
+helm install twinrun ${locateChart(registry, version).join(" ")} --namespace twinrun --create-namespace --wait
+`);
+}
+
+mkdirSync(join(checkout, "build"), { recursive: true });
+const scratch = mkdtempSync(`${output}-`);
+try {
+  publish(validate(), scratch);
+} catch (error) {
+  if (!(error instanceof ReleaseFailure)) {
+    throw error;
+  }
+  process.stderr.write(`release: ${error.message} (${error.detail.code})\n`);
+  process.exitCode = 1;
+} finally {
+  rmSync(scratch, { recursive: true });
+}

@@ -1,0 +1,71 @@
+/** The git tag vVERSION is the record of a release. `make release` publishes nothing without it, so there is no list to update. */
+import { ReleaseFailure, run } from "./commands.ts";
+import { checkout, readVersion, VERSION_PATTERN } from "./version.ts";
+
+export type ReleasedVersion = { readonly version: string; readonly ref: string };
+
+/** Released before there were tags. */
+const UNTAGGED: readonly ReleasedVersion[] = [
+  { version: "0.1.0", ref: "ffce80a" },
+  { version: "0.1.0", ref: "377fd027" },
+];
+
+const git = (cwd: string, ...args: string[]): string[] =>
+  run("git", args, { cwd })
+    .split("\n")
+    .filter((line) => line !== "");
+
+/** Oldest first. `filter` has options of `git tag`. */
+function listReleases(root: string, ...filter: string[]): ReleasedVersion[] {
+  const tags = git(root, "tag", "--list", "--sort=creatordate", ...filter);
+  const releases = tags.filter((tag) => new RegExp(`^v${VERSION_PATTERN}$`).test(tag));
+  return [...UNTAGGED, ...releases.map((ref) => ({ version: ref.slice(1), ref }))];
+}
+
+/** The releases that users can upgrade from. */
+export function listEarlierReleases(root = checkout): ReleasedVersion[] {
+  return listReleases(root, "--merged", "HEAD").filter(({ version }) => version !== readVersion(root));
+}
+
+const findRelease = (root: string, version: string): ReleasedVersion | undefined =>
+  listReleases(root).findLast((release) => release.version === version);
+
+/** The chart's files that differ from the release of `version`, committed or not. Empty if that version is not released. */
+export function listChartChanges(version: string, root = checkout): string[] {
+  const release = findRelease(root, version);
+  return release === undefined
+    ? []
+    : [
+        ...git(root, "diff", "--name-only", release.ref, "--", "charts"),
+        ...git(root, "ls-files", "--others", "--exclude-standard", "charts"),
+      ];
+}
+
+/** Returns the commit. Throws unless the checkout equals that commit, and no other commit was released under its version. */
+export function validateCheckout(root = checkout): string {
+  const version = readVersion(root);
+  const [change] = git(root, "status", "--porcelain", "--untracked-files=normal");
+  if (change !== undefined) {
+    throw new ReleaseFailure({ code: "UncommittedChanges" }, `the checkout has changes (${change}): commit them first`);
+  }
+  const resolve = (ref: string): string => run("git", ["rev-parse", `${ref}^{commit}`], { cwd: root });
+  const release = findRelease(root, version);
+  if (release !== undefined && resolve(release.ref) !== resolve("HEAD")) {
+    throw new ReleaseFailure(
+      { code: "AlreadyReleased" },
+      `${version} was released from another commit: check out ${release.ref}, or raise version in package.json and run make generate`,
+    );
+  }
+  return resolve("HEAD");
+}
+
+/** Tags `commit`, which the release was built from. */
+export function recordRelease(commit: string, root = checkout): void {
+  if (validateCheckout(root) !== commit) {
+    throw new ReleaseFailure({ code: "UncommittedChanges" }, "HEAD moved during the build: run make release again");
+  }
+  const version = readVersion(root);
+  if (findRelease(root, version) === undefined) {
+    git(root, "tag", "--no-sign", `v${version}`, commit);
+  }
+}
