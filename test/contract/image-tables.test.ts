@@ -95,7 +95,7 @@ describe("what qemu-img writes is read as the disk that it was made of", () => {
   ])("%s", async (options) => {
     const image = convert(options);
     expect((await readAll(image)).equals(disk)).toBe(true);
-    await expect(open(image.subarray(0, Math.floor(image.length * 0.6)))).rejects.toThrow(/cut off/);
+    await expect(open(image.subarray(0, Math.floor(image.length * 0.6)))).rejects.toMatchObject({ detail: { code: "Damaged" } });
   });
 
   test.each([
@@ -116,7 +116,7 @@ describe("what is refused", () => {
   });
 
   test("a stream without its footer", async () => {
-    await expect(open((await write("vmdk", disk)).subarray(0, -1_024))).rejects.toThrow(/footer/);
+    await expect(open((await write("vmdk", disk)).subarray(0, -1_024))).rejects.toMatchObject({ detail: { code: "Damaged" } });
   });
 
   test("a table that names one cluster again and again, and a directory that does so with a table", async () => {
@@ -125,9 +125,9 @@ describe("what is refused", () => {
     const [directoryAt, tableAt] = [64 * KIB, start.length - 64 * KIB];
     image.fill(start.subarray(tableAt, tableAt + 8), tableAt, start.length);
     image.fill(start.subarray(directoryAt, directoryAt + 8), directoryAt, directoryAt + 8 * 4);
-    await expect(open(image)).rejects.toThrow(/no honest image is packed like that/);
+    await expect(open(image)).rejects.toMatchObject({ detail: { code: "TooLarge" } });
     image.fill(start.subarray(directoryAt, directoryAt + 8), directoryAt, directoryAt + 8 * 2_048);
-    await expect(open(image)).rejects.toThrow(/more tables than it has room for/);
+    await expect(open(image)).rejects.toMatchObject({ detail: { code: "Damaged" } });
   });
 
   test.each(["qcow2 -c", "vmdk -o subformat=streamOptimized"])(

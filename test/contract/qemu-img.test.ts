@@ -55,12 +55,11 @@ async function look(
   return { ...source, disks: await inspectImages(source, { signal, say: (line) => said.push(line) }) };
 }
 
-async function refusalOf(name: string): Promise<string> {
-  const error: unknown = await look(name).then(
-    () => new Error("taken"),
-    (cause: unknown) => cause,
-  );
-  return error instanceof Error ? error.message.replaceAll(directory, "") : String(error);
+/** `names` is a value or a command in the message. */
+type Refusal = { readonly code: string; readonly names?: string };
+
+async function expectRefusal(name: string, { code, names = "" }: Refusal): Promise<void> {
+  await expect(look(name)).rejects.toMatchObject({ detail: { code }, message: expect.stringContaining(names) });
 }
 
 describe("every form that is taken becomes the same raw disk", () => {
@@ -140,25 +139,25 @@ describe("images that are not what they should be", () => {
     },
   };
 
-  test.each<{ name: string; says: RegExp }>([
-    { name: "backing.qcow2", says: /backing file.*qemu-img convert/ },
-    { name: "chain.qcow2", says: /backing file/ },
-    { name: "data.qcow2", says: /external data file/ },
-    { name: "huge.qcow2", says: /60 TiB, and the limit is 2 TiB/ },
-    { name: "encrypted.qcow2", says: /encrypted/ },
-    { name: "cut.qcow2", says: /cut off or damaged/ },
-    { name: "cut.vmdk", says: /cut off or damaged|does not take it/ },
-    { name: "cut-sparse.vmdk", says: /cut off or damaged/ },
-    { name: "bomb.qcow2", says: /would come out of a file of/ },
-    { name: "text.txt", says: /no image known here/ },
-    { name: "folder.qcow2", says: /it is no file/ },
-    { name: "flat.vmdk", says: /VMDK in several files/ },
-    { name: "other.vdi", says: /VDI image.*qemu-img convert/ },
-    { name: "other.vhdx", says: /VHDX image.*qemu-img convert/ },
-    { name: "missing.qcow2", says: /cannot be read \(ENOENT\)/ },
-  ])("$name", async ({ name, says }) => {
+  test.each<{ name: string } & Refusal>([
+    { name: "backing.qcow2", code: "RefersToFiles", names: "qemu-img convert" },
+    { name: "chain.qcow2", code: "RefersToFiles" },
+    { name: "data.qcow2", code: "RefersToFiles" },
+    { name: "huge.qcow2", code: "TooLarge", names: "60 TiB" },
+    { name: "encrypted.qcow2", code: "FormatRefused" },
+    { name: "cut.qcow2", code: "Damaged" },
+    { name: "cut.vmdk", code: "Damaged" },
+    { name: "cut-sparse.vmdk", code: "Damaged" },
+    { name: "bomb.qcow2", code: "TooLarge" },
+    { name: "text.txt", code: "FormatRefused" },
+    { name: "folder.qcow2", code: "FormatRefused" },
+    { name: "flat.vmdk", code: "RefersToFiles", names: "VMDK" },
+    { name: "other.vdi", code: "FormatRefused", names: "qemu-img convert" },
+    { name: "other.vhdx", code: "FormatRefused", names: "qemu-img convert" },
+    { name: "missing.qcow2", code: "Failed", names: "ENOENT" },
+  ])("$name", async ({ name, ...refusal }) => {
     makes[name]?.();
-    expect(await refusalOf(name)).toMatch(says);
+    await expectRefusal(name, refusal);
   });
 });
 
@@ -238,22 +237,22 @@ describe("OVAs", () => {
     ]);
     const said: string[] = [];
     expect((await look("bare.ova", said)).disks).toHaveLength(1);
-    expect(said.join()).toContain("not checked against checksums");
+    expect(said).toEqual([expect.stringContaining("bare.ova")]);
   });
 
-  test.each<{ what: string; make: () => readonly TarFile[]; says: RegExp }>([
+  test.each<{ what: string; make: () => readonly TarFile[] } & Refusal>([
     {
       what: "a name that leads out",
       make: () => [
         { path: "web.ovf", content: wish("../web-disk1.vmdk") },
         { path: "../web-disk1.vmdk", content: disk() },
       ],
-      says: /"..\/web-disk1.vmdk", which is no plain file name/,
+      code: "FormatRefused", names: "../web-disk1.vmdk",
     },
     {
       what: "an OVF that names a file of the machine it is read on",
       make: () => [{ path: "web.ovf", content: wish("/etc/passwd") }],
-      says: /names "\/etc\/passwd", which is not in the archive/,
+      code: "RefersToFiles", names: "/etc/passwd",
     },
     {
       what: "a changed disk",
@@ -268,7 +267,7 @@ describe("OVAs", () => {
           { path: "web-disk1.vmdk", content: changed },
         ];
       },
-      says: /web-disk1.vmdk is not what the manifest says/,
+      code: "Damaged", names: "web-disk1.vmdk",
     },
     {
       what: "a manifest without the disk",
@@ -277,7 +276,7 @@ describe("OVAs", () => {
         { path: "web.mf", content: `SHA256(web.ovf)= ${sum(wish())}\n` },
         { path: "web-disk1.vmdk", content: disk() },
       ],
-      says: /web-disk1.vmdk is not in the manifest web.mf/,
+      code: "Damaged", names: "web.mf",
     },
     {
       what: "a disk that is a layer over another file",
@@ -285,7 +284,7 @@ describe("OVAs", () => {
         { path: "web.ovf", content: wish("web-disk1.qcow2") },
         { path: "web-disk1.qcow2", content: readFileSync(file("backing.qcow2")) },
       ],
-      says: /backing file/,
+      code: "RefersToFiles",
     },
     {
       what: "a file twice",
@@ -293,17 +292,17 @@ describe("OVAs", () => {
         { path: "web.ovf", content: wish() },
         { path: "web.ovf", content: wish("b") },
       ],
-      says: /holds web.ovf twice/,
+      code: "FormatRefused", names: "web.ovf",
     },
-    { what: "no descriptor", make: () => [{ path: "web-disk1.vmdk", content: disk() }], says: /0 OVF descriptors/ },
+    { what: "no descriptor", make: () => [{ path: "web-disk1.vmdk", content: disk() }], code: "FormatRefused", names: "OVF" },
     {
       what: "a thousand files",
       make: () => Array.from({ length: 1_000 }, (_, index) => ({ path: `${index}.ovf`, content: "" })),
-      says: /more than 64 files/,
+      code: "TooLarge", names: "64",
     },
-  ])("refused: $what", async ({ make, says }) => {
+  ])("refused: $what", async ({ make, ...refusal }) => {
     writeArchive("bad.ova", make());
-    expect(await refusalOf("bad.ova")).toMatch(says);
+    await expectRefusal("bad.ova", refusal);
   });
 
   test("refused: one that is cut off", async () => {
@@ -312,12 +311,12 @@ describe("OVAs", () => {
       { path: "web-disk1.vmdk", content: disk() },
     ]);
     truncateSync(file("cut.ova"), 2 * MIB);
-    expect(await refusalOf("cut.ova")).toMatch(/the archive is cut off/);
+    await expectRefusal("cut.ova", { code: "Damaged" });
   });
 });
 
 test("a work directory that others may write to is refused", async () => {
   mkdirSync(file("open"), { mode: 0o777 });
   execFileSync("chmod", ["777", file("open")]);
-  await expect(openWorkDirectory(file("open"))).rejects.toThrow(/others may write to/);
+  await expect(openWorkDirectory(file("open"))).rejects.toMatchObject({ detail: { code: "Refused" } });
 });

@@ -1,8 +1,9 @@
 /** Pairs that cannot be protected as they are configured: the guest serves, and the status says what is wrong and what to do. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { truncateSync } from "node:fs";
+import { readFileSync, truncateSync } from "node:fs";
+import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
-import { createCluster, type Cluster, type GuestView } from "../lab/cluster.ts";
+import { createCluster, type Cluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { type GuestSpec } from "../lab/guests.ts";
 import { createLab, type Lab } from "../lab/hosts.ts";
@@ -37,16 +38,17 @@ afterAll(async () => {
 }, patienceMs);
 
 test.each([
-  ["ram", /RAM block .* bytes on the primary and .* on the standby: give both sides the same memory/],
-  ["machine", /machine type is .* on the primary and .*q35.* on the standby: start both with the same/],
-  ["small-disk", /disk disk0 has 134217728 bytes, the standby's only 67108864: enlarge the standby's volume/],
+["ram", "RamMismatch", ["134217728", "167772160"]],
+["machine", "MachineMismatch", ["i440fx", "q35"]],
+["small-disk", "DiskTooSmall", ["disk0", "134217728", "67108864"]],
 ])(
-  "%s: the guest serves unprotected, and the status names the problem and its remedy",
-  async (name, expected) => {
+  "%s: the guest serves unprotected, and the status names the problem",
+  async (name, code, names) => {
     await waitForGuest(find(name), patienceMs);
-    const refused = await waitForMessage(name, expected);
+    const refused = await cluster.waitForProblem("a", name, { type: "InSync", names }, patienceMs / 3);
     expect(refused).toMatchObject({ primary: "a", isProtected: false });
     await expectService(find(name));
+expect(readFileSync(join(lab.logDirectory, "agent-a.log"), "utf8")).toContain(`"code":"${code}"`);
     expect((await cluster.readGuest(name)).isProtected).toBe(false);
   },
   patienceMs,
@@ -63,20 +65,6 @@ const find = (name: string): PlacedGuest =>
     cluster.guests.find((guest) => guest.name === name),
     name,
   );
-
-async function waitForMessage(name: string, expected: RegExp): Promise<GuestView> {
-  const says = (view: GuestView): boolean =>
-    view.report?.conditions.some(({ status, message }) => status === "False" && expected.test(message)) ?? false;
-  const views = await cluster.waitFor(
-    `${name} says ${String(expected)}`,
-    (all) => all.some((view) => view.name === name && says(view)),
-    patienceMs / 3,
-  );
-  return present(
-    views.find((view) => view.name === name),
-    name,
-  );
-}
 
 async function expectService(guest: PlacedGuest): Promise<void> {
   const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });

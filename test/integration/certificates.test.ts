@@ -4,23 +4,23 @@ import { copyFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createAuthority, issueCertificate } from "../../src/platform/net/pki.ts";
-import { createCluster, type Cluster } from "../lab/cluster.ts";
-import { waitForGuest } from "../lab/guest-health.ts";
-import { withLab, type Lab } from "../lab/hosts.ts";
-import { provideImage } from "../lab/images.ts";
-import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
-import { placeGuest } from "../lab/placement.ts";
+import { type Cluster } from "../lab/cluster.ts";
+import { type Lab } from "../lab/hosts.ts";
+import { waitForReplies } from "../lab/load.ts";
 import { type TlsFiles } from "../../src/lib/endpoint.ts";
+import { expectUnnoticed } from "./guest-story.ts";
+import { sharePair } from "./shared-pair.ts";
 
 const patienceMs = 300_000;
+const withPair = sharePair({});
 
 type WrongCertificate = {
   readonly name: string;
   readonly issue: (lab: Lab) => Promise<TlsFiles>;
-  /** Of the agent on A, for its links to B. */
+  /** What the agent on A names as the problem of its links to B. */
   readonly linkOfA: RegExp;
-  /** Of the engine on B. */
-  readonly wordsOfB: RegExp;
+  /** What the engine on B names in its condition. */
+  readonly namedByB: readonly string[];
 };
 
 test.each<WrongCertificate>([
@@ -31,48 +31,39 @@ test.each<WrongCertificate>([
       await createAuthority(directory);
       return issueCertificate(directory, { identity: { service: "node", name: "host-b" } });
     },
-    linkOfA: /peer at 10\.77\.\d\.2 .*no certificate of our CA that is valid now .*: issue it one from the same CA/,
-    wordsOfB: /node-host-b\.crt was not issued by the CA of .*ca\.crt: issue one for node host-b from that CA/,
+linkOfA: /10\.77\.\d\.2.*(SELF_SIGNED_CERT|UNABLE_TO_|CERT_SIGNATURE_FAILURE)/,
+namedByB: ["node-host-b.crt", "ca.crt"],
   },
   {
     name: "the right CA but another node's name",
     issue: (lab) =>
       issueCertificate(join(lab.diskDirectory("q"), "pki"), { identity: { service: "node", name: "host-x" } }),
-    linkOfA:
-      /expected twinrun:\/\/node\/host-b, but the peer shows twinrun:\/\/node\/host-x: .*issued for another name/,
-    wordsOfB: /node-host-b\.crt speaks for twinrun:\/\/node\/host-x: issue one for node host-b/,
+linkOfA: /twinrun:\/\/node\/host-b.*twinrun:\/\/node\/host-x/,
+namedByB: ["node-host-b.crt", "twinrun://node/host-x"],
   },
 ])(
   "a standby with a certificate of $name is refused, and taken with the right one",
-  async ({ issue, linkOfA, wordsOfB }) => {
-    await withLab({}, async (lab) => {
-      const image = await provideImage("busybox", () => undefined);
-      const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
-      const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a" });
+({ issue, linkOfA, namedByB }) => withPair((pair) => expectUnnoticed(pair, async (witnesses) => {
+      const { lab, cluster, guest } = pair;
       const right = keepAside(cluster.tls.b);
+      await cluster.agents.b.stop();
       replaceCertificate(cluster.tls.b, await issue(lab));
-      cluster.start();
-      await waitForGuest(guest, patienceMs / 4);
-      const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
+      cluster.startAgent("b");
 
-      await cluster.waitForWords("b", guest.name, wordsOfB, patienceMs / 4);
+      await cluster.waitForProblem("b", guest.name, { type: "InSync", names: namedByB }, patienceMs / 4);
       await waitForLinkProblem(cluster, linkOfA);
+      await waitForReplies(witnesses, 20, patienceMs / 4);
       expect(await cluster.readGuest(guest.name)).toMatchObject({ primary: "a", isProtected: false });
 
       replaceCertificate(cluster.tls.b, right);
       await cluster.waitUntilProtected(patienceMs / 4);
-      await waitForReplies(witnesses, 20, patienceMs / 4);
-      const verdict = sumVerdicts(await stopWitnesses(witnesses));
-      expect(verdict).toMatchObject({ survived: 2, lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
-      expect(isFlawless(verdict)).toBe(true);
-    });
-  },
+})),
   patienceMs,
 );
 
-type Pair = Pick<TlsFiles, "certPath" | "keyPath">;
+type KeyPair = Pick<TlsFiles, "certPath" | "keyPath">;
 
-function keepAside({ certPath, keyPath }: Pair): Pair {
+function keepAside({ certPath, keyPath }: KeyPair): KeyPair {
   const aside = { certPath: `${certPath}.right`, keyPath: `${keyPath}.right` };
   copyFileSync(certPath, aside.certPath);
   copyFileSync(keyPath, aside.keyPath);
@@ -80,7 +71,7 @@ function keepAside({ certPath, keyPath }: Pair): Pair {
 }
 
 /** As a tool would that renews it: by rename, the key first. */
-function replaceCertificate(target: Pair, by: Pair): void {
+function replaceCertificate(target: KeyPair, by: KeyPair): void {
   for (const part of ["keyPath", "certPath"] as const) {
     copyFileSync(by[part], `${target[part]}.new`);
     renameSync(`${target[part]}.new`, target[part]);

@@ -1,200 +1,106 @@
 /** Disks that fail under the primary and under the standby: clients see nothing, people see which disk and what to do. */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
-import { present } from "../../src/lib/assert.ts";
-import { type Cluster, createCluster, type GuestView } from "../lab/cluster.ts";
-import { compareDisks } from "../lab/disk-comparison.ts";
-import { FaultyDisk } from "../lab/faulty-disk.ts";
-import { waitForGuest } from "../lab/guest-health.ts";
+import { describe, expect, test, jest } from "@jest/globals";
+import { type GuestView, type Problem } from "../lab/cluster.ts";
 import { guestPorts } from "../lab/guests.ts";
-import { createLab, type Lab } from "../lab/hosts.ts";
-import { provideImage } from "../lab/images.ts";
-import {
-  countLastReplies,
-  countReplies,
-  isFlawless,
-  startWitnesses,
-  stopWitnesses,
-  sumVerdicts,
-  waitForReplies,
-  type Witness,
-} from "../lab/load.ts";
-import { pairHosts, placeGuest, type PairHost, type PlacedGuest } from "../lab/placement.ts";
+import { countLastReplies, countReplies, waitForReplies } from "../lab/load.ts";
+import { pairHosts, type PairHost } from "../lab/placement.ts";
+import { shareFaultyPair } from "./faulty-pair.ts";
+import { patienceMs, type Story, waitForPrimary } from "./guest-story.ts";
 
-const patienceMs = 120_000;
-const otherOf = (host: PairHost): PairHost => (host === "a" ? "b" : "a");
+jest.setTimeout(3 * patienceMs);
 
-let lab: Lab;
-let cluster: Cluster;
-let guest: PlacedGuest;
-let disks: Record<PairHost, FaultyDisk>;
-let witnesses: Witness[];
+const withPair = shareFaultyPair();
+const diskFailed: Problem = { type: "DisksHealthy", reason: "DiskFailed", names: ["disk0"] };
+const standbyFailed: Problem = { type: "InSync", names: ["disk0", "EIO"] };
 
-beforeAll(async () => {
-  lab = await createLab({});
-  const image = await provideImage("busybox", () => undefined);
-  guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, options: { directDisk: true } }, "a");
-  const insert = (host: PairHost): Promise<FaultyDisk> =>
-    FaultyDisk.insert(lab, host, present(guest.specs[host].disks[0], "a disk").path);
-  disks = { a: await insert("a"), b: await insert("b") };
-  cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a" });
-  cluster.start();
-  await waitForGuest(guest, patienceMs);
-}, 2 * patienceMs);
-
-afterAll(async () => {
-  await lab.destroy();
-});
-
-/** The host that runs the guest, once it is protected and served. */
-async function settle(): Promise<PairHost> {
-  const [view] = await cluster.waitUntilProtected(patienceMs);
-  await waitForReplies(witnesses, 20, patienceMs);
-  return present(view?.primary, "a primary");
+/** Waits until both sides give this reason in DisksHealthy. */
+async function waitForDisks({ cluster }: Story, reason: string): Promise<void> {
+  const find = (view: GuestView | undefined, host: PairHost): string | undefined =>
+    view?.sides[host]?.report?.conditions.find(({ type }) => type === "DisksHealthy")?.reason;
+  await cluster.waitFor(`both sides report ${reason}`, ([view]) => pairHosts.every((host) => find(view, host) === reason), patienceMs);
 }
-
-/** Nothing that a client was told is lost, and both disks are equal in the end. */
-async function judge(): Promise<void> {
-  await cluster.waitUntilProtected(patienceMs);
-  await waitForReplies(witnesses, 20, patienceMs);
-  const verdict = sumVerdicts(await stopWitnesses(witnesses));
-  expect(verdict).toMatchObject({ lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
-  expect(isFlawless(verdict)).toBe(true);
-  const { differingOffsets } = await compareDisks(disks.a.path, disks.b.path, 10_000);
-  expect(differingOffsets).toEqual([]);
-  const view = await cluster.readGuest(guest.name);
-  expect(pairHosts.map((host) => findDisksHealthy(view, host))).toEqual(["Healthy", "Healthy"]);
-}
-
-function findDisksHealthy(view: GuestView, host: PairHost): string | undefined {
-  return view.sides[host]?.report?.conditions.find(({ type }) => type === "DisksHealthy")?.reason;
-}
-
-beforeEach(() => {
-  witnesses = startWitnesses(lab, guest, { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs });
-});
 
 /** Makes the guest read what no cache of its has. */
-function readDisk(): Promise<string> {
+function readDisk({ lab, guest }: Story): Promise<string> {
   const script = `exec 3<>/dev/tcp/${guest.address}/${guestPorts.sectors}; echo 'vda 0 8' >&3; wc -c <&3`;
   return lab.execute("c", ["bash", "-c", script]);
 }
 
-const isRunBy =
-  (host: PairHost) =>
-  ([view]: readonly GuestView[]): boolean =>
-    view?.primary === host;
-
 describe("the primary's disk", () => {
-  test.each(["write", "read"] as const)(
-    "[primary-disk-fails] fails a %s: the standby goes on from the last epoch, and the guest has seen nothing",
-    async (operation) => {
-      const failing = await settle();
+  test.each(["write", "read"] as const)("[primary-disk-fails] fails a %s: the standby goes on from the last epoch, and the guest has seen nothing", (operation) => withPair(async (pair) => {
+      const { cluster, guest, disks, witnesses, primary, standby } = pair;
       const failedAtMs = Date.now();
-      await disks[failing].fail(operation, "EIO");
-      const reading = operation === "read" ? readDisk() : Promise.resolve("4096");
-      await cluster.waitFor("the other side runs the guest", isRunBy(otherOf(failing)), patienceMs);
-      expect(await cluster.awaitTakeover(otherOf(failing), guest.name, failedAtMs, patienceMs)).toBeDefined();
+      await disks[primary].fail(operation, "EIO");
+      const reading = operation === "read" ? readDisk(pair) : Promise.resolve("4096");
+      await waitForPrimary(pair, standby);
+      expect(await cluster.awaitTakeover(standby, guest.name, failedAtMs, patienceMs)).toBeDefined();
       await waitForReplies(witnesses, 20, patienceMs);
       expect((await reading).trim()).toBe("4096");
-      await cluster.waitForWords(failing, guest.name, /^disk disk0: .*failed: /, patienceMs);
-      await disks[failing].repair();
-      await judge();
-    },
-    3 * patienceMs,
-  );
+      await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
+      await disks[primary].repair();
+      await waitForDisks(pair, "Healthy");
+  }));
 
-  test(
-    "[primary-disk-hangs] hangs: the guest goes on at the other side instead of waiting with it",
-    async () => {
-      const hanging = await settle();
-      disks[hanging].freeze();
-      await cluster.waitFor("the other side runs the guest", isRunBy(otherOf(hanging)), patienceMs);
+  test("[primary-disk-hangs] hangs: the guest goes on at the other side instead of waiting with it", () => withPair(async (pair) => {
+      const { cluster, guest, disks, witnesses, primary, standby } = pair;
+      disks[primary].freeze();
+      await waitForPrimary(pair, standby);
       await waitForReplies(witnesses, 20, patienceMs);
-      await cluster.waitForWords(hanging, guest.name, /^disk disk0: a request is not answered; /, patienceMs);
-      disks[hanging].resume();
-      await judge();
-    },
-    3 * patienceMs,
-  );
+      await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
+      disks[primary].resume();
+      await waitForDisks(pair, "Healthy");
+  }));
 
-  test(
-    "[primary-disk-slow] becomes slow: that is said before it holds anybody up, and not any more when it is well",
-    async () => {
-      const running = await settle();
-      await disks[running].slowDown(2);
-      await cluster.waitForWords(running, guest.name, /disk disk0: a request takes .* look at its volume/, patienceMs);
+  test("[primary-disk-slow] becomes slow: that is said before it holds anybody up, and not any more when it is well", () => withPair(async (pair) => {
+      const { cluster, guest, disks, primary } = pair;
+      await disks[primary].slowDown(2);
+      await cluster.waitForProblem(primary, guest.name, { ...diskFailed, reason: "DiskSlow" }, patienceMs);
       expect((await cluster.readGuest(guest.name)).isProtected).toBe(true);
-      await disks[running].slowDown(0);
-      await cluster.waitFor(
-        "the disk is well again",
-        ([view]) => view !== undefined && findDisksHealthy(view, running) === "Healthy",
-        patienceMs,
-      );
-      await judge();
-    },
-    3 * patienceMs,
-  );
+      await disks[primary].slowDown(0);
+      await waitForDisks(pair, "Healthy");
+  }));
 });
 
 describe("the standby's disk", () => {
-  test(
-    "[standby-disk-fails] fails: the guest is served on without it, and is protected again when it works",
-    async () => {
-      const running = await settle();
-      const failing = otherOf(running);
-      await disks[failing].fail("write", "EIO");
-      const words = /disk disk0: writing .* failed: .*; free or replace the standby's volume/;
-      const alone = await cluster.waitForWords(running, guest.name, words, patienceMs);
-      expect(alone).toMatchObject({ primary: running, isProtected: false });
-      await cluster.waitFor(
-        "both sides say that a disk has failed",
-        ([view]) => view !== undefined && pairHosts.every((host) => findDisksHealthy(view, host) === "DiskFailed"),
-        patienceMs,
-      );
+  test("[standby-disk-fails] fails: the guest is served on without it, and is protected again when it works", () => withPair(async (pair) => {
+      const { cluster, guest, disks, witnesses, primary, standby } = pair;
+      await disks[standby].fail("write", "EIO");
+      const alone = await cluster.waitForProblem(primary, guest.name, standbyFailed, patienceMs);
+      expect(alone).toMatchObject({ primary, isProtected: false });
+      await waitForDisks(pair, "DiskFailed");
       await waitForReplies(witnesses, 100, patienceMs);
-      await disks[failing].repair();
-      await judge();
-      expect((await cluster.readGuest(guest.name)).primary).toBe(running);
-    },
-    3 * patienceMs,
-  );
+      await disks[standby].repair();
+      await waitForDisks(pair, "Healthy");
+      expect(await cluster.waitUntilProtected(patienceMs)).toMatchObject([{ primary }]);
+  }));
 
-  test(
-    "[standby-disk-hangs] hangs: the guest is served on without it",
-    async () => {
-      const running = await settle();
-      disks[otherOf(running)].freeze();
+  test("[standby-disk-hangs] hangs: the guest is served on without it", () => withPair(async (pair) => {
+      const { cluster, disks, witnesses, standby } = pair;
+      disks[standby].freeze();
       await cluster.waitFor("the standby is given up", ([view]) => view?.isProtected === false, patienceMs);
       await waitForReplies(witnesses, 100, patienceMs);
-      disks[otherOf(running)].resume();
-      await judge();
-    },
-    3 * patienceMs,
-  );
+      disks[standby].resume();
+      await waitForDisks(pair, "Healthy");
+  }));
 });
 
-test(
-  "[both-disks-fail] both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room",
-  async () => {
-    const running = await settle();
-    await disks[otherOf(running)].fail("write", "EIO");
-    await cluster.waitForWords(running, guest.name, /the standby cannot follow/, patienceMs);
+test("[both-disks-fail] both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room", () => withPair(async (pair) => {
+    const { cluster, guest, disks, witnesses, primary, standby } = pair;
+    await disks[standby].fail("write", "EIO");
+    await cluster.waitForProblem(primary, guest.name, standbyFailed, patienceMs);
     await waitForReplies(witnesses, 20, patienceMs);
-    await disks[running].fail("write", "ENOSPC");
-    const words =
-      /the guest stands still and goes on by itself once its disk works: disk disk0: write failed: .*enlarge/;
-    await cluster.waitForWords(running, guest.name, words, patienceMs);
+    await disks[primary].fail("write", "ENOSPC");
+    const isFull: Problem = { type: "InSync", names: ["disk0", "No space left on device"] };
+    await cluster.waitForProblem(primary, guest.name, isFull, patienceMs);
     const repliesWhenFull = await countLastReplies(witnesses);
     // An engine that starts over finds it as it is: the guest must not be booted anew.
-    await cluster.killEngine(running, guest.name);
-    await cluster.waitForWords(running, guest.name, words, patienceMs);
+    await cluster.killEngine(primary, guest.name);
+    await cluster.waitForProblem(primary, guest.name, isFull, patienceMs);
     expect(countReplies(witnesses)).toBe(repliesWhenFull);
 
-    await disks[running].repair();
+    await disks[primary].repair();
     await waitForReplies(witnesses, 20, patienceMs);
-    expect((await cluster.readGuest(guest.name)).primary).toBe(running);
-    await disks[otherOf(running)].repair();
-    await judge();
-  },
-  4 * patienceMs,
-);
+    expect((await cluster.readGuest(guest.name)).primary).toBe(primary);
+    await disks[standby].repair();
+    await waitForDisks(pair, "Healthy");
+}));

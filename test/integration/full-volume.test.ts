@@ -30,10 +30,10 @@ test(
       await cluster.waitUntilProtected(patienceMs / 4);
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 4, thinkMs: 10, stallMs: 60_000 });
 
-      const words = /writing .* failed: ENOSPC.*; free or replace the standby's volume, then it is synchronised anew/;
-      const refused = await cluster.waitForWords("a", guest.name, words, patienceMs / 4);
+      const problem = { type: "DisksHealthy", reason: "VolumeFull", names: ["disk0", "ENOSPC"] } as const;
+      const refused = await cluster.waitForProblem("a", guest.name, problem, patienceMs / 4);
       expect(refused).toMatchObject({ primary: "a", isProtected: false });
-      await cluster.waitForWords("b", guest.name, words, patienceMs / 4);
+      await cluster.waitForProblem("b", guest.name, problem, patienceMs / 4);
       // As often as it is tried now, the standby does not claim what it has not on its disk.
       const fullSinceMs = Date.now();
       await sleep(8000);

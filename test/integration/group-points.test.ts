@@ -23,7 +23,7 @@ import { pairHosts, placeGuest, type PlacedGuest } from "../lab/placement.ts";
 const patienceMs = 900_000;
 const stepMs = 300_000;
 /** A courier tries again after ten minutes, and the next one at once. */
-const retryMs = 60_000;
+const retryMs = 30_000;
 const group = "shop";
 
 test(
@@ -102,7 +102,7 @@ async function expectOneInstant(vault: FarVault, first: PlacedGuest, second: Pla
 /** On a busy machine the guest may not be frozen in time. */
 async function waitForFrozen(lab: Lab, vault: FarVault, guest: PlacedGuest): Promise<PointSummary> {
   const deadlineMs = Date.now() + stepMs;
-  let triedAtMs = Date.now();
+  let triedAtMs = 0; // Several points have come, so the first attempt is over.
   while (Date.now() < deadlineMs) {
     const frozen = (await readPoints(vault, guest)).find(({ kind }) => kind === "Application");
     if (frozen !== undefined) {

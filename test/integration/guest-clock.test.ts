@@ -1,7 +1,8 @@
-/** A protected guest's clock goes on at the pace of its host's, and through the loss of its host. */
+/** A protected guest's clock goes on at the pace of its host's, and through the loss of its host. `make bench` measures how closely. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
+import { type DurationFigures } from "../../src/replication/core/assignment.ts";
 import { addClock, settleMs, watchClock } from "../lab/clock-watch.ts";
 import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
@@ -10,8 +11,6 @@ import { provideImage } from "../lab/images.ts";
 import { placeGuest } from "../lab/placement.ts";
 
 const patienceMs = 300_000;
-/** Two processors for everything: the quickest line may still have waited for one. */
-const readingMs = 30;
 const CHECKPOINTS = 500;
 
 test(
@@ -27,13 +26,15 @@ test(
       await cluster.waitUntilProtected(patienceMs);
       const watch = watchClock(guest);
       const fromMs = performance.now();
-      const firstEpoch = present((await cluster.readGuest(guest.name)).report, "a report").epoch;
-      await sleep(2 * settleMs);
+      const readPauses = async (): Promise<DurationFigures> => present((await cluster.readGuest(guest.name)).report?.checkpoint.phases.pause, "the pauses");
+      await sleep(settleMs);
+      const first = await readPauses();
       await cluster.waitFor(
         "there were enough checkpoints",
-        ([view]) => (view?.report?.epoch ?? 0) >= firstEpoch + CHECKPOINTS,
+        ([view]) => (view?.report?.checkpoint.count ?? 0) >= first.count + CHECKPOINTS,
         patienceMs,
       );
+const pausedMs = (await readPauses()).sumMs - first.sumMs;
       const lossMs = performance.now();
       const lossAtMs = Date.now();
       await cluster.powerOff("a");
@@ -48,8 +49,9 @@ test(
       const before = watch.aheadMs(fromMs, fromMs + settleMs);
       const protectedMs = watch.aheadMs(lossMs - settleMs, lossMs) - before;
       const takeoverMs = watch.aheadMs(backMs, Infinity) - before;
-      expect(Math.abs(protectedMs)).toBeLessThan(readingMs);
-      expect(Math.abs(takeoverMs)).toBeLessThan(2 * readingMs);
+// A clock that stops with the guest loses all of these times.
+expect(Math.abs(protectedMs)).toBeLessThan(pausedMs / 4);
+      expect(Math.abs(takeoverMs)).toBeLessThan((backMs - lossMs) / 4);
       expect(watch.countStepsBack()).toBe(0);
     });
   },

@@ -8,57 +8,47 @@ import { QmpFailure } from "../../src/platform/qemu/qmp-failure.ts";
 import { askAgent } from "../lab/guest-acts.ts";
 import { agentChannelOf } from "../lab/guests.ts";
 import { type PairHost } from "../lab/placement.ts";
-import {
-  ask,
-  patienceMs,
-  plugDisk,
-  readHuman,
-  type Story,
-  tellToClients,
-  waitForFault,
-  waitUntilOnB,
-  withMonitor,
-} from "./guest-story.ts";
+import { ask, patienceMs, plugDisk, readHuman, type Story, waitForFault, withMonitor, expectUnnoticed, waitUntilOn } from "./guest-story.ts";
+import { type Pair, sharePair } from "./shared-pair.ts";
+
+const withPair = sharePair({
+  disksCount: 3,
+  options: { vcpuCount: 4, memoryMiB: 192, display: true, secondMonitor: true, devices: ["agent", "balloon"] },
+});
+const withClients = (body: (pair: Pair) => Promise<void>): Promise<void> => withPair((pair) => expectUnnoticed(pair, () => body(pair)));
 
 test(
   "display, balloon and frozen file systems are after a takeover what they were before; its disks are not resized",
   async () => {
-    const options = {
-      vcpuCount: 4,
-      memoryMiB: 192,
-      display: true,
-      secondMonitor: true,
-      devices: ["agent", "balloon"] as const,
-    };
-    await tellToClients({ disksCount: 3, options }, async (story) => {
-      const { cluster, guest } = story;
+await withClients(async (story) => {
+      const { cluster, guest, primary, standby } = story;
       const agent = (host: PairHost, command: string): Promise<unknown> =>
         askAgent(agentChannelOf(guest.specs[host]), command, patienceMs);
       expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
-      const blank = await readScreen(story, "a");
+      const blank = await readScreen(story, primary);
       expect(await ask(story, "draw twinrun")).toBe("done");
-      const drawn = await readScreen(story, "a");
+      const drawn = await readScreen(story, primary);
       expect(drawn.equals(blank)).toBe(false);
-      await setBalloon(story, "a", 128);
+      await setBalloon(story, primary, 128);
       const remembered = await ask(story, "remember");
       expect(remembered).toMatch(/^[0-9a-f]{40}/);
       expect(await ask(story, "mount vdc")).toBe("done");
       expect(await ask(story, "write before")).toBe("before");
-      expect(await agent("a", "guest-fsfreeze-freeze")).toEqual({ return: 1 });
+      expect(await agent(primary, "guest-fsfreeze-freeze")).toEqual({ return: 1 });
       await expectNoResize(story);
       // What the agent says is not held back until the standby has it; what comes over the network is.
       expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
       await cluster.waitUntilProtected(patienceMs);
 
-      await cluster.killQemu("a", guest.name);
-      await waitUntilOnB(story);
-      expect((await readScreen(story, "b")).equals(drawn)).toBe(true);
-      expect(await readHuman(story, "b", "info balloon")).toContain("actual=128");
+      await cluster.killQemu(primary, guest.name);
+      await waitUntilOn(story, standby);
+      expect((await readScreen(story, standby)).equals(drawn)).toBe(true);
+      expect(await readHuman(story, standby, "info balloon")).toContain("actual=128");
       expect(await ask(story, "recall")).toBe(remembered);
-      await setBalloon(story, "b", 192);
+      await setBalloon(story, standby, 192);
       expect(await ask(story, "recall")).toBe(remembered);
-      expect(await agent("b", "guest-fsfreeze-status")).toEqual({ return: "frozen" });
-      expect(await agent("b", "guest-fsfreeze-thaw")).toEqual({ return: 1 });
+      expect(await agent(standby, "guest-fsfreeze-status")).toEqual({ return: "frozen" });
+      expect(await agent(standby, "guest-fsfreeze-thaw")).toEqual({ return: 1 });
       expect(await ask(story, "write after")).toBe("after");
     });
   },
@@ -68,12 +58,13 @@ test(
 test(
   "a disk that is plugged into one side past all refusals is gone again: the guest goes on at the other side without it",
   async () => {
-    await tellToClients({ options: { secondMonitor: true } }, async (story) => {
-      expect(await ask(story, "devices")).toBe("vda eth0 1");
-      await withMonitor(story, "a", (monitor) => plugDisk(story, monitor));
-      await waitUntilOnB(story);
-      expect(await ask(story, "devices")).toBe("vda eth0 1");
-      await waitForFault(story);
+    await withClients(async (story) => {
+const { primary, standby } = story;
+      expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
+      await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
+      await waitUntilOn(story, standby);
+      expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
+      await waitForFault(story, primary);
     });
   },
   2 * patienceMs,
@@ -95,9 +86,9 @@ async function readScreen(story: Story, host: PairHost): Promise<Buffer> {
 }
 
 /** QEMU itself refuses that while a disk is mirrored, whoever asks. */
-async function expectNoResize(story: Story): Promise<void> {
-  const { id, path, sizeBytes } = present(story.guest.specs.a.disks[0], "a disk");
-  const refused = await withMonitor(story, "a", (monitor) =>
+async function expectNoResize(story: Pair): Promise<void> {
+  const { id, path, sizeBytes } = present(story.guest.specs[story.primary].disks[0], "a disk");
+  const refused = await withMonitor(story, story.primary, (monitor) =>
     monitor.execute("block_resize", { "node-name": id, size: 2 * sizeBytes }).catch((error: unknown) => error),
   );
   expect(refused).toBeInstanceOf(QmpFailure);

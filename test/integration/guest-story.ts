@@ -10,23 +10,25 @@ import { accelerator } from "../lab/accelerator.ts";
 import { type Cluster, type ClusterOptions, createCluster } from "../lab/cluster.ts";
 import { askGuest } from "../lab/guest-acts.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
-import { secondMonitorOf } from "../lab/guests.ts";
+import { secondMonitorOf, syncedLayout } from "../lab/guests.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
+import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies, type Witness, type WitnessOptions } from "../lab/load.ts";
 import { pairHosts, placeGuest, type GuestRequest, type PairHost, type PlacedGuest } from "../lab/placement.ts";
 
 /** The machine of `make kvm` is emulated itself, and many times slower. */
 export const patienceMs = accelerator.name === "kvm" ? 900_000 : 180_000;
-/** What is looked at here is not how fast a fault is noticed. */
-const detectionTimeoutMs = 2_000;
 
 export type Story = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest };
-export type StoryGuest = Partial<GuestRequest> & Pick<ClusterOptions, "mode" | "installation">;
+export type StoryGuest = Partial<GuestRequest> &
+  Pick<ClusterOptions, "mode" | "installation" | "failover" | "uplinks"> & {
+    /** Runs when disks and configuration exist, before any process starts. */
+    readonly prepare?: (story: Story) => Promise<void> | void;
+  };
 
 /** Told while the guest is protected, on A. */
 export async function tellOfGuest(
-  { mode = "FaultTolerant", installation, ...request }: StoryGuest,
+  { mode = "FaultTolerant", installation, failover = {}, uplinks = [], prepare, ...request }: StoryGuest,
   story: (story: Story) => Promise<void>,
 ): Promise<void> {
   await withLab({}, async (lab) => {
@@ -36,9 +38,11 @@ export async function tellOfGuest(
       guests: [guest],
       firstPrimary: "a",
       mode,
-      failover: { detectionTimeoutMs },
+      failover,
+      uplinks,
       ...(installation === undefined ? {} : { installation }),
     });
+    await prepare?.({ lab, cluster, guest });
     cluster.start();
     await waitForGuest(guest, patienceMs);
     await cluster.waitUntilProtected(patienceMs);
@@ -51,20 +55,42 @@ export function tellToClients(guest: StoryGuest, story: (story: Story) => Promis
   return tellOfGuest(guest, (told) => expectUnnoticed(told, () => story(told)));
 }
 
-export async function expectUnnoticed({ lab, guest }: Story, happens: () => Promise<void>): Promise<void> {
-  const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
+const nextConnections = new WeakMap<PlacedGuest, number>();
+
+/** Rotates through the guest's connections: on reused sectors, the numbers of an earlier client would hide a lost write. */
+export function startClients({ lab, guest }: Story, options: Partial<WitnessOptions> = {}): Witness[] {
+  const { connectionsCount = 2 } = options;
+  const next = nextConnections.get(guest) ?? 0;
+  const firstConnection = next + connectionsCount > syncedLayout.connectionsMax ? 0 : next;
+  nextConnections.set(guest, firstConnection + connectionsCount);
+  return startWitnesses(lab, guest, { thinkMs: 20, stallMs: 60_000, ...options, connectionsCount, firstConnection });
+}
+
+export async function expectUnnoticed(
+  story: Story,
+  happens: (witnesses: readonly Witness[]) => Promise<unknown>,
+  options: Partial<WitnessOptions> = {},
+): Promise<void> {
+  const witnesses = startClients(story, options);
   await waitForReplies(witnesses, 20, patienceMs);
-  await happens();
+  await happens(witnesses);
   await waitForReplies(witnesses, 20, patienceMs);
   const verdict = sumVerdicts(await stopWitnesses(witnesses));
   expect(verdict).toMatchObject({ lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
-  expect(isFlawless(verdict)).toBe(true);
+  expect(verdict.survived).toBe(options.connectionsCount ?? 2);
 }
 
-export async function waitUntilOnB({ cluster }: Story): Promise<void> {
-  await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs);
-  await cluster.waitUntilProtected(patienceMs);
+export async function waitForPrimary({ cluster }: Story, host: PairHost): Promise<void> {
+  await cluster.waitFor(`the guest runs on ${host}`, ([view]) => view?.primary === host, patienceMs);
 }
+
+/** Waits until the guest runs on `host` and is protected again. */
+export async function waitUntilOn(story: Story, host: PairHost): Promise<void> {
+  await waitForPrimary(story, host);
+  await story.cluster.waitUntilProtected(patienceMs);
+}
+
+export const waitUntilOnB = (story: Story): Promise<void> => waitUntilOn(story, "b");
 
 /** As libvirt, or a person past it, has one. */
 export async function withMonitor<Result>(
@@ -96,8 +122,8 @@ export const ask = ({ lab, guest }: Story, line: string): Promise<string> => ask
 export const readHuman = (story: Story, host: PairHost, line: string): Promise<string> =>
   withMonitor(story, host, (monitor) => monitor.execute("human-monitor-command", { "command-line": line }));
 
-export async function waitForFault({ lab, guest }: Story): Promise<void> {
-  const path = join(lab.runDirectory("a"), guest.name, "faults.json");
+export async function waitForFault({ lab, guest }: Story, host: PairHost): Promise<void> {
+  const path = join(lab.runDirectory(host), guest.name, "faults.json");
   const deadlineMs = Date.now() + patienceMs;
   while (!existsSync(path) || !readFileSync(path, "utf8").includes("DevicesChanged")) {
     expect(Date.now()).toBeLessThan(deadlineMs);

@@ -25,10 +25,9 @@ test(
       pairHosts.forEach((host) => {
         cluster.startAgent(host);
       });
-      const words =
-        /quorum does not answer: .*so it is not started here; check the quorum service \(.*10\.77\.3\.3 port 7400.*start/;
+      const problem = { type: "QuorumReachable", reason: "Unreachable", names: ["10.77.3.3", "7400"] } as const;
       for (const host of pairHosts) {
-        await cluster.waitForWords(host, guest.name, words, patienceMs / 4);
+        await cluster.waitForProblem(host, guest.name, problem, patienceMs / 4);
       }
       await sleep(3000);
       const waiting = await cluster.readGuest(guest.name);
@@ -48,11 +47,11 @@ test(
       await waitForReplies(witnesses, 20, patienceMs / 4);
 
       await cluster.quorum.stop("SIGKILL");
-      await cluster.waitForWords("a", guest.name, /quorum does not answer: a healthy pair goes on/, patienceMs / 4);
+      await cluster.waitForProblem("a", guest.name, problem, patienceMs / 4);
       expect(await cluster.switchOver("a", guest.name)).toMatchObject({
         accepted: false,
         message: expect.stringMatching(
-          /a switchover needs the quorum, which does not answer: .*10\.77\.3\.3 port 7400/,
+          /10\.77\.3\.3.*7400/,
         ),
       });
       const before = readResyncs(lab, "a").length;

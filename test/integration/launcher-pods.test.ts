@@ -3,6 +3,7 @@
  * ask it for its disks and meet it in a directory of its pod, reports in the pair's status.
  */
 import { expect, test } from "@jest/globals";
+import { PLANNED } from "../../src/cluster/core/faults/takeover-track.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -52,7 +53,7 @@ if (remedy !== undefined) {
         expect(taken.b).toMatchObject({
           term: 2,
           takeoversCount: 1,
-          lastTakeover: { cause: "the primary's QEMU died", term: 2 },
+          lastTakeover: { cause: expect.stringContaining("QEMU"), term: 2 },
         });
         expect(cluster.podOf("a").pid).not.toBe(killed.pid);
         expect((await expectFigures(lab, guest, "b")).primary.instance).not.toBe(waited.instance);
@@ -60,7 +61,7 @@ if (remedy !== undefined) {
         // A planned change of sides, as the operator wishes it.
         await cluster.patchPair({ spec: { roles: { term: 3, primary: "host-a" } } });
         const back = await cluster.waitUntilProtected("a", patienceMs / 4);
-        expect(back.a).toMatchObject({ term: 3, lastTakeover: { cause: "handed over as planned" } });
+        expect(back.a).toMatchObject({ term: 3, lastTakeover: { cause: PLANNED } });
 
         // A failover that somebody asks for, once.
         await cluster.patchPair({ metadata: { annotations: { "twinrun.dev/failover-from": "host-a" } } });

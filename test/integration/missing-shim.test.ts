@@ -24,8 +24,8 @@ test.each<{ readonly host: PairHost; readonly side: string }>([
       await waitForGuest(guest, patienceMs / 4);
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
 
-      const words = /QEMU \d+ runs without the twinrun shim: name twinrun-shim\.so as "shim" in the agent's file/;
-      const said = await cluster.waitForWords(host, guest.name, words, patienceMs / 4);
+      const problem = { type: "InSync", names: ["twinrun-shim.so"] } as const;
+      const said = await cluster.waitForProblem(host, guest.name, problem, patienceMs / 4);
       expect(said).toMatchObject({ primary: "a", isProtected: false });
       await sleep(3000);
       await waitForReplies(witnesses, 20, patienceMs / 4);

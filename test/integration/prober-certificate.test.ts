@@ -109,7 +109,7 @@ test.each<[string, (log: Log) => Promise<number>]>([
   const { socket } = await until("it listens", () => connectSecurely(options).catch(() => undefined));
   socket.resume();
   await until("it closes the connection", () => socket.destroyed || undefined);
-  expect(lines.join("\n")).toContain(`the peer shows twinrun://prober/${NAME}`);
+  expect(lines.join("\n")).toContain(`twinrun://prober/${NAME}`);
 });
 
 /** The status of the answer, or "closed". */

@@ -10,9 +10,24 @@ import { present } from "../../src/lib/assert.ts";
 import { type FoundGuest } from "../../src/replication/core/assignment.ts";
 import { until } from "../fixtures/replication/agent-host.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
-import { type PairHost } from "../lab/placement.ts";
+import { type PairHost, type PlacedGuest } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";
-import { ask, countBoots, patienceMs, type Story, tellToClients, waitUntilOnB } from "./guest-story.ts";
+import { ask, countBoots, patienceMs, type Story, expectUnnoticed, waitUntilOn } from "./guest-story.ts";
+import { type Pair, sharePair, type PairOptions } from "./shared-pair.ts";
+
+const withPair = sharePair({ options: { vcpuCount: 2, secondMonitor: true } });
+const checksums = new WeakMap<PlacedGuest, string>();
+
+/** Clients notice nothing of `body`, and the guest neither boots nor loses what is in its memory. */
+function expectSurvival(body: (pair: Pair) => Promise<void>, options?: PairOptions): Promise<void> {
+  return withPair(async (pair) => {
+    const remembered = checksums.get(pair.guest) ?? (await ask(pair, "remember"));
+    checksums.set(pair.guest, remembered);
+    await expectUnnoticed(pair, () => body(pair));
+    expect(await ask(pair, "recall")).toBe(remembered);
+    expect(countBoots(pair.guest)).toBe(1);
+  }, options);
+}
 
 async function findQemu({ cluster, guest }: Story, host: PairHost): Promise<Pick<FoundGuest, "pid" | "startTime">> {
   const { sides } = await cluster.readGuest(guest.name);
@@ -23,30 +38,52 @@ async function findQemu({ cluster, guest }: Story, host: PairHost): Promise<Pick
 test(
   "the QEMU of a standby stays the same one, gets the difference after an orderly end and all after a crash, and takes over",
   async () => {
-    await tellToClients({ options: { vcpuCount: 2, secondMonitor: true } }, async (story) => {
-      const { lab, cluster, guest } = story;
-      const remembered = await ask(story, "remember");
-      const waiting = await findQemu(story, "b");
+    await expectSurvival(async (story) => {
+      const { lab, cluster, guest, primary, standby } = story;
+      const waiting = await findQemu(story, standby);
 
-      await cluster.agents.b.stop();
-      cluster.startAgent("b");
+      await cluster.agents[standby].stop();
+      cluster.startAgent(standby);
       await cluster.waitUntilProtected(patienceMs);
-      expect(await findQemu(story, "b")).toEqual(waiting);
-      expect(readResyncs(lab, "a").at(-1)).toMatchObject({ ram: "delta", disks: "delta" });
+      expect(await findQemu(story, standby)).toEqual(waiting);
+      expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "delta", disks: "delta" });
       expect((await compareMemory(cluster, guest.name)).differing).toEqual([]);
 
-      cluster.killAgent("b");
+      cluster.killAgent(standby);
       await cluster.waitFor("the standby is missed", ([view]) => view?.isProtected === false, patienceMs);
       await cluster.waitUntilProtected(patienceMs);
-      expect(await findQemu(story, "b")).toEqual(waiting);
-      expect(readResyncs(lab, "a").at(-1)).toMatchObject({ ram: "full", disks: "hashes" });
+      expect(await findQemu(story, standby)).toEqual(waiting);
+      expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "full", disks: "hashes" });
 
       // The side that runs the guest: it goes on in the QEMU that has waited all the time.
-      await cluster.agents.a.stop();
-      cluster.startAgent("a");
-      await waitUntilOnB(story);
-      expect(await findQemu(story, "b")).toEqual(waiting);
-      expect(await ask(story, "recall")).toBe(remembered);
+      await cluster.agents[primary].stop();
+      cluster.startAgent(primary);
+      await waitUntilOn(story, standby);
+      expect(await findQemu(story, standby)).toEqual(waiting);
+    });
+  },
+  2 * patienceMs,
+);
+
+test(
+  "a standby whose agent is stopped in the middle of a hand-over takes the guest first",
+  async () => {
+    await expectSurvival(async (story) => {
+      const { cluster, primary, standby } = story;
+      const quorum = present(cluster.quorum.pid, "the quorum's process");
+      process.kill(quorum, "SIGSTOP");
+      const first = cluster.agents[primary].stop();
+      // Long enough for the last epoch; the hand-over then waits for nothing but the quorum.
+      await cluster.waitFor("the primary hands over", ([view]) => view?.sides[primary]?.report?.state === "handingOver", patienceMs);
+      await sleep(1_000);
+      const second = cluster.agents[standby].stop();
+      await sleep(1_000);
+      process.kill(quorum, "SIGCONT");
+      await first;
+      cluster.startAgent(primary);
+      await second;
+      cluster.startAgent(standby);
+      await cluster.waitUntilProtected(patienceMs);
     });
   },
   2 * patienceMs,
@@ -73,58 +110,29 @@ async function succeed({ lab, cluster, guest }: Story, host: PairHost): Promise<
 test.each(["FaultTolerant", "HighAvailability"] as const)(
   "successors go on with the engines that they started ahead, and a guest in %s stays in its QEMUs",
   async (mode) => {
-    await tellToClients({ mode, options: { secondMonitor: true } }, async (story) => {
-      const { lab, cluster, guest } = story;
-      const qemus = [await findQemu(story, "a"), await findQemu(story, "b")];
-      const remembered = await ask(story, "remember");
-      for (const host of ["b", "a"] as const) {
+    await expectSurvival(async (story) => {
+      const { lab, cluster, guest, primary, standby } = story;
+      const qemus = [await findQemu(story, primary), await findQemu(story, standby)];
+      for (const host of [standby, primary]) {
         const spare = await succeed(story, host);
         expect(await cluster.readGuest(guest.name)).toMatchObject({
-          primary: "a",
+          primary,
           sides: { [host]: { enginePid: spare } },
         });
       }
-      expect([await findQemu(story, "a"), await findQemu(story, "b")]).toEqual(qemus);
+      expect([await findQemu(story, primary), await findQemu(story, standby)]).toEqual(qemus);
       expect(
-        readResyncs(lab, "a")
+        readResyncs(lab, primary)
           .map(({ disks }) => disks)
           .slice(-2),
       ).toEqual(["delta", "hashes"]);
 
       // Without a successor the guest is handed over, and goes on with what these engines have copied.
-      await cluster.agents.a.stop();
-      cluster.startAgent("a");
-      await waitUntilOnB(story);
-      expect(await ask(story, "recall")).toBe(remembered);
-      expect(countBoots(guest)).toBe(1);
-    });
+      await cluster.agents[primary].stop();
+      cluster.startAgent(primary);
+      await waitUntilOn(story, standby);
+}, { mode });
   },
   2 * patienceMs,
 );
 
-test(
-  "a standby whose agent is stopped in the middle of a hand-over takes the guest first",
-  async () => {
-    await tellToClients({}, async (story) => {
-      const { cluster, guest } = story;
-      const remembered = await ask(story, "remember");
-      const quorum = present(cluster.quorum.pid, "the quorum's process");
-      process.kill(quorum, "SIGSTOP");
-      const first = cluster.agents.a.stop();
-      // Long enough for the last epoch; the hand-over then waits for nothing but the quorum.
-      await cluster.waitFor("A hands over", ([view]) => view?.sides.a?.report?.state === "handingOver", patienceMs);
-      await sleep(1_000);
-      const second = cluster.agents.b.stop();
-      await sleep(1_000);
-      process.kill(quorum, "SIGCONT");
-      await first;
-      cluster.startAgent("a");
-      await second;
-      cluster.startAgent("b");
-      await cluster.waitUntilProtected(patienceMs);
-      expect(countBoots(guest)).toBe(1);
-      expect(await ask(story, "recall")).toBe(remembered);
-    });
-  },
-  2 * patienceMs,
-);

@@ -60,10 +60,10 @@ export async function expectRoundTrips({ lab, guest }: Story): Promise<void> {
   }
 }
 
-/** Gives the balloon of a guest on A a polling period, as libvirt does. Call it before anything else asks for figures. */
-export async function expectBalloonFigures(story: Story): Promise<void> {
+/** Gives the balloon of a guest a polling period, as libvirt does. Call it before anything else asks for figures. */
+export async function expectBalloonFigures(story: Story, primary: PairHost): Promise<void> {
   const path = "/machine/peripheral/balloon0";
-  await withMonitor(story, "a", async (monitor) => {
+  await withMonitor(story, primary, async (monitor) => {
     await monitor.execute("qom-set", { path, property: "guest-stats-polling-interval", value: 1 });
     // The engine reads the balloon only every few minutes, so the driver has to have answered by then.
     const readStats = (): Promise<unknown> => monitor.execute("qom-get", { path, property: "guest-stats" });
@@ -72,7 +72,7 @@ export async function expectBalloonFigures(story: Story): Promise<void> {
     }
   });
   const isTold = ({ memory }: SideStats): boolean => memory?.availableBytes !== undefined;
-  const { side } = await waitForFigures(story.lab.runDirectory("a"), story.guest.name, isTold);
+  const { side } = await waitForFigures(story.lab.runDirectory(primary), story.guest.name, isTold);
   expect(side.memory?.availableBytes).toBeGreaterThan(2 ** 20);
 }
 

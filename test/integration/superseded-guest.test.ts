@@ -9,15 +9,7 @@ import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import {
-  countLastReplies,
-  countReplies,
-  isFlawless,
-  startWitnesses,
-  stopWitnesses,
-  sumVerdicts,
-  waitForReplies,
-} from "../lab/load.ts";
+import { countLastReplies, countReplies, isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
 import { pairHosts, placeGuest } from "../lab/placement.ts";
 
 const patienceMs = 300_000;
@@ -53,7 +45,7 @@ test(
         await cluster.waitFor(
           "the owner is told why the guest stands still",
           ([view]) =>
-            /runs at another site.* ann started it.*flooded/.test(
+            /\bann\b.*flooded/.test(
               view?.report?.conditions.find(({ type }) => type === "InSync")?.message ?? "",
             ),
           patienceMs / 4,

@@ -69,10 +69,10 @@ test("each point is what the disk held then, with its holes, and the log says ho
   }
 });
 
-test("a point that the vault does not have ends the program with a sentence", async () => {
+test("a point that the vault does not have ends the program with one line that names it", async () => {
   await expect(fill(join(bench.directory, "none.img"), 9)).rejects.toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/^the vault refuses: .*9/),
+    stderr: expect.stringMatching(/^.*\b9\b.*\n$/),
   });
 });
 

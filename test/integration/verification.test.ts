@@ -11,7 +11,10 @@ import { type VerificationOutcome } from "../../src/replication/core/assignment.
 import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { type PairHost } from "../lab/placement.ts";
-import { patienceMs, type Story, tellToClients } from "./guest-story.ts";
+import { patienceMs, type Story, expectUnnoticed } from "./guest-story.ts";
+import { type Pair, sharePair } from "./shared-pair.ts";
+
+const withPair = sharePair({});
 
 const PAGE_BYTES = 4096;
 const GRANULE_BYTES = 64 * 1024;
@@ -22,33 +25,35 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
 ])(
   "a standby of $mode is equal, and is mended where it was changed",
   async ({ mode, hasMemory }) => {
-    await tellToClients({ mode }, async (story) => {
+    await withPair((story) => expectUnnoticed(story, async () => {
+const { primary, standby } = story;
+const sinceMs = Date.now();
       const { specs } = story.guest;
       const equal = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
-      const first = await verify(story, "first");
+      const first = await verify(story, `first-${mode}`);
       expect(first).toMatchObject(equal);
       expect(first.comparedBytes).toBeGreaterThan((hasMemory ? 250 : 120) * 2 ** 20);
 
-      const disk = present(specs.b.disks[0], "a disk");
+      const disk = present(specs[standby].disks[0], "a disk");
       changeByte(disk.path, 100 * 2 ** 20 + 5);
       if (hasMemory) {
         const pages = await findCalmPages(story, 3);
-        const memory = await findMemory(story, "b");
+        const memory = await findMemory(story, standby);
         pages.forEach((page) => {
           changeByte(memory, page * PAGE_BYTES + 7);
         });
       }
-      expect(await verify(story, "second")).toMatchObject({
+      expect(await verify(story, `second-${mode}`)).toMatchObject({
         differingBytes: GRANULE_BYTES + (hasMemory ? 3 * PAGE_BYTES : 0),
         leftBytes: 0,
         unknownBytes: 0,
       });
-      expect(readFaults(story)).toEqual([
-        `disk/${disk.id} of ${nodeName("b")} InService`,
-        ...(hasMemory ? [`memory of ${nodeName("b")} InService`] : []),
+      expect(readFaults(story, sinceMs)).toEqual([
+        `disk/${disk.id} of ${nodeName(standby)} InService`,
+        ...(hasMemory ? [`memory of ${nodeName(standby)} InService`] : []),
       ]);
-      expect(await verify(story, "third")).toMatchObject(equal);
-    });
+      expect(await verify(story, `third-${mode}`)).toMatchObject(equal);
+    }), { mode });
   },
   patienceMs,
 );
@@ -72,8 +77,8 @@ async function findMemory({ cluster, guest }: Story, host: PairHost): Promise<st
 }
 
 /** Pages with something in them that the guest leaves alone, so that it does not mend them by itself. */
-async function findCalmPages(story: Story, count: number): Promise<readonly number[]> {
-  const memory = await findMemory(story, "a");
+async function findCalmPages(story: Pair, count: number): Promise<readonly number[]> {
+  const memory = await findMemory(story, story.primary);
   const first = readWhole(memory);
   await sleep(3_000);
   const second = readWhole(memory);
@@ -107,18 +112,19 @@ function changeByte(path: string, offset: number): void {
 }
 
 /** What the primary's agent has on record of the standby. */
-function readFaults({ lab, guest }: Story): readonly string[] {
-  const text = readFileSync(join(lab.runDirectory("a"), guest.name, "faults.json"), "utf8");
+function readFaults({ lab, guest, primary }: Pair, sinceMs: number): readonly string[] {
+  const text = readFileSync(join(lab.runDirectory(primary), guest.name, "faults.json"), "utf8");
   const { records } = JSON.parse(text) as {
     readonly records: readonly {
       readonly node: string;
       readonly component: string;
       readonly code: string;
-      state: string;
+      readonly state: string;
+readonly lastAt: string;
     }[];
   };
   return records
-    .filter(({ code }) => code === "StandbyDiffers")
+    .filter(({ code, lastAt }) => code === "StandbyDiffers" && Date.parse(lastAt) >= sinceMs)
     .map(({ node, component, state }) => `${component} of ${node} ${state}`)
     .sort();
 }

@@ -14,6 +14,7 @@ import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-r
 import { assert, present } from "../../src/lib/assert.ts";
 import {
   type CheckpointContract,
+  type EngineConditionType,
   type EngineReport,
   type FailoverTiming,
   type LinkCapacity,
@@ -180,12 +181,11 @@ export class Cluster {
     }
   }
 
-  /** Waits until `host` says of `guest` what a person has to know: in a condition that does not hold, or as its trouble. */
-  async waitForWords(host: PairHost, guest: string, expected: RegExp, timeoutMs: number): Promise<GuestView> {
-    const isFound = (view: GuestView): boolean =>
-      view.name === guest && listWords(view.sides[host]).some((words) => expected.test(words));
+  /** Waits until the engine of `guest` on `host` reports `problem`. */
+  async waitForProblem(host: PairHost, guest: string, problem: Problem, timeoutMs: number): Promise<GuestView> {
+    const isFound = (view: GuestView): boolean => view.name === guest && hasProblem(view.sides[host], problem);
     const views = await this.waitFor(
-      `host ${host} says ${String(expected)} of ${guest}`,
+      `host ${host} reports ${JSON.stringify(problem)} for ${guest}`,
       (all) => all.some(isFound),
       timeoutMs,
     );
@@ -511,11 +511,22 @@ export async function createCluster(lab: Lab, options: ClusterOptions): Promise<
 const isPrimary = (report: EngineReport | null | undefined): boolean => report?.role === "primary";
 const termOf = (status: GuestStatus | undefined): number => status?.report?.term ?? -1;
 
-/** What a side says a person has to know: its conditions that do not hold, and its trouble. */
-export const listWords = (side: GuestStatus | undefined): readonly string[] => [
-  ...(side?.trouble === null || side === undefined ? [] : [side.trouble]),
-  ...(side?.report?.conditions ?? []).flatMap(({ status, message }) => (status === "True" ? [] : [message])),
-];
+/** A condition that is not True. */
+export type Problem = {
+  readonly type: EngineConditionType;
+  readonly reason?: string;
+  /** Values in its message, such as a disk's id, a size or an errno; never wording. */
+  readonly names?: readonly string[];
+};
+
+export const hasProblem = (side: GuestStatus | undefined, { type, reason, names = [] }: Problem): boolean =>
+  (side?.report?.conditions ?? []).some(
+    (condition) =>
+      condition.type === type &&
+      condition.status !== "True" &&
+      (reason === undefined || condition.reason === reason) &&
+      names.every((name) => condition.message.includes(name)),
+  );
 
 /** One line for a person who has to find out why it does not go on. */
 export function describeView({ name, sides }: GuestView): string {
@@ -528,7 +539,10 @@ export function describeView({ name, sides }: GuestView): string {
       report === null
         ? supervision
         : `${report.role} ${report.state}, term ${report.term}, epoch ${report.epoch}, ${report.syncPercent.toFixed(0)} % copied`;
-    return trouble === null ? state : `${state} (${trouble})`;
+    const problems = (report?.conditions ?? [])
+      .filter(({ status }) => status === "False")
+      .map(({ type, reason, message }) => ` [${type} ${reason}: ${message}]`);
+    return `${state}${trouble === null ? "" : ` (${trouble})`}${problems.join("")}`;
   };
   return `  ${name}: A ${describe(sides.a)}; B ${describe(sides.b)}`;
 }

@@ -16,6 +16,8 @@ export type WitnessResult = { readonly name: string; readonly guest: string; rea
 
 export type WitnessOptions = {
   readonly connectionsCount: number;
+  /** Of the synced service, in which each connection has its own sectors. Default 0. */
+  readonly firstConnection?: number;
   readonly thinkMs: number;
   /** Longer without a reply than any fault that is survived may take. */
   readonly stallMs: number;

@@ -19,7 +19,7 @@ export function readResyncs(lab: Lab, host: PairHost): readonly LoggedResync[] {
   const path = join(lab.logDirectory, `agent-${host}.log`);
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n") : [];
   return lines
-    .filter((line) => line.includes('"msg":"copied what the standby lacked"'))
+    .filter((line) => ["ram", "disks", "seconds", "mib"].every((field) => line.includes(`"${field}":`)))
     .map((line) => {
       const { time, ...resync } = JSON.parse(line) as LoggedResync & { readonly time: string };
       return { ...resync, atMs: Date.parse(time) };

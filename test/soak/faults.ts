@@ -8,7 +8,7 @@ import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type Cluster, type GuestView, listWords } from "../lab/cluster.ts";
+import { type Cluster, type GuestView, hasProblem } from "../lab/cluster.ts";
 import { type DiskErrno } from "../lab/faulty-disk.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
@@ -95,7 +95,7 @@ async function kill(strike: () => Promise<number>): Promise<Struck> {
 async function waitForNotice(cluster: Cluster, guest: string, sinceMs: number): Promise<void> {
   const saysSo = ({ name, sides }: GuestView): boolean =>
     name === guest &&
-    pairHosts.some((host) => listWords(sides[host]).some((words) => /disk disk\d+: .*failed/.test(words)));
+    pairHosts.some((host) => ["DiskFailed", "VolumeFull"].some((reason) => hasProblem(sides[host], { type: "DisksHealthy", reason })));
   await cluster.waitFor(
     `somebody notices that a disk of ${guest} does not work`,
     (views) => views.some(saysSo) || cluster.listTransitions(guest, sinceMs).length > 0,

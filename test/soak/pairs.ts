@@ -5,6 +5,7 @@
  * the guest safely: nobody
  * can go on by the rules, a person is told why, and when one of the two is over everything goes on, open connections included.
  */
+import { type Problem } from "../lab/cluster.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
 import { type PlainFaultName } from "./faults.ts";
 
@@ -20,7 +21,7 @@ export type FaultPair = {
 export type StandstillPair = FaultPair & {
   /** Where a person is told, given who ran the guest. */
   readonly toldBy: (primary: PairHost) => PairHost;
-  readonly words: RegExp;
+  readonly problem: Problem;
 };
 
 const pairOf =
@@ -80,27 +81,27 @@ export const survivedPairs: readonly FaultPair[] = [
   ).map(([first, second]) => ({ first, second, onOther: true }) as const),
 ];
 
-const noQuorum = /the quorum does not answer: .*no failover is possible; check the quorum service/;
+const noQuorum: Problem = { type: "QuorumReachable", reason: "Unreachable" };
 const self = (primary: PairHost): PairHost => primary;
 
 export const standstillPairs: readonly StandstillPair[] = [
   ...(["killPrimaryQemu", "powerOffPrimary", "failPrimaryWrites"] as const).map((second) => ({
     ...pairOf("stopQuorum")(second),
     toldBy: otherHost,
-    words: noQuorum,
+    problem: noQuorum,
   })),
   ...(["cutBothLinks", "powerOffStandby", "failStandbyWrites"] as const).map((second) => ({
     ...pairOf("stopQuorum")(second),
     toldBy: self,
-    words: noQuorum,
+    problem: noQuorum,
   })),
-  { ...pairOf("powerOffQuorum")("cutBothLinks"), toldBy: self, words: noQuorum },
-  { ...pairOf("fillQuorumVolume")("powerOffStandby"), toldBy: self, words: /the quorum does not answer: .*free space/ },
-  ...(["failPrimaryWrites", "fillPrimaryVolume"] as const).map((second) => ({
+  { ...pairOf("powerOffQuorum")("cutBothLinks"), toldBy: self, problem: noQuorum },
+  { ...pairOf("fillQuorumVolume")("powerOffStandby"), toldBy: self, problem: { ...noQuorum, names: ["ENOSPC"] } },
+  ...([["failPrimaryWrites", "Input/output error"], ["fillPrimaryVolume", "No space left on device"]] as const).map(([second, strerror]) => ({
     ...pairOf("failStandbyWrites")(second),
     whenAlone: true as const,
     toldBy: self,
-    words: /the guest stands still and goes on by itself once its disk works: disk disk\d+: /,
+    problem: { type: "InSync" as const, reason: "Unprotected", names: [strerror] },
   })),
 ];
 

@@ -2,6 +2,8 @@
  * What ends a guest by the rules: its memory is lost, it boots again where its disks are newest, and everything that it was told
  * is written is there. Until then nobody runs it, and a person is told what to do.
  */
+import { type Problem } from "../lab/cluster.ts";
+import { nodeName } from "../lab/lab-certificates.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
 import { label, type Situation, type Struck } from "./fault.ts";
 import { plainFaults, type PlainFaultName } from "./faults.ts";
@@ -14,7 +16,7 @@ export type Restart = {
   readonly says: (primary: PairHost) => string;
   readonly strike: (situation: Situation) => Promise<Struck>;
   /** Before it is healed. */
-  readonly told?: { readonly by: (primary: PairHost) => PairHost; readonly words: RegExp };
+  readonly told?: { readonly by: (primary: PairHost) => PairHost; readonly problem: (primary: PairHost) => Problem };
   /** Who runs it afterwards; left out where the quorum decides, and the guest may even go on. */
   readonly returnsTo?: (primary: PairHost) => PairHost;
 };
@@ -35,7 +37,7 @@ export type RestartName =
 const COPY_MS = 60_000;
 const self = (primary: PairHost): PairHost => primary;
 /** Of the side that has a copy which is not whole. */
-const ownerIsAway = /the guest belongs to host-[ab], which cannot be reached.*bring host-[ab] back/;
+const ownerIsAway = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
 
 async function powerOffBoth({ cluster, disks }: Situation, isPeerFirst: boolean, primary: PairHost): Promise<Struck> {
   const peer = otherHost(primary);
@@ -101,7 +103,7 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
     faults: ["powerOffPrimary", "powerOffStandby"],
     says: (primary) => `power off of both hosts, ${label(otherHost(primary))} comes back first`,
     strike: (situation) => powerOffBoth(situation, true, situation.primary),
-    told: { by: otherHost, words: ownerIsAway },
+    told: { by: otherHost, problem: ownerIsAway },
     returnsTo: self,
   },
   powerOffPrimaryDuringCopy: {
@@ -110,7 +112,7 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
     faults: ["killStandbyEngine", "powerOffPrimary"],
     says: (primary) => `power off of ${label(primary)} while the standby is being copied to`,
     strike: (situation) => strikeTwice(situation, "syncing", ["killStandbyEngine", "powerOffPrimary"]),
-    told: { by: otherHost, words: ownerIsAway },
+    told: { by: otherHost, problem: ownerIsAway },
     returnsTo: self,
   },
   powerOffPrimaryAlone: {
@@ -119,7 +121,7 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
     faults: ["cutBothLinks", "powerOffPrimary"],
     says: (primary) => `both replication links cut, then power off of ${label(primary)}, which had gone on alone`,
     strike: (situation) => strikeTwice(situation, "alone", ["cutBothLinks", "powerOffPrimary"]),
-    told: { by: otherHost, words: ownerIsAway },
+    told: { by: otherHost, problem: ownerIsAway },
     returnsTo: self,
   },
   killPrimaryQemuDuringCopy: {

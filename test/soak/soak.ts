@@ -211,7 +211,7 @@ export class Soak {
     const { cluster, clients } = this.#options;
     const { guest, primary } = situation;
     const { struck, ...done } = await this.#strikeBoth(pair, situation);
-    await cluster.waitForWords(pair.toldBy(primary), guest, pair.words, toldTimeoutMs);
+    await cluster.waitForProblem(pair.toldBy(primary), guest, pair.problem, toldTimeoutMs);
     await clients.waitUntilStill(guest, toldTimeoutMs);
     await this.#healInAnyOrder(struck);
     return { ...done, survival: "standstill" };
@@ -300,7 +300,7 @@ export class Soak {
   ): Promise<void> {
     const { cluster } = this.#options;
     if (told !== undefined) {
-      await cluster.waitForWords(told.by(primary), guest, told.words, toldTimeoutMs);
+      await cluster.waitForProblem(told.by(primary), guest, told.problem(primary), toldTimeoutMs);
     }
     if (returnsTo?.(primary) === otherHost(primary)) {
       await cluster.waitFor(

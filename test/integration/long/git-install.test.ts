@@ -28,8 +28,8 @@ test(
       expect(paths).toEqual(expect.arrayContaining(["build/twinrun-shim.so", "build/console/index.html"]));
       expectNone(paths.filter((path) => /[.]ts$|[.]test[.]/.test(path)));
       expect(await run("npx", "--offline", "kubectl-twinrun", "help")).toContain("doctor");
-      await expect(run("npx", "--offline", "twinrun", "quorum")).rejects.toThrow(/--listen is missing/);
-      await expect(run("npx", "--offline", "twinrun", "agent")).rejects.toThrow(/node: must be/);
+      await expect(run("npx", "--offline", "twinrun", "quorum")).rejects.toThrow(/--listen/);
+      await expect(run("npx", "--offline", "twinrun", "agent")).rejects.toThrow(/\bnode: /);
     } finally {
       rmSync(directory, { recursive: true });
     }

@@ -1,37 +1,33 @@
 /** What a guest of HighAvailability does to itself is its own affair as well. */
-import { expect, test } from "@jest/globals";
+import { expect, test, jest } from "@jest/globals";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { tellGuest } from "../../lab/guest-acts.ts";
-import { expectEnd, patienceMs, pressPowerButton, tellOfGuest, waitForBoots, waitUntilOnB } from "../guest-story.ts";
+import { expectEnd, patienceMs, pressPowerButton, waitForBoots, countBoots, waitUntilOn } from "../guest-story.ts";
+import { sharePair } from "../shared-pair.ts";
 
-test(
-  "it reboots where it is, and ends on both sides when it switches itself off",
-  async () => {
-    await tellOfGuest({ mode: "HighAvailability" }, async (story) => {
-      const { lab, cluster, guest } = story;
-      await tellGuest(lab, guest, "reboot");
-      await waitForBoots(guest, 2);
-      const [view] = await cluster.waitUntilProtected(patienceMs);
-      expect(view?.primary).toBe("a");
-      await tellGuest(lab, guest, "poweroff");
-      await expectEnd(story, 2);
-    });
-  },
-  3 * patienceMs,
-);
+jest.setTimeout(3 * patienceMs);
 
-test(
-  "its power button lets it shut down, and it boots at the other side",
-  async () => {
-    await tellOfGuest({ mode: "HighAvailability", options: { secondMonitor: true } }, async (story) => {
-      await pressPowerButton(story.guest, "a");
-      await waitUntilOnB(story);
-      await waitForBoots(story.guest, 2);
-      expect(readFileSync(join(story.lab.logDirectory, "agent-a.log"), "utf8")).toMatch(
-        /it has shut down as its power/,
-      );
-    });
-  },
-  2 * patienceMs,
-);
+const withPair = sharePair({ mode: "HighAvailability", options: { secondMonitor: true } });
+
+test("its power button lets it shut down, and it boots at the other side", () =>
+  withPair(async (pair) => {
+    const { guest, primary, standby } = pair;
+    const bootsCount = countBoots(guest);
+await pressPowerButton(guest, primary);
+await waitUntilOn(pair, standby);
+await waitForBoots(guest, bootsCount + 1);
+// The last line of Linux: its QEMU was not killed before it had shut down.
+expect(readFileSync(guest.specs[primary].serialLog, "latin1")).toContain("reboot: Power down");
+  }));
+
+test("it reboots where it is, and ends on both sides when it switches itself off", () =>
+  withPair(async (pair) => {
+    const { lab, cluster, guest, primary } = pair;
+    const bootsCount = countBoots(guest) + 1;
+    await tellGuest(lab, guest, "reboot");
+    await waitForBoots(guest, bootsCount);
+    const [view] = await cluster.waitUntilProtected(patienceMs);
+    expect(view?.primary).toBe(primary);
+    await tellGuest(lab, guest, "poweroff");
+    await expectEnd(pair, bootsCount);
+  }, { consumes: true }));

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Alert } from "../../../src/monitoring/watchdog/core/alerts.ts";
+import { sayDone, sayUsers } from "../../../src/monitoring/watchdog/core/guest-lines.ts";
 import { issueCertificate } from "../../../src/platform/net/pki.ts";
 import { waitToSee } from "../../fixtures/monitoring/web-receiver.ts";
 import { type Cluster, createCluster } from "../../lab/cluster.ts";
@@ -61,21 +62,17 @@ test(
       expect(listNotices()).toEqual([]);
       await cluster.powerOff("b");
       const lost = await waitToSee("the loss is told", () => listNotices()[0]);
-      expect(lost.annotations["summary"]).toMatch(/^Its guest runs on, without protection[.] host-b is lost/);
-      expect(lost.annotations["done"]).toContain("orders runs at host-a");
+const guests = { all: ["orders"], down: [], alone: ["orders"], nodes: ["host-a"] };
+expect(lost.labels["alertname"]).toBe("TwinrunNodeLost");
+expect(lost.annotations["summary"]).toContain(sayUsers(guests));
+expect(lost.annotations["done"]).toContain(sayDone(guests));
       await sleep(QUIET_MS);
       cluster.powerOn("b");
       await cluster.waitUntilProtected(patienceMs);
       await waitToSee("the end is told", () => listNotices()[1]);
       await sleep(QUIET_MS);
-      const told = listNotices().map(({ labels, annotations }) => [
-        labels["incident"],
-        annotations["summary"]?.slice(0, 4),
-      ]);
-      expect(told).toEqual([
-        ["node/host-b", "Its "],
-        ["node/host-b", "Over"],
-      ]);
+const told = listNotices().map(({ labels, endsAt }) => ({ incident: labels["incident"], isOver: Date.parse(endsAt) < Date.now() }));
+expect(told).toEqual([false, true].map((isOver) => ({ incident: "node/host-b", isOver })));
     });
   },
   5 * patienceMs,

@@ -8,14 +8,7 @@ import { askGuest } from "../../lab/guest-acts.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { type Lab, withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
-import {
-  isFlawless,
-  startWitnesses,
-  stopWitnesses,
-  sumVerdicts,
-  waitForReplies,
-  type Witness,
-} from "../../lab/load.ts";
+import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies, type Witness } from "../../lab/load.ts";
 import { type PlacedGuest, placeGuest } from "../../lab/placement.ts";
 
 const patienceMs = 120_000;
@@ -94,10 +87,13 @@ test(
       await cluster.waitFor("the loud guest is limited to its share", (views) => isLimited(views, loud), patienceMs);
       // What it is asked needs its disk as well, whose writes have their part of the share.
       witnesses.push(...startWitnesses(lab, loud, { connectionsCount: 1, thinkMs: 20, stallMs: patienceMs }));
-      await cluster.waitForWords("a", loud.name, /more than its share of the links carries \(\d+ MiB\/s/, patienceMs);
-      const rate = await measureRate(cluster, loud.name);
-      expect(rate).toBeLessThan(DECLARED_MIB_PER_SECOND);
-      expect(rate).toBeGreaterThan(DECLARED_MIB_PER_SECOND / 4);
+      const problem = { type: "LatencyWithinBound", reason: "BoundExceeded", names: ["MiB/s"] } as const;
+await cluster.waitForProblem("a", loud.name, problem, patienceMs);
+      // A busy machine only lowers the rate, so it is measured until the guest uses its share.
+      for (let rate = 0; rate <= DECLARED_MIB_PER_SECOND / 4; ) {
+        rate = await measureRate(cluster, loud.name);
+        expect(rate).toBeLessThan(DECLARED_MIB_PER_SECOND);
+      }
       await cluster.waitFor(
         "the quiet guest is within its bound, and not limited",
         (views) => isWithinBound(find(views, quiet.name)) && !isLimited(views, quiet),

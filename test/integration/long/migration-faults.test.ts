@@ -1,6 +1,7 @@
 /** The faults of a live migration that need no cluster; test/e2e/long has them with the operator and the real libvirt. */
-import { expect, jest, test } from "@jest/globals";
+import { describe, expect, jest, test } from "@jest/globals";
 import { readOwnQemuMajor } from "../../fixtures/replication/guest-qemu.ts";
+import { shareFixture } from "../../fixtures/shared-fixture.ts";
 import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../migration-story.ts";
 
 jest.setTimeout(10 * MIGRATION_PATIENCE_MS);
@@ -13,8 +14,29 @@ const replaceAgent = async (story: MigrationStory, host: "a" | "b" = "a") => {
   story.cluster.agents[host].start();
 };
 
+describe("one guest, until it has moved", () => {
+const withGuest = shareFixture<MigrationStory>(tellMigration);
+
+test("a guest that runs ahead at the target is heard by nobody, and the source goes on in its place", () =>
+  withGuest(async (story) => {
+    const { cluster } = story;
+const { sentCount } = story.countPackets("b");
+    await story.strikeAt("a", "frozen", async () => {
+      // A closed port gets an answer, and only a QEMU whose guest runs takes more than a few packets.
+      const { takenCount } = story.countPackets("b");
+      const hasTakenMany = (): boolean => {
+        cluster.lab.run("c", ["bash", "-c", `echo >/dev/udp/${cluster.guest.address}/9`]);
+        return story.countPackets("b").takenCount > takenCount + 20;
+      };
+      await cluster.waitFor("the guest takes packets at the target", hasTakenMany, MIGRATION_PATIENCE_MS);
+      expect(story.countPackets("b").sentCount).toBe(sentCount + 1); // The migrator's announcement.
+      await killTarget(story);
+    });
+    expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
+  }));
+
 test("a guest goes on where it was when the target or the source's agent dies before the record has changed", () =>
-  tellMigration(async (story) => {
+  withGuest(async (story) => {
     const untouched = await story.readLeftovers();
     const rows: readonly Row[] = [
       ...["disks", "memory", "preSwitchover", "loaded"].map((point): Row => [point, killTarget, "TargetLost"]),
@@ -29,7 +51,7 @@ test("a guest goes on where it was when the target or the source's agent dies be
   }));
 
 test("a guest that somebody lets go on in the switch is not taken from the state that the target has", () =>
-  tellMigration(async (story) => {
+  withGuest(async (story) => {
     await story.strikeAt("a", "loaded", async () => {
       await expect(story.source.execute("cont", {})).rejects.toThrow("not finalized");
       await story.source.execute("migrate_cancel", {});
@@ -39,22 +61,24 @@ test("a guest that somebody lets go on in the switch is not taken from the state
   }));
 
 test.each(["declared", "handedOver"])("the target goes on when the source's agent dies at %s", (point) =>
-  tellMigration(async (story) => {
+  withGuest(async (story) => {
     const { cluster } = story;
     await story.strikeAt("a", point, () => story.killAgent("a"));
     await story.hear();
     cluster.agents.a.start();
     expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
     await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
-  }),
+  }, { consumes: true }),
 );
 
 test("the target's next agent starts the guest that the record has given it", () =>
-  tellMigration(async (story) => {
+  withGuest(async (story) => {
     await story.strikeAt("b", "granted", () => replaceAgent(story, "b"));
     expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
     await story.cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
-  }));
+  }, { consumes: true }));
+
+});
 
 test("a target gives up when the migration is called off and its source is gone", () =>
   tellMigration(async (story) => {
@@ -67,32 +91,13 @@ test("a target gives up when the migration is called off and its source is gone"
     expect(cluster.podOf("b").isOver).toBe(true);
   }));
 
-test("a guest that runs ahead at the target is heard by nobody, and the source goes on in its place", () =>
-  tellMigration(async (story) => {
-    const { cluster } = story;
-    await story.strikeAt("a", "frozen", async () => {
-      // A closed port gets an answer, and only a QEMU whose guest runs takes more than a few packets.
-      const { takenCount } = story.countPackets("b");
-      const hasTakenMany = (): boolean => {
-        cluster.lab.run("c", ["bash", "-c", `echo >/dev/udp/${cluster.guest.address}/9`]);
-        return story.countPackets("b").takenCount > takenCount + 20;
-      };
-      await cluster.waitFor("the guest takes packets at the target", hasTakenMany, MIGRATION_PATIENCE_MS);
-      expect(story.countPackets("b").sentCount).toBe(1); // The migrator's announcement.
-      await killTarget(story);
-    });
-    expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
-  }));
-
-const isTooOld = (await readOwnQemuMajor()) < 9;
-
-(isTooOld ? test : test.skip)("a QEMU whose emulation would miss writes keeps its guest, and that is said", () =>
+test("this host's QEMU keeps its guest if its emulation would miss writes, as before 9.0", () =>
   tellMigration(
     async (story) => {
+      const major = await readOwnQemuMajor();
+      const blocked = { phase: "Stayed", reason: "MigrationBlocked", message: expect.stringContaining(`QEMU ${major}.`) };
       await story.order();
-      const message = expect.stringContaining("without KVM misses writes");
-      expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "MigrationBlocked", message });
+      expect(await story.readOutcome()).toMatchObject(major < 9 ? blocked : { phase: "Moved" });
     },
     { hasOwnQemu: true },
-  ),
-);
+  ));

@@ -1,14 +1,14 @@
 /** A standby that could not load the VM's state is not reported as protection: its CPU differs, or its QEMU hangs. */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { describe, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
-import { type Cluster, createCluster } from "../../lab/cluster.ts";
-import { isReadyOn, waitForGuest } from "../../lab/guest-health.ts";
-import { createLab, type Lab } from "../../lab/hosts.ts";
-import { provideImage } from "../../lab/images.ts";
-import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../../lab/load.ts";
-import { otherHost, placeGuest, type PairHost, type PlacedGuest } from "../../lab/placement.ts";
+import { type Cluster } from "../../lab/cluster.ts";
+import { isReadyOn } from "../../lab/guest-health.ts";
+import { type Lab } from "../../lab/hosts.ts";
+import { otherHost, type PairHost, type PlacedGuest } from "../../lab/placement.ts";
+import { countBoots, expectUnnoticed } from "../guest-story.ts";
+import { sharePair } from "../shared-pair.ts";
 
 const TIMEOUT_MS = 120_000;
 const CPU = "max,tsc-frequency=2099998000";
@@ -17,35 +17,21 @@ let lab: Lab;
 let cluster: Cluster;
 let guest: PlacedGuest;
 
+const withPair = sharePair({
+prepare: (story) => {
+({ lab, cluster, guest } = story);
+assignCpu("a", CPU);
+assignCpu("b", CPU);
+},
+});
+
 function assignCpu(host: PairHost, cpu: string): void {
   const path = join(lab.diskDirectory(host), "etc/assignments.json");
   writeFileSync(`${path}.new`, readFileSync(path, "utf8").replace(/"-cpu",\s*"[^"]*"/, `"-cpu", "${cpu}"`));
   renameSync(`${path}.new`, path);
 }
 
-beforeAll(async () => {
-  lab = await createLab({});
-  const image = await provideImage("busybox", () => undefined);
-  guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
-  cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a" });
-  assignCpu("a", CPU);
-  assignCpu("b", CPU);
-  cluster.start();
-  await waitForGuest(guest, TIMEOUT_MS);
-  await cluster.waitUntilProtected(TIMEOUT_MS);
-}, 3 * TIMEOUT_MS);
-
-afterAll(async () => {
-  await lab.destroy();
-});
-
-async function expectNoLossDuring(action: () => Promise<unknown>): Promise<void> {
-  const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 50, stallMs: TIMEOUT_MS });
-  await waitForReplies(witnesses, 6, TIMEOUT_MS);
-  await action();
-  await waitForReplies(witnesses, 6, TIMEOUT_MS);
-  expect(sumVerdicts(await stopWitnesses(witnesses))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
-}
+const expectNoLossDuring = (action: () => Promise<unknown>): Promise<void> => expectUnnoticed({ lab, cluster, guest }, action, { thinkMs: 50, stallMs: TIMEOUT_MS });
 
 async function failOver(from: PairHost): Promise<void> {
   await cluster.killQemu(from, guest.name);
@@ -53,27 +39,26 @@ async function failOver(from: PairHost): Promise<void> {
 }
 
 describe("a standby's CPU", () => {
-  async function restartStandby(cpu: string): Promise<void> {
-    assignCpu("b", cpu);
-    await cluster.waitFor("the agent has the change", ([view]) => view?.sides.b?.changePending === true, TIMEOUT_MS);
-    await cluster.killQemu("b", guest.name);
+  async function restartStandby(host: PairHost, cpu: string): Promise<void> {
+    assignCpu(host, cpu);
+    await cluster.waitFor("the agent has the change", ([view]) => view?.sides[host]?.changePending === true, TIMEOUT_MS);
+    await cluster.killQemu(host, guest.name);
     await cluster.waitFor("the standby is lost", ([view]) => view?.isProtected === false, TIMEOUT_MS);
   }
 
   test.each([
-    ["max,tsc-frequency=2099999000", /TSC frequency is 2099998 kHz on the primary and 2099999 kHz on the standby/],
-    ["Nehalem,tsc-frequency=2099998000", /CPU model is max .* on the primary and Nehalem .* on the standby/],
-    [`${CPU},popcnt=off`, /only the primary has the CPU feature CPUID.1.ECX bit 23/],
-  ])("%s is refused", async (cpu, message) => {
-    await restartStandby(cpu);
-    expect((await cluster.waitForWords("a", guest.name, message, TIMEOUT_MS)).isProtected).toBe(false);
-  });
-
-  test("that equals the primary's is accepted, and the failover loads", async () => {
-    await restartStandby(CPU);
+    ["max,tsc-frequency=2099999000", ["2099998", "2099999"]],
+    ["Nehalem,tsc-frequency=2099998000", ["max", "Nehalem"]],
+    [`${CPU},popcnt=off`, ["CPUID.1.ECX", "23"]],
+  ])("%s is refused, and the primary's is accepted", (cpu, names) => withPair(async ({ primary, standby }) => {
+    await restartStandby(standby, cpu);
+    const refused = await cluster.waitForProblem(primary, guest.name, { type: "InSync", names }, TIMEOUT_MS);
+    expect(refused.isProtected).toBe(false);
+    await restartStandby(standby, CPU);
     await cluster.waitUntilProtected(TIMEOUT_MS);
-    await expectNoLossDuring(() => failOver("a"));
-  });
+  }));
+
+  test("that equals the primary's loads the state in a failover", () => withPair(({ primary }) => expectNoLossDuring(() => failOver(primary))));
 });
 
 describe("a standby whose QEMU hangs", () => {
@@ -92,23 +77,22 @@ describe("a standby whose QEMU hangs", () => {
     return primary;
   }
 
-  test("is reported and replaced, and the next failover loads", () =>
-    expectNoLossDuring(async () => {
-      const message = /the standby cannot follow: its QEMU does not respond/;
-      await failOver(await hangStandby((primary) => cluster.waitForWords(primary, guest.name, message, TIMEOUT_MS)));
-    }));
+  test("is reported and replaced, and the next failover loads", () => withPair(() => expectNoLossDuring(async () => {
+      const problem = { type: "InSync", reason: "Unprotected", names: ["QEMU"] } as const;
+      await failOver(await hangStandby((primary) => cluster.waitForProblem(primary, guest.name, problem, TIMEOUT_MS)));
+    })));
 
-  test("is not given the VM by a switchover that comes before the hang is detected", () =>
-    expectNoLossDuring(async () => {
+  test("is not given the VM by a switchover that comes before the hang is detected", () => withPair(() => expectNoLossDuring(async () => {
       const primary = await hangStandby(async (host) => {
         expect(await cluster.switchOver(host, guest.name)).toMatchObject({ accepted: true });
       });
       expect((await cluster.readGuest(guest.name)).primary).toBe(primary);
-    }));
+    })));
 
-  test("in a failover is replaced, and the VM boots instead of staying down", async () => {
+  test("in a failover is replaced, and the VM boots instead of staying down", () => withPair(async () => {
+const bootsCount = countBoots(guest);
     const failed = await hangStandby((primary) => cluster.killQemu(primary, guest.name));
-    await cluster.waitFor("the VM has booted", () => isReadyOn(guest, otherHost(failed)), TIMEOUT_MS);
+    await cluster.waitFor("the VM has booted", () => countBoots(guest) > bootsCount && isReadyOn(guest, otherHost(failed)), TIMEOUT_MS);
     await expectNoLossDuring(() => cluster.waitUntilProtected(TIMEOUT_MS));
-  });
+  }));
 });

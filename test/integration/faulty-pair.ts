@@ -1,0 +1,35 @@
+/** A shared pair whose disks can be made to fail. */
+import { expect } from "@jest/globals";
+import { present } from "../../src/lib/assert.ts";
+import { compareDisks } from "../lab/disk-comparison.ts";
+import { FaultyDisk } from "../lab/faulty-disk.ts";
+import { type Witness } from "../lab/load.ts";
+import { type PairHost } from "../lab/placement.ts";
+import { expectUnnoticed, patienceMs } from "./guest-story.ts";
+import { type Pair, type PairOptions, sharePair } from "./shared-pair.ts";
+
+export type FaultyPair = Pair & {
+  readonly disks: Readonly<Record<PairHost, FaultyDisk>>;
+  readonly witnesses: readonly Witness[];
+};
+
+/** Each test runs under synced writes. Afterwards the guest is protected, no client has lost anything, and the disks are equal. */
+export function shareFaultyPair(): (body: (pair: FaultyPair) => Promise<void>, options?: PairOptions) => Promise<void> {
+  let disks: FaultyPair["disks"];
+  const withPair = sharePair({
+    options: { directDisk: true },
+    prepare: async ({ lab, guest }) => {
+      const insert = (host: PairHost): Promise<FaultyDisk> =>
+        FaultyDisk.insert(lab, host, present(guest.specs[host].disks[0], "a disk").path);
+      disks = { a: await insert("a"), b: await insert("b") };
+    },
+  });
+  return (body, options) =>
+    withPair(async (pair) => {
+      await expectUnnoticed(pair, async (witnesses) => {
+        await body({ ...pair, disks, witnesses });
+        await pair.cluster.waitUntilProtected(patienceMs);
+      }, { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs });
+      expect((await compareDisks(disks.a.path, disks.b.path, 10_000)).differingOffsets).toEqual([]);
+    }, options);
+}

@@ -1,0 +1,100 @@
+/** A guest runs at a second site: after a planned move, and from a point with its memory after the loss of its own site. */
+import { expect, test } from "@jest/globals";
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { join } from "node:path";
+import { present } from "../../src/lib/assert.ts";
+import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
+import { judgeGoingOn } from "../../src/recovery/vault/machine/boot-verdict.ts";
+import { type FarVault, openSecondSite, orderPoints, waitForNewPoints } from "../lab/far-vault.ts";
+import { askGuest } from "../lab/guest-acts.ts";
+import { guestPorts } from "../lab/guests.ts";
+import { type Lab } from "../lab/hosts.ts";
+import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
+import { ask } from "./guest-story.ts";
+import { sharePair } from "./shared-pair.ts";
+
+const patienceMs = 600_000;
+
+let vault: FarVault;
+const withPair = sharePair({
+  prepare: async ({ lab, guest }) => {
+    vault = await openSecondSite(lab, guest);
+  },
+});
+
+async function run<Verb extends keyof ControlResults>(verb: Verb, ...args: string[]): Promise<ControlResults[Verb]> {
+  return JSON.parse(await vault.ask(verb, ...args, "-o", "json")) as ControlResults[Verb];
+}
+
+test(
+  "a guest moves to another site without a loss, and returns by what has changed",
+  async () => {
+    await withPair(async ({ lab, cluster, guest }) => {
+      orderPoints(lab, guest.name, { vault, objectiveSeconds: 8 });
+      await waitForNewPoints(cluster, guest.name, 1, patienceMs / 2);
+      await writeNumber(lab, guest, "c", 1001);
+
+      const moved = await run("move", guest.name, "--reason", "repair", "--yes");
+      expect(moved).toMatchObject({ guest: guest.name, durationSeconds: expect.any(Number) });
+      await writeNumber(lab, guest, "q", 1002);
+
+      const returned = await run("return", guest.name, "--yes");
+      expect(returned).toMatchObject({ guest: guest.name, site: "here" });
+expect(returned.readBytes).toBeLessThan(returned.diskBytes);
+      await writeNumber(lab, guest, "c", 1003);
+      await cluster.waitUntilProtected(patienceMs / 2);
+      await waitForNewPoints(cluster, guest.name, 1, patienceMs / 2);
+
+      const disks = pairHosts.map((host) => readFileSync(present(guest.specs[host].disks[0], "a disk").path));
+      const { directory } = await vault.read(guest.name, disks[0]?.length ?? 0);
+      const newest = readFileSync(join(directory, "newest.raw"));
+      expect(disks.map((disk) => newest.equals(disk))).toEqual([true, true]);
+      for (const number of [1001, 1002, 1003]) {
+        expect(newest.includes(` ${number}\n`)).toBe(true);
+      }
+    });
+  },
+  patienceMs,
+);
+
+test("a guest goes on from a point with its memory, in a test and after the loss of its site", () =>
+  withPair(async (pair) => {
+      const { lab, cluster, guest } = pair;
+      const remembered = await ask(pair, "remember");
+      expect(remembered).toMatch(/^[0-9a-f]{40} /);
+
+      orderPoints(lab, guest.name, { vault, objectiveSeconds: 8, memory: { everyMinutes: 1 } });
+      await cluster.waitFor(
+        "a point with the guest's memory",
+        ([view]) =>
+          pairHosts
+            .flatMap((host) => view?.sides[host]?.recovery?.points ?? [])
+            .some(({ hasMemory }) => hasMemory === true),
+        patienceMs / 2,
+      );
+      await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+
+      const [listed] = await run("points", guest.name);
+      const point = present(listed?.points.find(({ hasMemory }) => hasMemory === true), "a point with memory");
+      const wanted = [guest.name, "--point", String(point.number)] as const;
+      // Only the message tells a guest that resumed from one that booted.
+      const signs = { console: "", hasAgentAnswered: false, portAnswer: "none", hasPanicked: false, resetsCount: 0 } as const;
+const message = judgeGoingOn(signs, Infinity)?.message;
+      expect(await run("test", ...wanted)).toMatchObject({ result: "Passed", message });
+
+      const started = await run("start", ...wanted, "--reason", "power loss", "--yes", "--force-owner");
+      expect(started.memory).toBeNull();
+      const far = { execute: (_: "c", command: readonly string[]) => lab.execute("q", command) };
+      expect(await askGuest(far, guest, "recall", patienceMs / 2)).toBe(remembered);
+      await vault.ask("stop", guest.name, "--force", "--yes");
+  }, { consumes: true }), patienceMs);
+
+/** It is on the guest's disk when this resolves. Asks for as long as nobody listens. */
+async function writeNumber(lab: Lab, { address }: PlacedGuest, host: "c" | "q", number: number): Promise<void> {
+  const dial = `exec 3<>/dev/tcp/${address}/${guestPorts.synced} || exit 0; echo ${number} >&3; timeout 20 head -n 1 <&3`;
+  for (let answer = ""; !answer.startsWith(`${number} `);) {
+    answer = await lab.execute(host, ["timeout", "60", "bash", "-c", `{ ${dial}; exit 0; } 2>/dev/null`]);
+    await sleep(200);
+  }
+}
