@@ -9,6 +9,7 @@ JEST := $(QUIET) --experimental-vm-modules node_modules/jest/bin/jest.js \
   -c config/tools/jest.mjs
 DEPCRUISE := $(NODEJS) node_modules/dependency-cruiser/bin/dependency-cruiser.mjs \
   --config config/tools/dependency-cruiser.mjs --output-type err-long
+RUNNER := $(QUIET) test/main.ts
 LAB := $(NODEJS) test/lab/kubernetes/lab-command.ts
 PRETTIER := $(NODEJS) node_modules/prettier/bin/prettier.cjs --config config/tools/prettier.json --log-level warn
 SHELL_SCRIPTS := .ci/run config/tools/setup.sh config/tools/packages.sh test/lab/debian-mirror.sh test/lab/qemu10.sh \
@@ -33,15 +34,13 @@ endif
 NEEDS_hosts := for-debian-guest
 NEEDS_disaster := for-debian-guest
 NEEDS_existing := modules
-NEEDS_e2e := $(if $(filter existing,$(CLUSTER)),modules,for-lab for-kvm for-images)
-LONG_STAGES := integration-long e2e e2e-long kvm kvm-6.1
 NETWORK ?= replication
 
 .DEFAULT_GOAL := help
 .PHONY: help setup modules build pages pictures generate format lint unit test sim model soak points demo traces bench clean \
   recordings package lab-binaries kubernetes kvm e2e for-unit named-setups $(SETUPS) \
   release github-shards github-release \
-  lab lab-down lab-power-off lab-power-on lab-cut-link \
+  shard shards test-changed test-all test-status lab lab-down lab-power-off lab-power-on lab-cut-link \
   lab-mend-link lab-api-outage \
   lab-frail-disks lab-fail-disk lab-mend-disk
 
@@ -55,11 +54,29 @@ help: ## Print this list
 demo: $(or $(NEEDS_$(CHAPTER)),for-demo) ## Show how a guest survives a power loss (3 min); CHAPTER=hosts, maintenance, ...
 	@$(QUIET) test/demo/chapters/$(CHAPTER).ts
 
-test: setup ## Run all checks but the long ones of e2e and kvm (45 min)
-	@$(NODEJS) test/main.ts
+test: modules ## Test that a VM survives the loss of its node, from units to a cluster (10 min, as root)
+	@$(RUNNER) run test
 
-unit: for-unit ## Run the tests that need no lab (5 min, some need root, QEMU and etcd); TEST=PATH for one file or folder
-	@$(if $(TEST),$(JEST) $(TEST),$(NODEJS) test/main.ts unit)
+unit: for-unit ## Run the tests that need only Node (3 min, no root); TEST=PATH for any one file or folder
+	@$(if $(TEST),$(JEST) $(TEST),$(NODEJS) test/runner/unit.ts)
+
+##@ All other tests, in shards of under 30 minutes
+
+shard: modules ## Run the shard NAME=hosts, and record a pass in test/results; RECORD=no leaves the checkout as it is
+	@$(RUNNER) $(if $(filter no,$(RECORD)),run,record) $(NAME)
+
+test-changed: modules ## Run the shards whose inputs changed since they last passed
+	@$(RUNNER) changed
+
+test-all: modules ## Run every shard (hours); resumes a run that failed or was interrupted
+	@$(RUNNER) all
+
+test-status: modules ## Show when each shard last passed, and whether its inputs changed since
+	@$(RUNNER) status
+
+shards: ## Print the names of the shards as JSON, for a job matrix
+	@$(SETUP) modules >&2
+	@$(RUNNER) list
 
 ##@ Check a change
 
@@ -95,14 +112,14 @@ model: modules ## Explore every order of events of a small pair and its quorum (
 traces: modules ## Replay the traces of make soak and make demo through the state machine (1 min)
 	@$(NODEJS) test/traces/main.ts build
 
-kubernetes: for-lab ## Test custom resources, chart and operator on a real API server (2 min)
-	@$(NODEJS) test/main.ts kubernetes
+kubernetes: modules ## Run the shard api: chart, controllers and CLI on a real API server
+	@$(RUNNER) record api
 
-kvm: for-kvm ## Test checkpoints, memory and takeovers on KVM, in an emulated machine (1 hour); TEST=FILE for one file
-	@$(if $(TEST),bash test/kvm/machine/run.sh $(TEST),$(NODEJS) test/main.ts kvm kvm-6.1)
+kvm: for-kvm ## Run the shards kvm-* on KVM, in an emulated machine (over 1 hour); TEST=FILE for one file
+	@$(if $(TEST),bash test/kvm/machine/run.sh $(TEST),$(RUNNER) record kvm)
 
-e2e: $(NEEDS_e2e) ## Test every fault of a cluster of three nodes (hours); CLUSTER=existing uses your cluster
-	@$(QUIET) $(if $(filter existing,$(CLUSTER)),test/demo/chapters/existing.ts --faults all,test/main.ts $(LONG_STAGES))
+e2e: modules ## The same as test-all; CLUSTER=existing tests every fault on your own cluster instead
+	@$(if $(filter existing,$(CLUSTER)),$(QUIET) test/demo/chapters/existing.ts --faults all,$(RUNNER) all)
 
 soak: for-hosts ## Test real guests with random faults, KILLS=30 of them (2 min); SEED=N repeats the choices of a run
 	@$(NODEJS) test/soak/main.ts --vault --kills $(KILLS) $(if $(SEED),--seed $(SEED))

@@ -1,0 +1,63 @@
+/** Turns what Jest writes with `--json` into one result for each file. */
+import { z } from "zod";
+import { type SeenTest } from "../fault-table.ts";
+
+export type TestResult = SeenTest & { readonly message: string };
+
+/** The result of a test file, or of a script, which counts as one test. */
+export type FileResult = {
+  readonly file: string;
+  readonly seconds: number;
+  readonly tests: readonly TestResult[];
+  /** The failures of the first run, if the file then passed alone. */
+  readonly flaky?: readonly TestResult[];
+};
+
+const fileSchema = z.object({
+  name: z.string(),
+  status: z.string(),
+  message: z.string(),
+  startTime: z.number(),
+  endTime: z.number(),
+  assertionResults: z.array(
+    z.object({ fullName: z.string(), status: z.string(), failureMessages: z.array(z.string()).nullish() }),
+  ),
+});
+const summarySchema = z.object({ testResults: z.array(fileSchema) });
+
+export const listFailures = ({ tests }: FileResult): TestResult[] => tests.filter(({ status }) => status === "failed");
+
+/** A skipped test does not pass: it would hide a missing program. */
+export const hasPassed = ({ tests }: FileResult): boolean => tests.every(({ status }) => status === "passed");
+
+/** A check that is no Jest test. It passed if there is no `error`. */
+export const resultOfCheck = (file: string, seconds: number, error: string | undefined): FileResult => ({
+  file,
+  seconds,
+  tests: [{ name: "(as a whole)", status: error === undefined ? "passed" : "failed", message: error ?? "" }],
+});
+
+/** `summary` is undefined if Jest wrote none. Every one of `files` gets a result. */
+export function parseJestResults(summary: unknown, files: readonly string[]): FileResult[] {
+  const reported = summarySchema.safeParse(summary).data?.testResults ?? [];
+  return files.map((file) => {
+    // By suffix, because the checkout has another path in the KVM machine.
+    const found = reported.find(({ name }) => name.endsWith(`/${file}`));
+    return found === undefined ? resultOfCheck(file, 0, "Jest reported no result") : parseFile(file, found);
+  });
+}
+
+function parseFile(file: string, reported: z.output<typeof fileSchema>): FileResult {
+  const tests = reported.assertionResults.map(
+    ({ fullName, status, failureMessages }): TestResult => ({
+      name: fullName,
+      status: status === "passed" || status === "failed" ? status : "skipped",
+      message: (failureMessages ?? []).join("\n"),
+    }),
+  );
+  // The file did not load, its worker died, or an afterAll hook failed.
+  if (reported.status === "failed" && !tests.some(({ status }) => status === "failed")) {
+    tests.push(...resultOfCheck(file, 0, reported.message).tests);
+  }
+  return { file, seconds: (reported.endTime - reported.startTime) / 1000, tests };
+}

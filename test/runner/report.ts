@@ -1,0 +1,74 @@
+/** The text at the end of a run. It repeats every failure, because CI keeps only the head and the tail of the output. */
+import { stripVTControlCharacters } from "node:util";
+import { faultTable, judgeFault } from "../fault-table.ts";
+import { type FileResult, hasPassed } from "./jest-results.ts";
+import { type ShardRecord } from "./records.ts";
+
+export type ShardResult = { readonly name: string; readonly seconds: number; readonly files: readonly FileResult[] };
+
+const SHARD_BUDGET_SECONDS = 30 * 60;
+/** All messages together get about so many lines; each has at least two. */
+const MESSAGE_LINES = 40;
+const MESSAGE_COLUMNS = 200;
+
+export function print(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
+
+/** The last line is `N passed, N failed`, which scripts read. */
+export function describeRun(shards: readonly ShardResult[]): string[] {
+  const files = shards.flatMap((shard) => shard.files);
+  const rows = shards.map(({ name, seconds, files }) => {
+    const verdict = files.every(hasPassed) ? "passed" : "FAILED";
+    return `${name.padEnd(20)} ${verdict}  ${describeDuration(seconds)}  ${describeCounts(files)}`;
+  });
+  return [...describeFaults(files), ...describeProblems(files), "", ...rows, "", describeCounts(files)];
+}
+
+export function describeStatus(name: string, record: ShardRecord | undefined, inputs: string): string {
+  if (record === undefined) {
+    return `${name.padEnd(20)} unknown`;
+  }
+  const { commit, date, seconds, flaky } = record;
+  const columns = [record.inputs === inputs ? "passed" : "stale ", date, commit, describeDuration(seconds)];
+  return `${name.padEnd(20)} ${[...columns, ...flaky.map((file) => `flaky: ${file}`)].join("  ")}`;
+}
+
+function describeDuration(seconds: number): string {
+  const warning = seconds > SHARD_BUDGET_SECONDS ? " (too long: split this shard)" : "";
+  return `${(seconds / 60).toFixed(1).padStart(4)} min${warning}`;
+}
+
+function describeCounts(files: readonly FileResult[]): string {
+  const tests = files.flatMap((file) => file.tests);
+  const passed = tests.filter(({ status }) => status === "passed").length;
+  return `${passed} passed, ${tests.length - passed} failed`;
+}
+
+function describeFaults(files: readonly FileResult[]): string[] {
+  const tests = files.flatMap((file) => file.tests);
+  const lines = faultTable.flatMap((row) => {
+    const verdict = judgeFault(row, tests);
+    return verdict === "not run" ? [] : [`${verdict.padEnd(5)} ${row.fault.padEnd(58)} ${row.answer}`];
+  });
+  return lines.length === 0 ? [] : ["\n=== faults", ...lines];
+}
+
+function describeProblems(files: readonly FileResult[]): string[] {
+  const problems = files.flatMap(({ file, tests, flaky = [] }) => [
+    ...flaky.map(({ name, message }) => ({ title: `FLAKY ${file}: ${name}`, message })),
+    ...tests
+      .filter(({ status }) => status !== "passed")
+      .map(({ name, status, message }) => ({ title: `${status.toUpperCase()} ${file}: ${name}`, message })),
+  ]);
+  const share = Math.max(2, Math.floor(MESSAGE_LINES / Math.max(2, problems.length)));
+  const lines = problems.flatMap(({ title, message }) => [
+    title,
+    ...stripVTControlCharacters(message)
+      .split("\n")
+      .filter((line) => line.trim() !== "" && !/^\s+at .*(node_modules|node:|<anonymous>)/.test(line))
+      .slice(0, share)
+      .map((line) => `    ${line.slice(0, MESSAGE_COLUMNS)}`),
+  ]);
+  return lines.length === 0 ? [] : ["\n=== failed, skipped and flaky tests", ...lines];
+}

@@ -1,0 +1,52 @@
+/** What a shard consists of, and which files it runs and depends on. The shards themselves are in test/shards.ts. */
+import { globSync } from "node:fs";
+import { resolve } from "node:path";
+
+export const checkout = resolve(import.meta.dirname, "../..");
+
+export type JestStep = {
+  readonly name: string;
+  /** Glob patterns, without the suffix `.test.ts`. */
+  readonly files: readonly string[];
+  readonly except?: readonly string[];
+  /** The default is 2, because a test mostly waits for a VM to boot or for a copy to finish. */
+  readonly workers?: number;
+  readonly env?: Readonly<Record<string, string>>;
+  /** Runs in the emulated machine of test/kvm/machine. */
+  readonly onKvm?: true;
+  /** The files belong to another step, and run here again on another platform. */
+  readonly isRepeat?: true;
+};
+
+export type ScriptStep = {
+  readonly name: string;
+  /** The arguments of Node. */
+  readonly script: readonly string[];
+  /** Starts with the shard's first step, at low priority. */
+  readonly inBackground?: true;
+};
+
+export type Step = JestStep | ScriptStep;
+
+export type Shard = {
+  readonly name: string;
+  /** The make targets that install what the shard needs. */
+  readonly setup: readonly string[];
+  /** Prefixes of the paths that cannot change its result. Every other file is an input, so a new folder selects all shards. */
+  readonly ignores: readonly string[];
+  readonly steps: readonly Step[];
+};
+
+export const findTestFiles = (patterns: readonly string[], root = checkout): string[] =>
+  globSync(
+    patterns.map((pattern) => `${pattern}.test.ts`),
+    { cwd: root },
+  ).sort();
+
+export function listStepFiles(step: Step, root = checkout): string[] {
+  if ("script" in step) {
+    return [];
+  }
+  const excluded = new Set(findTestFiles(step.except ?? [], root));
+  return findTestFiles(step.files, root).filter((file) => !excluded.has(file));
+}

@@ -1,0 +1,61 @@
+/** The runner with a real Jest, on small test files that pass, fail, skip and crash. */
+import { afterAll, expect, test } from "@jest/globals";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { hasPassed } from "./jest-results.ts";
+import { runCommand, type RunCommand } from "./processes.ts";
+import { describeRun } from "./report.ts";
+import { runTestFiles } from "./steps.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "twinrun-runner-"));
+afterAll(() => {
+  rmSync(folder, { recursive: true });
+});
+
+const runInFolder: RunCommand = (command) =>
+  runCommand(
+    command.map((word) =>
+      word
+        .replace("config/tools/jest.mjs", JSON.stringify({ rootDir: folder, transform: {}, watchman: false }))
+        .replace(/^\w+[.]test[.]js$/, (name) => join(folder, name)),
+    ),
+    { capture: true },
+  );
+
+async function runSamples(samples: Record<string, string>) {
+  const countRun = `const fs = require("fs"); fs.appendFileSync(__filename + ".runs", "x");`;
+  for (const [name, code] of Object.entries(samples)) {
+    writeFileSync(join(folder, `${name}.test.js`), `${countRun}\n${code}`);
+  }
+  const names = Object.keys(samples).map((name) => `${name}.test.js`);
+  const files = await runTestFiles({ name: "samples", files: [], workers: 1 }, names, runInFolder);
+  return {
+    passed: files.map(hasPassed),
+    runs: names.map((name) => readFileSync(join(folder, `${name}.runs`)).length),
+    report: describeRun([{ name: "samples", seconds: 1, files }]),
+  };
+}
+
+test("a failed file runs once more and is named as flaky if it passes; a skipped test fails", async () => {
+  const { passed, runs, report } = await runSamples({
+    good: `test("a", () => {});`,
+    flaky: `test("b", () => expect(fs.statSync(__filename + ".runs").size).toBe(2));`,
+    bad: `test("c", () => expect(1).toBe(2));`,
+    skipping: `test.skip("d", () => {});`,
+    unloadable: `throw new Error("e");`,
+  });
+  expect(passed).toEqual([true, true, false, false, false]);
+  expect(runs).toEqual([1, 2, 2, 1, 2]);
+  expect(report.flatMap((line) => /^[A-Z]+ \w+/.exec(line) ?? [])).toEqual([
+    "FLAKY flaky",
+    "FAILED bad",
+    "SKIPPED skipping",
+    "FAILED unloadable",
+  ]);
+  expect(report.at(-1)).toBe("2 passed, 3 failed");
+});
+
+test("a Jest that exits without results fails, also with status 0", async () => {
+  expect((await runSamples({ exiting: `process.exit(0);` })).passed).toEqual([false]);
+});

@@ -1,0 +1,56 @@
+/** Runs one step of a shard. */
+import { mkdtempDisposableSync, readFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type FileResult, hasPassed, listFailures, parseJestResults, resultOfCheck } from "./jest-results.ts";
+import { type RunCommand } from "./processes.ts";
+import { type JestStep, type ScriptStep } from "./shard.ts";
+
+const jest = [
+  ...[process.execPath, "--disable-warning=ExperimentalWarning", "--experimental-vm-modules"],
+  ...["node_modules/jest/bin/jest.js", "-c", "config/tools/jest.mjs"],
+];
+
+/** A script is not run again: a violation that the soak or the simulation found once is a bug. */
+export async function runScript({ name, script, inBackground }: ScriptStep, run: RunCommand): Promise<FileResult> {
+  const capture = inBackground === true;
+  const exit = await run([...(capture ? ["nice"] : []), process.execPath, ...script], { capture });
+  process.stdout.write(exit.output);
+  const error = `node ${script.join(" ")} exited with status ${exit.status}`;
+  return resultOfCheck(name, exit.seconds, exit.status === 0 ? undefined : error);
+}
+
+/** Runs `files` together, and then each failed one once more, alone. */
+export async function runTestFiles(step: JestStep, files: readonly string[], run: RunCommand): Promise<FileResult[]> {
+  const results: FileResult[] = [];
+  for (const first of await runJest(step, files, run)) {
+    const flaky = listFailures(first);
+    if (flaky.length === 0 || !files.includes(first.file)) {
+      results.push(first);
+      continue;
+    }
+    const second = await runJest(step, [first.file], run);
+    results.push(...(second.every(hasPassed) ? second.map((result) => ({ ...result, flaky })) : [first]));
+  }
+  return results;
+}
+
+async function runJest(step: JestStep, files: readonly string[], run: RunCommand): Promise<FileResult[]> {
+  using scratch = mkdtempDisposableSync(join(tmpdir(), "twinrun-jest-"));
+  const summary = join(scratch.path, "summary.json");
+  const program = step.onKvm ? ["bash", "test/kvm/machine/run.sh"] : [...jest, `--maxWorkers=${step.workers ?? 2}`];
+  // A test that timed out keeps running, and without --forceExit Jest would wait for it.
+  const options = ["--runTestsByPath", "--ci", "--json", `--outputFile=${summary}`, "--forceExit"];
+  const { status } = await run([...program, ...files, ...options], { env: { ...step.env } });
+  const results = parseJestResults(readJson(summary), files);
+  const isUnexplained = status !== 0 && results.every(hasPassed);
+  return isUnexplained ? [...results, resultOfCheck(step.name, 0, `Jest exited with status ${status}`)] : results;
+}
+
+function readJson(path: string): unknown {
+  try {
+    return JSON.parse(readFileSync(path, "utf8"));
+  } catch {
+    return undefined; // Jest died before it wrote the file.
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * Every test, in shards of under 30 minutes on two cores. Each test file belongs to exactly one (test/runner/shard.test.ts).
+ * test/results has the times of the slow files, by which a shard can be split.
+ */
+import { type JestStep, type Shard } from "./runner/shard.ts";
+
+/** Groups of paths that a shard can ignore. */
+const manual = ["docs/", "README.md", "CONTRIBUTING.md", "charts/twinrun/README.md"];
+const tooling = [".ci/", ".github/", "config/tools/eslint.mjs", "test/bench/", "test/bugs/"];
+const kvmMachine = ["test/kvm/"];
+const webPages = ["src/ui/web/", "test/console/"];
+const clusterTests = ["test/e2e/"];
+const installation = ["charts/", "crds/", "config/kustomize/", "test/chart/", "test/kubernetes/"];
+const engine = ["src/replication/engine/", "src/platform/memory/shim/"];
+
+const notInProduct = [...manual, ...tooling, ...kvmMachine];
+const notOnKvm = [...manual, ...tooling, ...webPages, ...clusterTests, ...installation];
+const notOnHosts = [...notOnKvm, ...kvmMachine];
+const notOnCluster = [...notInProduct, ...webPages];
+
+/** In these places, a file that needs more than Node is named `*.system.test.ts`. */
+const withoutLab = [
+  "src/**/*",
+  "test/*",
+  "test/{demo,fuzz,golden,model,monitoring,runner,scenario,sim,soak,traces}/**/*",
+];
+const systemFiles = withoutLab.map((pattern) => `${pattern}.system`);
+
+export const unitTests: JestStep = { name: "unit", files: withoutLab, except: systemFiles, env: { TWINRUN_UNIT: "1" } };
+
+const essentialFiles = [
+  "src/replication/engine/session/replication.system",
+  "test/sim/sim.system",
+  "test/contract/qemu-checkpoint",
+  "test/integration/standby-memory",
+  "test/kubernetes/{custom-resources,operator}",
+  "test/chart/templates",
+];
+const essentialFaults = [
+  ...["killPrimaryQemu", "killPrimaryEngine", "killPrimaryAgent", "powerOffPrimary", "powerOffStandby", "cutBothLinks"],
+  ...["isolateStandby", "stopQuorum", "switchOver", "failPrimaryWrites", "failStandbyWrites", "leasedPowerOffPrimary"],
+];
+
+/** `make test`: a node dies, and no reply is lost. Its budget is 10 minutes. */
+const essential: Shard = {
+  name: "test",
+  setup: ["for-lab", "for-qemu10"],
+  ignores: [],
+  steps: [
+    unitTests,
+    { name: "replication and API", files: essentialFiles },
+    { name: "faults", script: ["test/soak/main.ts", "--each", essentialFaults.join(), "--directory", "build/faults"] },
+    { name: "traces", script: ["test/traces/main.ts", "build/faults"] },
+    { name: "cluster", files: ["test/e2e/power-loss"], workers: 1 },
+  ],
+};
+
+const api: Shard = {
+  name: "api",
+  setup: ["for-lab", "for-prometheus"],
+  ignores: [...tooling, ...kvmMachine, ...webPages],
+  steps: [
+    {
+      name: "API server, chart and lab",
+      files: ["test/{kubernetes,chart}/*", "test/lab/kubernetes/**/*"],
+      except: [...essentialFiles, "test/lab/kubernetes/lab-command"],
+    },
+  ],
+};
+
+/** Files that follow each other share their cluster if they install the same (test/e2e/shared-cluster.ts). */
+const onCluster = (name: string, files: string[], setup: string[] = [], ignores = notOnCluster): Shard => ({
+  name,
+  setup: ["for-lab", ...setup],
+  ignores,
+  steps: [{ name: "cluster", files: files.map((file) => `test/e2e/${file}`), workers: 1 }],
+});
+
+/** What `.ci/run` runs after `make lint` and `make test`. All of it together has 50 minutes. */
+const inCi: readonly Shard[] = [
+  {
+    name: "system",
+    setup: ["for-system", "for-s3", "for-prometheus"],
+    ignores: [...kvmMachine, ...webPages, ...clusterTests],
+    steps: [
+      { name: "simulation", script: ["test/sim/main.ts", "--seeds", "10000"], inBackground: true },
+      { name: "units with programs", files: systemFiles, except: essentialFiles },
+    ],
+  },
+  {
+    name: "hosts",
+    setup: ["for-contract", "for-system", "for-debian-guest"],
+    ignores: notOnHosts,
+    steps: [
+      { name: "model", script: ["test/model/main.ts"], inBackground: true },
+      { name: "VMs", files: ["test/{contract,integration,lab,lab/clients}/*"], except: essentialFiles },
+      // A fixed seed, so that a result belongs to its inputs. `make soak` draws new ones.
+      { name: "soak", script: ["test/soak/main.ts", "--kills", "20", "--seed", "279590", "--directory", "build/soak"] },
+      { name: "traces", script: ["test/traces/main.ts", "build/soak"] },
+    ],
+  },
+  api,
+  {
+    name: "clients",
+    setup: ["for-browser", "for-hosts", "for-api"],
+    ignores: kvmMachine,
+    steps: [{ name: "console, packages and release tools", files: ["test/{console,packages,release}/*"] }],
+  },
+  onCluster("cluster-faults", ["faults"]),
+];
+
+const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notice,loud-guest,git-install}"];
+
+const long: readonly Shard[] = [
+  {
+    name: "api-oldest",
+    setup: ["for-oldest-api", "for-hosts"],
+    ignores: api.ignores,
+    steps: [
+      {
+        name: "oldest supported Kubernetes",
+        files: ["test/kubernetes/*", "test/chart/{hook-plugin,platforms,rights}"],
+        env: { TWINRUN_KUBERNETES: "oldest" },
+        isRepeat: true,
+      },
+    ],
+  },
+  {
+    name: "hosts-long",
+    setup: ["for-contract"],
+    ignores: notOnHosts,
+    steps: [{ name: "VMs", files: ["test/integration/long/*"], except: monitoringOnHosts, workers: 1 }],
+  },
+  {
+    name: "hosts-monitoring",
+    setup: ["for-hosts", "for-prometheus"],
+    ignores: notOnHosts,
+    steps: [{ name: "VMs", files: monitoringOnHosts, workers: 1 }],
+  },
+  {
+    name: "console-states",
+    setup: ["for-browser"],
+    ignores: [...notInProduct, ...engine],
+    steps: [{ name: "every state of every page", files: ["test/e2e/long/console-{states,transfer-states}"] }],
+  },
+  onCluster("cluster-operations", ["long/{high-availability,maintenance,groups,dying-operator}"]),
+  onCluster("cluster-hardware", ["long/{disk-faults,block-volumes,pod-disks,rare-faults}"]),
+  onCluster("cluster-users", ["long/{users,import-export,smoke-test,standby-replacement,lease-store}"], ["for-system"]),
+  onCluster("cluster-live", ["long/live-protection{,-faults}"]),
+  onCluster("cluster-monitoring", ["long/{monitoring,watchdog}"], ["for-prometheus"]),
+  onCluster("cluster-recovery", ["long/{disaster-recovery,chart-vault}"], ["for-images"]),
+  onCluster("cluster-sites", ["long/split-site", "../lab/kubernetes/lab-command"], ["for-demo", "for-prometheus"]),
+  onCluster("cluster-chart", ["long/{chart,hook-plugin}"]),
+  onCluster("cluster-console", ["long/{console,newcomer}"], ["for-browser"], notInProduct),
+  onCluster("upgrade", ["long/upgrade"]),
+  onCluster("release", ["long/first-evening"], ["for-images"], [...tooling, ...kvmMachine]),
+];
+
+const onKvm = (name: string, ...steps: JestStep[]): Shard => ({
+  name,
+  setup: ["for-kvm"],
+  ignores: notOnKvm,
+  steps: steps.map((step) => ({ ...step, onKvm: true })),
+});
+const onLinux61 = { KERNEL: "bookworm" };
+
+const kvm: readonly Shard[] = [
+  onKvm(
+    "kvm-memory",
+    { name: "trackers", files: ["test/kvm/host-writes"] },
+    { name: "trackers on Linux 6.1", files: ["test/kvm/host-writes"], env: onLinux61, isRepeat: true },
+    { name: "shim", files: ["src/platform/memory/qemu.system"], isRepeat: true },
+  ),
+  onKvm("kvm-checkpoint", { name: "checkpoints", files: ["test/contract/qemu-checkpoint"], isRepeat: true }),
+  onKvm("kvm-takeover", { name: "takeover", files: ["test/integration/standby-memory"], isRepeat: true }),
+  onKvm("kvm-swap", { name: "takeover on Linux 6.1", files: ["test/kvm/swapping-hosts"], env: onLinux61 }),
+  onKvm("kvm-live", { name: "live protection", files: ["test/kvm/live-protection"] }),
+];
+
+export const shards: readonly Shard[] = [essential, ...inCi, ...long, ...kvm];
+
+export const shardGroups: ReadonlyMap<string, readonly Shard[]> = new Map([
+  ["ci", inCi],
+  ["kvm", kvm],
+]);
