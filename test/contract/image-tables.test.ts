@@ -95,7 +95,9 @@ describe("what qemu-img writes is read as the disk that it was made of", () => {
   ])("%s", async (options) => {
     const image = convert(options);
     expect((await readAll(image)).equals(disk)).toBe(true);
-    await expect(open(image.subarray(0, Math.floor(image.length * 0.6)))).rejects.toMatchObject({ detail: { code: "Damaged" } });
+    await expect(open(image.subarray(0, Math.floor(image.length * 0.6)))).rejects.toMatchObject({
+      detail: { code: "Damaged" },
+    });
   });
 
   test.each([
@@ -116,7 +118,9 @@ describe("what is refused", () => {
   });
 
   test("a stream without its footer", async () => {
-    await expect(open((await write("vmdk", disk)).subarray(0, -1_024))).rejects.toMatchObject({ detail: { code: "Damaged" } });
+    await expect(open((await write("vmdk", disk)).subarray(0, -1_024))).rejects.toMatchObject({
+      detail: { code: "Damaged" },
+    });
   });
 
   test("a table that names one cluster again and again, and a directory that does so with a table", async () => {

@@ -65,62 +65,63 @@ async function untilIdle(checkpointer: Checkpointer): Promise<void> {
 }
 
 describe.each(builds)("$name with Linux", (build) => {
-const withLinux = shareFixture<GuestQemu>(async (body) => {
-  const directory = mkdtempSync(join(tmpdir(), "twinrun-checkpoint-"));
-  const extra = ["-device", "VGA", "-qmp", `unix:${directory}/other,server=on,wait=off`];
-  let guest: GuestQemu | undefined;
-  try {
-    guest = await GuestQemu.start({ build, directory, machine: "q35", load: ["disk", "memory"], extra });
-    await guest.waitForTick(5);
-    await body(guest);
-  } finally {
-    await guest?.kill();
-    rmSync(directory, { recursive: true });
-  }
-});
-
-  test("neither QEMU nor the guest writes memory between the stop and the end of the save", () => withLinux(async (guest) => {
-    const checkpointer = await openCheckpointer(guest);
-    const state = Buffer.alloc(STATE_BYTES_MAX);
-    let before: Buffer = Buffer.alloc(0);
-    let during: Buffer = Buffer.alloc(0);
-    for (let round = 0; round < 8; round++) {
-      await sleep(60);
-      let tick = 0;
-      await checkpointer.capture(() => {
-        before = readGuestMemory(guest);
-        tick = guest.lastTick();
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30); // QEMU gathers its state meanwhile.
-        during = readGuestMemory(guest);
-        expect(guest.lastTick()).toBe(tick);
-      }, state);
-      expect(during.equals(before)).toBe(true);
-      await guest.waitForTick(tick + 2); // It runs again.
-      expect(readGuestMemory(guest).equals(before)).toBe(false);
+  const withLinux = shareFixture<GuestQemu>(async (body) => {
+    const directory = mkdtempSync(join(tmpdir(), "twinrun-checkpoint-"));
+    const extra = ["-device", "VGA", "-qmp", `unix:${directory}/other,server=on,wait=off`];
+    let guest: GuestQemu | undefined;
+    try {
+      guest = await GuestQemu.start({ build, directory, machine: "q35", load: ["disk", "memory"], extra });
+      await guest.waitForTick(5);
+      await body(guest);
+    } finally {
+      await guest?.kill();
+      rmSync(directory, { recursive: true });
     }
-  }));
+  });
 
-  test("a guest that somebody else resumes during a checkpoint stands still until its end", () => withLinux(async (guest) => {
-    const other = await connectWithRetry(join(guest.directory, "other"), { withinMs: 10_000 });
-    cleanUps.push(() => {
-      other.close();
-    });
-    const checkpointer = await openCheckpointer(guest);
-    const state = Buffer.alloc(STATE_BYTES_MAX);
-    for (let round = 0; round < 8; round++) {
-      const answers: Promise<unknown>[] = [];
-      await checkpointer.capture(() => {
-        // As virt-launcher does once a user has un-paused the guest: KubeVirt's monitor is another.
-        answers.push(other.execute("cont", {}));
-        const before = readGuestMemory(guest);
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
-        expect(readGuestMemory(guest).equals(before)).toBe(true);
-      }, state);
-      await Promise.all(answers);
-      await guest.waitForTick(guest.lastTick() + 2);
-    }
-  }));
+  test("neither QEMU nor the guest writes memory between the stop and the end of the save", () =>
+    withLinux(async (guest) => {
+      const checkpointer = await openCheckpointer(guest);
+      const state = Buffer.alloc(STATE_BYTES_MAX);
+      let before: Buffer = Buffer.alloc(0);
+      let during: Buffer = Buffer.alloc(0);
+      for (let round = 0; round < 8; round++) {
+        await sleep(60);
+        let tick = 0;
+        await checkpointer.capture(() => {
+          before = readGuestMemory(guest);
+          tick = guest.lastTick();
+          Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30); // QEMU gathers its state meanwhile.
+          during = readGuestMemory(guest);
+          expect(guest.lastTick()).toBe(tick);
+        }, state);
+        expect(during.equals(before)).toBe(true);
+        await guest.waitForTick(tick + 2); // It runs again.
+        expect(readGuestMemory(guest).equals(before)).toBe(false);
+      }
+    }));
 
+  test("a guest that somebody else resumes during a checkpoint stands still until its end", () =>
+    withLinux(async (guest) => {
+      const other = await connectWithRetry(join(guest.directory, "other"), { withinMs: 10_000 });
+      cleanUps.push(() => {
+        other.close();
+      });
+      const checkpointer = await openCheckpointer(guest);
+      const state = Buffer.alloc(STATE_BYTES_MAX);
+      for (let round = 0; round < 8; round++) {
+        const answers: Promise<unknown>[] = [];
+        await checkpointer.capture(() => {
+          // As virt-launcher does once a user has un-paused the guest: KubeVirt's monitor is another.
+          answers.push(other.execute("cont", {}));
+          const before = readGuestMemory(guest);
+          Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+          expect(readGuestMemory(guest).equals(before)).toBe(true);
+        }, state);
+        await Promise.all(answers);
+        await guest.waitForTick(guest.lastTick() + 2);
+      }
+    }));
 });
 
 describe.each(builds)("$name", (build) => {
@@ -141,8 +142,7 @@ describe.each(builds)("$name", (build) => {
     const plug = { "command-line": "device_add virtio-balloon-pci,id=plugged" };
     expect(await guest.qmp.execute("human-monitor-command", plug)).toBe("");
     expect(await capture()).toBeGreaterThan(last);
-    expect(describeDeviceChange(before, await readDevices(guest.qmp))).toContain("virtio-balloon-pci plugged"
-    );
+    expect(describeDeviceChange(before, await readDevices(guest.qmp))).toContain("virtio-balloon-pci plugged");
   });
 
   test("300 checkpoints in a row: the guest goes on, own stops are not reported", async () => {

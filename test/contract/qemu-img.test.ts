@@ -247,12 +247,14 @@ describe("OVAs", () => {
         { path: "web.ovf", content: wish("../web-disk1.vmdk") },
         { path: "../web-disk1.vmdk", content: disk() },
       ],
-      code: "FormatRefused", names: "../web-disk1.vmdk",
+      code: "FormatRefused",
+      names: "../web-disk1.vmdk",
     },
     {
       what: "an OVF that names a file of the machine it is read on",
       make: () => [{ path: "web.ovf", content: wish("/etc/passwd") }],
-      code: "RefersToFiles", names: "/etc/passwd",
+      code: "RefersToFiles",
+      names: "/etc/passwd",
     },
     {
       what: "a changed disk",
@@ -267,7 +269,8 @@ describe("OVAs", () => {
           { path: "web-disk1.vmdk", content: changed },
         ];
       },
-      code: "Damaged", names: "web-disk1.vmdk",
+      code: "Damaged",
+      names: "web-disk1.vmdk",
     },
     {
       what: "a manifest without the disk",
@@ -276,7 +279,8 @@ describe("OVAs", () => {
         { path: "web.mf", content: `SHA256(web.ovf)= ${sum(wish())}\n` },
         { path: "web-disk1.vmdk", content: disk() },
       ],
-      code: "Damaged", names: "web.mf",
+      code: "Damaged",
+      names: "web.mf",
     },
     {
       what: "a disk that is a layer over another file",
@@ -292,13 +296,20 @@ describe("OVAs", () => {
         { path: "web.ovf", content: wish() },
         { path: "web.ovf", content: wish("b") },
       ],
-      code: "FormatRefused", names: "web.ovf",
+      code: "FormatRefused",
+      names: "web.ovf",
     },
-    { what: "no descriptor", make: () => [{ path: "web-disk1.vmdk", content: disk() }], code: "FormatRefused", names: "OVF" },
+    {
+      what: "no descriptor",
+      make: () => [{ path: "web-disk1.vmdk", content: disk() }],
+      code: "FormatRefused",
+      names: "OVF",
+    },
     {
       what: "a thousand files",
       make: () => Array.from({ length: 1_000 }, (_, index) => ({ path: `${index}.ovf`, content: "" })),
-      code: "TooLarge", names: "64",
+      code: "TooLarge",
+      names: "64",
     },
   ])("refused: $what", async ({ make, ...refusal }) => {
     writeArchive("bad.ova", make());

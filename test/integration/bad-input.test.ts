@@ -38,9 +38,9 @@ afterAll(async () => {
 }, patienceMs);
 
 test.each([
-["ram", "RamMismatch", ["134217728", "167772160"]],
-["machine", "MachineMismatch", ["i440fx", "q35"]],
-["small-disk", "DiskTooSmall", ["disk0", "134217728", "67108864"]],
+  ["ram", "RamMismatch", ["134217728", "167772160"]],
+  ["machine", "MachineMismatch", ["i440fx", "q35"]],
+  ["small-disk", "DiskTooSmall", ["disk0", "134217728", "67108864"]],
 ])(
   "%s: the guest serves unprotected, and the status names the problem",
   async (name, code, names) => {
@@ -48,7 +48,7 @@ test.each([
     const refused = await cluster.waitForProblem("a", name, { type: "InSync", names }, patienceMs / 3);
     expect(refused).toMatchObject({ primary: "a", isProtected: false });
     await expectService(find(name));
-expect(readFileSync(join(lab.logDirectory, "agent-a.log"), "utf8")).toContain(`"code":"${code}"`);
+    expect(readFileSync(join(lab.logDirectory, "agent-a.log"), "utf8")).toContain(`"code":"${code}"`);
     expect((await cluster.readGuest(name)).isProtected).toBe(false);
   },
   patienceMs,

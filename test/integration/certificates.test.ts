@@ -31,33 +31,36 @@ test.each<WrongCertificate>([
       await createAuthority(directory);
       return issueCertificate(directory, { identity: { service: "node", name: "host-b" } });
     },
-linkOfA: /10\.77\.\d\.2.*(SELF_SIGNED_CERT|UNABLE_TO_|CERT_SIGNATURE_FAILURE)/,
-namedByB: ["node-host-b.crt", "ca.crt"],
+    linkOfA: /10\.77\.\d\.2.*(SELF_SIGNED_CERT|UNABLE_TO_|CERT_SIGNATURE_FAILURE)/,
+    namedByB: ["node-host-b.crt", "ca.crt"],
   },
   {
     name: "the right CA but another node's name",
     issue: (lab) =>
       issueCertificate(join(lab.diskDirectory("q"), "pki"), { identity: { service: "node", name: "host-x" } }),
-linkOfA: /twinrun:\/\/node\/host-b.*twinrun:\/\/node\/host-x/,
-namedByB: ["node-host-b.crt", "twinrun://node/host-x"],
+    linkOfA: /twinrun:\/\/node\/host-b.*twinrun:\/\/node\/host-x/,
+    namedByB: ["node-host-b.crt", "twinrun://node/host-x"],
   },
 ])(
   "a standby with a certificate of $name is refused, and taken with the right one",
-({ issue, linkOfA, namedByB }) => withPair((pair) => expectUnnoticed(pair, async (witnesses) => {
-      const { lab, cluster, guest } = pair;
-      const right = keepAside(cluster.tls.b);
-      await cluster.agents.b.stop();
-      replaceCertificate(cluster.tls.b, await issue(lab));
-      cluster.startAgent("b");
+  ({ issue, linkOfA, namedByB }) =>
+    withPair((pair) =>
+      expectUnnoticed(pair, async (witnesses) => {
+        const { lab, cluster, guest } = pair;
+        const right = keepAside(cluster.tls.b);
+        await cluster.agents.b.stop();
+        replaceCertificate(cluster.tls.b, await issue(lab));
+        cluster.startAgent("b");
 
-      await cluster.waitForProblem("b", guest.name, { type: "InSync", names: namedByB }, patienceMs / 4);
-      await waitForLinkProblem(cluster, linkOfA);
-      await waitForReplies(witnesses, 20, patienceMs / 4);
-      expect(await cluster.readGuest(guest.name)).toMatchObject({ primary: "a", isProtected: false });
+        await cluster.waitForProblem("b", guest.name, { type: "InSync", names: namedByB }, patienceMs / 4);
+        await waitForLinkProblem(cluster, linkOfA);
+        await waitForReplies(witnesses, 20, patienceMs / 4);
+        expect(await cluster.readGuest(guest.name)).toMatchObject({ primary: "a", isProtected: false });
 
-      replaceCertificate(cluster.tls.b, right);
-      await cluster.waitUntilProtected(patienceMs / 4);
-})),
+        replaceCertificate(cluster.tls.b, right);
+        await cluster.waitUntilProtected(patienceMs / 4);
+      }),
+    ),
   patienceMs,
 );
 

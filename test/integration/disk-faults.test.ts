@@ -17,7 +17,11 @@ const standbyFailed: Problem = { type: "InSync", names: ["disk0", "EIO"] };
 async function waitForDisks({ cluster }: Story, reason: string): Promise<void> {
   const find = (view: GuestView | undefined, host: PairHost): string | undefined =>
     view?.sides[host]?.report?.conditions.find(({ type }) => type === "DisksHealthy")?.reason;
-  await cluster.waitFor(`both sides report ${reason}`, ([view]) => pairHosts.every((host) => find(view, host) === reason), patienceMs);
+  await cluster.waitFor(
+    `both sides report ${reason}`,
+    ([view]) => pairHosts.every((host) => find(view, host) === reason),
+    patienceMs,
+  );
 }
 
 /** Makes the guest read what no cache of its has. */
@@ -27,21 +31,26 @@ function readDisk({ lab, guest }: Story): Promise<string> {
 }
 
 describe("the primary's disk", () => {
-  test.each(["write", "read"] as const)("[primary-disk-fails] fails a %s: the standby goes on from the last epoch, and the guest has seen nothing", (operation) => withPair(async (pair) => {
-      const { cluster, guest, disks, witnesses, primary, standby } = pair;
-      const failedAtMs = Date.now();
-      await disks[primary].fail(operation, "EIO");
-      const reading = operation === "read" ? readDisk(pair) : Promise.resolve("4096");
-      await waitForPrimary(pair, standby);
-      expect(await cluster.awaitTakeover(standby, guest.name, failedAtMs, patienceMs)).toBeDefined();
-      await waitForReplies(witnesses, 20, patienceMs);
-      expect((await reading).trim()).toBe("4096");
-      await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
-      await disks[primary].repair();
-      await waitForDisks(pair, "Healthy");
-  }));
+  test.each(["write", "read"] as const)(
+    "[primary-disk-fails] fails a %s: the standby goes on from the last epoch, and the guest has seen nothing",
+    (operation) =>
+      withPair(async (pair) => {
+        const { cluster, guest, disks, witnesses, primary, standby } = pair;
+        const failedAtMs = Date.now();
+        await disks[primary].fail(operation, "EIO");
+        const reading = operation === "read" ? readDisk(pair) : Promise.resolve("4096");
+        await waitForPrimary(pair, standby);
+        expect(await cluster.awaitTakeover(standby, guest.name, failedAtMs, patienceMs)).toBeDefined();
+        await waitForReplies(witnesses, 20, patienceMs);
+        expect((await reading).trim()).toBe("4096");
+        await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
+        await disks[primary].repair();
+        await waitForDisks(pair, "Healthy");
+      }),
+  );
 
-  test("[primary-disk-hangs] hangs: the guest goes on at the other side instead of waiting with it", () => withPair(async (pair) => {
+  test("[primary-disk-hangs] hangs: the guest goes on at the other side instead of waiting with it", () =>
+    withPair(async (pair) => {
       const { cluster, guest, disks, witnesses, primary, standby } = pair;
       disks[primary].freeze();
       await waitForPrimary(pair, standby);
@@ -49,20 +58,22 @@ describe("the primary's disk", () => {
       await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
       disks[primary].resume();
       await waitForDisks(pair, "Healthy");
-  }));
+    }));
 
-  test("[primary-disk-slow] becomes slow: that is said before it holds anybody up, and not any more when it is well", () => withPair(async (pair) => {
+  test("[primary-disk-slow] becomes slow: that is said before it holds anybody up, and not any more when it is well", () =>
+    withPair(async (pair) => {
       const { cluster, guest, disks, primary } = pair;
       await disks[primary].slowDown(2);
       await cluster.waitForProblem(primary, guest.name, { ...diskFailed, reason: "DiskSlow" }, patienceMs);
       expect((await cluster.readGuest(guest.name)).isProtected).toBe(true);
       await disks[primary].slowDown(0);
       await waitForDisks(pair, "Healthy");
-  }));
+    }));
 });
 
 describe("the standby's disk", () => {
-  test("[standby-disk-fails] fails: the guest is served on without it, and is protected again when it works", () => withPair(async (pair) => {
+  test("[standby-disk-fails] fails: the guest is served on without it, and is protected again when it works", () =>
+    withPair(async (pair) => {
       const { cluster, guest, disks, witnesses, primary, standby } = pair;
       await disks[standby].fail("write", "EIO");
       const alone = await cluster.waitForProblem(primary, guest.name, standbyFailed, patienceMs);
@@ -72,19 +83,21 @@ describe("the standby's disk", () => {
       await disks[standby].repair();
       await waitForDisks(pair, "Healthy");
       expect(await cluster.waitUntilProtected(patienceMs)).toMatchObject([{ primary }]);
-  }));
+    }));
 
-  test("[standby-disk-hangs] hangs: the guest is served on without it", () => withPair(async (pair) => {
+  test("[standby-disk-hangs] hangs: the guest is served on without it", () =>
+    withPair(async (pair) => {
       const { cluster, disks, witnesses, standby } = pair;
       disks[standby].freeze();
       await cluster.waitFor("the standby is given up", ([view]) => view?.isProtected === false, patienceMs);
       await waitForReplies(witnesses, 100, patienceMs);
       disks[standby].resume();
       await waitForDisks(pair, "Healthy");
-  }));
+    }));
 });
 
-test("[both-disks-fail] both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room", () => withPair(async (pair) => {
+test("[both-disks-fail] both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room", () =>
+  withPair(async (pair) => {
     const { cluster, guest, disks, witnesses, primary, standby } = pair;
     await disks[standby].fail("write", "EIO");
     await cluster.waitForProblem(primary, guest.name, standbyFailed, patienceMs);
@@ -103,4 +116,4 @@ test("[both-disks-fail] both disks fail, the primary's volume is full: the guest
     expect((await cluster.readGuest(guest.name)).primary).toBe(primary);
     await disks[standby].repair();
     await waitForDisks(pair, "Healthy");
-}));
+  }));

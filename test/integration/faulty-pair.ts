@@ -26,10 +26,14 @@ export function shareFaultyPair(): (body: (pair: FaultyPair) => Promise<void>, o
   });
   return (body, options) =>
     withPair(async (pair) => {
-      await expectUnnoticed(pair, async (witnesses) => {
-        await body({ ...pair, disks, witnesses });
-        await pair.cluster.waitUntilProtected(patienceMs);
-      }, { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs });
+      await expectUnnoticed(
+        pair,
+        async (witnesses) => {
+          await body({ ...pair, disks, witnesses });
+          await pair.cluster.waitUntilProtected(patienceMs);
+        },
+        { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs },
+      );
       expect((await compareDisks(disks.a.path, disks.b.path, 10_000)).differingOffsets).toEqual([]);
     }, options);
 }

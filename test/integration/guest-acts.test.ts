@@ -34,11 +34,14 @@ test(
 test(
   "a guest that switches itself off ends on both sides, and on none starts again",
   async () => {
-    await withPair(async (story) => {
-const bootsCount = countBoots(story.guest);
-      await tellGuest(story.lab, story.guest, "poweroff");
-      await expectEnd(story, bootsCount);
-    }, { consumes: true });
+    await withPair(
+      async (story) => {
+        const bootsCount = countBoots(story.guest);
+        await tellGuest(story.lab, story.guest, "poweroff");
+        await expectEnd(story, bootsCount);
+      },
+      { consumes: true },
+    );
   },
   2 * patienceMs,
 );

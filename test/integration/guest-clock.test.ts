@@ -26,7 +26,8 @@ test(
       await cluster.waitUntilProtected(patienceMs);
       const watch = watchClock(guest);
       const fromMs = performance.now();
-      const readPauses = async (): Promise<DurationFigures> => present((await cluster.readGuest(guest.name)).report?.checkpoint.phases.pause, "the pauses");
+      const readPauses = async (): Promise<DurationFigures> =>
+        present((await cluster.readGuest(guest.name)).report?.checkpoint.phases.pause, "the pauses");
       await sleep(settleMs);
       const first = await readPauses();
       await cluster.waitFor(
@@ -34,7 +35,7 @@ test(
         ([view]) => (view?.report?.checkpoint.count ?? 0) >= first.count + CHECKPOINTS,
         patienceMs,
       );
-const pausedMs = (await readPauses()).sumMs - first.sumMs;
+      const pausedMs = (await readPauses()).sumMs - first.sumMs;
       const lossMs = performance.now();
       const lossAtMs = Date.now();
       await cluster.powerOff("a");
@@ -49,8 +50,8 @@ const pausedMs = (await readPauses()).sumMs - first.sumMs;
       const before = watch.aheadMs(fromMs, fromMs + settleMs);
       const protectedMs = watch.aheadMs(lossMs - settleMs, lossMs) - before;
       const takeoverMs = watch.aheadMs(backMs, Infinity) - before;
-// A clock that stops with the guest loses all of these times.
-expect(Math.abs(protectedMs)).toBeLessThan(pausedMs / 4);
+      // A clock that stops with the guest loses all of these times.
+      expect(Math.abs(protectedMs)).toBeLessThan(pausedMs / 4);
       expect(Math.abs(takeoverMs)).toBeLessThan((backMs - lossMs) / 4);
       expect(watch.countStepsBack()).toBe(0);
     });

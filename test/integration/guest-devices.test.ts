@@ -8,19 +8,30 @@ import { QmpFailure } from "../../src/platform/qemu/qmp-failure.ts";
 import { askAgent } from "../lab/guest-acts.ts";
 import { agentChannelOf } from "../lab/guests.ts";
 import { type PairHost } from "../lab/placement.ts";
-import { ask, patienceMs, plugDisk, readHuman, type Story, waitForFault, withMonitor, expectUnnoticed, waitUntilOn } from "./guest-story.ts";
+import {
+  ask,
+  patienceMs,
+  plugDisk,
+  readHuman,
+  type Story,
+  waitForFault,
+  withMonitor,
+  expectUnnoticed,
+  waitUntilOn,
+} from "./guest-story.ts";
 import { type Pair, sharePair } from "./shared-pair.ts";
 
 const withPair = sharePair({
   disksCount: 3,
   options: { vcpuCount: 4, memoryMiB: 192, display: true, secondMonitor: true, devices: ["agent", "balloon"] },
 });
-const withClients = (body: (pair: Pair) => Promise<void>): Promise<void> => withPair((pair) => expectUnnoticed(pair, () => body(pair)));
+const withClients = (body: (pair: Pair) => Promise<void>): Promise<void> =>
+  withPair((pair) => expectUnnoticed(pair, () => body(pair)));
 
 test(
   "display, balloon and frozen file systems are after a takeover what they were before; its disks are not resized",
   async () => {
-await withClients(async (story) => {
+    await withClients(async (story) => {
       const { cluster, guest, primary, standby } = story;
       const agent = (host: PairHost, command: string): Promise<unknown> =>
         askAgent(agentChannelOf(guest.specs[host]), command, patienceMs);
@@ -59,7 +70,7 @@ test(
   "a disk that is plugged into one side past all refusals is gone again: the guest goes on at the other side without it",
   async () => {
     await withClients(async (story) => {
-const { primary, standby } = story;
+      const { primary, standby } = story;
       expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
       await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
       await waitUntilOn(story, standby);

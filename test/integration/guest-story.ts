@@ -13,7 +13,14 @@ import { waitForGuest } from "../lab/guest-health.ts";
 import { secondMonitorOf, syncedLayout } from "../lab/guests.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies, type Witness, type WitnessOptions } from "../lab/load.ts";
+import {
+  startWitnesses,
+  stopWitnesses,
+  sumVerdicts,
+  waitForReplies,
+  type Witness,
+  type WitnessOptions,
+} from "../lab/load.ts";
 import { pairHosts, placeGuest, type GuestRequest, type PairHost, type PlacedGuest } from "../lab/placement.ts";
 
 /** The machine of `make kvm` is emulated itself, and many times slower. */

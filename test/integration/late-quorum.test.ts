@@ -50,9 +50,7 @@ test(
       await cluster.waitForProblem("a", guest.name, problem, patienceMs / 4);
       expect(await cluster.switchOver("a", guest.name)).toMatchObject({
         accepted: false,
-        message: expect.stringMatching(
-          /10\.77\.3\.3.*7400/,
-        ),
+        message: expect.stringMatching(/10\.77\.3\.3.*7400/),
       });
       const before = readResyncs(lab, "a").length;
       cluster.reassign(guest.name, { checkpoint: {}, fullResync: "once" });

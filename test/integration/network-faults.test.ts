@@ -40,54 +40,64 @@ test("[one-link-lost] a guest that loses one replication link after the other st
       lab.restoreLink(links[0]);
       cluster.powerOn(primary);
       await cluster.waitUntilProtected(patienceMs);
-    })));
+    }),
+  ));
 
 test("[uplink-lost] a guest whose clients cannot reach it any more moves to the other host, without losing a connection", () =>
   withPair((pair) =>
-    expectUnnoticed(pair, async (witnesses) => {
-      const { lab, cluster, guest, primary, standby } = pair;
-      const pulledAtMs = Date.now();
-      lab.pullCable("guest", primary);
-      await waitForPrimary(pair, standby);
-      await waitForReplies(witnesses, 20, patienceMs);
-      // It was handed over, and with the cable still out its new standby is in sync.
-      await cluster.waitUntilProtected(patienceMs);
-      expect(cluster.listTransitions(guest.name, pulledAtMs).map(({ to }) => to)).toContain("handingOver");
-      expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
+    expectUnnoticed(
+      pair,
+      async (witnesses) => {
+        const { lab, cluster, guest, primary, standby } = pair;
+        const pulledAtMs = Date.now();
+        lab.pullCable("guest", primary);
+        await waitForPrimary(pair, standby);
+        await waitForReplies(witnesses, 20, patienceMs);
+        // It was handed over, and with the cable still out its new standby is in sync.
+        await cluster.waitUntilProtected(patienceMs);
+        expect(cluster.listTransitions(guest.name, pulledAtMs).map(({ to }) => to)).toContain("handingOver");
+        expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
 
-      // It does not go where there is no cable either.
-      lab.pullCable("guest", standby);
-      await sleep(3000);
-      expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
-      lab.plugCable("guest", standby);
-      lab.plugCable("guest", primary);
-    }, { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs })));
+        // It does not go where there is no cable either.
+        lab.pullCable("guest", standby);
+        await sleep(3000);
+        expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
+        lab.plugCable("guest", standby);
+        lab.plugCable("guest", primary);
+      },
+      { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs },
+    ),
+  ));
 
 // A new standby's pod has the guest's MAC address before its QEMU is there, and switches learn the wrong place from it.
 test("[announce-while-waiting] a silent guest that waits for its standby gets its clients' packets back from the other host", () =>
   withPair(async (pair) => {
-      const { lab, cluster, guest, primary, standby } = pair;
-      const { mac } = present(guest.specs.a.nics[0], "a network card");
-      await cluster.agents[standby].stop();
-      await cluster.waitFor("the guest runs alone", ([view]) => view?.sides[primary]?.report?.state === "alone", patienceMs);
+    const { lab, cluster, guest, primary, standby } = pair;
+    const { mac } = present(guest.specs.a.nics[0], "a network card");
+    await cluster.agents[standby].stop();
+    await cluster.waitFor(
+      "the guest runs alone",
+      ([view]) => view?.sides[primary]?.report?.state === "alone",
+      patienceMs,
+    );
 
-      // The client does not ask for the address by broadcast, which the guest would hear and answer.
-      const route = await lab.execute("c", ["ip", "route", "get", guest.address]);
-      const device = present(/ dev (\S+)/.exec(route)?.[1], "the client's interface");
-      await lab.execute("c", ["ip", "neighbour", "replace", guest.address, "lladdr", mac, "dev", device]);
-      const pod = [
-        `ip link add pod address ${mac} type veth peer name pod-port`,
-        "ip link set pod-port master br-guest up",
-        "ip link set pod up",
-        "ip address add 192.0.2.1/24 dev pod",
-        // Longer than QEMU repeats the announcement with which the guest began to run alone.
-        "for _ in 1 2 3 4 5 6; do echo >/dev/udp/192.0.2.2/9; sleep 1; done",
-        "ip link delete pod",
-      ];
-      await lab.execute(standby, ["bash", "-ec", pod.join("\n")]);
+    // The client does not ask for the address by broadcast, which the guest would hear and answer.
+    const route = await lab.execute("c", ["ip", "route", "get", guest.address]);
+    const device = present(/ dev (\S+)/.exec(route)?.[1], "the client's interface");
+    await lab.execute("c", ["ip", "neighbour", "replace", guest.address, "lladdr", mac, "dev", device]);
+    const pod = [
+      `ip link add pod address ${mac} type veth peer name pod-port`,
+      "ip link set pod-port master br-guest up",
+      "ip link set pod up",
+      "ip address add 192.0.2.1/24 dev pod",
+      // Longer than QEMU repeats the announcement with which the guest began to run alone.
+      "for _ in 1 2 3 4 5 6; do echo >/dev/udp/192.0.2.2/9; sleep 1; done",
+      "ip link delete pod",
+    ];
+    await lab.execute(standby, ["bash", "-ec", pod.join("\n")]);
 
-      expect(await ask(pair, "devices")).toBe("vda vdb eth0 1");
-      expect(countBoots(guest)).toBe(1);
+    expect(await ask(pair, "devices")).toBe("vda vdb eth0 1");
+    expect(countBoots(guest)).toBe(1);
   }));
 
 /** Cuts it, and waits until both sides have given it up. */

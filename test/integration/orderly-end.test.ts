@@ -19,22 +19,38 @@ test("[qemu-terminated] a QEMU that is told to end loses its clients nothing", (
       const endedAtMs = await cluster.endQemu(primary, guest.name);
       await waitUntilOn(pair, standby);
       expect(await cluster.awaitTakeover(standby, guest.name, endedAtMs, patienceMs)).toBeDefined();
-    })));
+    }),
+  ));
 
 test("[power-button] a power button that is pressed on a protected guest loses its clients nothing; on one that is alone it shuts the guest down", () =>
-  withPair(async (pair) => {
+  withPair(
+    async (pair) => {
       const { cluster, guest, primary, standby } = pair;
-      await expectUnnoticed(pair, async (witnesses) => {
-        // Several times: each meets another moment of a checkpoint.
-        for (const host of [primary, standby, primary, standby]) {
-          await pressPowerButton(guest, host);
-          await waitUntilOn(pair, otherHost(host));
-          await waitForReplies(witnesses, 20, patienceMs);
-        }
-      }, { thinkMs: 5 });
+      await expectUnnoticed(
+        pair,
+        async (witnesses) => {
+          // Several times: each meets another moment of a checkpoint.
+          for (const host of [primary, standby, primary, standby]) {
+            await pressPowerButton(guest, host);
+            await waitUntilOn(pair, otherHost(host));
+            await waitForReplies(witnesses, 20, patienceMs);
+          }
+        },
+        { thinkMs: 5 },
+      );
 
       await cluster.powerOff(standby);
-      await cluster.waitFor("the guest is alone", ([view]) => view?.sides[primary]?.report?.state === "alone", patienceMs);
+      await cluster.waitFor(
+        "the guest is alone",
+        ([view]) => view?.sides[primary]?.report?.state === "alone",
+        patienceMs,
+      );
       await pressPowerButton(guest, primary);
-      await cluster.waitFor("the guest has shut itself down", ([view]) => view?.sides[primary]?.supervision === "ended", patienceMs);
-  }, { consumes: true }));
+      await cluster.waitFor(
+        "the guest has shut itself down",
+        ([view]) => view?.sides[primary]?.supervision === "ended",
+        patienceMs,
+      );
+    },
+    { consumes: true },
+  ));

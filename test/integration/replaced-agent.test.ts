@@ -74,7 +74,11 @@ test(
       process.kill(quorum, "SIGSTOP");
       const first = cluster.agents[primary].stop();
       // Long enough for the last epoch; the hand-over then waits for nothing but the quorum.
-      await cluster.waitFor("the primary hands over", ([view]) => view?.sides[primary]?.report?.state === "handingOver", patienceMs);
+      await cluster.waitFor(
+        "the primary hands over",
+        ([view]) => view?.sides[primary]?.report?.state === "handingOver",
+        patienceMs,
+      );
       await sleep(1_000);
       const second = cluster.agents[standby].stop();
       await sleep(1_000);
@@ -110,29 +114,31 @@ async function succeed({ lab, cluster, guest }: Story, host: PairHost): Promise<
 test.each(["FaultTolerant", "HighAvailability"] as const)(
   "successors go on with the engines that they started ahead, and a guest in %s stays in its QEMUs",
   async (mode) => {
-    await expectSurvival(async (story) => {
-      const { lab, cluster, guest, primary, standby } = story;
-      const qemus = [await findQemu(story, primary), await findQemu(story, standby)];
-      for (const host of [standby, primary]) {
-        const spare = await succeed(story, host);
-        expect(await cluster.readGuest(guest.name)).toMatchObject({
-          primary,
-          sides: { [host]: { enginePid: spare } },
-        });
-      }
-      expect([await findQemu(story, primary), await findQemu(story, standby)]).toEqual(qemus);
-      expect(
-        readResyncs(lab, primary)
-          .map(({ disks }) => disks)
-          .slice(-2),
-      ).toEqual(["delta", "hashes"]);
+    await expectSurvival(
+      async (story) => {
+        const { lab, cluster, guest, primary, standby } = story;
+        const qemus = [await findQemu(story, primary), await findQemu(story, standby)];
+        for (const host of [standby, primary]) {
+          const spare = await succeed(story, host);
+          expect(await cluster.readGuest(guest.name)).toMatchObject({
+            primary,
+            sides: { [host]: { enginePid: spare } },
+          });
+        }
+        expect([await findQemu(story, primary), await findQemu(story, standby)]).toEqual(qemus);
+        expect(
+          readResyncs(lab, primary)
+            .map(({ disks }) => disks)
+            .slice(-2),
+        ).toEqual(["delta", "hashes"]);
 
-      // Without a successor the guest is handed over, and goes on with what these engines have copied.
-      await cluster.agents[primary].stop();
-      cluster.startAgent(primary);
-      await waitUntilOn(story, standby);
-}, { mode });
+        // Without a successor the guest is handed over, and goes on with what these engines have copied.
+        await cluster.agents[primary].stop();
+        cluster.startAgent(primary);
+        await waitUntilOn(story, standby);
+      },
+      { mode },
+    );
   },
   2 * patienceMs,
 );
-

@@ -41,7 +41,7 @@ test(
 
       const returned = await run("return", guest.name, "--yes");
       expect(returned).toMatchObject({ guest: guest.name, site: "here" });
-expect(returned.readBytes).toBeLessThan(returned.diskBytes);
+      expect(returned.readBytes).toBeLessThan(returned.diskBytes);
       await writeNumber(lab, guest, "c", 1003);
       await cluster.waitUntilProtected(patienceMs / 2);
       await waitForNewPoints(cluster, guest.name, 1, patienceMs / 2);
@@ -58,37 +58,53 @@ expect(returned.readBytes).toBeLessThan(returned.diskBytes);
   patienceMs,
 );
 
-test("a guest goes on from a point with its memory, in a test and after the loss of its site", () =>
-  withPair(async (pair) => {
-      const { lab, cluster, guest } = pair;
-      const remembered = await ask(pair, "remember");
-      expect(remembered).toMatch(/^[0-9a-f]{40} /);
+test(
+  "a guest goes on from a point with its memory, in a test and after the loss of its site",
+  () =>
+    withPair(
+      async (pair) => {
+        const { lab, cluster, guest } = pair;
+        const remembered = await ask(pair, "remember");
+        expect(remembered).toMatch(/^[0-9a-f]{40} /);
 
-      orderPoints(lab, guest.name, { vault, objectiveSeconds: 8, memory: { everyMinutes: 1 } });
-      await cluster.waitFor(
-        "a point with the guest's memory",
-        ([view]) =>
-          pairHosts
-            .flatMap((host) => view?.sides[host]?.recovery?.points ?? [])
-            .some(({ hasMemory }) => hasMemory === true),
-        patienceMs / 2,
-      );
-      await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+        orderPoints(lab, guest.name, { vault, objectiveSeconds: 8, memory: { everyMinutes: 1 } });
+        await cluster.waitFor(
+          "a point with the guest's memory",
+          ([view]) =>
+            pairHosts
+              .flatMap((host) => view?.sides[host]?.recovery?.points ?? [])
+              .some(({ hasMemory }) => hasMemory === true),
+          patienceMs / 2,
+        );
+        await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
 
-      const [listed] = await run("points", guest.name);
-      const point = present(listed?.points.find(({ hasMemory }) => hasMemory === true), "a point with memory");
-      const wanted = [guest.name, "--point", String(point.number)] as const;
-      // Only the message tells a guest that resumed from one that booted.
-      const signs = { console: "", hasAgentAnswered: false, portAnswer: "none", hasPanicked: false, resetsCount: 0 } as const;
-const message = judgeGoingOn(signs, Infinity)?.message;
-      expect(await run("test", ...wanted)).toMatchObject({ result: "Passed", message });
+        const [listed] = await run("points", guest.name);
+        const point = present(
+          listed?.points.find(({ hasMemory }) => hasMemory === true),
+          "a point with memory",
+        );
+        const wanted = [guest.name, "--point", String(point.number)] as const;
+        // Only the message tells a guest that resumed from one that booted.
+        const signs = {
+          console: "",
+          hasAgentAnswered: false,
+          portAnswer: "none",
+          hasPanicked: false,
+          resetsCount: 0,
+        } as const;
+        const message = judgeGoingOn(signs, Infinity)?.message;
+        expect(await run("test", ...wanted)).toMatchObject({ result: "Passed", message });
 
-      const started = await run("start", ...wanted, "--reason", "power loss", "--yes", "--force-owner");
-      expect(started.memory).toBeNull();
-      const far = { execute: (_: "c", command: readonly string[]) => lab.execute("q", command) };
-      expect(await askGuest(far, guest, "recall", patienceMs / 2)).toBe(remembered);
-      await vault.ask("stop", guest.name, "--force", "--yes");
-  }, { consumes: true }), patienceMs);
+        const started = await run("start", ...wanted, "--reason", "power loss", "--yes", "--force-owner");
+        expect(started.memory).toBeNull();
+        const far = { execute: (_: "c", command: readonly string[]) => lab.execute("q", command) };
+        expect(await askGuest(far, guest, "recall", patienceMs / 2)).toBe(remembered);
+        await vault.ask("stop", guest.name, "--force", "--yes");
+      },
+      { consumes: true },
+    ),
+  patienceMs,
+);
 
 /** It is on the guest's disk when this resolves. Asks for as long as nobody listens. */
 async function writeNumber(lab: Lab, { address }: PlacedGuest, host: "c" | "q", number: number): Promise<void> {

@@ -9,7 +9,15 @@ import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import { countLastReplies, countReplies, isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
+import {
+  countLastReplies,
+  countReplies,
+  isFlawless,
+  startWitnesses,
+  stopWitnesses,
+  sumVerdicts,
+  waitForReplies,
+} from "../lab/load.ts";
 import { pairHosts, placeGuest } from "../lab/placement.ts";
 
 const patienceMs = 300_000;
@@ -45,9 +53,7 @@ test(
         await cluster.waitFor(
           "the owner is told why the guest stands still",
           ([view]) =>
-            /\bann\b.*flooded/.test(
-              view?.report?.conditions.find(({ type }) => type === "InSync")?.message ?? "",
-            ),
+            /\bann\b.*flooded/.test(view?.report?.conditions.find(({ type }) => type === "InSync")?.message ?? ""),
           patienceMs / 4,
         );
         const before = await countLastReplies(witnesses);

@@ -139,81 +139,85 @@ async function readSector(first: number): Promise<string> {
   }
 }
 
-test("a guest's points are tested and exported, it is started at the vault, and given back", async () => {
-await sendAndInspectPoints();
-await startGuest();
-await giveGuestBack();
-}, 3 * patienceMs);
+test(
+  "a guest's points are tested and exported, it is started at the vault, and given back",
+  async () => {
+    await sendAndInspectPoints();
+    await startGuest();
+    await giveGuestBack();
+  },
+  3 * patienceMs,
+);
 
 /** Points that a site has sent are listed, tested and exported, and the guest is not started while its site may run it. */
 async function sendAndInspectPoints(): Promise<void> {
-    await startProgram("atHome");
-    const courier = await VaultPeer.connect(join(directory, "pki"), site, port);
-    await courier.ask(hello(), "welcome");
-    for (const word of ["monday", "tuesday"]) {
-      await courier.send(encodeBlocks(0, [{ offset: 8 * sectorBytes, bytes: sectorBytes }], sectorOf(word)));
-      courier.endPoint(word);
-      await courier.expect("pointKept");
-    }
-    const start = ["start", "shop/web", "--reason", "flood in Hamburg"];
-    expect(await ask(...start)).toMatchObject({ status: 3, said: expect.stringContaining("--yes") });
-    const refused = { status: 3, said: expect.stringMatching(/shop\/web.*--force-owner/) };
-    expect(await ask(...start, "--yes")).toMatchObject(refused);
-    courier.close();
+  await startProgram("atHome");
+  const courier = await VaultPeer.connect(join(directory, "pki"), site, port);
+  await courier.ask(hello(), "welcome");
+  for (const word of ["monday", "tuesday"]) {
+    await courier.send(encodeBlocks(0, [{ offset: 8 * sectorBytes, bytes: sectorBytes }], sectorOf(word)));
+    courier.endPoint(word);
+    await courier.expect("pointKept");
+  }
+  const start = ["start", "shop/web", "--reason", "flood in Hamburg"];
+  expect(await ask(...start)).toMatchObject({ status: 3, said: expect.stringContaining("--yes") });
+  const refused = { status: 3, said: expect.stringMatching(/shop\/web.*--force-owner/) };
+  expect(await ask(...start, "--yes")).toMatchObject(refused);
+  courier.close();
 
-    expect(await ask("test", "shop/web")).toMatchObject({
-      status: 0,
-      output: expect.stringMatching(/\b7200\b/),
-    });
-    const points = await ask("points", "shop/web");
-    expect(points.output).toMatch(
-      /^GUEST +POINT +AT +AGE +KIND +GROUP +RECEIVED +LOCKED UNTIL +TEST\nshop\/web +2 .* passed: .*7200.*\nshop\/web +1 /,
-    );
+  expect(await ask("test", "shop/web")).toMatchObject({
+    status: 0,
+    output: expect.stringMatching(/\b7200\b/),
+  });
+  const points = await ask("points", "shop/web");
+  expect(points.output).toMatch(
+    /^GUEST +POINT +AT +AGE +KIND +GROUP +RECEIVED +LOCKED UNTIL +TEST\nshop\/web +2 .* passed: .*7200.*\nshop\/web +1 /,
+  );
 
-    const file = join(directory, "monday.raw");
-    expect(await ask("export", "shop/web", "--point", "1", "--to", file)).toMatchObject({ status: 0 });
-    const expected = Buffer.alloc(diskBytes);
-    expected.set(sectorOf("monday"), 8 * sectorBytes);
-    expect(readFileSync(file).equals(expected)).toBe(true);
-    expect(await ask("export", "shop/web", "--to", file)).toMatchObject({
-      status: 1,
-      said: expect.stringContaining("EEXIST"),
-    });
+  const file = join(directory, "monday.raw");
+  expect(await ask("export", "shop/web", "--point", "1", "--to", file)).toMatchObject({ status: 0 });
+  const expected = Buffer.alloc(diskBytes);
+  expected.set(sectorOf("monday"), 8 * sectorBytes);
+  expect(readFileSync(file).equals(expected)).toBe(true);
+  expect(await ask("export", "shop/web", "--to", file)).toMatchObject({
+    status: 1,
+    said: expect.stringContaining("EEXIST"),
+  });
 }
 
 /** A guest is started, answers clients with what it had, and runs on without the vault's program. */
 async function startGuest(): Promise<void> {
-    await startProgram("onHostA");
-    const start = ["start", "shop/web", "--reason", "flood in Hamburg", "--yes", "--force-owner"];
-    expect(await ask(...start)).toMatchObject({
-      status: 0,
-      output: expect.stringContaining("shop/web"),
-    });
-    expect(await readSector(8)).toBe("tuesday");
+  await startProgram("onHostA");
+  const start = ["start", "shop/web", "--reason", "flood in Hamburg", "--yes", "--force-owner"];
+  expect(await ask(...start)).toMatchObject({
+    status: 0,
+    output: expect.stringContaining("shop/web"),
+  });
+  expect(await readSector(8)).toBe("tuesday");
 
-    const { start: before } = await readStatus();
-    await stopProgram();
-    expect(await readSector(8)).toBe("tuesday");
-    await startProgram("onHostA");
-    const { run, start: after } = await waitForRun();
-    expect(run).toMatchObject({ isRunning: true });
-    expect(after).toEqual(before);
+  const { start: before } = await readStatus();
+  await stopProgram();
+  expect(await readSector(8)).toBe("tuesday");
+  await startProgram("onHostA");
+  const { run, start: after } = await waitForRun();
+  expect(run).toMatchObject({ isRunning: true });
+  expect(after).toEqual(before);
 }
 
 /** Its source stands still until it gets the guest back, and the report has all of it. */
 async function giveGuestBack(): Promise<void> {
-    await startProgram("atHome");
-    const courier = await VaultPeer.connect(join(directory, "pki"), site, port);
-    const told = await courier.ask(hello(), "superseded");
-    expect(told).toMatchObject({ generation: 1, reason: "flood in Hamburg" });
-    expect(await ask("stop", "shop/web", "--force", "--give-back", "--yes")).toMatchObject({ status: 0 });
-    const again = await VaultPeer.connect(join(directory, "pki"), site, port);
-    expect(await again.ask(hello(), "welcome")).toMatchObject({ newestPoint: "tuesday", generation: 1 });
-    again.close();
-    const { output } = await ask("report", "-o", "csv");
-    const [, guest = "", tested = ""] = output.split("\r\n");
-    expect(guest).toMatch(/^guest,hamburg,shop\/web,\d{4}-\d\d-\d\d,60,/);
-    expect(tested).toMatch(/^test,hamburg,shop\/web,.*,Passed,[0-9.]+,[^,]*7200[^,]*,/);
+  await startProgram("atHome");
+  const courier = await VaultPeer.connect(join(directory, "pki"), site, port);
+  const told = await courier.ask(hello(), "superseded");
+  expect(told).toMatchObject({ generation: 1, reason: "flood in Hamburg" });
+  expect(await ask("stop", "shop/web", "--force", "--give-back", "--yes")).toMatchObject({ status: 0 });
+  const again = await VaultPeer.connect(join(directory, "pki"), site, port);
+  expect(await again.ask(hello(), "welcome")).toMatchObject({ newestPoint: "tuesday", generation: 1 });
+  again.close();
+  const { output } = await ask("report", "-o", "csv");
+  const [, guest = "", tested = ""] = output.split("\r\n");
+  expect(guest).toMatch(/^guest,hamburg,shop\/web,\d{4}-\d\d-\d\d,60,/);
+  expect(tested).toMatch(/^test,hamburg,shop\/web,.*,Passed,[0-9.]+,[^,]*7200[^,]*,/);
 }
 
 async function readStatus(): Promise<ControlResults["status"]["guests"][number]> {

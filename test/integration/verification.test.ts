@@ -25,35 +25,39 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
 ])(
   "a standby of $mode is equal, and is mended where it was changed",
   async ({ mode, hasMemory }) => {
-    await withPair((story) => expectUnnoticed(story, async () => {
-const { primary, standby } = story;
-const sinceMs = Date.now();
-      const { specs } = story.guest;
-      const equal = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
-      const first = await verify(story, `first-${mode}`);
-      expect(first).toMatchObject(equal);
-      expect(first.comparedBytes).toBeGreaterThan((hasMemory ? 250 : 120) * 2 ** 20);
+    await withPair(
+      (story) =>
+        expectUnnoticed(story, async () => {
+          const { primary, standby } = story;
+          const sinceMs = Date.now();
+          const { specs } = story.guest;
+          const equal = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
+          const first = await verify(story, `first-${mode}`);
+          expect(first).toMatchObject(equal);
+          expect(first.comparedBytes).toBeGreaterThan((hasMemory ? 250 : 120) * 2 ** 20);
 
-      const disk = present(specs[standby].disks[0], "a disk");
-      changeByte(disk.path, 100 * 2 ** 20 + 5);
-      if (hasMemory) {
-        const pages = await findCalmPages(story, 3);
-        const memory = await findMemory(story, standby);
-        pages.forEach((page) => {
-          changeByte(memory, page * PAGE_BYTES + 7);
-        });
-      }
-      expect(await verify(story, `second-${mode}`)).toMatchObject({
-        differingBytes: GRANULE_BYTES + (hasMemory ? 3 * PAGE_BYTES : 0),
-        leftBytes: 0,
-        unknownBytes: 0,
-      });
-      expect(readFaults(story, sinceMs)).toEqual([
-        `disk/${disk.id} of ${nodeName(standby)} InService`,
-        ...(hasMemory ? [`memory of ${nodeName(standby)} InService`] : []),
-      ]);
-      expect(await verify(story, `third-${mode}`)).toMatchObject(equal);
-    }), { mode });
+          const disk = present(specs[standby].disks[0], "a disk");
+          changeByte(disk.path, 100 * 2 ** 20 + 5);
+          if (hasMemory) {
+            const pages = await findCalmPages(story, 3);
+            const memory = await findMemory(story, standby);
+            pages.forEach((page) => {
+              changeByte(memory, page * PAGE_BYTES + 7);
+            });
+          }
+          expect(await verify(story, `second-${mode}`)).toMatchObject({
+            differingBytes: GRANULE_BYTES + (hasMemory ? 3 * PAGE_BYTES : 0),
+            leftBytes: 0,
+            unknownBytes: 0,
+          });
+          expect(readFaults(story, sinceMs)).toEqual([
+            `disk/${disk.id} of ${nodeName(standby)} InService`,
+            ...(hasMemory ? [`memory of ${nodeName(standby)} InService`] : []),
+          ]);
+          expect(await verify(story, `third-${mode}`)).toMatchObject(equal);
+        }),
+      { mode },
+    );
   },
   patienceMs,
 );
@@ -120,7 +124,7 @@ function readFaults({ lab, guest, primary }: Pair, sinceMs: number): readonly st
       readonly component: string;
       readonly code: string;
       readonly state: string;
-readonly lastAt: string;
+      readonly lastAt: string;
     }[];
   };
   return records

@@ -95,7 +95,9 @@ async function kill(strike: () => Promise<number>): Promise<Struck> {
 async function waitForNotice(cluster: Cluster, guest: string, sinceMs: number): Promise<void> {
   const saysSo = ({ name, sides }: GuestView): boolean =>
     name === guest &&
-    pairHosts.some((host) => ["DiskFailed", "VolumeFull"].some((reason) => hasProblem(sides[host], { type: "DisksHealthy", reason })));
+    pairHosts.some((host) =>
+      ["DiskFailed", "VolumeFull"].some((reason) => hasProblem(sides[host], { type: "DisksHealthy", reason })),
+    );
   await cluster.waitFor(
     `somebody notices that a disk of ${guest} does not work`,
     (views) => views.some(saysSo) || cluster.listTransitions(guest, sinceMs).length > 0,

@@ -97,7 +97,12 @@ export const standstillPairs: readonly StandstillPair[] = [
   })),
   { ...pairOf("powerOffQuorum")("cutBothLinks"), toldBy: self, problem: noQuorum },
   { ...pairOf("fillQuorumVolume")("powerOffStandby"), toldBy: self, problem: { ...noQuorum, names: ["ENOSPC"] } },
-  ...([["failPrimaryWrites", "Input/output error"], ["fillPrimaryVolume", "No space left on device"]] as const).map(([second, strerror]) => ({
+  ...(
+    [
+      ["failPrimaryWrites", "Input/output error"],
+      ["fillPrimaryVolume", "No space left on device"],
+    ] as const
+  ).map(([second, strerror]) => ({
     ...pairOf("failStandbyWrites")(second),
     whenAlone: true as const,
     toldBy: self,

@@ -13,21 +13,24 @@ test("its power button lets it shut down, and it boots at the other side", () =>
   withPair(async (pair) => {
     const { guest, primary, standby } = pair;
     const bootsCount = countBoots(guest);
-await pressPowerButton(guest, primary);
-await waitUntilOn(pair, standby);
-await waitForBoots(guest, bootsCount + 1);
-// The last line of Linux: its QEMU was not killed before it had shut down.
-expect(readFileSync(guest.specs[primary].serialLog, "latin1")).toContain("reboot: Power down");
+    await pressPowerButton(guest, primary);
+    await waitUntilOn(pair, standby);
+    await waitForBoots(guest, bootsCount + 1);
+    // The last line of Linux: its QEMU was not killed before it had shut down.
+    expect(readFileSync(guest.specs[primary].serialLog, "latin1")).toContain("reboot: Power down");
   }));
 
 test("it reboots where it is, and ends on both sides when it switches itself off", () =>
-  withPair(async (pair) => {
-    const { lab, cluster, guest, primary } = pair;
-    const bootsCount = countBoots(guest) + 1;
-    await tellGuest(lab, guest, "reboot");
-    await waitForBoots(guest, bootsCount);
-    const [view] = await cluster.waitUntilProtected(patienceMs);
-    expect(view?.primary).toBe(primary);
-    await tellGuest(lab, guest, "poweroff");
-    await expectEnd(pair, bootsCount);
-  }, { consumes: true }));
+  withPair(
+    async (pair) => {
+      const { lab, cluster, guest, primary } = pair;
+      const bootsCount = countBoots(guest) + 1;
+      await tellGuest(lab, guest, "reboot");
+      await waitForBoots(guest, bootsCount);
+      const [view] = await cluster.waitUntilProtected(patienceMs);
+      expect(view?.primary).toBe(primary);
+      await tellGuest(lab, guest, "poweroff");
+      await expectEnd(pair, bootsCount);
+    },
+    { consumes: true },
+  ));

@@ -21,11 +21,11 @@ let cluster: Cluster;
 let guest: PlacedGuest;
 
 const withPair = sharePair({
-mode: "HighAvailability",
-failover: quickFailover,
-prepare: (story) => {
-({ lab, cluster, guest } = story);
-},
+  mode: "HighAvailability",
+  failover: quickFailover,
+  prepare: (story) => {
+    ({ lab, cluster, guest } = story);
+  },
 });
 
 /** How often a guest has come to its services on a host. */
@@ -80,138 +80,146 @@ async function strike(fault: (host: PairHost) => unknown): Promise<PairHost> {
 
 test(
   "a pair is in sync, its output passes, and writes are on both disks",
-  () => withPair(async () => {
-    const primary = await whoRuns();
-    const [view] = await cluster.readGuests();
-    expect(view?.report).toMatchObject({ outputMode: "leased" });
-    const clients = startClients();
-    await hear(clients, 50);
-    const verdict = sumVerdicts(await stopWitnesses(clients));
-    expect(verdict).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
-    const path = (host: PairHost): string => guest.specs[host].disks[0]?.path ?? "";
-    expect((await compareDisks(path(primary), path(otherHost(primary)), 10_000)).differingOffsets).toEqual([]);
-  }),
+  () =>
+    withPair(async () => {
+      const primary = await whoRuns();
+      const [view] = await cluster.readGuests();
+      expect(view?.report).toMatchObject({ outputMode: "leased" });
+      const clients = startClients();
+      await hear(clients, 50);
+      const verdict = sumVerdicts(await stopWitnesses(clients));
+      expect(verdict).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
+      const path = (host: PairHost): string => guest.specs[host].disks[0]?.path ?? "";
+      expect((await compareDisks(path(primary), path(otherHost(primary)), 10_000)).differingOffsets).toEqual([]);
+    }),
   patienceMs,
 );
 
 test(
   "its QEMU killed, it boots on the other host",
-  () => withPair(async () => {
-    await strike((host) => cluster.killQemu(host, guest.name));
-    await cluster.waitUntilProtected(patienceMs);
-  }),
+  () =>
+    withPair(async () => {
+      await strike((host) => cluster.killQemu(host, guest.name));
+      await cluster.waitUntilProtected(patienceMs);
+    }),
   2 * patienceMs,
 );
 
 test(
   "its host without power, it boots on the other one",
-  () => withPair(async () => {
-    const from = await whoRuns();
-    await strike((host) => cluster.powerOff(host));
-    cluster.powerOn(from);
-    await cluster.waitUntilProtected(patienceMs);
-  }),
+  () =>
+    withPair(async () => {
+      const from = await whoRuns();
+      await strike((host) => cluster.powerOff(host));
+      cluster.powerOn(from);
+      await cluster.waitUntilProtected(patienceMs);
+    }),
   2 * patienceMs,
 );
 
 test(
   "the links cut and both hosts alive, the guest goes on where it is, and nobody notices",
-  () => withPair(async () => {
-    const primary = await whoRuns();
-    const boots = pairHosts.map(countBoots);
-    const clients = startClients();
-    await hear(clients);
-    networks.forEach((network) => {
-      lab.cutLink(network);
-    });
-    await cluster.waitFor("the guest runs alone", ([view]) => view?.report?.state === "alone", patienceMs);
-    await hear(clients);
-    networks.forEach((network) => {
-      lab.restoreLink(network);
-    });
-    expect(await whoRuns()).toBe(primary);
-    expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
-    expect(pairHosts.map(countBoots)).toEqual(boots);
-  }),
+  () =>
+    withPair(async () => {
+      const primary = await whoRuns();
+      const boots = pairHosts.map(countBoots);
+      const clients = startClients();
+      await hear(clients);
+      networks.forEach((network) => {
+        lab.cutLink(network);
+      });
+      await cluster.waitFor("the guest runs alone", ([view]) => view?.report?.state === "alone", patienceMs);
+      await hear(clients);
+      networks.forEach((network) => {
+        lab.restoreLink(network);
+      });
+      expect(await whoRuns()).toBe(primary);
+      expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
+      expect(pairHosts.map(countBoots)).toEqual(boots);
+    }),
   2 * patienceMs,
 );
 
 test(
   "cut off from its peer and the quorum, a guest stands still and is not seen, and the other host's boots",
-  () => withPair(async () => {
-    const cut = ["replication1", "replication2", "management"] as const;
-    const from = await whoRuns();
-    const to = await strike((host) => {
-      cut.forEach((network) => {
-        lab.cutLink(network, host);
+  () =>
+    withPair(async () => {
+      const cut = ["replication1", "replication2", "management"] as const;
+      const from = await whoRuns();
+      const to = await strike((host) => {
+        cut.forEach((network) => {
+          lab.cutLink(network, host);
+        });
       });
-    });
-    const [view] = await cluster.readGuests();
-    // The isolated side is asked on its own host, for it still thinks that the guest is its own.
-    expect(view?.sides[from]?.report).toMatchObject({ state: "arbitrating", outputMode: "held" });
-    cut.forEach((network) => {
-      lab.restoreLink(network, from);
-    });
-    expect(await whoRuns()).toBe(to);
-  }),
+      const [view] = await cluster.readGuests();
+      // The isolated side is asked on its own host, for it still thinks that the guest is its own.
+      expect(view?.sides[from]?.report).toMatchObject({ state: "arbitrating", outputMode: "held" });
+      cut.forEach((network) => {
+        lab.restoreLink(network, from);
+      });
+      expect(await whoRuns()).toBe(to);
+    }),
   2 * patienceMs,
 );
 
 test(
   "an engine killed shuts the gate by its end: the guest boots on the other host, and was never seen twice",
-  () => withPair(async () => {
-    await strike((host) => cluster.killEngine(host, guest.name));
-    await cluster.waitUntilProtected(patienceMs);
-  }),
+  () =>
+    withPair(async () => {
+      await strike((host) => cluster.killEngine(host, guest.name));
+      await cluster.waitUntilProtected(patienceMs);
+    }),
   2 * patienceMs,
 );
 
 test(
   "a switchover moves it live, and so is its mode changed: connections last",
-  () => withPair(async () => {
-    const from = await whoRuns();
-    const boots = pairHosts.map(countBoots);
-    const clients = startClients();
-    await hear(clients);
-    expect((await cluster.switchOver(from, guest.name)).accepted).toBe(true);
-    await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), patienceMs);
-    await cluster.waitUntilProtected(patienceMs);
-    cluster.setMode("FaultTolerant", guest.name);
-    await cluster.waitFor(
-      "its output is held",
-      ([view]) => view?.isProtected === true && view.report?.outputMode === "held",
-      patienceMs,
-    );
-    await hear(clients);
-    cluster.setMode("HighAvailability", guest.name);
-    await cluster.waitFor(
-      "its output passes",
-      ([view]) => view?.isProtected === true && view.report?.outputMode === "leased",
-      patienceMs,
-    );
-    await hear(clients);
-    expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
-    expect(pairHosts.map(countBoots)).toEqual(boots);
-  }),
+  () =>
+    withPair(async () => {
+      const from = await whoRuns();
+      const boots = pairHosts.map(countBoots);
+      const clients = startClients();
+      await hear(clients);
+      expect((await cluster.switchOver(from, guest.name)).accepted).toBe(true);
+      await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), patienceMs);
+      await cluster.waitUntilProtected(patienceMs);
+      cluster.setMode("FaultTolerant", guest.name);
+      await cluster.waitFor(
+        "its output is held",
+        ([view]) => view?.isProtected === true && view.report?.outputMode === "held",
+        patienceMs,
+      );
+      await hear(clients);
+      cluster.setMode("HighAvailability", guest.name);
+      await cluster.waitFor(
+        "its output passes",
+        ([view]) => view?.isProtected === true && view.report?.outputMode === "leased",
+        patienceMs,
+      );
+      await hear(clients);
+      expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
+      expect(pairHosts.map(countBoots)).toEqual(boots);
+    }),
   2 * patienceMs,
 );
 
 test(
   "raised to FaultTolerant it survives the death of its QEMU unseen",
-  () => withPair(async () => {
-    cluster.setMode("FaultTolerant", guest.name);
-    await cluster.waitFor(
-      "its output is held",
-      ([view]) => view?.isProtected === true && view.report?.outputMode === "held",
-      patienceMs,
-    );
-    const from = await whoRuns();
-    const clients = startClients();
-    await hear(clients);
-    await cluster.killQemu(from, guest.name);
-    await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), patienceMs);
-    await hear(clients);
-    expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
-  }),
+  () =>
+    withPair(async () => {
+      cluster.setMode("FaultTolerant", guest.name);
+      await cluster.waitFor(
+        "its output is held",
+        ([view]) => view?.isProtected === true && view.report?.outputMode === "held",
+        patienceMs,
+      );
+      const from = await whoRuns();
+      const clients = startClients();
+      await hear(clients);
+      await cluster.killQemu(from, guest.name);
+      await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), patienceMs);
+      await hear(clients);
+      expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
+    }),
   2 * patienceMs,
 );

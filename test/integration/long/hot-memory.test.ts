@@ -37,4 +37,5 @@ test("it stays where it is when its agent is replaced before the memory is copie
       cluster.agents[primary].start();
       const [view] = await cluster.waitUntilProtected(patienceMs);
       expect(view?.primary).toBe(primary);
-    })));
+    }),
+  ));

@@ -62,17 +62,20 @@ test(
       expect(listNotices()).toEqual([]);
       await cluster.powerOff("b");
       const lost = await waitToSee("the loss is told", () => listNotices()[0]);
-const guests = { all: ["orders"], down: [], alone: ["orders"], nodes: ["host-a"] };
-expect(lost.labels["alertname"]).toBe("TwinrunNodeLost");
-expect(lost.annotations["summary"]).toContain(sayUsers(guests));
-expect(lost.annotations["done"]).toContain(sayDone(guests));
+      const guests = { all: ["orders"], down: [], alone: ["orders"], nodes: ["host-a"] };
+      expect(lost.labels["alertname"]).toBe("TwinrunNodeLost");
+      expect(lost.annotations["summary"]).toContain(sayUsers(guests));
+      expect(lost.annotations["done"]).toContain(sayDone(guests));
       await sleep(QUIET_MS);
       cluster.powerOn("b");
       await cluster.waitUntilProtected(patienceMs);
       await waitToSee("the end is told", () => listNotices()[1]);
       await sleep(QUIET_MS);
-const told = listNotices().map(({ labels, endsAt }) => ({ incident: labels["incident"], isOver: Date.parse(endsAt) < Date.now() }));
-expect(told).toEqual([false, true].map((isOver) => ({ incident: "node/host-b", isOver })));
+      const told = listNotices().map(({ labels, endsAt }) => ({
+        incident: labels["incident"],
+        isOver: Date.parse(endsAt) < Date.now(),
+      }));
+      expect(told).toEqual([false, true].map((isOver) => ({ incident: "node/host-b", isOver })));
     });
   },
   5 * patienceMs,

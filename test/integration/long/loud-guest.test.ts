@@ -8,7 +8,14 @@ import { askGuest } from "../../lab/guest-acts.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { type Lab, withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
-import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies, type Witness } from "../../lab/load.ts";
+import {
+  isFlawless,
+  startWitnesses,
+  stopWitnesses,
+  sumVerdicts,
+  waitForReplies,
+  type Witness,
+} from "../../lab/load.ts";
 import { type PlacedGuest, placeGuest } from "../../lab/placement.ts";
 
 const patienceMs = 120_000;
@@ -88,9 +95,9 @@ test(
       // What it is asked needs its disk as well, whose writes have their part of the share.
       witnesses.push(...startWitnesses(lab, loud, { connectionsCount: 1, thinkMs: 20, stallMs: patienceMs }));
       const problem = { type: "LatencyWithinBound", reason: "BoundExceeded", names: ["MiB/s"] } as const;
-await cluster.waitForProblem("a", loud.name, problem, patienceMs);
+      await cluster.waitForProblem("a", loud.name, problem, patienceMs);
       // A busy machine only lowers the rate, so it is measured until the guest uses its share.
-      for (let rate = 0; rate <= DECLARED_MIB_PER_SECOND / 4; ) {
+      for (let rate = 0; rate <= DECLARED_MIB_PER_SECOND / 4;) {
         rate = await measureRate(cluster, loud.name);
         expect(rate).toBeLessThan(DECLARED_MIB_PER_SECOND);
       }

@@ -15,69 +15,74 @@ const replaceAgent = async (story: MigrationStory, host: "a" | "b" = "a") => {
 };
 
 describe("one guest, until it has moved", () => {
-const withGuest = shareFixture<MigrationStory>(tellMigration);
+  const withGuest = shareFixture<MigrationStory>(tellMigration);
 
-test("a guest that runs ahead at the target is heard by nobody, and the source goes on in its place", () =>
-  withGuest(async (story) => {
-    const { cluster } = story;
-const { sentCount } = story.countPackets("b");
-    await story.strikeAt("a", "frozen", async () => {
-      // A closed port gets an answer, and only a QEMU whose guest runs takes more than a few packets.
-      const { takenCount } = story.countPackets("b");
-      const hasTakenMany = (): boolean => {
-        cluster.lab.run("c", ["bash", "-c", `echo >/dev/udp/${cluster.guest.address}/9`]);
-        return story.countPackets("b").takenCount > takenCount + 20;
-      };
-      await cluster.waitFor("the guest takes packets at the target", hasTakenMany, MIGRATION_PATIENCE_MS);
-      expect(story.countPackets("b").sentCount).toBe(sentCount + 1); // The migrator's announcement.
-      await killTarget(story);
-    });
-    expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
-  }));
+  test("a guest that runs ahead at the target is heard by nobody, and the source goes on in its place", () =>
+    withGuest(async (story) => {
+      const { cluster } = story;
+      const { sentCount } = story.countPackets("b");
+      await story.strikeAt("a", "frozen", async () => {
+        // A closed port gets an answer, and only a QEMU whose guest runs takes more than a few packets.
+        const { takenCount } = story.countPackets("b");
+        const hasTakenMany = (): boolean => {
+          cluster.lab.run("c", ["bash", "-c", `echo >/dev/udp/${cluster.guest.address}/9`]);
+          return story.countPackets("b").takenCount > takenCount + 20;
+        };
+        await cluster.waitFor("the guest takes packets at the target", hasTakenMany, MIGRATION_PATIENCE_MS);
+        expect(story.countPackets("b").sentCount).toBe(sentCount + 1); // The migrator's announcement.
+        await killTarget(story);
+      });
+      expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
+    }));
 
-test("a guest goes on where it was when the target or the source's agent dies before the record has changed", () =>
-  withGuest(async (story) => {
-    const untouched = await story.readLeftovers();
-    const rows: readonly Row[] = [
-      ...["disks", "memory", "preSwitchover", "loaded"].map((point): Row => [point, killTarget, "TargetLost"]),
-      ...["disks", "memory", "loaded", "frozen"].map((point): Row => [point, replaceAgent, "Interrupted"]),
-    ];
-    for (const [point, strike, reason] of rows) {
-      await story.strikeAt("a", point, () => strike(story));
-      expect([point, await story.readOutcome()]).toMatchObject([point, { phase: "Stayed", reason }]);
-      expect([point, await story.readLeftovers()]).toEqual([point, untouched]);
-      await story.hear();
-    }
-  }));
+  test("a guest goes on where it was when the target or the source's agent dies before the record has changed", () =>
+    withGuest(async (story) => {
+      const untouched = await story.readLeftovers();
+      const rows: readonly Row[] = [
+        ...["disks", "memory", "preSwitchover", "loaded"].map((point): Row => [point, killTarget, "TargetLost"]),
+        ...["disks", "memory", "loaded", "frozen"].map((point): Row => [point, replaceAgent, "Interrupted"]),
+      ];
+      for (const [point, strike, reason] of rows) {
+        await story.strikeAt("a", point, () => strike(story));
+        expect([point, await story.readOutcome()]).toMatchObject([point, { phase: "Stayed", reason }]);
+        expect([point, await story.readLeftovers()]).toEqual([point, untouched]);
+        await story.hear();
+      }
+    }));
 
-test("a guest that somebody lets go on in the switch is not taken from the state that the target has", () =>
-  withGuest(async (story) => {
-    await story.strikeAt("a", "loaded", async () => {
-      await expect(story.source.execute("cont", {})).rejects.toThrow("not finalized");
-      await story.source.execute("migrate_cancel", {});
-      await story.hear();
-    });
-    expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
-  }));
+  test("a guest that somebody lets go on in the switch is not taken from the state that the target has", () =>
+    withGuest(async (story) => {
+      await story.strikeAt("a", "loaded", async () => {
+        await expect(story.source.execute("cont", {})).rejects.toThrow("not finalized");
+        await story.source.execute("migrate_cancel", {});
+        await story.hear();
+      });
+      expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
+    }));
 
-test.each(["declared", "handedOver"])("the target goes on when the source's agent dies at %s", (point) =>
-  withGuest(async (story) => {
-    const { cluster } = story;
-    await story.strikeAt("a", point, () => story.killAgent("a"));
-    await story.hear();
-    cluster.agents.a.start();
-    expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
-    await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
-  }, { consumes: true }),
-);
+  test.each(["declared", "handedOver"])("the target goes on when the source's agent dies at %s", (point) =>
+    withGuest(
+      async (story) => {
+        const { cluster } = story;
+        await story.strikeAt("a", point, () => story.killAgent("a"));
+        await story.hear();
+        cluster.agents.a.start();
+        expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
+        await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
+      },
+      { consumes: true },
+    ),
+  );
 
-test("the target's next agent starts the guest that the record has given it", () =>
-  withGuest(async (story) => {
-    await story.strikeAt("b", "granted", () => replaceAgent(story, "b"));
-    expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
-    await story.cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
-  }, { consumes: true }));
-
+  test("the target's next agent starts the guest that the record has given it", () =>
+    withGuest(
+      async (story) => {
+        await story.strikeAt("b", "granted", () => replaceAgent(story, "b"));
+        expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
+        await story.cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
+      },
+      { consumes: true },
+    ));
 });
 
 test("a target gives up when the migration is called off and its source is gone", () =>
@@ -95,7 +100,11 @@ test("this host's QEMU keeps its guest if its emulation would miss writes, as be
   tellMigration(
     async (story) => {
       const major = await readOwnQemuMajor();
-      const blocked = { phase: "Stayed", reason: "MigrationBlocked", message: expect.stringContaining(`QEMU ${major}.`) };
+      const blocked = {
+        phase: "Stayed",
+        reason: "MigrationBlocked",
+        message: expect.stringContaining(`QEMU ${major}.`),
+      };
       await story.order();
       expect(await story.readOutcome()).toMatchObject(major < 9 ? blocked : { phase: "Moved" });
     },

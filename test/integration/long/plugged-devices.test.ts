@@ -1,10 +1,21 @@
 /** What is plugged into a guest, or taken out of it, past everything that refuses it, where there is more to it than a takeover. */
 import { expect, test } from "@jest/globals";
-import { ask, patienceMs, plugDisk, readHuman, type Story, waitForFault, withMonitor, expectUnnoticed, waitUntilOn } from "../guest-story.ts";
+import {
+  ask,
+  patienceMs,
+  plugDisk,
+  readHuman,
+  type Story,
+  waitForFault,
+  withMonitor,
+  expectUnnoticed,
+  waitUntilOn,
+} from "../guest-story.ts";
 import { type Pair, sharePair, type PairOptions } from "../shared-pair.ts";
 
 const withPair = sharePair({ disksCount: 3, options: { secondMonitor: true } });
-const withClients = (body: (pair: Pair) => Promise<void>, options?: PairOptions): Promise<void> => withPair((pair) => expectUnnoticed(pair, () => body(pair)), options);
+const withClients = (body: (pair: Pair) => Promise<void>, options?: PairOptions): Promise<void> =>
+  withPair((pair) => expectUnnoticed(pair, () => body(pair)), options);
 const refusal = { type: "InSync", reason: "Unprotected", names: ["virtio-blk-pci"] } as const;
 
 /** The guest learns of a change some time after its QEMU. */
@@ -42,14 +53,17 @@ test(
 test(
   "in HighAvailability a disk that is plugged in is told, and the guest runs on with it",
   async () => {
-    await withClients(async (story) => {
-const { primary } = story;
-      await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
-      await waitForFault(story, primary);
-      const [view] = await story.cluster.waitUntilProtected(patienceMs);
-      expect(view?.primary).toBe(primary);
-      await expectDevices(story, "vda vdb vdc vdd eth0 1");
-    }, { mode: "HighAvailability", consumes: true });
+    await withClients(
+      async (story) => {
+        const { primary } = story;
+        await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
+        await waitForFault(story, primary);
+        const [view] = await story.cluster.waitUntilProtected(patienceMs);
+        expect(view?.primary).toBe(primary);
+        await expectDevices(story, "vda vdb vdc vdd eth0 1");
+      },
+      { mode: "HighAvailability", consumes: true },
+    );
   },
   2 * patienceMs,
 );
@@ -57,14 +71,17 @@ const { primary } = story;
 test(
   "a disk that the guest lets go of is gone on whichever side; clients notice nothing, and why no standby is taken is told",
   async () => {
-    await withClients(async (story) => {
-      const { cluster, guest, primary, standby } = story;
-      await readHuman(story, primary, "device_del disk2-device");
-      await waitForFault(story, primary);
-      // If QEMU's event comes first, the standby takes over and the guest lets the disk go there; if a checkpoint fails first, it stays.
-      await cluster.waitForProblem(standby, guest.name, refusal, patienceMs);
-      await expectDevices(story, "vda vdb eth0 1");
-    }, { consumes: true });
+    await withClients(
+      async (story) => {
+        const { cluster, guest, primary, standby } = story;
+        await readHuman(story, primary, "device_del disk2-device");
+        await waitForFault(story, primary);
+        // If QEMU's event comes first, the standby takes over and the guest lets the disk go there; if a checkpoint fails first, it stays.
+        await cluster.waitForProblem(standby, guest.name, refusal, patienceMs);
+        await expectDevices(story, "vda vdb eth0 1");
+      },
+      { consumes: true },
+    );
   },
   2 * patienceMs,
 );

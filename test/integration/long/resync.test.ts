@@ -38,51 +38,66 @@ function setLinks(lab: Lab, change: "cutLink" | "restoreLink"): void {
 
 test(
   "a standby that was cut off gets what changed meanwhile",
-  () => withClients(async (pair) => {
-const { lab, cluster, guest, primary } = pair;
-    const before = readResyncs(lab, primary).length;
-    setLinks(lab, "cutLink");
-    await cluster.waitFor("the primary is alone", ([view]) => view?.sides[primary]?.report?.state === "alone", patienceMs);
-    await touchGranules(lab, guest, 128);
-    setLinks(lab, "restoreLink");
-    const resync = await waitForResync(pair, before);
-    expect(resync).toMatchObject({ ram: "delta", disks: "delta" });
-    expect(resync.mib).toBeLessThan(60);
-  }),
+  () =>
+    withClients(async (pair) => {
+      const { lab, cluster, guest, primary } = pair;
+      const before = readResyncs(lab, primary).length;
+      setLinks(lab, "cutLink");
+      await cluster.waitFor(
+        "the primary is alone",
+        ([view]) => view?.sides[primary]?.report?.state === "alone",
+        patienceMs,
+      );
+      await touchGranules(lab, guest, 128);
+      setLinks(lab, "restoreLink");
+      const resync = await waitForResync(pair, before);
+      expect(resync).toMatchObject({ ram: "delta", disks: "delta" });
+      expect(resync.mib).toBeLessThan(60);
+    }),
   3 * patienceMs,
 );
 
 test(
   "one whose engine died is compared by hashes",
-  () => withClients(async (pair) => {
-const { lab, cluster, guest, primary } = pair;
-    const before = readResyncs(lab, primary).length;
-    await cluster.killEngine(pair.standby, guest.name);
-    expect(await waitForResync(pair, before)).toMatchObject({ ram: "full", disks: "hashes" });
-  }),
+  () =>
+    withClients(async (pair) => {
+      const { lab, cluster, guest, primary } = pair;
+      const before = readResyncs(lab, primary).length;
+      await cluster.killEngine(pair.standby, guest.name);
+      expect(await waitForResync(pair, before)).toMatchObject({ ram: "full", disks: "hashes" });
+    }),
   3 * patienceMs,
 );
 
 test(
   "everything is copied when asked for, no faster than allowed, with progress and an estimate, and goes on after an interruption",
-  () => withClients(async (pair, witnesses) => {
-const { lab, cluster, guest, primary } = pair;
-    await touchGranules(lab, guest, 1024); // Something to copy: 64 MiB of granules that hold data.
-    const before = readResyncs(lab, primary).length;
-    cluster.reassign(guest.name, { checkpoint: { resyncMiBPerSecond: 8 }, fullResync: "once" });
-    const isCopying = (report: EngineReport | null | undefined): boolean =>
-      typeof report?.resync?.secondsLeft === "number" && report.syncPercent >= 20;
-    const view = await cluster.waitFor("a fifth is copied", ([now]) => isCopying(now?.sides[primary]?.report), patienceMs);
-    expect(view[0]?.sides[primary]?.report?.syncPercent).toBeLessThan(90);
-    await waitForReplies(witnesses, 10, patienceMs);
+  () =>
+    withClients(async (pair, witnesses) => {
+      const { lab, cluster, guest, primary } = pair;
+      await touchGranules(lab, guest, 1024); // Something to copy: 64 MiB of granules that hold data.
+      const before = readResyncs(lab, primary).length;
+      cluster.reassign(guest.name, { checkpoint: { resyncMiBPerSecond: 8 }, fullResync: "once" });
+      const isCopying = (report: EngineReport | null | undefined): boolean =>
+        typeof report?.resync?.secondsLeft === "number" && report.syncPercent >= 20;
+      const view = await cluster.waitFor(
+        "a fifth is copied",
+        ([now]) => isCopying(now?.sides[primary]?.report),
+        patienceMs,
+      );
+      expect(view[0]?.sides[primary]?.report?.syncPercent).toBeLessThan(90);
+      await waitForReplies(witnesses, 10, patienceMs);
 
-    setLinks(lab, "cutLink");
-    await cluster.waitFor("the primary is alone", ([now]) => now?.sides[primary]?.report?.state === "alone", patienceMs);
-    setLinks(lab, "restoreLink");
-    const resync = await waitForResync(pair, before);
-    expect(resync).toMatchObject({ ram: "full", disks: "full" });
-    expect(resync.mib / resync.seconds).toBeLessThan(9);
-    cluster.reassign(guest.name, { checkpoint: {}, fullResync: "once" });
-  }),
+      setLinks(lab, "cutLink");
+      await cluster.waitFor(
+        "the primary is alone",
+        ([now]) => now?.sides[primary]?.report?.state === "alone",
+        patienceMs,
+      );
+      setLinks(lab, "restoreLink");
+      const resync = await waitForResync(pair, before);
+      expect(resync).toMatchObject({ ram: "full", disks: "full" });
+      expect(resync.mib / resync.seconds).toBeLessThan(9);
+      cluster.reassign(guest.name, { checkpoint: {}, fullResync: "once" });
+    }),
   4 * patienceMs,
 );

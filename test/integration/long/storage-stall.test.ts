@@ -19,7 +19,8 @@ async function runStall(stall: (pair: FaultyPair) => Promise<void>, options?: Pa
   let hasStayed = false;
   await withPair(async (pair) => {
     const { cluster, disks, witnesses, primary } = pair;
-    const readPid = async (): Promise<number | undefined> => (await cluster.waitUntilProtected(TIMEOUT_MS))[0]?.sides[primary]?.qemu?.pid;
+    const readPid = async (): Promise<number | undefined> =>
+      (await cluster.waitUntilProtected(TIMEOUT_MS))[0]?.sides[primary]?.qemu?.pid;
     const before = await readPid();
     await stall(pair);
     pairHosts.forEach((host) => disks[host].resume());
@@ -70,8 +71,8 @@ test(
   async () => {
     const hasStayed = await runStall(async (pair) => {
       const { cluster, guest, disks, primary, standby } = pair;
-await stallIdleStandby(pair);
-await cluster.waitForProblem(primary, guest.name, { type: "DisksHealthy", reason: "DiskSlow" }, TIMEOUT_MS);
+      await stallIdleStandby(pair);
+      await cluster.waitForProblem(primary, guest.name, { type: "DisksHealthy", reason: "DiskSlow" }, TIMEOUT_MS);
       disks[standby].resume();
       await cluster.waitFor("the VM fails over", ([view]) => view?.primary === standby, TIMEOUT_MS);
     });
@@ -83,7 +84,7 @@ await cluster.waitForProblem(primary, guest.name, { type: "DisksHealthy", reason
 test(
   "in HighAvailability the VM waits as well",
   async () => {
-expect(await runStall(stallWritingStandby, { mode: "HighAvailability" })).toBe(true);
+    expect(await runStall(stallWritingStandby, { mode: "HighAvailability" })).toBe(true);
   },
   TEST_MS,
 );

@@ -18,11 +18,11 @@ let cluster: Cluster;
 let guest: PlacedGuest;
 
 const withPair = sharePair({
-prepare: (story) => {
-({ lab, cluster, guest } = story);
-assignCpu("a", CPU);
-assignCpu("b", CPU);
-},
+  prepare: (story) => {
+    ({ lab, cluster, guest } = story);
+    assignCpu("a", CPU);
+    assignCpu("b", CPU);
+  },
 });
 
 function assignCpu(host: PairHost, cpu: string): void {
@@ -31,7 +31,8 @@ function assignCpu(host: PairHost, cpu: string): void {
   renameSync(`${path}.new`, path);
 }
 
-const expectNoLossDuring = (action: () => Promise<unknown>): Promise<void> => expectUnnoticed({ lab, cluster, guest }, action, { thinkMs: 50, stallMs: TIMEOUT_MS });
+const expectNoLossDuring = (action: () => Promise<unknown>): Promise<void> =>
+  expectUnnoticed({ lab, cluster, guest }, action, { thinkMs: 50, stallMs: TIMEOUT_MS });
 
 async function failOver(from: PairHost): Promise<void> {
   await cluster.killQemu(from, guest.name);
@@ -41,7 +42,11 @@ async function failOver(from: PairHost): Promise<void> {
 describe("a standby's CPU", () => {
   async function restartStandby(host: PairHost, cpu: string): Promise<void> {
     assignCpu(host, cpu);
-    await cluster.waitFor("the agent has the change", ([view]) => view?.sides[host]?.changePending === true, TIMEOUT_MS);
+    await cluster.waitFor(
+      "the agent has the change",
+      ([view]) => view?.sides[host]?.changePending === true,
+      TIMEOUT_MS,
+    );
     await cluster.killQemu(host, guest.name);
     await cluster.waitFor("the standby is lost", ([view]) => view?.isProtected === false, TIMEOUT_MS);
   }
@@ -50,15 +55,18 @@ describe("a standby's CPU", () => {
     ["max,tsc-frequency=2099999000", ["2099998", "2099999"]],
     ["Nehalem,tsc-frequency=2099998000", ["max", "Nehalem"]],
     [`${CPU},popcnt=off`, ["CPUID.1.ECX", "23"]],
-  ])("%s is refused, and the primary's is accepted", (cpu, names) => withPair(async ({ primary, standby }) => {
-    await restartStandby(standby, cpu);
-    const refused = await cluster.waitForProblem(primary, guest.name, { type: "InSync", names }, TIMEOUT_MS);
-    expect(refused.isProtected).toBe(false);
-    await restartStandby(standby, CPU);
-    await cluster.waitUntilProtected(TIMEOUT_MS);
-  }));
+  ])("%s is refused, and the primary's is accepted", (cpu, names) =>
+    withPair(async ({ primary, standby }) => {
+      await restartStandby(standby, cpu);
+      const refused = await cluster.waitForProblem(primary, guest.name, { type: "InSync", names }, TIMEOUT_MS);
+      expect(refused.isProtected).toBe(false);
+      await restartStandby(standby, CPU);
+      await cluster.waitUntilProtected(TIMEOUT_MS);
+    }),
+  );
 
-  test("that equals the primary's loads the state in a failover", () => withPair(({ primary }) => expectNoLossDuring(() => failOver(primary))));
+  test("that equals the primary's loads the state in a failover", () =>
+    withPair(({ primary }) => expectNoLossDuring(() => failOver(primary))));
 });
 
 describe("a standby whose QEMU hangs", () => {
@@ -77,22 +85,35 @@ describe("a standby whose QEMU hangs", () => {
     return primary;
   }
 
-  test("is reported and replaced, and the next failover loads", () => withPair(() => expectNoLossDuring(async () => {
-      const problem = { type: "InSync", reason: "Unprotected", names: ["QEMU"] } as const;
-      await failOver(await hangStandby((primary) => cluster.waitForProblem(primary, guest.name, problem, TIMEOUT_MS)));
-    })));
+  test("is reported and replaced, and the next failover loads", () =>
+    withPair(() =>
+      expectNoLossDuring(async () => {
+        const problem = { type: "InSync", reason: "Unprotected", names: ["QEMU"] } as const;
+        await failOver(
+          await hangStandby((primary) => cluster.waitForProblem(primary, guest.name, problem, TIMEOUT_MS)),
+        );
+      }),
+    ));
 
-  test("is not given the VM by a switchover that comes before the hang is detected", () => withPair(() => expectNoLossDuring(async () => {
-      const primary = await hangStandby(async (host) => {
-        expect(await cluster.switchOver(host, guest.name)).toMatchObject({ accepted: true });
-      });
-      expect((await cluster.readGuest(guest.name)).primary).toBe(primary);
-    })));
+  test("is not given the VM by a switchover that comes before the hang is detected", () =>
+    withPair(() =>
+      expectNoLossDuring(async () => {
+        const primary = await hangStandby(async (host) => {
+          expect(await cluster.switchOver(host, guest.name)).toMatchObject({ accepted: true });
+        });
+        expect((await cluster.readGuest(guest.name)).primary).toBe(primary);
+      }),
+    ));
 
-  test("in a failover is replaced, and the VM boots instead of staying down", () => withPair(async () => {
-const bootsCount = countBoots(guest);
-    const failed = await hangStandby((primary) => cluster.killQemu(primary, guest.name));
-    await cluster.waitFor("the VM has booted", () => countBoots(guest) > bootsCount && isReadyOn(guest, otherHost(failed)), TIMEOUT_MS);
-    await expectNoLossDuring(() => cluster.waitUntilProtected(TIMEOUT_MS));
-  }));
+  test("in a failover is replaced, and the VM boots instead of staying down", () =>
+    withPair(async () => {
+      const bootsCount = countBoots(guest);
+      const failed = await hangStandby((primary) => cluster.killQemu(primary, guest.name));
+      await cluster.waitFor(
+        "the VM has booted",
+        () => countBoots(guest) > bootsCount && isReadyOn(guest, otherHost(failed)),
+        TIMEOUT_MS,
+      );
+      await expectNoLossDuring(() => cluster.waitUntilProtected(TIMEOUT_MS));
+    }));
 });
