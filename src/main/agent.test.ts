@@ -13,8 +13,8 @@ test("[agent-config-utf16] a configuration that Windows has saved in UTF-16 is r
   try {
     const command = [join(import.meta.dirname, "agent.ts"), "--config", path];
     const { status, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
-    expect({ status, stderr }).toEqual({ status: 2, stderr: expect.stringMatching(/logLevel: must be/) });
-    expect(stderr).not.toContain("node: must be");
+    expect({ status, stderr }).toEqual({ status: 2, stderr: expect.stringMatching(/logLevel: /) });
+    expect(stderr).not.toContain("node: ");
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -1,21 +1,7 @@
 /**
- * `node src/main/agent.ts --config FILE [--node NAME] [--run-directory DIR] [--assignments FILE] [--quorum HOST:PORT]...
- *    [--watchdog HOST:PORT]...
- *    [--cert FILE --key FILE --ca FILE] [--shim FILE] [--heartbeat-port PORT] [--uplink NAME]... [--metrics HOST:PORT]
- *    [--trace-directory DIR] [--cache-directory DIR] [--log-level LEVEL] [--stop-timeout-ms MS] [--engine FILE]
- *    [--successor] [--started-link PATH]`
+ * The agent of a host.
  *
- * On a node of Kubernetes: `--assignments kubernetes --namespace NAMESPACE [--kubeconfig FILE [--context NAME]]`
- *    `--state-directory DIR [--quorum-service NAME] [--pod-logs-directory DIR] [--unready-file PATH]`,
- * without --shim, --cert, --key and --ca. Then guests come from GuestPairs and QEMU from launcher pods; the certificate is asked
- * for and waited for.
- *
- * --successor: wait for the end of an agent that uses the run directory, and go on at once (agent/agent-lock.ts).
- * --started-link: a symbolic link that leads somewhere only while this process is the node's agent. A port cannot tell that, because
- * the agent before a successor answers on the same one.
- * --unready-file: a file that exists while a rollback waits for this agent to be replaced (agent/core/rollback.ts).
- *
- * Everything else can stand in the file (agent/api/agent-config.ts) or in flags; a flag counts more. Ends with status 2 and every
+ * Settings can stand in the file (agent/api/agent-config.ts) or in flags; a flag counts more. Ends with status 2 and every
  * mistake named when the configuration cannot be used. SIGTERM and SIGINT: engines hand over and leave, QEMU runs on, status 0.
  */
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from "node:fs";
@@ -40,6 +26,29 @@ import { Failure, messageOf } from "../lib/failure.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { type TlsFiles } from "../lib/endpoint.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+
+const USAGE = `usage: twinrun agent --config FILE [FLAG]...
+
+Runs the agent of this host. Flags override the configuration file.
+
+    [--node NAME] [--run-directory DIR] [--state-directory DIR] [--assignments FILE]
+    [--quorum HOST:PORT]... [--watchdog HOST:PORT]... [--cert FILE --key FILE --ca FILE]
+    [--shim FILE] [--heartbeat-port PORT] [--uplink NAME]... [--metrics HOST:PORT]
+    [--trace-directory DIR] [--cache-directory DIR] [--log-level LEVEL]
+    [--stop-timeout-ms MS] [--engine FILE]
+
+On a Kubernetes node, where VMs come from GuestPairs and the operator issues the certificate:
+
+    --assignments kubernetes --namespace NAMESPACE --state-directory DIR
+    [--kubeconfig FILE [--context NAME]] [--quorum-service NAME] [--pod-logs-directory DIR]
+
+For upgrades:
+
+    --successor           wait until the agent that uses the run directory exits, then take over
+    --started-link PATH   a symbolic link that resolves only while this process is the node's agent
+                          (a port cannot show that: the previous agent answers on the same one)
+    --unready-file PATH   a file that exists while a rollback waits for this agent to be replaced`;
 
 const text = { type: "string" } as const;
 const FLAGS = {
@@ -340,6 +349,7 @@ async function main(): Promise<void> {
   }
 }
 
+exitIfHelpRequested(USAGE);
 try {
   await main();
 } catch (error) {

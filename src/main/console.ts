@@ -19,7 +19,9 @@ import { TokenAuthenticator } from "../ui/console/token-authenticator.ts";
 import { decodeText } from "../lib/decode-text.ts";
 import { Failure } from "../lib/failure.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
+const USAGE = "usage: node src/main/console.ts --config=FILE | --compile";
 const LOOK_EVERY_MS = 60_000;
 
 function readConfig(): ConsoleConfig {
@@ -27,7 +29,7 @@ function readConfig(): ConsoleConfig {
   const [, path] = /^--config=(.+)$/.exec(flag) ?? [];
   try {
     if (path === undefined) {
-      throw new Error("usage: console.ts --config=FILE | --compile");
+      throw new Error(USAGE);
     }
     return parseConsoleConfig(parse(decodeText(readFileSync(path))), path);
   } catch (error) {
@@ -134,6 +136,7 @@ async function loadAll(): Promise<unknown> {
   ];
 }
 
+exitIfHelpRequested(USAGE);
 if (process.argv[2] === "--compile") {
   await loadAll();
   process.exit(0);

@@ -8,6 +8,7 @@ import { type CourierConfig, type FromCourier, type ToCourier } from "../replica
 import { GuestCourier } from "../recovery/courier/guest-courier.ts";
 import { ReturnCourier } from "../recovery/courier/return-courier.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** Behind guests and engines: a point may be late, a checkpoint may not. */
 const COURIER_NICE = 10;
@@ -35,8 +36,11 @@ function start(config: CourierConfig): Courier {
   return courier;
 }
 
+const USAGE = "usage: this process is started by the agent to send a VM's recovery points: run twinrun agent";
+
+exitIfHelpRequested(USAGE);
 if (process.send === undefined) {
-  process.stderr.write("the courier is started by the agent: run twinrun agent\n");
+  process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
 setPriority(COURIER_NICE);

@@ -8,6 +8,7 @@ import { type AgentMessage, type EngineMessage } from "../replication/core/assig
 import { Engine } from "../replication/engine/engine.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** Engines run before guests: a heartbeat that waits for a busy guest looks like a dead host. */
 const ENGINE_NICE = -15;
@@ -45,8 +46,11 @@ async function start(message: Extract<AgentMessage, { tag: "configure" }>): Prom
   return engine;
 }
 
+const USAGE = "usage: this process is started by the agent to replicate one VM: run twinrun agent";
+
+exitIfHelpRequested(USAGE);
 if (process.send === undefined) {
-  process.stderr.write("the engine is started by the agent: run twinrun agent\n");
+  process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
 process.on("disconnect", () => {

@@ -6,6 +6,7 @@ import { type FromFreezer, type ToFreezer } from "../replication/core/journal/fr
 import { GuestAgentClient } from "../recovery/freeze/guest-agent-client.ts";
 import { GuestFreezing } from "../recovery/freeze/guest-freezing.ts";
 import { LauncherClient } from "../recovery/freeze/launcher-client.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 function begin({ tag, target }: ToFreezer): GuestFreezing {
   const begun = new GuestFreezing({
@@ -23,8 +24,11 @@ function begin({ tag, target }: ToFreezer): GuestFreezing {
   return begun;
 }
 
+const USAGE = "usage: this process is started by the agent to freeze a guest's file systems: run twinrun agent";
+
+exitIfHelpRequested(USAGE);
 if (process.send === undefined) {
-  process.stderr.write("this is started by the agent: run twinrun agent\n");
+  process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
 let freezing: GuestFreezing | undefined;

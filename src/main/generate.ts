@@ -10,10 +10,12 @@ import { parseArgs } from "node:util";
 import { stringify } from "yaml";
 import { encodeCrd } from "../api/custom-resource.ts";
 import { customResources } from "../api/custom-resources.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 const HEAD = "# Generated from src/api by make generate: change it there.\n";
 const checkout = resolve(import.meta.dirname, "../..");
 
+exitIfHelpRequested("usage: node src/main/generate.ts [--dir DIR]\n\nWrites the CRDs from src/api.");
 const { values } = parseArgs({ options: { dir: { type: "string", default: checkout } } });
 for (const folder of ["crds", "charts/twinrun/files/crds"]) {
   mkdirSync(join(values.dir, folder), { recursive: true });

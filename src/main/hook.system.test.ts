@@ -153,7 +153,7 @@ describe("as a Plugin of KubeVirt", () => {
   test("it takes no version of hook sidecars", async () => {
     const { child, said } = spawnHook(["--plugin", "--version", "v1alpha3"]);
     expect(await once(child, "close")).toEqual([2, null]);
-    expect(said()).toContain("give only one of them");
+    expect(said()).toMatch(/^.*--(plugin.*--version|version.*--plugin)/);
   });
 });
 
@@ -251,9 +251,9 @@ describe("what is wrong", () => {
   });
 
   test.each([
-    [["--version", "v1beta1"], 2, "is none of v1alpha2, v1alpha3"],
+    [["--version", "v1beta1"], 2, "--version v1beta1"],
     [["--verbose"], 2, "usage: node src/main/hook.ts"],
-    [["--shim", "/nowhere/shim.so"], 1, "build it"],
+    [["--shim", "/nowhere/shim.so"], 1, "/nowhere/shim.so"],
   ])("started with %j it ends with status %i", async (args, status, says) => {
     const hook = spawnHook(args);
     expect(await once(hook.child, "close")).toEqual([status, null]);

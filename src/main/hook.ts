@@ -34,6 +34,7 @@ import { planHookSocket, PLUGIN_SOCKET } from "../cluster/hook/hook-socket.ts";
 import { GrpcServer } from "../cluster/hook/grpc-server.ts";
 import { deliverShim, locateShim, locateStartScript, PLUGIN_SHIM_PATH } from "../cluster/hook/shim-delivery.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 function readFlags(): HookFlags {
   try {
@@ -47,6 +48,7 @@ function readFlags(): HookFlags {
   }
 }
 
+exitIfHelpRequested(HOOK_USAGE);
 const { isPlugin, versions, socketDirectory, shim } = readFlags();
 const log = createLog({ level: "info", role: "hook", synchronous: true });
 

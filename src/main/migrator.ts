@@ -10,6 +10,7 @@ import { TargetMigrator } from "../live-protection/migrator/target-migrator.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { type MigratorConfig, type ToMigrator } from "../replication/core/migration-order.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** The guest stands still while a migrator waits for a processor in the switch. */
 const MIGRATOR_NICE = -15;
@@ -48,8 +49,11 @@ async function start(config: MigratorConfig): Promise<SourceMigrator | TargetMig
   return config.order.role === "source" ? new SourceMigrator(context) : new TargetMigrator(context);
 }
 
+const USAGE = "usage: this process is started by the agent to protect a running VM: run twinrun agent";
+
+exitIfHelpRequested(USAGE);
 if (process.send === undefined) {
-  process.stderr.write("the migrator is started by the agent: run twinrun agent\n");
+  process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
 process.on("disconnect", () => {

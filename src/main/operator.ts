@@ -24,6 +24,7 @@ import { Recoveries } from "../recovery/operator/recoveries.ts";
 import { QuorumRecords } from "../operator/quorum-records.ts";
 import { StreamService } from "../operator/streams/stream-service.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 type EndpointParts = {
   readonly operator: Operator;
@@ -187,6 +188,7 @@ function readFlags(): OperatorFlags {
   }
 }
 
+exitIfHelpRequested(OPERATOR_USAGE);
 const flags = readFlags();
 const log = createLog({ level: flags.logLevel, role: "operator" });
 process.on("uncaughtException", (error) => end(error, log));

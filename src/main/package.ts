@@ -9,6 +9,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { stripTypeScriptTypes } from "node:module";
 import { dirname, join, resolve } from "node:path";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** What twinrun.sh and kubectl-twinrun.sh start. */
 const PROGRAMS = [
@@ -27,6 +28,7 @@ const target = join(root, "dist");
 /** A file of ours that is imported, or started as a process or worker: `from "../lib/failure.ts"`, `new URL("engine.ts"`. */
 const USE = /(\bfrom |\bimport |\bimport\(|\bnew URL\()"([^":]+)[.]ts"/g;
 
+exitIfHelpRequested("usage: node src/main/package.ts\n\nWrites dist/ for the npm package, and builds the console.");
 rmSync(target, { recursive: true, force: true });
 const files = new Set(PROGRAMS);
 // A set goes on with what is added meanwhile.

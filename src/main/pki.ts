@@ -9,6 +9,7 @@ import { parseArgs } from "node:util";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
 import { PEER_SERVICES } from "../platform/net/peer-identity.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 const USAGE =
   "usage: twinrun pki --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]... " +
@@ -43,6 +44,7 @@ async function main(): Promise<void> {
   }
 }
 
+exitIfHelpRequested(USAGE);
 try {
   await main();
 } catch (error) {

@@ -34,6 +34,15 @@ import { QUORUM_TIMING } from "../replication/quorum/client/quorum-connection.ts
 import { QuorumLink } from "../replication/quorum/client/quorum-link.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+
+const USAGE = `usage: node src/main/preflight.ts COMMAND [--kubeconfig FILE]
+
+    uninstall [--keep-by COMMAND]
+    upgrade [--cpu QUANTITY] [--memory QUANTITY]
+    cleanup --namespace NAMESPACE --remove KIND/NAME...
+    installation --namespace NAMESPACE --cert FILE --key FILE --ca FILE
+        [--quorum-service NAME] [--quorum HOST:PORT]... [--patience-ms MS]`;
 
 const text = { type: "string" } as const;
 const FLAGS = {
@@ -259,10 +268,7 @@ async function check(): Promise<Finding[]> {
     case "installation":
       return await checkInstallation(values);
     default:
-      throw new UsageFailure(
-        { code: "BadFlag" },
-        "usage: node src/main/preflight.ts uninstall | upgrade FLAG... | cleanup FLAG... | installation FLAG...",
-      );
+      throw new UsageFailure({ code: "BadFlag" }, USAGE);
   }
 }
 
@@ -271,6 +277,7 @@ function isUsage(error: unknown): boolean {
   return error instanceof UsageFailure || (typeof code === "string" && code.startsWith("ERR_PARSE_ARGS"));
 }
 
+exitIfHelpRequested(USAGE);
 try {
   const findings = await check();
   for (const { isGood, says } of findings) {

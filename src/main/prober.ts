@@ -10,6 +10,7 @@ import { parseProberFlags, PROBER_USAGE, type ProberFlags } from "../monitoring/
 import { openProberServer } from "../monitoring/prober/prober-server.ts";
 import { Prober } from "../monitoring/prober/prober.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 const CERTIFICATE_CHECK_MS = 15_000;
 
@@ -39,19 +40,15 @@ function end(error: unknown, log: ProcessLog): never {
 }
 
 function readFlags(): ProberFlags {
-  const args = process.argv.slice(2);
-  if (["help", "--help", "-h"].includes(args[0] ?? "")) {
-    process.stdout.write(`${PROBER_USAGE}\n`);
-    return process.exit(0);
-  }
   try {
-    return parseProberFlags(args);
+    return parseProberFlags(process.argv.slice(2));
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\n${PROBER_USAGE}\n`);
     return process.exit(2);
   }
 }
 
+exitIfHelpRequested(PROBER_USAGE);
 const flags = readFlags();
 const log = createLog({ level: flags.logLevel, role: "prober" });
 process.on("uncaughtException", (error) => end(error, log));

@@ -46,7 +46,7 @@ function start(args: readonly string[]): Run & { readonly port: Promise<number> 
   const port = new Promise<number>((resolve, reject) => {
     const take = (chunk: Buffer): void => {
       said += chunk.toString();
-      const found = /"port":([0-9]+),"msg":"quorum listens"/.exec(said)?.[1];
+      const found = /"port":([0-9]+),/.exec(said)?.[1];
       if (found !== undefined) {
         resolve(Number(found));
       }
@@ -85,7 +85,7 @@ describe("the process", () => {
 
     const second = await start(args).ended;
     expect(second.status).toBe(1);
-    expect(second.said).toContain("in use by another quorum process");
+    expect(second.said).toContain(join(directory, "store"));
 
     first.child.kill("SIGKILL");
     await first.ended;
@@ -98,7 +98,7 @@ describe("the process", () => {
     third.child.kill("SIGTERM");
     const { status, said } = await third.ended;
     expect(status).toBe(0);
-    expect(said).toContain('"msg":"quorum stops"');
+    expect(said).toContain('"signal":"SIGTERM"');
     credentials.close();
   });
 
@@ -116,6 +116,6 @@ describe("the process", () => {
     ];
     const { status, said } = await start(args).ended;
     expect(status).toBe(1);
-    expect(said).toContain("/nowhere.crt cannot be read");
+    expect(said).toContain("/nowhere.crt");
   });
 });

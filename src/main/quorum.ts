@@ -23,6 +23,7 @@ import {
 import { QuorumServer } from "../replication/quorum/quorum-server.ts";
 import type { RecordStore } from "../replication/quorum/record-store.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 const ANSWERS_LEAVE_MS = 200;
 
@@ -100,6 +101,7 @@ function readFlags(): QuorumFlags {
   }
 }
 
+exitIfHelpRequested(QUORUM_USAGE);
 const flags = readFlags();
 const log = createLog({ level: flags.logLevel, role: "quorum" });
 process.on("uncaughtException", (error) => end(error, 1, log));

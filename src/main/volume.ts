@@ -20,6 +20,12 @@ import { VaultReader } from "../recovery/client/vault-reader.ts";
 import { bringToPoint } from "../recovery/client/point-change.ts";
 import { fillFromPoint, type PointFilling } from "../recovery/client/point-fill.ts";
 import { serveVolume } from "../transfer/volume/volume-server.ts";
+import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+
+const USAGE = `usage: node src/main/volume.ts hold
+       node src/main/volume.ts serve read|write PATH
+       node src/main/volume.ts fill PATH --vault-host HOST --vault-port PORT --tls DIRECTORY
+           --guest UID --point NUMBER --disk INDEX --bytes BYTES [--since NUMBER]`;
 
 /** This file is touched at every request; it is in the pod's own memory. */
 const USED_PATH = "/tmp/used";
@@ -125,6 +131,7 @@ async function fill(args: readonly string[]): Promise<void> {
   credentials.close();
 }
 
+exitIfHelpRequested(USAGE);
 const [verb, access = "", path = ""] = process.argv.slice(2);
 if (verb === "hold") {
   await hold();
@@ -139,6 +146,6 @@ if (verb === "hold") {
     process.exitCode = 1;
   });
 } else {
-  process.stderr.write("usage: volume.ts hold | serve read|write PATH | fill PATH --vault-host HOST ...\n");
+  process.stderr.write(`${USAGE}\n`);
   process.exitCode = 2;
 }
