@@ -16,7 +16,7 @@ import type { SocksProxyAgent } from "socks-proxy-agent";
 import type { AccessSource } from "./access.ts";
 import { Exchange, type HttpRequest, nameRequest } from "./http-exchange.ts";
 import { badAnswer, hasKubeCode, KubeFailure } from "./kube-failure.ts";
-import { findProxy, parseProxy } from "./proxy.ts";
+import { findProxy, parseProxy } from "../net/proxy.ts";
 import { type Access } from "./server-access.ts";
 
 export type StreamRequest = HttpRequest & { readonly silenceMs: number };

@@ -1,9 +1,10 @@
 /** Requests to what people have named in a configuration: Alertmanagers, a webhook, a heartbeat service, a receiver of OTLP. */
 import { readdirSync, readFileSync } from "node:fs";
-import { type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders, request } from "node:http";
+import { type Agent, type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders, request } from "node:http";
 import { request as requestSecurely } from "node:https";
 import { join } from "node:path";
 import { Failure, messageOf } from "../../lib/failure.ts";
+import { createProxyAgent } from "./proxy-agent.ts";
 
 /** Either `url`, or `urlPath`, a file with the URL. */
 export type WebTarget = {
@@ -48,7 +49,8 @@ function readSecret(path: string): string {
  */
 export async function askWeb(target: WebTarget, path: string, body?: unknown): Promise<string> {
   const url = extendUrl(readTargetUrl(target), path);
-  const sending = openRequest(url, target, body === undefined ? undefined : JSON.stringify(body));
+  const agent = await createProxyAgent(url, { timeout: TIMEOUT_MS });
+  const sending = openRequest(url, target, agent, body === undefined ? undefined : JSON.stringify(body));
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       sending.once("response", resolve).on("error", reject);
@@ -77,7 +79,12 @@ function extendUrl(url: URL, path: string): URL {
   return extended;
 }
 
-function openRequest(url: URL, { tokenPath, headersPath, caPath }: WebTarget, text: string | undefined): ClientRequest {
+function openRequest(
+  url: URL,
+  { tokenPath, headersPath, caPath }: WebTarget,
+  agent: Agent | undefined,
+  text: string | undefined,
+): ClientRequest {
   const headers: OutgoingHttpHeaders = headersPath === undefined ? {} : readHeaders(headersPath);
   if (text !== undefined) {
     headers["content-type"] = "application/json";
@@ -86,7 +93,12 @@ function openRequest(url: URL, { tokenPath, headersPath, caPath }: WebTarget, te
   if (tokenPath !== undefined) {
     headers["authorization"] = `Bearer ${readSecret(tokenPath)}`;
   }
-  const options = { method: text === undefined ? "GET" : "POST", headers, signal: AbortSignal.timeout(TIMEOUT_MS) };
+  const options = {
+    method: text === undefined ? "GET" : "POST",
+    headers,
+    agent,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  };
   const ca = caPath === undefined ? {} : { ca: readSecret(caPath) };
   return (url.protocol === "https:" ? requestSecurely(url, { ...options, ...ca }) : request(url, options)).end(text);
 }

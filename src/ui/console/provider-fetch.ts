@@ -6,14 +6,17 @@ import { once } from "node:events";
 import { type IncomingMessage } from "node:http";
 import { request } from "node:https";
 import { type CustomFetch } from "openid-client";
+import { createProxyAgent } from "../../platform/net/proxy-agent.ts";
 
 const ANSWER_BYTES_MAX = 1024 * 1024;
+const PROXY_TIMEOUT_MS = 10_000;
 
 /** Without `ca` the public authorities are trusted. */
 export const openProviderFetch =
   (ca: Buffer | undefined): CustomFetch =>
   async (url, { method, headers, body, signal }) => {
-    const sent = request(url, { method, headers, signal, ca, agent: false });
+    const agent = (await createProxyAgent(new URL(url), { timeout: PROXY_TIMEOUT_MS })) ?? false;
+    const sent = request(url, { method, headers, signal, ca, agent });
     sent.end(body instanceof URLSearchParams ? body.toString() : undefined);
     const [answer] = (await once(sent, "response")) as [IncomingMessage];
     sent.on("error", () => undefined); // From now on reading the answer fails, too.
