@@ -152,7 +152,9 @@ const long: readonly Shard[] = [
   onCluster("cluster-sites", ["long/split-site", "../lab/kubernetes/lab-command"], ["for-demo", "for-prometheus"]),
   onCluster("cluster-chart", ["long/{chart,hook-plugin}"]),
   onCluster("cluster-console", ["long/{console,newcomer}"], ["for-browser"], notInProduct),
-  onCluster("upgrade", ["long/upgrade"]),
+  onCluster("upgrade-ffce80a", ["long/upgrade-ffce80a"]),
+  onCluster("upgrade-377fd027", ["long/upgrade-377fd027"]),
+  onCluster("upgrade-protocol", ["long/upgrade-*-protocol"]),
   onCluster("release", ["long/first-evening"], ["for-images"], [...tooling, ...kvmMachine]),
 ];
 

@@ -240,8 +240,7 @@ export class Platform extends Installation {
     await this.apply(buildAttachment("lan"));
     await this.apply(buildAttachment(podAttachment, lanIpam));
     say(`helm install twinrun, quorum store ${store}`);
-    const values = { ...chartValues(store), ...first?.values };
-    await (installChart?.(this) ?? this.installChart(values, say, first?.chart));
+    await (installChart?.(this) ?? this.installChart(chartValues(store), say, first?.chart));
   }
 }
 

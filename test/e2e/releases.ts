@@ -1,5 +1,5 @@
 /**
- * Releases of Twinrun beside the one in this checkout, for the story of upgrades (long/upgrade.test.ts).
+ * Releases of Twinrun beside the one in this checkout, for upgrade-scenario.ts.
  *
  * Each is made from its own source tree: the tree's chart, and its images by the tree's own recipe (test/lab/kubernetes/images.ts).
  * All is kept in $TWINRUN_CACHE/releases/NAME: `tree`, and `cache`, which is what the recipe has for a cache. It shows what the real
@@ -19,13 +19,11 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { readVersion } from "../../config/release/version.ts";
 import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { collectOutput } from "../lab/command-output.ts";
 import { cachePath, lockFile } from "../lab/images.ts";
-
-/** Commits of the releases that people may come from, and go back to. Add one for each release. */
-export const earlierReleases = ["ffce80a", "377fd027"] as const;
 
 export type Release = {
   /** The tag of its images. */
@@ -33,8 +31,6 @@ export type Release = {
   readonly chart: string;
   /** docker-archives. */
   readonly images: readonly string[];
-  /** What its chart has to be told, beside what every release is told. */
-  readonly values: object;
 };
 
 type Say = (line: string) => void;
@@ -57,10 +53,11 @@ export function buildSourceTree(commit: string, tree: string): void {
   execFileSync(join(tree, present(script, `the shim's build.sh in ${commit}`)));
 }
 
-function extractCommit(commit: string, tree: string): void {
+/** Extracts the whole commit, or only `paths`, into the existing directory `tree`. */
+export function extractCommit(commit: string, tree: string, ...paths: string[]): void {
   const archive = `${tree}.tar`;
   // A shallow clone lacks the commit; git says so.
-  execFileSync("git", ["archive", `--output=${archive}`, commit], { cwd: checkout });
+  execFileSync("git", ["archive", `--output=${archive}`, commit, ...paths], { cwd: checkout });
   execFileSync("tar", ["--extract", "--file", archive, "--directory", tree]);
   rmSync(archive);
 }
@@ -82,6 +79,9 @@ export function provideNextProtocol(say: Say): Promise<Release> {
       `PROTOCOL_VERSION = ${PROTOCOL_VERSION};`,
       `PROTOCOL_VERSION = ${PROTOCOL_VERSION + 1};`,
     );
+    const version = readVersion(tree);
+    replaceIn(join(tree, "package.json"), `"version": "${version}"`, `"version": "${version}-next"`);
+    replaceIn(join(tree, "charts/twinrun/Chart.yaml"), `appVersion: ${version}`, `appVersion: ${version}-next`);
   });
 }
 
@@ -94,7 +94,7 @@ async function provideRelease(name: string, say: Say, fill: (tree: string) => vo
     rmSync(tree, { recursive: true, force: true });
     mkdirSync(tree);
     fill(tree);
-    const tag = markVersion(tree, name);
+    const tag = readVersion(tree);
     provideModules(tree);
     showCache(cache);
     const recipe = join(tree, "test/lab/kubernetes/images.ts");
@@ -104,18 +104,10 @@ async function provideRelease(name: string, say: Say, fill: (tree: string) => vo
     const images = made.filter((path) => basename(path).startsWith("twinrun-"));
     assert(images.length > 0, `images of ${name} are among ${made.join(", ")}`);
     say(`the release ${tag} is there`);
-    return { tag, chart: join(tree, "charts/twinrun"), images, values: { image: { tag }, hook: { image: { tag } } } };
+    return { tag, chart: join(tree, "charts/twinrun"), images };
   } finally {
     await unlock();
   }
-}
-
-/** Releases may share their version, and the recipe names images by it. */
-function markVersion(tree: string, name: string): string {
-  const path = join(tree, "package.json");
-  const { version } = JSON.parse(readFileSync(path, "utf8")) as { readonly version: string };
-  replaceIn(path, `"version": "${version}"`, `"version": "${version}-${name}"`);
-  return `${version}-${name}`;
 }
 
 function replaceIn(path: string, before: string, after: string): void {

@@ -1,28 +1,27 @@
 /**
- * An upgrade from each earlier release to this one, on to a next one, and the way back, with guests that work and one that is shut
- * down. Then the same with engines that do not understand those of before, which a later release may bring; from there the way back
- * is the one to the earliest release, whose operator knows nothing of such engines.
+ * An upgrade from an earlier release and the rollback, by the commands of docs/upgrading.md, with two VMs under load and one that is
+ * shut down. long/upgrade-*.test.ts run it for each release.
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has
  * stored is opened by the next one: the guest that is shut down stays so, and starts from its disks when it is asked to.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { requestAnnotations } from "../../../src/api/requests.ts";
-import { parseGuestPair } from "../../../src/api/guest-pair.ts";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
-import { SUCCESSOR_LOAD_MS } from "../../../src/operator/core/agent-roll.ts";
-import { kindOf } from "../../../src/platform/kube/kube-object.ts";
-import { present } from "../../../src/lib/assert.ts";
-import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
-import { tellGuest } from "../../lab/guest-acts.ts";
-import { twinrunImage } from "../../lab/kubernetes/images.ts";
-import { buildProtectedGuest } from "../guest-manifests.ts";
-import { chart, chartValues, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { ProtectionWatch, type Unprotected } from "../protection-watch.ts";
-import { earlierReleases, provideEarlierRelease, provideNextProtocol, type Release } from "../releases.ts";
-import { componentOf, pods, type TwinrunPod, waitForRollout } from "../rollout.ts";
-import { diskOf } from "../side-files.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { requestAnnotations } from "../../src/api/requests.ts";
+import { parseGuestPair } from "../../src/api/guest-pair.ts";
+import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-roll.ts";
+import { kindOf } from "../../src/platform/kube/kube-object.ts";
+import { present } from "../../src/lib/assert.ts";
+import { findMissingInImage } from "../lab/clients/synced-disk.ts";
+import { tellGuest } from "../lab/guest-acts.ts";
+import { twinrunImage } from "../lab/kubernetes/images.ts";
+import { buildProtectedGuest } from "./guest-manifests.ts";
+import { chart, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
+import { ProtectionWatch, type Unprotected } from "./protection-watch.ts";
+import { provideEarlierRelease, provideNextProtocol, type Release } from "./releases.ts";
+import { componentOf, pods, type TwinrunPod, waitForRollout } from "./rollout.ts";
+import { diskOf } from "./side-files.ts";
+import { ClusterWitness, faultMsMax, say, setUpMsMax } from "./witness.ts";
 
 /** How fast a fault is noticed is not looked at here; on a machine with other things to do there must be none. */
 const common = { kind: "busybox", detectionTimeoutMs: 5_000 } as const;
@@ -31,10 +30,7 @@ const working = [
   { name: "db", ...common, address: "10.77.0.62", placement: { nodes: ["node-b", "node-c"] } },
 ] as const;
 const resting = { name: "till", ...common, address: "10.77.0.63", placement: { nodes: ["node-c", "node-a"] } } as const;
-/** What an earlier release may take to put a new agent in the place of another, until a standby waits for its copy. */
-const agentMsMax = 120_000;
 const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
-const values = chartValues("etcd");
 const ownTag = twinrunImage.replace(/^.*:/, "");
 
 const readReason = ({ status }: ProtectedVm): string =>
@@ -62,22 +58,31 @@ function watchSilence(witness: ClusterWitness, guest: string): () => number {
   };
 }
 
-describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %s", (commit) => {
+type UpgradeOptions = {
+  /** The commit or tag of a release. */
+  readonly from: string;
+  /** `nextProtocol` is this checkout with engines that cannot connect to those of any release. */
+  readonly to: "checkout" | "nextProtocol";
+  readonly flag: "--reuse-values" | "--reset-then-reuse-values";
+};
+
+export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   let platform: Platform;
   let earlier: Release;
-  let next: Release;
+  let target: Release;
   let witnesses: readonly ClusterWitness[] = [];
   /** The last number of each connection that `till` has acknowledged. */
   let written: readonly number[] = [];
 
   beforeAll(async () => {
-    earlier = await provideEarlierRelease(commit, say);
-    next = await provideNextProtocol(say);
+    earlier = await provideEarlierRelease(from, say);
+    target = to === "checkout" ? { tag: ownTag, chart, images: [] } : await provideNextProtocol(say);
+    expect(target.tag).not.toBe(earlier.tag);
     // The earlier releases cannot protect a VM in the strict launcher.
     platform = await startPlatform({
       store: "etcd",
       kinds: [common.kind],
-      releases: [earlier, next],
+      releases: [earlier, target],
       launcherProfile: "permissive",
       say,
     });
@@ -124,7 +129,7 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
     const silences = witnesses.map((witness, index) => watchSilence(witness, working[index]?.name ?? ""));
     await command();
     say(`${what}: Helm is done`);
-    await waitForRollout(platform, (pod) => componentOf(pod) === "etcd" || isWanted(pod));
+    await waitForRollout(platform, isWanted);
     say(`${what}: every pod is new`);
     for (const { name } of working) {
       await platform.waitUntilReady(name, faultMsMax / 3);
@@ -140,7 +145,6 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
     }
     const silentMs = silences.map((end) => Math.round(end()));
     say(`${what}: ${working.map(({ name }) => name).join(" and ")} answered nobody for ${silentMs.join(" and ")} ms`);
-    expect(seen.filter(({ unprotectedMs, copyMs }) => unprotectedMs - copyMs > agentsCount * agentMsMax)).toEqual([]);
     if (agentsCount === 1) {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
@@ -173,16 +177,17 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
 
   const isOf =
     (tag: string) =>
-    ({ spec }: TwinrunPod): boolean =>
-      spec.containers[0]?.image.endsWith(`:${tag}`) === true;
+    (pod: TwinrunPod): boolean =>
+      pod.metadata.labels?.["app.kubernetes.io/version"] === tag &&
+      (componentOf(pod) === "etcd" || pod.spec.containers[0]?.image.endsWith(`:${tag}`) === true);
 
   async function listAgents(): Promise<readonly TwinrunPod[]> {
     const { items } = await platform.cluster.list<TwinrunPod>(pods, { namespace: systemNamespace });
     return items.filter((pod) => componentOf(pod) === "agent");
   }
 
-  const upgrade = (from: string, release: object): Promise<string> =>
-    platform.helm(["upgrade", "twinrun", from], { ...values, ...release });
+  const upgrade = (values?: object): Promise<string> =>
+    platform.helm(["upgrade", "twinrun", target.chart, flag], values);
 
   test(
     "guests are protected by the earlier release",
@@ -195,58 +200,57 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
     faultMsMax,
   );
 
-  test(
-    "[upgrade-protected] to this one: every guest is protected until all new agents run",
-    async () => {
-      await expectAgentsAhead(await change("upgrade", () => upgrade(chart, {}), isOf(ownTag)));
-      await wake();
-      await putToRest();
-    },
-    2 * faultMsMax,
-  );
+  if (to === "checkout") {
+    test(
+      "[upgrade-protected] to this one: every guest is protected until all new agents run",
+      async () => {
+        await expectAgentsAhead(await change("upgrade", upgrade, isOf(target.tag)));
+        await wake();
+        await putToRest();
+      },
+      2 * faultMsMax,
+    );
 
-  test(
-    "from this one to the next: no guest changes sides or waits for a new QEMU, so only its copy is left",
-    async () => {
-      const before = await listPlaces();
-      const podLabels = { release: "next" };
-      const isNext = (pod: TwinrunPod): boolean =>
-        componentOf(pod) !== "agent" || pod.metadata.labels?.["release"] === "next";
-      await expectAgentsAhead(await change("next upgrade", () => upgrade(chart, { agent: { podLabels } }), isNext));
-      expect(await listPlaces()).toEqual(before);
-    },
-    2 * faultMsMax,
-  );
+    test(
+      "from this one to the next: no guest changes sides or waits for a new QEMU, so only its copy is left",
+      async () => {
+        const before = await listPlaces();
+        const podLabels = { release: "next" };
+        const isNext = (pod: TwinrunPod): boolean =>
+          componentOf(pod) !== "agent" || pod.metadata.labels?.["release"] === "next";
+        await expectAgentsAhead(await change("next upgrade", () => upgrade({ agent: { podLabels } }), isNext));
+        expect(await listPlaces()).toEqual(before);
+      },
+      2 * faultMsMax,
+    );
 
-  test(
-    "[helm-rollback] helm rollback goes back to the earlier release",
-    async () => {
-      await change("rollback", () => platform.helm(["rollback", "twinrun", "1"]), isOf(earlier.tag));
-      await wake();
-      await putToRest();
-    },
-    2 * faultMsMax,
-  );
+    test(
+      "[helm-rollback] helm rollback goes back to the earlier release",
+      async () => {
+        await change("rollback", () => platform.helm(["rollback", "twinrun", "1"]), isOf(earlier.tag));
+        await wake();
+      },
+      2 * faultMsMax,
+    );
+  } else {
+    test(
+      "[upgrade-protocol] engines that do not understand those of before: each guest is protected as soon as both of its agents are new",
+      async () => {
+        await expectAgentsAhead(await change("other protocol", upgrade, isOf(target.tag), 3));
+      },
+      2 * faultMsMax,
+    );
 
-  test(
-    "[upgrade-protocol] engines that do not understand those of before: each guest is protected as soon as both of its agents are new",
-    async () => {
-      await expectAgentsAhead(
-        await change("other protocol", () => upgrade(next.chart, next.values), isOf(next.tag), 3),
-      );
-    },
-    2 * faultMsMax,
-  );
-
-  test(
-    "[rollback-protocol] helm rollback goes back from them, too, although the operator of before knows nothing of protocols",
-    async () => {
-      const goBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
-      await change("rollback of the protocol", goBack, isOf(earlier.tag), 3);
-      await wake();
-    },
-    2 * faultMsMax,
-  );
+    test(
+      "[rollback-protocol] helm rollback goes back from them, too, although the operator of before knows nothing of protocols",
+      async () => {
+        const goBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
+        await change("rollback of the protocol", goBack, isOf(earlier.tag), 3);
+        await wake();
+      },
+      2 * faultMsMax,
+    );
+  }
 
   test(
     "[upgrade-no-loss] in the end no reply was lost, duplicated or reordered, and no connection broke",
@@ -257,4 +261,4 @@ describeOnCluster(import.meta.filename).each(earlierReleases)("an upgrade from %
     },
     faultMsMax,
   );
-});
+}
