@@ -101,6 +101,7 @@ format: modules ## Format all files
 generate: modules ## Write crds/, config/kustomize and the copies of the version; a test says when they are out of date
 	@$(NODEJS) config/release/version.ts
 	@$(NODEJS) src/main/generate.ts
+	@$(NODEJS) test/chart/generated-values.ts
 	@$(NODEJS) test/chart/kustomize.ts
 
 sim: modules ## Simulate 10,000 lives of a pair (1 min); SEED=N replays one of them with its log

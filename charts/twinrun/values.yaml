@@ -7,9 +7,24 @@ global:
   # A registry of your own that has all images under their public names: it takes the place of docker.io and registry.k8s.io in the
   # repositories below.
   imageRegistry: ""
+  # Added to imagePullSecrets.
+  imagePullSecrets: []
+
+# For `condition: twinrun.enabled` in a chart that depends on Twinrun. It has no effect otherwise.
+enabled: true
+
+# An existing namespace that is used instead of the release's, also for the Secrets named below. Set it only when you install.
+namespaceOverride: ""
+
+# Labels of every object and pod of the chart. A change replaces the pods, as an upgrade does.
+commonLabels: {}
+# Annotations of every object of the chart. Pods have podAnnotations.
+commonAnnotations: {}
 
 # One image for the operator, the agent and the quorum.
 image:
+  # Replaces the registry in the repository.
+  registry: ""
   repository: docker.io/twinrun/twinrun
   # Default: the chart's appVersion.
   tag: ""
@@ -18,7 +33,7 @@ image:
   pullPolicy: IfNotPresent
 
 # Names of Secrets in the namespace of the release, for images of a private registry. The hook runs in the pods of guests: there the
-# default service accounts need such a Secret as well (docs/install.md).
+# default service accounts need such a Secret as well (docs/install.md). Write [registry] or [{ name: registry }].
 imagePullSecrets: []
 
 crds:
@@ -35,6 +50,7 @@ hook:
   # Plugin: a Plugin of KubeVirt 1.9 or later; it needs KubeVirt's feature gate Plugins, and MutatingAdmissionPolicies in Kubernetes.
   mode: Sidecar
   image:
+    registry: ""
     repository: docker.io/twinrun/twinrun-hook
     tag: ""
     digest: ""
@@ -69,6 +85,16 @@ operator:
   priorityClassName: system-cluster-critical
   podAnnotations: {}
   podLabels: {}
+  # The next six values mean the same in each component. The affinity is added to the chart's own rules.
+  affinity: {}
+  # A constraint without a labelSelector selects the pods of this component.
+  topologySpreadConstraints: []
+  # Entries of the container's env, such as { name: HTTPS_PROXY, value: "http://proxy:3128" }; or a map from names to values.
+  extraEnv: []
+  # Entries of the container's envFrom, the pod's volumes and the container's volumeMounts.
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # The screens and serial lines of protected guests: subresources of ProtectedVMs that the operator serves through the API server. They
 # follow a guest to its other node. Without them kubectl twinrun screen and serial do not work.
@@ -129,6 +155,11 @@ agent:
   priorityClassName: system-node-critical
   podAnnotations: {}
   podLabels: {}
+  affinity: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 quorum:
   # False if all replicas run outside the cluster (externalEndpoints).
@@ -153,6 +184,12 @@ quorum:
   priorityClassName: system-cluster-critical
   podAnnotations: {}
   podLabels: {}
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
   etcd:
     # URLs of an etcd of your own, e.g. [https://10.0.0.9:2379]; empty: the chart installs three members.
     endpoints: []
@@ -164,6 +201,7 @@ quorum:
     # All keys in etcd begin with this prefix.
     prefix: /twinrun/
     image:
+      registry: ""
       repository: registry.k8s.io/etcd
       tag: 3.6.5-0
       digest: ""
@@ -180,6 +218,13 @@ quorum:
     resources:
       requests: { cpu: 50m, memory: 96Mi }
       limits: { memory: 512Mi }
+    # The members use the nodeSelector, tolerations and priorityClassName of the quorum.
+    affinity: {}
+    topologySpreadConstraints: []
+    extraEnv: []
+    extraEnvFrom: []
+    extraVolumes: []
+    extraVolumeMounts: []
 
 # A vault keeps recovery points of the guests of other sites, and guests are recovered from it here: docs/recover-elsewhere.md.
 vault:
@@ -193,7 +238,8 @@ vault:
   # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
   # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/recovery/api/vault-config.ts has all fields.
   sites: {}
-  # How long points are kept: all of them, then one an hour, then one a day.
+  # How long points are kept: all of them, then one an hour, then one a day. recentMax, the hours and the days may add up to 64:
+  # a month of daily points is { recentMax: 10, daily: 30d }.
   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d }
   # So long nobody can have hourly and daily points deleted, not even with stolen credentials of a site.
   lockedFor: 10d
@@ -222,6 +268,7 @@ vault:
     # nodePort: 30443
     annotations: {}
   image:
+    registry: ""
     repository: docker.io/twinrun/twinrun-vault
     tag: ""
     digest: ""
@@ -235,6 +282,12 @@ vault:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # The watchdog has people told when a node, a site or a guest fails, also when no Prometheus is left: docs/watchdog.md.
 watchdog:
@@ -266,6 +319,12 @@ watchdog:
   priorityClassName: system-cluster-critical
   podAnnotations: {}
   podLabels: {}
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # The web console (docs/console-install.md). It has no rights of its own: users can do there what they may do with kubectl.
 console:
@@ -315,6 +374,12 @@ console:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # NetworkPolicies for incoming connections to operator, quorum and etcd. Agents use the network of their node, where policies do
 # not apply. Every connection needs a certificate, with or without policies.

@@ -45,6 +45,13 @@ export const systemNamespace = "twinrun";
 
 type Ran = { readonly status: number | null; readonly stdout: string; readonly stderr: string };
 
+/** The least that switches each optional component on. */
+export const optionalParts = {
+  vault: { enabled: true },
+  watchdog: { enabled: true, alertmanagers: [{ url: "http://alertmanager:9093" }] },
+  console: { enabled: true, address: "https://twinrun.example.org", tlsSecret: "console-tls" },
+};
+
 export function runHelm(...args: string[]): Ran {
   const helm = present(requirePrograms(["helm"]).get("helm"), "helm");
   return spawnSync(helm, args, { encoding: "utf8", maxBuffer: 64 * 2 ** 20 });
@@ -52,11 +59,16 @@ export function runHelm(...args: string[]): Ran {
 
 /** What `helm template` prints, or says why it does not. */
 export function templateChart(values: Json = {}, ...more: string[]): Ran {
+  return runHelmWithValues(values, "template", "twinrun", chartPath, ...more);
+}
+
+/** Runs Helm in the system namespace. */
+export function runHelmWithValues(values: Json, ...args: string[]): Ran {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-chart-"));
   try {
     const file = join(directory, "values.json");
     writeFileSync(file, JSON.stringify(values));
-    return runHelm("template", "twinrun", chartPath, "--namespace", systemNamespace, "--values", file, ...more);
+    return runHelm("--namespace", systemNamespace, ...args, "--values", file);
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -100,7 +100,9 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
   test("the chart takes the newest version of the policy, and names what a cluster lacks", () => {
     const newest = renderChart(values, ...plugins, ...policiesOf("v1"), ...policiesOf("v1beta1"));
     expect(newest.find(({ kind }) => kind === "MutatingAdmissionPolicy")?.apiVersion).toMatch(/[/]v1$/);
-    expect(templateChart(values, ...plugins).stderr).toContain("no kind MutatingAdmissionPolicy");
-    expect(templateChart(values, ...policiesOf("v1")).stderr).toContain("upgrade KubeVirt to 1.9");
+    expect(templateChart(values, ...plugins).stderr).toContain(
+      "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy",
+    );
+    expect(templateChart(values, ...policiesOf("v1")).stderr).toContain("plugin.kubevirt.io/v1alpha1/Plugin");
   });
 });

@@ -37,6 +37,6 @@ function renderOperator(otlp: Json | null): object {
 
   test("refuses Secrets without a receiver", () => {
     const { stderr } = templateChart({ monitoring: { otlp: { headersSecret: "key" } } });
-    expect(stderr).toContain("monitoring.otlp.endpoint is empty");
+    expect(stderr).toContain("monitoring.otlp.endpoint");
   });
 });

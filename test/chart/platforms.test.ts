@@ -1,18 +1,12 @@
 /** What strict clusters ask of the chart holds for its optional parts, too. templates.test.ts has the default installation. */
 import { describe, expect, test } from "@jest/globals";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
-import { type ChartObject, listPodSpecs, renderChart } from "./chart.ts";
+import { type ChartObject, listPodSpecs, optionalParts, renderChart } from "./chart.ts";
 
 const remedy = findRemedy(["helm"]);
 if (remedy !== undefined) {
   process.stderr.write(`SKIPPED in platforms.test.ts: ${remedy}\n`);
 }
-
-const optionalParts = {
-  vault: { enabled: true },
-  watchdog: { enabled: true, alertmanagers: [{ url: "http://alertmanager:9093" }] },
-  console: { enabled: true, address: "https://twinrun.example.org", tlsSecret: "console-tls" },
-};
 
 const findObject = (objects: readonly ChartObject[], kind: string, name: string): ChartObject | undefined =>
   objects.find((object) => object.kind === kind && object.metadata.name === name);

@@ -4,12 +4,13 @@
 {{- $guard := index . 1 }}
 {{- $name := $guard.name }}
 {{- $hook := dict "helm.sh/hook" $guard.hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $hook = merge $hook (index . 0).Values.commonAnnotations }}
 {{- with index . 0 }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-{{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . $name) | nindent 4 }}
   annotations:
@@ -42,13 +43,13 @@ roleRef:
   kind: ClusterRole
   name: twinrun-{{ $name }}
 subjects:
-  - { kind: ServiceAccount, name: twinrun-{{ $name }}, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-{{ $name }}, namespace: {{ .Namespace | quote }} }
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: twinrun-{{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . $name) | nindent 4 }}
   annotations:
@@ -66,17 +67,12 @@ spec:
     spec:
       restartPolicy: Never
       serviceAccountName: twinrun-{{ $name }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
       containers:
         - name: {{ $name }}
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - src/main/preflight.ts

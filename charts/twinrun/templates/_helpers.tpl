@@ -1,12 +1,34 @@
-{{/* Labels of every object. Takes a list: root, component ("" for what belongs to none). */}}
+{{/* Labels of every object. Takes a list: root, component ("" for what belongs to none), and optionally more labels. */}}
 {{- define "twinrun.labels" -}}
 {{- $root := index . 0 -}}
-helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" }}
-app.kubernetes.io/part-of: twinrun
-app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ $root.Release.Service }}
-app.kubernetes.io/instance: {{ $root.Release.Name }}
-{{ include "twinrun.selector" (index . 1) }}
+{{- $labels := dict
+  "helm.sh/chart" (printf "twinrun-%s" $root.Chart.Version | replace "+" "_")
+  "app.kubernetes.io/part-of" "twinrun"
+  "app.kubernetes.io/version" $root.Chart.AppVersion
+  "app.kubernetes.io/managed-by" $root.Release.Service
+  "app.kubernetes.io/instance" $root.Release.Name -}}
+{{- range prepend (slice . 2) $root.Values.commonLabels -}}
+{{- $labels = mergeOverwrite $labels . -}}
+{{- end -}}
+{{ mergeOverwrite $labels (include "twinrun.selector" (index . 1) | fromYaml) | toYaml }}
+{{- end -}}
+
+{{/* The field metadata.annotations, indented, or nothing. Takes a list: root, and optionally more annotations. */}}
+{{- define "twinrun.annotations" -}}
+{{- with mergeOverwrite dict (first .).Values.commonAnnotations (rest . | first | default dict) }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+{{- end }}
+{{- end -}}
+
+{{/* The field imagePullSecrets of a pod, or nothing. Takes the root. */}}
+{{- define "twinrun.pullSecrets" -}}
+{{- with .Values.imagePullSecrets -}}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
 {{- end -}}
 
 {{/* What selects the pods of a component; never changes. */}}
@@ -22,7 +44,10 @@ app.kubernetes.io/component: {{ . }}
 {{- $root := index . 0 -}}
 {{- $image := index . 1 -}}
 {{- $repository := $image.repository -}}
-{{- with ($root.Values.global | default dict).imageRegistry -}}
+{{- with $image.registry -}}
+{{- $repository = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $repository "") -}}
+{{- end -}}
+{{- with $root.Values.global.imageRegistry -}}
 {{- $repository = regexReplaceAll "^(docker[.]io|registry[.]k8s[.]io)/" $repository (printf "%s/" (trimSuffix "/" .)) -}}
 {{- end -}}
 {{- if $image.digest -}}
@@ -34,7 +59,7 @@ app.kubernetes.io/component: {{ . }}
 
 {{/* The user name of a service account of the chart. Takes a list: root, name. */}}
 {{- define "twinrun.username" -}}
-system:serviceaccount:{{ (index . 0).Release.Namespace }}:{{ index . 1 }}
+system:serviceaccount:{{ (index . 0).Namespace }}:{{ index . 1 }}
 {{- end -}}
 
 {{- define "twinrun.isOpenShift" -}}
@@ -58,32 +83,8 @@ readOnlyRootFilesystem: true
 capabilities: { drop: [ALL] }
 {{- end -}}
 
-{{/* Replicas on nodes of their own. Takes a component. */}}
-{{- define "twinrun.apart" -}}
-requiredDuringSchedulingIgnoredDuringExecution:
-  - topologyKey: kubernetes.io/hostname
-    labelSelector:
-      matchLabels:
-        {{- include "twinrun.selector" . | nindent 8 }}
-{{- end -}}
-
 {{- define "twinrun.ownEtcd" -}}
 {{- if and .Values.quorum.install (eq .Values.quorum.store "etcd") (not .Values.quorum.etcd.endpoints) -}}yes{{- end -}}
-{{- end -}}
-
-{{/* FIRST-LAST. Takes the agent's values. */}}
-{{- define "twinrun.enginePorts" -}}
-{{- $first := int .enginePorts.first -}}
-{{- $last := int .enginePorts.last -}}
-{{- if gt $first $last -}}
-{{- fail (printf "agent.enginePorts: first is %d and last is %d; first must not be greater" $first $last) -}}
-{{- end -}}
-{{- range $name, $port := dict "heartbeatPort" .heartbeatPort "metricsPort" .metricsPort -}}
-{{- if and (ge (int $port) $first) (le (int $port) $last) -}}
-{{- fail (printf "agent.%s is %d, which is one of agent.enginePorts; choose another port, or a range without it" $name (int $port)) -}}
-{{- end -}}
-{{- end -}}
-{{ $first }}-{{ $last }}
 {{- end -}}
 
 {{/* The file that the watchdog reads. Takes the root. */}}
@@ -110,7 +111,7 @@ outside:
 {{- end }}
 details: {{ $watchdog.details }}
 {{- with $watchdog.runbookUrl }}
-runbookUrl: {{ . }}
+runbookUrl: {{ . | quote }}
 {{- end }}
 logLevel: {{ $watchdog.logLevel }}
 {{- end -}}
@@ -133,19 +134,14 @@ brackets as an IPv6 address needs them: whoever fails to find it by name would b
 exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
 {{- end -}}
 
-{{/*
-What the operator is told about probers (src/monitoring/api/prober-settings.ts); empty where guests are not probed. Takes the root. The values
-of an earlier release lack the key probing, so the defaults of values.yaml stand here once more.
-*/}}
+{{/* The operator's settings for probers (src/monitoring/api/prober-settings.ts); empty if probing is off. Takes the root. */}}
 {{- define "twinrun.probing" -}}
-{{- $probing := .Values.probing | default dict -}}
-{{- if dig "enabled" true $probing -}}
-{{- $resources := dict "requests" (dict "cpu" "20m" "memory" "96Mi") "limits" (dict "cpu" "1" "memory" "256Mi") -}}
+{{- if .Values.probing.enabled -}}
 {{- toJson (dict
   "image" (include "twinrun.image" (list . .Values.image))
-  "pullPolicy" .Values.image.pullPolicy
-  "pullSecrets" (.Values.imagePullSecrets | default list)
-  "resources" (dig "resources" $resources $probing)
+  "pullPolicy" (.Values.image.pullPolicy | default "IfNotPresent")
+  "pullSecrets" .Values.imagePullSecrets
+  "resources" (dig "resources" .Defaults.probing.resources .Values.probing)
   "securityContext" (include "twinrun.podSecurity" . | fromYaml)
   "agentPort" (int .Values.agent.metricsPort)) -}}
 {{- end -}}

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 # What the roles that Kubernetes gives people mean for ProtectedVMs. GuestPairs are nobody's but Twinrun's.
 {{- $roles := dict "view" (list "get" "list" "watch") "edit" (list "create" "update" "patch" "delete" "deletecollection") }}
 {{- range $name, $verbs := $roles }}
@@ -13,6 +14,7 @@ metadata:
     {{- end }}
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
+  {{- include "twinrun.annotations" (list $) }}
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -43,6 +45,7 @@ metadata:
     {{- include "twinrun.labels" (list $ "") | nindent 4 }}
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
+  {{- include "twinrun.annotations" (list $) }}
 rules:
   - apiGroups: [""]
     resources: [pods]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.certManager.enabled }}
 {{- /* Each signs itself: peers trust it and nothing above it. */}}
 {{- $names := list "twinrun-ca" }}
@@ -8,9 +9,10 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: twinrun
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   selfSigned: {}
 {{- range $names }}
@@ -19,11 +21,12 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ . }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list $ "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list $) }}
 spec:
-  secretName: {{ . }}
+  secretName: {{ . | quote }}
   isCA: true
   commonName: {{ . }}
   duration: {{ $.Values.certManager.duration }}

@@ -1,8 +1,8 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.crds.install }}
-{{- $metadata := printf "\nmetadata:\n  labels:\n%s\n" (include "twinrun.labels" (list . "") | indent 4) }}
-{{- if .Values.crds.keep }}
-{{- $metadata = printf "%s  annotations:\n    helm.sh/resource-policy: keep\n" $metadata }}
-{{- end }}
+{{- $labels := include "twinrun.labels" (list . "") | indent 4 }}
+{{- $keep := ternary (dict "helm.sh/resource-policy" "keep") dict .Values.crds.keep }}
+{{- $metadata := printf "\nmetadata:\n  labels:\n%s%s\n" $labels (include "twinrun.annotations" (list . $keep)) }}
 {{- range $path, $text := .Files.Glob "files/crds/*.yaml" }}
 ---
 {{ $text | toString | replace "\nmetadata:\n" $metadata }}

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if eq .Values.hook.mode "Plugin" }}
 # The hook as a Plugin of KubeVirt. KubeVirt calls a socket in the launcher's pod and leaves it to the plugin to put a container
 # there, which the admission policy does. Both apply only to instances with the label twinrun.dev/hook, which the operator sets in
@@ -25,6 +26,9 @@ metadata:
     # migration. While the Plugin is there, the target of such a migration fails: its hook refuses, or it has no hook to ask.
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    {{- with omit .Values.commonAnnotations "helm.sh/resource-policy" "argocd.argoproj.io/sync-options" }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 spec:
   # This is evaluated for every instance of the cluster, and an error would keep that instance from starting. So it does not index
   # the labels, which fails for one that is absent.
@@ -42,6 +46,7 @@ metadata:
   name: twinrun-hook
   labels:
     {{- include "twinrun.labels" (list . "hook") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   reinvocationPolicy: Never
@@ -108,6 +113,7 @@ metadata:
   name: twinrun-hook
   labels:
     {{- include "twinrun.labels" (list . "hook") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-hook
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.networkPolicies.enabled }}
 {{- $ports := dict "operator" (list 9443 8081) }}
 {{- if .Values.screens.enabled }}
@@ -22,9 +23,10 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: twinrun-{{ $component }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list $ $component) | nindent 4 }}
+  {{- include "twinrun.annotations" (list $) }}
 spec:
   podSelector:
     matchLabels:
@@ -42,9 +44,10 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: twinrun-etcd
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "etcd") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   podSelector:
     matchLabels:

@@ -1,8 +1,10 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.uninstallCleanup.enabled }}
 {{- /*
   After the chart is removed: what the operator made goes, and the volumes of etcd, which name addresses of Services that are gone.
 */}}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $hook = merge $hook .Values.commonAnnotations }}
 {{- $names := dict
   "Secret" (list "twinrun-ca" "twinrun-quorum-tls" "twinrun-operator-tls" "twinrun-metrics-tls" "twinrun-vault-tls"
     "twinrun-watchdog-tls" "twinrun-return-tls"
@@ -15,7 +17,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-cleanup
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "cleanup") | nindent 4 }}
   annotations:
@@ -26,7 +28,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-cleanup
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "cleanup") | nindent 4 }}
   annotations:
@@ -44,7 +46,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-cleanup
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "cleanup") | nindent 4 }}
   annotations:
@@ -55,13 +57,13 @@ roleRef:
   kind: Role
   name: twinrun-cleanup
 subjects:
-  - { kind: ServiceAccount, name: twinrun-cleanup, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-cleanup, namespace: {{ .Namespace | quote }} }
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: twinrun-cleanup
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "cleanup") | nindent 4 }}
   annotations:
@@ -78,22 +80,17 @@ spec:
     spec:
       restartPolicy: Never
       serviceAccountName: twinrun-cleanup
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
       containers:
         - name: cleanup
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - src/main/preflight.ts
             - cleanup
-            - --namespace={{ .Release.Namespace }}
+            - --namespace={{ .Namespace }}
             {{- range $kind, $each := $names }}
             {{- range $each }}
             - --remove={{ $kind }}/{{ . }}

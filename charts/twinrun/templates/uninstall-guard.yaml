@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.uninstallGuard.enabled }}
 {{- /* Before the chart is removed. It fails, and with it the removal, while there is a ProtectedVM. Helm takes a chart whose removal
        was refused for half removed and upgrades it no more, so the Job names the command that mends that. */}}

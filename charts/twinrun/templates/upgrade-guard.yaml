@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.agent.surge }}
 {{- /* Before the chart is upgraded. It fails, and with it the upgrade, if a node has no room for its next agent, or if the image
        cannot be had. */}}

@@ -4,15 +4,15 @@
 apiVersion: v1
 kind: Namespace
 metadata:
-  name: twinrun-guests
+  name: "twinrun-guests"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: guests
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     pod-security.kubernetes.io/enforce: privileged
     # Two interfaces with one MAC are what protection is made of, not a mistake to report.
     mutatevirtualmachines.kubemacpool.io: ignore
@@ -26,15 +26,15 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -53,15 +53,15 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: twinrun-quorum
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: quorum
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -77,15 +77,15 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: twinrun-etcd
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -124,14 +124,14 @@ apiVersion: v1
 kind: ResourceQuota
 metadata:
   name: twinrun-priority
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   hard: { pods: 1G }
   scopeSelector:
@@ -143,15 +143,15 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   maxUnavailable: 1
   selector:
@@ -164,15 +164,15 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-quorum
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: quorum
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   maxUnavailable: 1
   selector:
@@ -185,15 +185,15 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-etcd
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   maxUnavailable: 1
   # One that never becomes ready must not keep its replacement away.
@@ -208,74 +208,74 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-agent
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: agent
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-quorum
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: quorum
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-etcd
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 ---
 # Source: twinrun/templates/monitoring/dashboard.yaml
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: twinrun-dashboard
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     grafana_dashboard: "1"
 data:
   twinrun.json: |
@@ -876,12 +876,12 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
   annotations:
     helm.sh/resource-policy: keep
   name: drpolicies.twinrun.dev
@@ -1179,12 +1179,12 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
   annotations:
     helm.sh/resource-policy: keep
   name: guestpairs.twinrun.dev
@@ -2684,12 +2684,12 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
   annotations:
     helm.sh/resource-policy: keep
   name: protectedvms.twinrun.dev
@@ -4987,12 +4987,12 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
   annotations:
     helm.sh/resource-policy: keep
   name: splitsitepairs.twinrun.dev
@@ -5306,13 +5306,13 @@ kind: ClusterRole
 metadata:
   name: twinrun-agent
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: agent
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 rules:
   # Its certificate. Approving and signing is the operator's.
   - apiGroups: [certificates.k8s.io]
@@ -5325,12 +5325,12 @@ kind: ClusterRole
 metadata:
   name: twinrun-edit
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -5348,12 +5348,12 @@ kind: ClusterRole
 metadata:
   name: twinrun-view
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -5377,12 +5377,12 @@ kind: ClusterRole
 metadata:
   name: twinrun-transfer
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -5412,13 +5412,13 @@ kind: ClusterRole
 metadata:
   name: twinrun-operator-probing
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -5440,13 +5440,13 @@ kind: ClusterRole
 metadata:
   name: twinrun-operator
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -5533,19 +5533,19 @@ kind: ClusterRoleBinding
 metadata:
   name: twinrun-agent
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: agent
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-agent
 subjects:
-  - { kind: ServiceAccount, name: twinrun-agent, namespace: twinrun }
+  - { kind: ServiceAccount, name: twinrun-agent, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/operator/probing.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -5553,19 +5553,19 @@ kind: ClusterRoleBinding
 metadata:
   name: twinrun-operator-probing
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-operator-probing
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: twinrun }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -5573,19 +5573,19 @@ kind: ClusterRoleBinding
 metadata:
   name: twinrun-operator
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-operator
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: twinrun }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/agent/rbac.yaml
 # What a node's agent may is what a thief of the node's token may. Whose report it may write is said by a policy.
@@ -5593,15 +5593,15 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-agent
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: agent
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -5625,15 +5625,15 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -5675,15 +5675,15 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-operator
-  namespace: twinrun-guests
+  namespace: "twinrun-guests"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 rules:
   - apiGroups: [""]
     resources: [secrets, configmaps]
@@ -5694,63 +5694,63 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-agent
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: agent
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-agent
 subjects:
-  - { kind: ServiceAccount, name: twinrun-agent, namespace: twinrun }
+  - { kind: ServiceAccount, name: twinrun-agent, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-operator
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: twinrun }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-operator
-  namespace: twinrun-guests
+  namespace: "twinrun-guests"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-operator
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: twinrun }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/operator/streams.yaml
 # The screens and serial lines of guests, at every replica of the operator.
@@ -5758,15 +5758,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: twinrun
@@ -5779,15 +5779,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-quorum
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: quorum
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   # Agents read its EndpointSlices and ask replicas one by one.
   clusterIP: None
@@ -5802,15 +5802,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-etcd-0
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   # A member has to be found before it can become ready.
   publishNotReadyAddresses: true
@@ -5827,15 +5827,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-etcd-1
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   # A member has to be found before it can become ready.
   publishNotReadyAddresses: true
@@ -5852,15 +5852,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-etcd-2
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   # A member has to be found before it can become ready.
   publishNotReadyAddresses: true
@@ -5877,15 +5877,15 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: twinrun-agent
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: agent
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   selector:
     matchLabels:
@@ -5899,25 +5899,26 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.2.0
-        app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.2.0"
-        app.kubernetes.io/managed-by: kustomize
-        app.kubernetes.io/instance: twinrun
-        app.kubernetes.io/name: twinrun
         app.kubernetes.io/component: agent
+        app.kubernetes.io/instance: twinrun
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/name: twinrun
+        app.kubernetes.io/part-of: twinrun
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: twinrun-0.2.0
     spec:
       serviceAccountName: twinrun-agent
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       # Replication has its own links, and guests' QEMU are found among the processes of the node.
       hostNetwork: true
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       terminationGracePeriodSeconds: 40
+      
       initContainers:
         # Tries what works on this node. Doctor and placement read the result from its termination message.
         - name: node-probe
-          image: docker.io/twinrun/twinrun:0.2.0
+          image: "docker.io/twinrun/twinrun:0.2.0"
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -5940,7 +5941,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: docker.io/twinrun/twinrun:0.2.0
+          image: "docker.io/twinrun/twinrun:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/agent.ts
@@ -6000,12 +6001,12 @@ spec:
       volumes:
         # What the next agent has to know of the guests that run on while this one is replaced. Gone when the node boots, like they.
         - name: run
-          hostPath: { path: /run/twinrun, type: DirectoryOrCreate }
+          hostPath: { path: "/run/twinrun", type: DirectoryOrCreate }
         - name: state
-          hostPath: { path: /var/lib/twinrun, type: DirectoryOrCreate }
+          hostPath: { path: "/var/lib/twinrun", type: DirectoryOrCreate }
         # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
         - name: pod-logs
-          hostPath: { path: /var/log/pods }
+          hostPath: { path: "/var/log/pods" }
         # The limit on a guest's processors is in the control groups of its pod, which this container's own mount may not show.
         # The guard of a live protection joins those groups, so that it outlives this container.
         - name: cgroups
@@ -6018,22 +6019,22 @@ spec:
       nodeSelector:
         kubernetes.io/os: linux
       tolerations:
-        - operator: Exists
+      - operator: Exists
 ---
 # Source: twinrun/templates/operator/deployment.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: twinrun-operator
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   replicas: 2
   selector:
@@ -6043,16 +6044,17 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.2.0
-        app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.2.0"
-        app.kubernetes.io/managed-by: kustomize
-        app.kubernetes.io/instance: twinrun
-        app.kubernetes.io/name: twinrun
         app.kubernetes.io/component: operator
+        app.kubernetes.io/instance: twinrun
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/name: twinrun
+        app.kubernetes.io/part-of: twinrun
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: twinrun-0.2.0
     spec:
       serviceAccountName: twinrun-operator
-      priorityClassName: system-cluster-critical
+      priorityClassName: "system-cluster-critical"
+      
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -6061,7 +6063,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: operator
-          image: docker.io/twinrun/twinrun:0.2.0
+          image: "docker.io/twinrun/twinrun:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             # Of what an operator remembers little is young.
@@ -6140,35 +6142,35 @@ spec:
         # Keys pass through it.
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
-      tolerations:
-        - effect: NoSchedule
-          key: node-role.kubernetes.io/control-plane
-          operator: Exists
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    app.kubernetes.io/name: twinrun
-                    app.kubernetes.io/component: operator
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: operator
+                  app.kubernetes.io/name: twinrun
+              topologyKey: kubernetes.io/hostname
+            weight: 100
+      tolerations:
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/control-plane
+        operator: Exists
 ---
 # Source: twinrun/templates/quorum/deployment.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: twinrun-quorum
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: quorum
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   replicas: 3
   selector:
@@ -6182,17 +6184,18 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.2.0
-        app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.2.0"
-        app.kubernetes.io/managed-by: kustomize
-        app.kubernetes.io/instance: twinrun
-        app.kubernetes.io/name: twinrun
         app.kubernetes.io/component: quorum
+        app.kubernetes.io/instance: twinrun
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/name: twinrun
+        app.kubernetes.io/part-of: twinrun
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: twinrun-0.2.0
     spec:
       serviceAccountName: twinrun-quorum
       automountServiceAccountToken: false
-      priorityClassName: system-cluster-critical
+      priorityClassName: "system-cluster-critical"
+      
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -6201,13 +6204,13 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: quorum
-          image: docker.io/twinrun/twinrun:0.2.0
+          image: "docker.io/twinrun/twinrun:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/quorum.ts
             - --listen=0.0.0.0:7000
             - "--store=etcd:https://$(TWINRUN_ETCD_0_SERVICE_HOST):2379,https://$(TWINRUN_ETCD_1_SERVICE_HOST):2379,https://$(TWINRUN_ETCD_2_SERVICE_HOST):2379"
-            - --etcd-prefix=/twinrun/
+            - "--etcd-prefix=/twinrun/"
             - --etcd-ca=/etc/twinrun/etcd/ca.crt
             - --etcd-cert=/etc/twinrun/etcd/tls.crt
             - --etcd-key=/etc/twinrun/etcd/tls.key
@@ -6247,40 +6250,41 @@ spec:
         - name: tls
           secret: { secretName: twinrun-quorum-tls, defaultMode: 0440 }
         - name: etcd-tls
-          secret: { secretName: twinrun-etcd-client-tls, defaultMode: 0440 }
-      tolerations:
-        - effect: NoSchedule
-          key: node-role.kubernetes.io/control-plane
-          operator: Exists
+          secret: { secretName: "twinrun-etcd-client-tls", defaultMode: 0440 }
       affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: twinrun
-                  app.kubernetes.io/component: quorum
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+          - preference:
+              matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            weight: 100
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: quorum
+                app.kubernetes.io/name: twinrun
+            topologyKey: kubernetes.io/hostname
+      tolerations:
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/control-plane
+        operator: Exists
 ---
 # Source: twinrun/templates/quorum/etcd.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: twinrun-etcd-0
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     twinrun.dev/etcd-member: "0"
 spec:
   replicas: 1
@@ -6295,18 +6299,19 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.2.0
-        app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.2.0"
-        app.kubernetes.io/managed-by: kustomize
-        app.kubernetes.io/instance: twinrun
-        app.kubernetes.io/name: twinrun
         app.kubernetes.io/component: etcd
+        app.kubernetes.io/instance: twinrun
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/name: twinrun
+        app.kubernetes.io/part-of: twinrun
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: twinrun-0.2.0
         twinrun.dev/etcd-member: "0"
     spec:
       serviceAccountName: twinrun-etcd
       automountServiceAccountToken: false
-      priorityClassName: system-cluster-critical
+      priorityClassName: "system-cluster-critical"
+      
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -6315,7 +6320,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: registry.k8s.io/etcd:3.6.5-0
+          image: "registry.k8s.io/etcd:3.6.5-0"
           imagePullPolicy: IfNotPresent
           command:
             - etcd
@@ -6372,24 +6377,25 @@ spec:
       volumes:
         - name: tls
           secret: { secretName: twinrun-etcd-tls, defaultMode: 0440 }
-      tolerations:
-        - effect: NoSchedule
-          key: node-role.kubernetes.io/control-plane
-          operator: Exists
       affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: twinrun
-                  app.kubernetes.io/component: etcd
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+          - preference:
+              matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            weight: 100
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: etcd
+                app.kubernetes.io/name: twinrun
+            topologyKey: kubernetes.io/hostname
+      tolerations:
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/control-plane
+        operator: Exists
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -6405,15 +6411,15 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: twinrun-etcd-1
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     twinrun.dev/etcd-member: "1"
 spec:
   replicas: 1
@@ -6428,18 +6434,19 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.2.0
-        app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.2.0"
-        app.kubernetes.io/managed-by: kustomize
-        app.kubernetes.io/instance: twinrun
-        app.kubernetes.io/name: twinrun
         app.kubernetes.io/component: etcd
+        app.kubernetes.io/instance: twinrun
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/name: twinrun
+        app.kubernetes.io/part-of: twinrun
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: twinrun-0.2.0
         twinrun.dev/etcd-member: "1"
     spec:
       serviceAccountName: twinrun-etcd
       automountServiceAccountToken: false
-      priorityClassName: system-cluster-critical
+      priorityClassName: "system-cluster-critical"
+      
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -6448,7 +6455,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: registry.k8s.io/etcd:3.6.5-0
+          image: "registry.k8s.io/etcd:3.6.5-0"
           imagePullPolicy: IfNotPresent
           command:
             - etcd
@@ -6505,24 +6512,25 @@ spec:
       volumes:
         - name: tls
           secret: { secretName: twinrun-etcd-tls, defaultMode: 0440 }
-      tolerations:
-        - effect: NoSchedule
-          key: node-role.kubernetes.io/control-plane
-          operator: Exists
       affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: twinrun
-                  app.kubernetes.io/component: etcd
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+          - preference:
+              matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            weight: 100
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: etcd
+                app.kubernetes.io/name: twinrun
+            topologyKey: kubernetes.io/hostname
+      tolerations:
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/control-plane
+        operator: Exists
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -6538,15 +6546,15 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: twinrun-etcd-2
-  namespace: twinrun
+  namespace: "twinrun"
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: etcd
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
     twinrun.dev/etcd-member: "2"
 spec:
   replicas: 1
@@ -6561,18 +6569,19 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: twinrun-0.2.0
-        app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: "0.2.0"
-        app.kubernetes.io/managed-by: kustomize
-        app.kubernetes.io/instance: twinrun
-        app.kubernetes.io/name: twinrun
         app.kubernetes.io/component: etcd
+        app.kubernetes.io/instance: twinrun
+        app.kubernetes.io/managed-by: kustomize
+        app.kubernetes.io/name: twinrun
+        app.kubernetes.io/part-of: twinrun
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: twinrun-0.2.0
         twinrun.dev/etcd-member: "2"
     spec:
       serviceAccountName: twinrun-etcd
       automountServiceAccountToken: false
-      priorityClassName: system-cluster-critical
+      priorityClassName: "system-cluster-critical"
+      
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -6581,7 +6590,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: registry.k8s.io/etcd:3.6.5-0
+          image: "registry.k8s.io/etcd:3.6.5-0"
           imagePullPolicy: IfNotPresent
           command:
             - etcd
@@ -6638,24 +6647,25 @@ spec:
       volumes:
         - name: tls
           secret: { secretName: twinrun-etcd-tls, defaultMode: 0440 }
-      tolerations:
-        - effect: NoSchedule
-          key: node-role.kubernetes.io/control-plane
-          operator: Exists
       affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: twinrun
-                  app.kubernetes.io/component: etcd
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+          - preference:
+              matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            weight: 100
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: etcd
+                app.kubernetes.io/name: twinrun
+            topologyKey: kubernetes.io/hostname
+      tolerations:
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/control-plane
+        operator: Exists
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -6673,17 +6683,17 @@ kind: APIService
 metadata:
   name: v1alpha1.subresources.twinrun.dev
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/name: twinrun
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   group: subresources.twinrun.dev
   version: v1alpha1
-  service: { name: twinrun-operator, namespace: twinrun, port: 443 }
+  service: { name: twinrun-operator, namespace: "twinrun", port: 443 }
   groupPriorityMinimum: 1000
   versionPriority: 15
 ---
@@ -6698,12 +6708,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-agent-reports
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -6746,12 +6756,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-crd-deletion
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -6787,12 +6797,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-devices
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -6874,12 +6884,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-marks
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -6948,12 +6958,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-migrations
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -6981,12 +6991,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-snapshots
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -7033,12 +7043,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-starts
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -7077,12 +7087,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-guest-template
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -7138,12 +7148,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-one-protection
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   # A convenience only.
   failurePolicy: Ignore
@@ -7176,12 +7186,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-owner-overrides
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -7228,12 +7238,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-prober-pods
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -7299,12 +7309,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-prober-secrets
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -7329,12 +7339,12 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-recovery-starts
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -7361,12 +7371,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-agent-reports
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-agent-reports
   validationActions: [Deny]
@@ -7377,16 +7387,16 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-crd-deletion
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-crd-deletion
   paramRef:
-    namespace: twinrun
+    namespace: "twinrun"
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
@@ -7397,12 +7407,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-devices
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-devices
   validationActions: [Deny]
@@ -7413,12 +7423,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-marks
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-marks
   validationActions: [Deny]
@@ -7429,16 +7439,16 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-migrations
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-migrations
   paramRef:
-    namespace: twinrun
+    namespace: "twinrun"
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
@@ -7449,12 +7459,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-snapshots
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-snapshots
   # In the namespace of what is made.
@@ -7469,16 +7479,16 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-starts
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-starts
   paramRef:
-    namespace: twinrun
+    namespace: "twinrun"
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
@@ -7489,12 +7499,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-guest-template
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]
@@ -7505,12 +7515,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-one-protection
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-one-protection
   # In the namespace of the one that is made.
@@ -7525,12 +7535,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-owner-overrides
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-owner-overrides
   validationActions: [Deny]
@@ -7541,12 +7551,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-prober-pods
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-prober-pods
   validationActions: [Deny]
@@ -7557,12 +7567,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-prober-secrets
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-prober-secrets
   validationActions: [Deny]
@@ -7573,12 +7583,12 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: twinrun-recovery-starts
   labels:
-    helm.sh/chart: twinrun-0.2.0
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-recovery-starts
   validationActions: [Deny]

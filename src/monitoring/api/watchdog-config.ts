@@ -66,7 +66,8 @@ const outside = object("an object with url or urlPath", {
 const NODE = "a node's name, as in its certificate";
 const nodes = z.array(z.string(NODE).regex(/^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$/, NODE), "a list of nodes");
 
-const watchdogConfig = object("an object", {
+/** The chart's schema is generated from this. Repeat each refinement in charts/twinrun/templates/validation.yaml. */
+export const watchdogConfig = object("an object", {
   listen: endpoint(7700),
   stateDirectory: path("the directory for what is open").default("/var/lib/twinrun-watchdog"),
   tls: object("an object with certPath, keyPath and caPath", {

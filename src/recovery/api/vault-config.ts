@@ -169,7 +169,7 @@ const copies = object("an object with endpoint, bucket, accessKeyIdPath and secr
   bucket: z.string("the name of a bucket").regex(/^[a-z0-9][-a-z0-9.]{1,61}[a-z0-9]$/, "the name of a bucket"),
   region: z
     .string("a region such as us-east-1")
-    .regex(/^[-a-z0-9]{1,64}$/, "a region such as us-east-1")
+    .regex(/^[-A-Za-z0-9]{1,64}$/, "a region such as us-east-1")
     .default("us-east-1"),
   pathStyle: z.boolean("true or false").default(true),
   accessKeyIdPath: path("a file with the id of an access key"),
@@ -194,7 +194,8 @@ const copies = object("an object with endpoint, bucket, accessKeyIdPath and secr
   }
 });
 
-const vaultConfig = object("an object", {
+/** The chart's schema is generated from this. Repeat each refinement in charts/twinrun/templates/validation.yaml. */
+export const vaultConfig = object("an object", {
   listen: endpoint(7443),
   directory: path("the directory of the recovery points"),
   // 107 characters is all that a unix socket's path may have.

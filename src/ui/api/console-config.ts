@@ -71,7 +71,8 @@ const consoleFields = z.strictObject({
   logLevel: z.enum(["debug", "info", "warn", "error", "silent"]).default("info"),
 });
 
-const consoleConfig = consoleFields.refine(
+/** The chart's schema is generated from this. Repeat each refinement in charts/twinrun/templates/validation.yaml. */
+export const consoleConfig = consoleFields.refine(
   (config) => (config.oidc !== undefined) === config.clusters.some(({ trustsOidc }) => trustsOidc),
   { path: ["oidc"], error: "must be given if, and only if, one of the clusters has trustsOidc: true" },
 );

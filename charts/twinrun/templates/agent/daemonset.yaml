@@ -1,11 +1,13 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- $agent := .Values.agent }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: twinrun-agent
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   selector:
     matchLabels:
@@ -22,32 +24,24 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "twinrun.labels" (list . "agent") | nindent 8 }}
-        {{- with $agent.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "twinrun.labels" (list . "agent" $agent.podLabels) | nindent 8 }}
       {{- with $agent.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
       serviceAccountName: twinrun-agent
-      priorityClassName: {{ $agent.priorityClassName }}
+      priorityClassName: {{ $agent.priorityClassName | quote }}
       # Replication has its own links, and guests' QEMU are found among the processes of the node.
       hostNetwork: true
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       terminationGracePeriodSeconds: {{ add (div (int $agent.handOverTimeoutMs) 1000) 20 }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       initContainers:
         # Tries what works on this node. Doctor and placement read the result from its termination message.
         - name: node-probe
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -67,7 +61,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - src/main/agent.ts
@@ -85,7 +79,7 @@ spec:
             - --heartbeat-port={{ int $agent.heartbeatPort }}
             - --metrics=0.0.0.0:{{ int $agent.metricsPort }}
             {{- range $agent.uplinks }}
-            - --uplink={{ . }}
+            - {{ printf "--uplink=%s" . | quote }}
             {{- end }}
             {{- with include "twinrun.watchdogFlags" . }}
             {{- . | nindent 12 }}
@@ -100,6 +94,13 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            {{- with $agent.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $agent.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           # The pod is ready from here on. A successor may have to wait for its turn for days.
           startupProbe:
             exec: { command: [test, -e, /tmp/started] }
@@ -132,15 +133,18 @@ spec:
             - { name: pod-logs, mountPath: /var/log/pods, readOnly: true }
             - { name: cgroups, mountPath: /host/cgroup }
             - { name: recovery, mountPath: /etc/twinrun/recovery, readOnly: true }
+            {{- with $agent.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         # What the next agent has to know of the guests that run on while this one is replaced. Gone when the node boots, like they.
         - name: run
-          hostPath: { path: {{ $agent.runDirectory }}, type: DirectoryOrCreate }
+          hostPath: { path: {{ $agent.runDirectory | quote }}, type: DirectoryOrCreate }
         - name: state
-          hostPath: { path: {{ $agent.stateDirectory }}, type: DirectoryOrCreate }
+          hostPath: { path: {{ $agent.stateDirectory | quote }}, type: DirectoryOrCreate }
         # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
         - name: pod-logs
-          hostPath: { path: {{ $agent.podLogsDirectory }} }
+          hostPath: { path: {{ $agent.podLogsDirectory | quote }} }
         # The limit on a guest's processors is in the control groups of its pod, which this container's own mount may not show.
         # The guard of a live protection joins those groups, so that it outlives this container.
         - name: cgroups
@@ -150,11 +154,7 @@ spec:
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
-      {{- with $agent.nodeSelector }}
-      nodeSelector:
+        {{- with $agent.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $agent.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
+      {{- include "twinrun.scheduling" (list "agent" $agent) | nindent 6 }}

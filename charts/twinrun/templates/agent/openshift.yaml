@@ -1,12 +1,14 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- /* OpenShift lets pods be privileged only by a SecurityContextConstraints that their account may use. */}}
 {{- if include "twinrun.isOpenShift" . }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-agent-privileged
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [security.openshift.io]
     resources: [securitycontextconstraints]
@@ -17,13 +19,14 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-agent-privileged
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-agent-privileged
 subjects:
-  - { kind: ServiceAccount, name: twinrun-agent, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-agent, namespace: {{ .Namespace | quote }} }
 {{- end }}

@@ -1,19 +1,22 @@
+{{- include "twinrun.prepareValues" . -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-agent
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 ---
 # What a node's agent may is what a thief of the node's token may. Whose report it may write is said by a policy.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-agent
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -35,15 +38,16 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-agent
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-agent
 subjects:
-  - { kind: ServiceAccount, name: twinrun-agent, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-agent, namespace: {{ .Namespace | quote }} }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -51,6 +55,7 @@ metadata:
   name: twinrun-agent
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   # Its certificate. Approving and signing is the operator's.
   - apiGroups: [certificates.k8s.io]
@@ -63,9 +68,10 @@ metadata:
   name: twinrun-agent
   labels:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-agent
 subjects:
-  - { kind: ServiceAccount, name: twinrun-agent, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-agent, namespace: {{ .Namespace | quote }} }

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- /* Compiled code is used only by a Node with the same flags. */}}
 {{- define "twinrun.consoleProgram" -}}
 # The console keeps no objects, and Node would let their garbage grow to several times the size of the process.
@@ -14,41 +15,41 @@
 {{- if $console.enabled }}
 {{- $configuration := list $console.address $console.clusterName $console.clusters $console.logLevel }}
 {{- $configuration = concat $configuration (list $console.oidc $console.tokenSessionMinutes) }}
-{{- $oidc := $console.oidc | default dict }}
+{{- $oidc := $console.oidc }}
 # Nothing is bound to it, and no pod gets its token: the console asks as whoever has signed in.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-console
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 automountServiceAccountToken: false
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: twinrun-console
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 data:
   # src/ui/api/console-config.ts has its fields.
   console.yaml: |
     listen: { host: 0.0.0.0, port: 8443 }
     address: {{ required "console.address must be the address as users type it, such as https://twinrun.example.org" $console.address | quote }}
     tls: { certPath: /etc/twinrun/tls/tls.crt, keyPath: /etc/twinrun/tls/tls.key }
-    systemNamespace: {{ .Release.Namespace }}
+    systemNamespace: {{ .Namespace | quote }}
     image: {{ include "twinrun.image" (list . .Values.image) | quote }}
     logLevel: {{ $console.logLevel }}
-    tokenSessionMinutes: {{ $console.tokenSessionMinutes | default 60 }}
+    tokenSessionMinutes: {{ $console.tokenSessionMinutes }}
     {{- if $oidc.issuer }}
     oidc:
       issuer: {{ $oidc.issuer | quote }}
       clientId: {{ required "console.oidc.clientId must be the id of the client whose tokens the API server takes" $oidc.clientId | quote }}
-      {{- if kindIs "slice" $oidc.scopes }}
       scopes: {{ toJson $oidc.scopes }}
-      {{- end }}
       {{- if $oidc.secretName }}
       clientSecretPath: /etc/twinrun/oidc/clientSecret
       {{- end }}
@@ -79,9 +80,10 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: twinrun-console
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   replicas: {{ $console.replicas }}
   selector:
@@ -90,10 +92,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "twinrun.labels" (list . "console") | nindent 8 }}
-        {{- with $console.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "twinrun.labels" (list . "console" $console.podLabels) | nindent 8 }}
       annotations:
         # The console reads its configuration when it starts.
         twinrun.dev/configuration: {{ toJson $configuration | sha256sum }}
@@ -104,20 +103,15 @@ spec:
       serviceAccountName: twinrun-console
       automountServiceAccountToken: false
       {{- with $console.priorityClassName }}
-      priorityClassName: {{ . }}
+      priorityClassName: {{ . | quote }}
       {{- end }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
       # Stripping types takes memory that a process never gives back, so another process does it.
       initContainers:
         - name: compile
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             {{- include "twinrun.consoleProgram" . | nindent 12 }}
@@ -132,7 +126,7 @@ spec:
             - { name: code, mountPath: /var/cache/twinrun }
       containers:
         - name: console
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             {{- include "twinrun.consoleProgram" . | nindent 12 }}
@@ -143,6 +137,13 @@ spec:
             - { name: MALLOC_ARENA_MAX, value: "1" }
             - { name: MALLOC_MMAP_THRESHOLD_, value: "16384" }
             - { name: MALLOC_TRIM_THRESHOLD_, value: "65536" }
+            {{- with $console.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $console.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: https, containerPort: 8443 }
           readinessProbe:
@@ -165,11 +166,14 @@ spec:
             {{- if and $oidc.issuer $oidc.secretName }}
             - { name: oidc, mountPath: /etc/twinrun/oidc, readOnly: true }
             {{- end }}
+            {{- with $console.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         {{- if and $oidc.issuer $oidc.secretName }}
         - name: oidc
           secret:
-            secretName: {{ $oidc.secretName }}
+            secretName: {{ $oidc.secretName | quote }}
             defaultMode: 0440
             items: [{ key: clientSecret, path: clientSecret }]
         {{- end }}
@@ -178,39 +182,23 @@ spec:
         - name: config
           configMap: { name: twinrun-console }
         - name: tls
-          secret: { secretName: {{ required "console.tlsSecret must name a Secret with tls.crt and tls.key for console.address" $console.tlsSecret }}, defaultMode: 0440 }
+          secret: { secretName: {{ required "console.tlsSecret must name a Secret with tls.crt and tls.key for console.address" $console.tlsSecret | quote }}, defaultMode: 0440 }
         # Kubernetes puts it into every namespace.
         - name: cluster
           configMap: { name: kube-root-ca.crt }
-      {{- with $console.nodeSelector }}
-      nodeSelector:
+        {{- with $console.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $console.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    {{- include "twinrun.selector" "console" | nindent 20 }}
+        {{- end }}
+      {{- include "twinrun.scheduling" (list "console" $console "preferApart") | nindent 6 }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-console
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
-  {{- with $console.service.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "twinrun.annotations" (list . $console.service.annotations) }}
 spec:
   type: {{ $console.service.type }}
   selector:
@@ -229,9 +217,10 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-console
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   maxUnavailable: 1
   selector:

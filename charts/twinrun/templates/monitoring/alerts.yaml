@@ -1,14 +1,13 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if and .Values.monitoring.prometheusRule (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: twinrun
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
-    {{- include "twinrun.labels" (list . "") | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "twinrun.labels" (list . "" .Values.monitoring.labels) | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   groups:
     - name: twinrun

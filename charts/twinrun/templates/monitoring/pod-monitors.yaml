@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if and .Values.monitoring.podMonitor (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
 {{- /* Prometheus shows the certificate in the Secret twinrun-metrics-tls, which the operator keeps. Certificates of Twinrun name
        services and nodes, not addresses, so Prometheus cannot compare them with the address it called; that it was called by
@@ -15,12 +16,10 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: twinrun-{{ $component }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Namespace | quote }}
   labels:
-    {{- include "twinrun.labels" (list $ $component) | nindent 4 }}
-    {{- with $.Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "twinrun.labels" (list $ $component $.Values.monitoring.labels) | nindent 4 }}
+  {{- include "twinrun.annotations" (list $) }}
 spec:
   selector:
     matchLabels:

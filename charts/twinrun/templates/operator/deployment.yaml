@@ -1,19 +1,14 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- $operator := .Values.operator }}
-{{- /* The values of an earlier release lack the key. */}}
-{{- $otlp := .Values.monitoring.otlp | default dict }}
-{{- if and (not $otlp.endpoint) (or $otlp.headersSecret $otlp.caSecret) }}
-{{- fail "monitoring.otlp.endpoint is empty: name the receiver that headersSecret and caSecret are for" }}
-{{- end }}
-{{- if and $otlp.caSecret (not (hasPrefix "https://" $otlp.endpoint)) }}
-{{- fail "monitoring.otlp.caSecret needs an endpoint that begins with https://" }}
-{{- end }}
+{{- $otlp := .Values.monitoring.otlp }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: twinrun-operator
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   replicas: {{ $operator.replicas }}
   selector:
@@ -22,28 +17,25 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "twinrun.labels" (list . "operator") | nindent 8 }}
-        {{- with $operator.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "twinrun.labels" (list . "operator" $operator.podLabels) | nindent 8 }}
       {{- with $operator.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
       serviceAccountName: twinrun-operator
-      priorityClassName: {{ $operator.priorityClassName }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      priorityClassName: {{ $operator.priorityClassName | quote }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
+        {{- if and .Values.screens.enabled (lt (int .Values.screens.port) 1024) }}
+        # Some container runtimes let only root listen on such a port.
+        sysctls:
+          - { name: net.ipv4.ip_unprivileged_port_start, value: {{ quote .Values.screens.port }} }
+        {{- end }}
       containers:
         - name: operator
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             # Of what an operator remembers little is young.
@@ -54,7 +46,7 @@ spec:
             - --guests-namespace={{ .Values.guests.namespace }}
             - --hook-image={{ include "twinrun.image" (list . .Values.hook.image) }}
             - --hook-mode={{ .Values.hook.mode }}
-            - --ports={{ include "twinrun.enginePorts" .Values.agent }}
+            - --ports={{ .Values.agent.enginePorts.first }}-{{ .Values.agent.enginePorts.last }}
             {{- /* Leases it removes itself. */}}
             {{- if not (and .Values.quorum.install (eq .Values.quorum.store "lease")) }}
             {{- if .Values.quorum.install }}
@@ -65,8 +57,8 @@ spec:
             {{- end }}
             {{- end }}
             - --renew-launchers={{ .Values.kubevirt.renewLaunchers }}
-            {{- /* Left out by default: the image of an earlier release does not take the flag, and its values lack the key. */}}
-            {{- if eq (dig "policy" "Report" (.Values.hardware | default dict)) "Move" }}
+            {{- /* Left out by default: the image of an earlier release does not take the flag. */}}
+            {{- if eq .Values.hardware.policy "Move" }}
             - --hardware-policy=Move
             {{- end }}
             {{- if .Values.certManager.enabled }}
@@ -112,6 +104,13 @@ spec:
               value: >-
                 {{- fromJson . | toPrettyJson | nindent 16 }}
             {{- end }}
+            {{- with $operator.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $operator.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             # It says only whether it is well.
             - { name: health, containerPort: 8081 }
@@ -139,6 +138,9 @@ spec:
             {{- if $otlp.caSecret }}
             - { name: otlp-ca, mountPath: /etc/twinrun/otlp-ca, readOnly: true }
             {{- end }}
+            {{- with $operator.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         # Keys pass through it.
         - name: tmp
@@ -152,32 +154,20 @@ spec:
         - name: otlp-ca
           secret: { secretName: {{ quote . }}, optional: true, items: [{ key: ca.crt, path: ca.crt }] }
         {{- end }}
-      {{- with $operator.nodeSelector }}
-      nodeSelector:
+        {{- with $operator.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $operator.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    {{- include "twinrun.selector" "operator" | nindent 20 }}
+        {{- end }}
+      {{- include "twinrun.scheduling" (list "operator" $operator "preferApart") | nindent 6 }}
 {{- if gt (int $operator.replicas) 1 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-operator
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   maxUnavailable: 1
   selector:

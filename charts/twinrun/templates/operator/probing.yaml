@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if include "twinrun.probing" . }}
 # What the operator needs besides where guests are probed. policies/prober-pods.yaml limits it to the probers' pods.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -6,6 +7,7 @@ metadata:
   name: twinrun-operator-probing
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -26,10 +28,11 @@ metadata:
   name: twinrun-operator-probing
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-operator-probing
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 {{- end }}

@@ -1,10 +1,12 @@
+{{- include "twinrun.prepareValues" . -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-operator
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 ---
 # What it does wherever there are guests.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -13,6 +15,7 @@ metadata:
   name: twinrun-operator
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -101,21 +104,23 @@ metadata:
   name: twinrun-operator
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-operator
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 ---
 # What it does in its own namespace only.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-operator
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -155,24 +160,26 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-operator
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-operator
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 ---
 # Copies of what volumes of second sides name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-operator
-  namespace: {{ .Values.guests.namespace }}
+  namespace: {{ .Values.guests.namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [""]
     resources: [secrets, configmaps]
@@ -182,12 +189,13 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-operator
-  namespace: {{ .Values.guests.namespace }}
+  namespace: {{ .Values.guests.namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-operator
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }

@@ -1,12 +1,14 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.screens.enabled }}
 # The screens and serial lines of guests, at every replica of the operator.
 apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-operator
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   selector:
     {{- include "twinrun.selector" "operator" | nindent 4 }}
@@ -20,10 +22,11 @@ metadata:
   name: v1alpha1.subresources.twinrun.dev
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   group: subresources.twinrun.dev
   version: v1alpha1
-  service: { name: twinrun-operator, namespace: {{ .Release.Namespace }}, port: 443 }
+  service: { name: twinrun-operator, namespace: {{ .Namespace | quote }}, port: 443 }
   groupPriorityMinimum: 1000
   versionPriority: 15
 {{- end }}

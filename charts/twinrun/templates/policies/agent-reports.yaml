@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # An agent reports for its own node only. The token of a pod names its node (Kubernetes 1.32 and newer), so a token taken from one
 # node is good for that node's reports alone.
@@ -7,6 +8,7 @@ metadata:
   name: twinrun-agent-reports
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -46,6 +48,7 @@ metadata:
   name: twinrun-agent-reports
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-agent-reports
   validationActions: [Deny]

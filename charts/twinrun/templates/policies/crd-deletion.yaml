@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # With a CustomResourceDefinition all its objects go, and the operator would take every pair apart; with the namespaces of Twinrun
 # its processes and all second sides. Asked for each GuestPair there is; failurePolicy is Ignore because once one of the two
@@ -8,6 +9,7 @@ metadata:
   name: twinrun-crd-deletion
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -26,7 +28,7 @@ spec:
     - name: of-twinrun
       expression: >-
         oldObject != null && oldObject.metadata.name in
-        ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev', '{{ .Release.Namespace }}', '{{ .Values.guests.namespace }}']
+        ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev', '{{ .Namespace }}', '{{ .Values.guests.namespace }}']
   validations:
     - expression: "false"
       messageExpression: >-
@@ -39,10 +41,11 @@ metadata:
   name: twinrun-crd-deletion
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-crd-deletion
   paramRef:
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ .Namespace | quote }}
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # What is plugged into one side of a guest the other side's QEMU does not have, and a takeover would lose it: the guest would find
 # itself without a disk or a card; and both sides have to have the same processors and memory. KubeVirt plugs by changing the
@@ -10,6 +11,7 @@ metadata:
   name: twinrun-guest-devices
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -86,6 +88,7 @@ metadata:
   name: twinrun-guest-devices
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-devices
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # The label and annotations by which hook, agent and operator know a guest are Twinrun's to write: with them anybody who may make
 # a VirtualMachineInstance could pass it off as a side of another's guest. KubeVirt copies them from a VirtualMachine's template
@@ -11,6 +12,7 @@ metadata:
   name: twinrun-guest-marks
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -77,6 +79,7 @@ metadata:
   name: twinrun-guest-marks
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-marks
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # A live migration takes a guest's QEMU to where no agent expects it, while its standby takes over: two of one guest. Asked for
 # each GuestPair there is.
@@ -7,6 +8,7 @@ metadata:
   name: twinrun-guest-migrations
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -30,10 +32,11 @@ metadata:
   name: twinrun-guest-migrations
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-migrations
   paramRef:
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ .Namespace | quote }}
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if and .Values.admissionPolicies.enabled .Values.quorum.install (eq .Values.quorum.store "lease") }}
 # The Lease of a guest is what keeps it from running twice. Nobody but the quorum may write it, and nobody may delete it, while there
 # is a GuestPair of that guest; asked for each GuestPair there is. The operator deletes it when the guest is gone.
@@ -7,12 +8,13 @@ metadata:
   name: twinrun-guest-records
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
   matchConstraints:
     namespaceSelector:
-      matchLabels: { kubernetes.io/metadata.name: {{ .Release.Namespace }} }
+      matchLabels: { kubernetes.io/metadata.name: {{ .Namespace }} }
     resourceRules:
       - apiGroups: [coordination.k8s.io]
         apiVersions: ["*"]
@@ -38,10 +40,11 @@ metadata:
   name: twinrun-guest-records
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-records
   paramRef:
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ .Namespace | quote }}
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # KubeVirt takes snapshots, backups and clones of a VirtualMachine that runs from the volumes of its own instance, and freezes and
 # thaws the guest's file systems there. That is one side of the guest, which may be the one that waits: its disk may be half
@@ -9,6 +10,7 @@ metadata:
   name: twinrun-guest-snapshots
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -53,6 +55,7 @@ metadata:
   name: twinrun-guest-snapshots
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-snapshots
   # In the namespace of what is made.

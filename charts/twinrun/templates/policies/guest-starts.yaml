@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # When a guest has migrated, the disks of its VirtualMachine are old, and only the operator changes the template. An instance that is
 # made from the template before that would be a second guest. Asked for each GuestPair there is.
@@ -7,6 +8,7 @@ metadata:
   name: twinrun-guest-starts
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -42,10 +44,11 @@ metadata:
   name: twinrun-guest-starts
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-starts
   paramRef:
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ .Namespace | quote }}
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]

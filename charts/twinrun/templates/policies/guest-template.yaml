@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # Both sides of a guest were made from its ProtectedVM's template, and are the same machine. One that is changed while the guest runs
 # would reach the side that is made next, and no other. A guest that was shut down starts on both sides as its template is by then;
@@ -8,6 +9,7 @@ metadata:
   name: twinrun-guest-template
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -61,6 +63,7 @@ metadata:
   name: twinrun-guest-template
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]

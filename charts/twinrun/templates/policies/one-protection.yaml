@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # A VirtualMachine has one ProtectedVM. Asked for each ProtectedVM there is in the namespace; of two that are made in the same
 # moment the later one says so in its condition Stalled.
@@ -7,6 +8,7 @@ metadata:
   name: twinrun-one-protection
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   # A convenience only.
   failurePolicy: Ignore
@@ -36,6 +38,7 @@ metadata:
   name: twinrun-one-protection
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-one-protection
   # In the namespace of the one that is made.

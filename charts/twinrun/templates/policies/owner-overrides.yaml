@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # An override of the quorum can make two guests visible, so its record has to be true: whoever asks for one does so in his own name,
 # and what was carried out is the operator's to say. Its text begins with the name; the operator takes no text that names another one
@@ -8,6 +9,7 @@ metadata:
   name: twinrun-owner-overrides
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -52,6 +54,7 @@ metadata:
   name: twinrun-owner-overrides
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-owner-overrides
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if and .Values.admissionPolicies.enabled (include "twinrun.probing" .) }}
 {{- $operator := include "twinrun.username" (list . "twinrun-operator") }}
 {{- $image := include "twinrun.image" (list . .Values.image) }}
@@ -9,6 +10,7 @@ metadata:
   name: twinrun-prober-pods
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -23,7 +25,7 @@ spec:
     {{- if or .Values.vault.enabled .Values.vault.endpoint }}
     # The pods that fill volumes are there.
     - name: outside-its-namespace
-      expression: request.namespace != '{{ .Release.Namespace }}'
+      expression: request.namespace != '{{ .Namespace }}'
     {{- end }}
   variables:
     - name: pod
@@ -78,6 +80,7 @@ metadata:
   name: twinrun-prober-pods
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-prober-pods
   validationActions: [Deny]
@@ -89,6 +92,7 @@ metadata:
   name: twinrun-prober-secrets
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -112,6 +116,7 @@ metadata:
   name: twinrun-prober-secrets
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-prober-secrets
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
 # The vault keeps for years who started a guest at another site, so the name has to be true.
 apiVersion: admissionregistration.k8s.io/v1
@@ -6,6 +7,7 @@ metadata:
   name: twinrun-recovery-starts
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -32,6 +34,7 @@ metadata:
   name: twinrun-recovery-starts
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-recovery-starts
   validationActions: [Deny]

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.quorum.install }}
 {{- $quorum := .Values.quorum }}
 {{- $replicas := int ($quorum.replicas | default (ternary 3 2 (eq $quorum.store "etcd"))) }}
@@ -5,9 +6,10 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: twinrun-quorum
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   replicas: {{ $replicas }}
   selector:
@@ -20,10 +22,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "twinrun.labels" (list . "quorum") | nindent 8 }}
-        {{- with $quorum.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "twinrun.labels" (list . "quorum" $quorum.podLabels) | nindent 8 }}
       {{- with $quorum.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -33,18 +32,13 @@ spec:
       {{- if ne $quorum.store "lease" }}
       automountServiceAccountToken: false
       {{- end }}
-      priorityClassName: {{ $quorum.priorityClassName }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      priorityClassName: {{ $quorum.priorityClassName | quote }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
       containers:
         - name: quorum
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - src/main/quorum.ts
@@ -60,7 +54,7 @@ spec:
             {{- end }}
             {{- end }}
             - {{ printf "--store=etcd:%s" (join "," $urls) | quote }}
-            - --etcd-prefix={{ $quorum.etcd.prefix }}
+            - {{ printf "--etcd-prefix=%s" $quorum.etcd.prefix | quote }}
             {{- if or (not $quorum.etcd.endpoints) $quorum.etcd.tlsSecret }}
             - --etcd-ca=/etc/twinrun/etcd/ca.crt
             - --etcd-cert=/etc/twinrun/etcd/tls.crt
@@ -79,6 +73,13 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            {{- with $quorum.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $quorum.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: quorum, containerPort: 7000 }
           readinessProbe:
@@ -99,6 +100,9 @@ spec:
             {{- if and (eq $quorum.store "etcd") $quorum.etcd.endpoints $quorum.etcd.userSecret }}
             - { name: etcd-user, mountPath: /etc/twinrun/etcd-user, readOnly: true }
             {{- end }}
+            {{- with $quorum.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
@@ -107,38 +111,26 @@ spec:
           secret: { secretName: twinrun-quorum-tls, defaultMode: 0440 }
         {{- if and (eq $quorum.store "etcd") (or (not $quorum.etcd.endpoints) $quorum.etcd.tlsSecret) }}
         - name: etcd-tls
-          secret: { secretName: {{ $quorum.etcd.tlsSecret | default "twinrun-etcd-client-tls" }}, defaultMode: 0440 }
+          secret: { secretName: {{ $quorum.etcd.tlsSecret | default "twinrun-etcd-client-tls" | quote }}, defaultMode: 0440 }
         {{- end }}
         {{- if and (eq $quorum.store "etcd") $quorum.etcd.endpoints $quorum.etcd.userSecret }}
         - name: etcd-user
-          secret: { secretName: {{ $quorum.etcd.userSecret }}, defaultMode: 0440 }
+          secret: { secretName: {{ $quorum.etcd.userSecret | quote }}, defaultMode: 0440 }
         {{- end }}
-      {{- with $quorum.nodeSelector }}
-      nodeSelector:
+        {{- with $quorum.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $quorum.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      affinity:
-        {{- /* Of three replicas on three nodes one at least is on neither node of a pair. */}}
-        podAntiAffinity:
-          {{- include "twinrun.apart" "quorum" | nindent 10 }}
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+        {{- end }}
+      {{- /* Of three replicas on three nodes one at least is on neither node of a pair. */}}
+      {{- include "twinrun.scheduling" (list "quorum" $quorum "requireApart" "preferControlPlane") | nindent 6 }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-quorum
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   # Agents read its EndpointSlices and ask replicas one by one.
   clusterIP: None
@@ -152,9 +144,10 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-quorum
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if include "twinrun.ownEtcd" . }}
 {{- /*
   Three members, each a StatefulSet of its own with a Service of its own: they and the quorum know each other by the Services'
@@ -8,7 +9,7 @@
   twinrun-etcd-tls (ca.crt, tls.crt, tls.key; the Services' addresses as subjectAltName; server and client), and
   twinrun-etcd-client-tls (the same keys; for the quorum).
 */}}
-{{- $etcd := .Values.quorum.etcd }}
+{{- $etcd := merge (pick .Values.quorum "nodeSelector" "tolerations") .Values.quorum.etcd }}
 {{- if and .Release.IsInstall (lookup "v1" "Node" "" "") }}
 {{- if lt (len (lookup "v1" "Node" "" "").items) 3 }}
 {{- fail "quorum.store=etcd needs three nodes, and the cluster has fewer: set quorum.store=lease, or name an etcd of your own in quorum.etcd.endpoints" }}
@@ -26,9 +27,10 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list $ "etcd") | nindent 4 }}
+  {{- include "twinrun.annotations" (list $) }}
 spec:
   # A member has to be found before it can become ready.
   publishNotReadyAddresses: true
@@ -43,10 +45,11 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list $ "etcd") | nindent 4 }}
     twinrun.dev/etcd-member: {{ $index | quote }}
+  {{- include "twinrun.annotations" (list $) }}
 spec:
   replicas: 1
   serviceName: {{ $name }}
@@ -64,18 +67,13 @@ spec:
     spec:
       serviceAccountName: twinrun-etcd
       automountServiceAccountToken: false
-      priorityClassName: {{ $.Values.quorum.priorityClassName }}
-      {{- with $.Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      priorityClassName: {{ $.Values.quorum.priorityClassName | quote }}
+      {{- include "twinrun.pullSecrets" $ | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" $ | nindent 8 }}
       containers:
         - name: etcd
-          image: {{ include "twinrun.image" (list $ $etcd.image) }}
+          image: {{ include "twinrun.image" (list $ $etcd.image) | quote }}
           imagePullPolicy: {{ $etcd.image.pullPolicy }}
           command:
             - etcd
@@ -107,6 +105,13 @@ spec:
             # A member calls from the address of its pod, which no certificate can know. The second is the name up to 3.5.
             - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
+            {{- with $etcd.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $etcd.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: clients, containerPort: 2379 }
             - { name: peers, containerPort: 2380 }
@@ -123,26 +128,16 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/etcd }
             - { name: tls, mountPath: /etc/twinrun/tls, readOnly: true }
+            {{- with $etcd.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: tls
           secret: { secretName: twinrun-etcd-tls, defaultMode: 0440 }
-      {{- with $.Values.quorum.nodeSelector }}
-      nodeSelector:
+        {{- with $etcd.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $.Values.quorum.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      affinity:
-        podAntiAffinity:
-          {{- include "twinrun.apart" "etcd" | nindent 10 }}
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+        {{- end }}
+      {{- include "twinrun.scheduling" (list "etcd" $etcd "requireApart" "preferControlPlane") | nindent 6 }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -151,7 +146,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $etcd.storageClassName }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
         resources: { requests: { storage: {{ $etcd.storageSize }} } }
 {{- end }}
@@ -160,9 +155,10 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: twinrun-etcd
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "etcd") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   maxUnavailable: 1
   # One that never becomes ready must not keep its replacement away.

@@ -1,20 +1,23 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.quorum.install }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-quorum
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 {{- if eq .Values.quorum.store "lease" }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-quorum
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   # The records of guests; none is ever deleted by it.
   - apiGroups: [coordination.k8s.io]
@@ -25,15 +28,16 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-quorum
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-quorum
 subjects:
-  - { kind: ServiceAccount, name: twinrun-quorum, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-quorum, namespace: {{ .Namespace | quote }} }
 {{- end }}
 {{- if include "twinrun.ownEtcd" . }}
 ---
@@ -41,8 +45,9 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-etcd
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "etcd") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 {{- end }}
 {{- end }}

@@ -1,10 +1,12 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- /* `helm test`: is the operator ready, are the agents, do the replicas of the quorum answer. */}}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $hook = merge $hook .Values.commonAnnotations }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: twinrun-test
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "test") | nindent 4 }}
   annotations:
@@ -15,7 +17,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-test
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "test") | nindent 4 }}
   annotations:
@@ -34,7 +36,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-test
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "test") | nindent 4 }}
   annotations:
@@ -45,13 +47,13 @@ roleRef:
   kind: Role
   name: twinrun-test
 subjects:
-  - { kind: ServiceAccount, name: twinrun-test, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-test, namespace: {{ .Namespace | quote }} }
 ---
 apiVersion: v1
 kind: Pod
 metadata:
   name: twinrun-test
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "test") | nindent 4 }}
   annotations:
@@ -60,22 +62,17 @@ metadata:
 spec:
   restartPolicy: Never
   serviceAccountName: twinrun-test
-  {{- with .Values.imagePullSecrets }}
-  imagePullSecrets:
-    {{- range . }}
-    - name: {{ . }}
-    {{- end }}
-  {{- end }}
+  {{- include "twinrun.pullSecrets" . | nindent 2 }}
   securityContext:
     {{- include "twinrun.podSecurity" . | nindent 4 }}
   containers:
     - name: test
-      image: {{ include "twinrun.image" (list . .Values.image) }}
+      image: {{ include "twinrun.image" (list . .Values.image) | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       args:
         - src/main/preflight.ts
         - installation
-        - --namespace={{ .Release.Namespace }}
+        - --namespace={{ .Namespace }}
         {{- if .Values.quorum.install }}
         - --quorum-service=twinrun-quorum
         {{- end }}

@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if or .Values.vault.enabled .Values.vault.endpoint }}
 # What the operator needs besides where guests are recovered from a vault.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -6,6 +7,7 @@ metadata:
   name: twinrun-operator-recovery
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
@@ -29,21 +31,23 @@ metadata:
   name: twinrun-operator-recovery
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-operator-recovery
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 ---
 # The pods that fill volumes, and how far they are.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: twinrun-operator-recovery
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -63,13 +67,14 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: twinrun-operator-recovery
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: twinrun-operator-recovery
 subjects:
-  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 {{- end }}

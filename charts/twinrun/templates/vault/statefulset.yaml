@@ -1,3 +1,4 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.vault.enabled }}
 {{- $vault := .Values.vault }}
 # The vault's configuration; src/recovery/api/vault-config.ts says what each field means. It takes up a change within two minutes.
@@ -5,9 +6,10 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: twinrun-vault
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "vault") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 data:
   vault.yaml: |
     listen: { host: 0.0.0.0, port: 7443 }
@@ -33,9 +35,8 @@ data:
     {{- end }}
     {{- if $vault.copies }}
     copies:
-      accessKeyIdPath: /etc/twinrun/copies/accessKeyId
-      secretAccessKeyPath: /etc/twinrun/copies/secretAccessKey
-      {{- toYaml $vault.copies | nindent 6 }}
+      {{- $keys := dict "accessKeyIdPath" "/etc/twinrun/copies/accessKeyId" "secretAccessKeyPath" "/etc/twinrun/copies/secretAccessKey" }}
+      {{- mergeOverwrite $keys $vault.copies | toYaml | nindent 6 }}
     {{- end }}
     logLevel: {{ $vault.logLevel }}
 ---
@@ -43,9 +44,10 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: twinrun-vault
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "vault") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   # Two would write to the same points.
   replicas: 1
@@ -56,10 +58,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "twinrun.labels" (list . "vault") | nindent 8 }}
-        {{- with $vault.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "twinrun.labels" (list . "vault" $vault.podLabels) | nindent 8 }}
       {{- with $vault.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -69,24 +68,27 @@ spec:
       enableServiceLinks: false
       # A merge of points that is under way is finished or undone.
       terminationGracePeriodSeconds: 60
-      priorityClassName: {{ $vault.priorityClassName }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      priorityClassName: {{ $vault.priorityClassName | quote }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
         # A volume with many points is not walked through at each start.
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: vault
-          image: {{ include "twinrun.image" (list . $vault.image) }}
+          image: {{ include "twinrun.image" (list . $vault.image) | quote }}
           imagePullPolicy: {{ $vault.image.pullPolicy }}
           args:
             - src/main/vault.ts
             - --config=/etc/twinrun/vault/vault.yaml
+          {{- with $vault.extraEnv }}
+          env:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with $vault.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: vault, containerPort: 7443 }
             - { name: metrics, containerPort: 9443 }
@@ -114,6 +116,9 @@ spec:
             {{- if $vault.copiesSecret }}
             - { name: copies, mountPath: /etc/twinrun/copies, readOnly: true }
             {{- end }}
+            {{- with $vault.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
@@ -126,20 +131,16 @@ spec:
           secret: { secretName: twinrun-vault-tls, defaultMode: 0440 }
         {{- if $vault.encryptionSecret }}
         - name: encryption
-          secret: { secretName: {{ $vault.encryptionSecret }}, defaultMode: 0440 }
+          secret: { secretName: {{ $vault.encryptionSecret | quote }}, defaultMode: 0440 }
         {{- end }}
         {{- if $vault.copiesSecret }}
         - name: copies
-          secret: { secretName: {{ $vault.copiesSecret }}, defaultMode: 0440 }
+          secret: { secretName: {{ $vault.copiesSecret | quote }}, defaultMode: 0440 }
         {{- end }}
-      {{- with $vault.nodeSelector }}
-      nodeSelector:
+        {{- with $vault.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $vault.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
+      {{- include "twinrun.scheduling" (list "vault" $vault) | nindent 6 }}
   # It stays when the chart is removed: recovery points are what is left of other sites.
   volumeClaimTemplates:
     - metadata:
@@ -147,7 +148,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $vault.storageClassName }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
         resources: { requests: { storage: {{ $vault.storageSize }} } }
 ---
@@ -156,13 +157,10 @@ apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-vault
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "vault") | nindent 4 }}
-  {{- with $vault.service.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "twinrun.annotations" (list . $vault.service.annotations) }}
 spec:
   type: {{ $vault.service.type }}
   selector:
@@ -171,7 +169,7 @@ spec:
     - name: vault
       port: 7443
       targetPort: vault
-      {{- with $vault.service.nodePort }}
-      nodePort: {{ . }}
+      {{- if and $vault.service.nodePort (ne $vault.service.type "ClusterIP") }}
+      nodePort: {{ $vault.service.nodePort }}
       {{- end }}
 {{- end }}

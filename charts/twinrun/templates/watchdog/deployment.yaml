@@ -1,16 +1,15 @@
+{{- include "twinrun.prepareValues" . -}}
 {{- if .Values.watchdog.enabled }}
 {{- $watchdog := .Values.watchdog }}
-{{- if not (or $watchdog.alertmanagers $watchdog.webhook) }}
-{{- fail "watchdog.alertmanagers is empty: name an Alertmanager there, or a webhook in watchdog.webhook, so that somebody is told" }}
-{{- end }}
 # The watchdog's configuration; src/monitoring/api/watchdog-config.ts says what each field means.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: twinrun-watchdog
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "watchdog") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 data:
   watchdog.yaml: |
     {{- include "twinrun.watchdogConfig" . | nindent 4 }}
@@ -19,9 +18,10 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: twinrun-watchdog
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "watchdog") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   replicas: 1
   selector:
@@ -30,10 +30,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "twinrun.labels" (list . "watchdog") | nindent 8 }}
-        {{- with $watchdog.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "twinrun.labels" (list . "watchdog" $watchdog.podLabels) | nindent 8 }}
       annotations:
         # It reads its configuration when it starts.
         checksum/config: {{ include "twinrun.watchdogConfig" . | sha256sum }}
@@ -43,18 +40,13 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      priorityClassName: {{ $watchdog.priorityClassName }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      priorityClassName: {{ $watchdog.priorityClassName | quote }}
+      {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
       containers:
         - name: watchdog
-          image: {{ include "twinrun.image" (list . .Values.image) }}
+          image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             # src/main/start.sh has the same flags of Node, and says why.
@@ -64,6 +56,14 @@ spec:
             - --liftoff-only
             - src/main/watchdog.ts
             - --config=/etc/twinrun/watchdog/watchdog.yaml
+          {{- with $watchdog.extraEnv }}
+          env:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with $watchdog.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: watchdog, containerPort: 7700 }
             - { name: metrics, containerPort: 9443 }
@@ -84,6 +84,9 @@ spec:
             {{- if $watchdog.secret }}
             - { name: secret, mountPath: /etc/twinrun/secret, readOnly: true }
             {{- end }}
+            {{- with $watchdog.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
@@ -97,31 +100,21 @@ spec:
           secret: { secretName: twinrun-watchdog-tls, defaultMode: 0440 }
         {{- if $watchdog.secret }}
         - name: secret
-          secret: { secretName: {{ $watchdog.secret }}, defaultMode: 0440 }
+          secret: { secretName: {{ $watchdog.secret | quote }}, defaultMode: 0440 }
         {{- end }}
-      {{- with $watchdog.nodeSelector }}
-      nodeSelector:
+        {{- with $watchdog.extraVolumes }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $watchdog.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      affinity:
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+        {{- end }}
+      {{- include "twinrun.scheduling" (list "watchdog" $watchdog "preferControlPlane") | nindent 6 }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: twinrun-watchdog
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list . "watchdog") | nindent 4 }}
+  {{- include "twinrun.annotations" (list .) }}
 spec:
   selector:
     {{- include "twinrun.selector" "watchdog" | nindent 4 }}

@@ -1,0 +1,55 @@
+{{/*
+The fields of a pod that choose its node. Takes a list: component, its values, and the names of the chart's affinity rules below.
+The user's affinity never replaces those rules: two replicas of the quorum on one node would fail together.
+*/}}
+{{- define "twinrun.scheduling" -}}
+{{- $component := index . 0 -}}
+{{- $fields := pick (index . 1) "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" | deepCopy -}}
+{{- range slice . 2 -}}
+  {{- range $kind, $rules := include (print "twinrun." .) $component | fromYaml -}}
+    {{- $merged := get $fields.affinity $kind | default dict -}}
+    {{- range $strength, $terms := $rules -}}
+      {{- $_ := set $merged $strength (concat (get $merged $strength | default list) $terms) -}}
+    {{- end -}}
+    {{- $_ := set $fields.affinity $kind $merged -}}
+  {{- end -}}
+{{- end -}}
+{{- range $fields.topologySpreadConstraints -}}
+  {{- if not (hasKey . "labelSelector") -}}
+    {{- $_ := set . "labelSelector" (dict "matchLabels" (include "twinrun.selector" $component | fromYaml)) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $name, $value := $fields -}}
+  {{- if not $value }}{{ $_ := unset $fields $name }}{{ end -}}
+{{- end -}}
+{{- with $fields }}{{ toYaml . }}{{ end -}}
+{{- end -}}
+
+{{- define "twinrun.requireApart" -}}
+podAntiAffinity:
+  requiredDuringSchedulingIgnoredDuringExecution:
+    - topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels:
+          {{- include "twinrun.selector" . | nindent 10 }}
+{{- end -}}
+
+{{- define "twinrun.preferApart" -}}
+podAntiAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - weight: 100
+      podAffinityTerm:
+        topologyKey: kubernetes.io/hostname
+        labelSelector:
+          matchLabels:
+            {{- include "twinrun.selector" . | nindent 12 }}
+{{- end -}}
+
+{{- define "twinrun.preferControlPlane" -}}
+nodeAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - weight: 100
+      preference:
+        matchExpressions:
+          - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+{{- end -}}

@@ -1,0 +1,75 @@
+{{/*
+Completes and normalizes .Values, and sets .Namespace and .Defaults. Every template calls it first, with the root.
+
+`helm upgrade --reuse-values` replaces values.yaml with the installed release's, which lacks the newer values. A template cannot read
+values.yaml, so `make generate` copies it to files/defaults.yaml.
+*/}}
+{{- define "twinrun.prepareValues" -}}
+{{- if not .Defaults -}}
+  {{- $_ := set . "Defaults" (.Files.Get "files/defaults.yaml" | fromYaml) -}}
+  {{- /* A parent chart sees the original. */ -}}
+  {{- $values := deepCopy .Values -}}
+  {{- $_ := set . "Values" $values -}}
+  {{- include "twinrun.addDefaults" (list $values .Defaults) -}}
+  {{- include "twinrun.removeNulls" $values -}}
+  {{- $_ := set . "Namespace" ($values.namespaceOverride | default .Release.Namespace) -}}
+
+  {{- $secrets := list -}}
+  {{- range concat $values.imagePullSecrets $values.global.imagePullSecrets -}}
+    {{- if kindIs "map" . }}{{ $secrets = append $secrets .name }}{{ else }}{{ $secrets = append $secrets . }}{{ end -}}
+  {{- end -}}
+  {{- $_ := set $values "imagePullSecrets" (uniq $secrets) -}}
+
+  {{- range list $values.operator $values.agent $values.quorum $values.quorum.etcd $values.vault $values.watchdog $values.console -}}
+    {{- include "twinrun.normalizeEnv" . -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Takes a list: values, their defaults. Users remove some defaults with null, for example a memory limit, and Helm then drops the key.
+Those defaults are added only to a component that the installed release did not have, which lacks even its basic values.
+*/}}
+{{- define "twinrun.addDefaults" -}}
+{{- $values := index . 0 -}}
+{{- $defaults := index . 1 -}}
+{{- $isNewComponent := false -}}
+{{- range list "enabled" "logLevel" "podLabels" -}}
+  {{- if and (hasKey $defaults .) (not (hasKey $values .)) }}{{ $isNewComponent = true }}{{ end -}}
+{{- end -}}
+{{- range $key, $default := $defaults -}}
+  {{- $value := index $values $key -}}
+  {{- $isRemovable := has $key (list "resources" "nodeSelector" "tolerations" "priorityClassName" "runbookUrl") -}}
+  {{- if or $isNewComponent (not $isRemovable) -}}
+    {{- if and (kindIs "map" $value) (kindIs "map" $default) -}}
+      {{- include "twinrun.addDefaults" (list $value $default) -}}
+    {{- else if or (not (hasKey $values $key)) (and (kindIs "invalid" $value) (empty $default)) -}}
+      {{- $_ := set $values $key (deepCopy $default) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Helm leaves a null in place if it has no default to remove, as with --reuse-values. Takes a map. */}}
+{{- define "twinrun.removeNulls" -}}
+{{- range $key, $value := . -}}
+  {{- if kindIs "invalid" $value -}}
+    {{- $_ := unset $ $key -}}
+  {{- else if kindIs "map" $value -}}
+    {{- include "twinrun.removeNulls" $value -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Makes extraEnv a list with string values: --set turns 1 into a number. Takes a component's values. */}}
+{{- define "twinrun.normalizeEnv" -}}
+{{- $env := list -}}
+{{- range $name, $entry := .extraEnv -}}
+  {{- if kindIs "map" $.extraEnv }}{{ $entry = dict "name" $name "value" $entry }}{{ end -}}
+  {{- if and (hasKey $entry "value") (not (kindIs "string" $entry.value)) -}}
+    {{- $_ := set $entry "value" (toJson $entry.value) -}}
+  {{- end -}}
+  {{- $env = append $env $entry -}}
+{{- end -}}
+{{- $_ := set . "extraEnv" $env -}}
+{{- end -}}
