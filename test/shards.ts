@@ -22,7 +22,7 @@ const notOnCluster = [...notInProduct, ...webPages];
 const withoutLab = [
   "src/**/*",
   "test/*",
-  "test/{demo,fuzz,golden,model,monitoring,runner,scenario,sim,soak,traces}/**/*",
+  "test/{demo,fuzz,golden,model,monitoring,release,runner,scenario,sim,soak,traces}/**/*",
 ];
 const systemFiles = withoutLab.map((pattern) => `${pattern}.system`);
 
@@ -104,7 +104,7 @@ const inCi: readonly Shard[] = [
     name: "clients",
     setup: ["for-browser", "for-hosts", "for-api"],
     ignores: kvmMachine,
-    steps: [{ name: "console, packages and release tools", files: ["test/{console,packages,release}/*"] }],
+    steps: [{ name: "console and packages", files: ["test/{console,packages}/*"] }],
   },
   onCluster("cluster-faults", ["faults"]),
 ];

@@ -28,6 +28,8 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: mamba-org/setup-micromamba@v2
         with: { micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none }
+      - run: make for-lint
+        if: inputs.target == 'lint'
       - run: make "$TARGET" NAME="$SHARD"
         env:
           TARGET: ${{ inputs.target }}

@@ -10,9 +10,7 @@ jobs:
   lint:
     uses: ./.github/workflows/make.yml
     with: { target: lint }
-  test:
-    uses: ./.github/workflows/make.yml
-    with: { target: test }
+  # make test is one of the shards.
   list:
     runs-on: ubuntu-24.04
     outputs:

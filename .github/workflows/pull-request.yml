@@ -15,3 +15,6 @@ jobs:
   test:
     uses: ./.github/workflows/make.yml
     with: { target: test }
+  shards:
+    uses: ./.github/workflows/make.yml
+    with: { target: shard, shard: ci }

@@ -20,7 +20,10 @@ function validate(): Build {
   const registry = parseRegistry(flags.registry);
   const version = readVersion();
   if (flags.tag !== undefined && flags.tag !== `v${version}`) {
-    throw new ReleaseFailure({ code: "WrongTag" }, `TAG is ${flags.tag}, but package.json has ${version}: tag v${version}`);
+    throw new ReleaseFailure(
+      { code: "WrongTag" },
+      `TAG is ${flags.tag}, but package.json has ${version}: tag v${version}`,
+    );
   }
   const [outdated] = listOutdatedCopies(version);
   if (outdated !== undefined) {

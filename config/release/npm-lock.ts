@@ -53,6 +53,6 @@ if (import.meta.main) {
   };
   const manifest = JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as object;
   write("npm-shrinkwrap.json", readProductionLock());
-  // A registry would set _hasShrinkwrap. Without it npm ignores the shrinkwrap of a package that it installs from a file.
-  write("package.json", { ...manifest, scripts: undefined, devDependencies: undefined, _hasShrinkwrap: true });
+  // `npm ci` in the package needs a manifest that matches the shrinkwrap, and has no sources to build.
+  write("package.json", { ...manifest, scripts: undefined, devDependencies: undefined });
 }

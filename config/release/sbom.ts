@@ -49,7 +49,10 @@ export function buildSbom({ version, commit }: Build, images: readonly PushedIma
   const bundled = listNpmComponents(readConsoleLock());
   const artifacts: readonly Artifact[] = [
     ...images.map(describeImage),
-    { component: { ...twinrun, purl: `pkg:npm/twinrun@${version}` }, contents: listNpmComponents(readProductionLock()) },
+    {
+      component: { ...twinrun, purl: `pkg:npm/twinrun@${version}` },
+      contents: listNpmComponents(readProductionLock()),
+    },
   ].map(({ component, contents }) => ({ component, contents: [...contents, ...bundled] }));
   const all = artifacts.flatMap(({ component, contents }) => [component, ...contents]);
   return {

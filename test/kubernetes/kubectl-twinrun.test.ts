@@ -301,7 +301,7 @@ async function readMark(node: string): Promise<string> {
     expect(doctor.out).toMatch(
       /FAIL {2}CustomResources: missing: protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/,
     );
-    expect(doctor.out).toMatch(/-> install Twinrun from .*: helm upgrade --install twinrun .*image[.]repository=/);
+    expect(doctor.out).toMatch(/-> install Twinrun from .*: helm upgrade --install twinrun oci:/);
     expect(doctor.out).toMatch(/FAIL {2}KubeVirt: there is no KubeVirt/);
   });
 

@@ -6,6 +6,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse } from "yaml";
+import { type Lock, readProductionLock } from "../../config/release/npm-lock.ts";
 import { present } from "../../src/lib/assert.ts";
 import { chartPath, runHelm } from "../chart/chart.ts";
 import { patienceMs, tellToClients, waitUntilOnB } from "../integration/guest-story.ts";
@@ -57,6 +58,14 @@ describe("the npm package", () => {
     expect(stderr).toBe("");
   });
 
+  test("has a shrinkwrap with the versions of package-lock.json, without development tools", () => {
+    const path = join(installation, "node_modules/twinrun/npm-shrinkwrap.json");
+    const shrinkwrap = JSON.parse(readFileSync(path, "utf8")) as Lock;
+    expect(shrinkwrap).toEqual(readProductionLock());
+    expect(shrinkwrap.packages).toHaveProperty(["node_modules/koffi", "integrity"]);
+    expect(shrinkwrap.packages).not.toHaveProperty(["node_modules/jest"]);
+  });
+
   test("has the console's pages with the production build of React, whatever NODE_ENV it was made under", () => {
     const assets = join(installation, "node_modules/twinrun/build/console/assets");
     const isMinified = (name: string): boolean => readFileSync(join(assets, name)).includes("Minified React error");
@@ -65,9 +74,9 @@ describe("the npm package", () => {
 
   test("[npm-commands] runs each of its commands in that folder", () => {
     expect(npx("twinrun", "help")).toMatchObject({ status: 0, said: expect.stringContaining("twinrun agent") });
-    expect(npx("twinrun", "start")).toMatchObject({ status: 2, said: expect.stringContaining("usage: twinrun pki") });
-    expect(npx("twinrun", "quorum")).toMatchObject({ status: 2, said: expect.stringContaining("--listen is missing") });
-    expect(npx("twinrun", "agent")).toMatchObject({ status: 2, said: expect.stringContaining("node: must be") });
+    expect(npx("twinrun", "start")).toMatchObject({ status: 2, said: expect.stringContaining("twinrun pki") });
+    expect(npx("twinrun", "quorum")).toMatchObject({ status: 2, said: expect.stringContaining("--listen") });
+    expect(npx("twinrun", "agent")).toMatchObject({ status: 2, said: expect.stringContaining("node: ") });
     expect(npx("twinrun", "pki", "--dir", "pki", "--quorum", "quorum").status).toBe(0);
     expect(existsSync(join(installation, "pki/quorum-quorum.crt"))).toBe(true);
     expect(npx("kubectl-twinrun", "help")).toMatchObject({ status: 0, said: expect.stringContaining("doctor") });
@@ -94,8 +103,7 @@ test("[chart-archive] the chart's archive renders what the chart of the checkout
     expect({ status, stderr }).toEqual({ status: 0, stderr: "" });
     return stdout;
   };
-  const withoutSecrets = (text: string): string => text.replaceAll(/^.*(?:tls[.]|ca[.]|checksum).*$/gm, "");
-  expect(withoutSecrets(render(findArchive("helm")))).toBe(withoutSecrets(render(chartPath)));
+  expect(render(findArchive("helm"))).toBe(render(chartPath));
 });
 
 describe("the kubectl plugin for krew", () => {

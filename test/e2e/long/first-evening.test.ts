@@ -108,7 +108,10 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
 
   afterAll(async () => {
     try {
-      await type(`buildah rmi ${imageNames.map((name) => `registry.example/twinrun/${name}:${version}`).join(" ")}`, tree);
+      await type(
+        `buildah rmi ${imageNames.map((name) => `registry.example/twinrun/${name}:${version}`).join(" ")}`,
+        tree,
+      );
     } finally {
       await registry.stop();
       rmSync(directory, { recursive: true });
@@ -128,7 +131,9 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
       expect(image).toMatchObject({ properties: [{ value: baseImage }] });
       const contents = dependencies.find(({ ref }) => ref === image?.purl)?.dependsOn ?? [];
       const names = components.filter(({ purl }) => contents.includes(purl)).map((each) => each["name"]);
-      expect(names).toEqual(expect.arrayContaining(["openssl", "koffi", "react", "scheduler", `node-linux-${process.arch}`]));
+      expect(names).toEqual(
+        expect.arrayContaining(["openssl", "koffi", "react", "scheduler", `node-linux-${process.arch}`]),
+      );
       expect(names).not.toContain("jest");
       expect(names.includes("qemu-utils")).toBe(name === "twinrun-vault");
     });
@@ -168,7 +173,9 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
         const machine = await OrdinaryMachine.start(platform, { name: "web", address: "10.77.0.62", memoryMiB: 256 });
         witness = await ClusterWitness.watch(platform, machine);
         // The page's nodes are an example, and the scheduler has chosen where this VM runs.
-        await type(findCommand("kubectl twinrun protect").replace("node-a,node-b", `${machine.source},${machine.target}`));
+        await type(
+          findCommand("kubectl twinrun protect").replace("node-a,node-b", `${machine.source},${machine.target}`),
+        );
         expect(await type(`kubectl twinrun describe web --namespace ${tenantNamespace}`)).toContain(machine.target);
         await expectPulled("twinrun-hook");
         await witness.endure(present(coreFaults[0], "a fault"));
@@ -191,7 +198,9 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
         await type(findCommand("kubectl rollout status"));
         await expectPulled("twinrun");
         await type(apply);
-        await type(`${findCommand("kubectl twinrun doctor --smoke-test")} --namespace ${tenantNamespace} --timeout 4m >&2`);
+        await type(
+          `${findCommand("kubectl twinrun doctor --smoke-test")} --namespace ${tenantNamespace} --timeout 4m >&2`,
+        );
       },
       2 * faultMsMax,
     );

@@ -57,8 +57,8 @@ function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
     : failure(
         "CustomResources",
         `missing: ${missing.join(", ")}`,
-        "install Twinrun from the registry that has its images (docs/install.md): helm upgrade --install twinrun charts/twinrun " +
-          `-n ${systemNamespace} --create-namespace --set image.repository=REGISTRY/twinrun,hook.image.repository=REGISTRY/twinrun-hook`,
+        "install Twinrun from the registry that has its release (docs/install.md): " +
+          `helm upgrade --install twinrun oci://REGISTRY/charts/twinrun -n ${systemNamespace} --create-namespace`,
       );
 }
 
