@@ -40,8 +40,9 @@ function makeDirectory(): string {
   return directory;
 }
 
+/** The boot sector, with little memory, because each takeover here copies all of it. */
 async function start(options: Omit<Parameters<typeof GuestQemu.start>[0], "directory">): Promise<GuestQemu> {
-  const guest = await GuestQemu.start({ ...options, directory: join(makeDirectory(), "guest") });
+  const guest = await GuestQemu.start({ memoryMiB: 16, ...options, directory: join(makeDirectory(), "guest") });
   cleanUps.push(() => guest.kill());
   return guest;
 }

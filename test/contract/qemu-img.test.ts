@@ -55,11 +55,12 @@ async function look(
   return { ...source, disks: await inspectImages(source, { signal, say: (line) => said.push(line) }) };
 }
 
-/** `names` is a value or a command in the message. */
+/** `code` is that of the error's cause; `names` is a value or a command in the message. */
 type Refusal = { readonly code: string; readonly names?: string };
 
 async function expectRefusal(name: string, { code, names = "" }: Refusal): Promise<void> {
-  await expect(look(name)).rejects.toMatchObject({ detail: { code }, message: expect.stringContaining(names) });
+  const cause = code === "ENOENT" ? { code } : { detail: { code } };
+  await expect(look(name)).rejects.toMatchObject({ cause, message: expect.stringContaining(names) });
 }
 
 describe("every form that is taken becomes the same raw disk", () => {
@@ -151,10 +152,10 @@ describe("images that are not what they should be", () => {
     { name: "bomb.qcow2", code: "TooLarge" },
     { name: "text.txt", code: "FormatRefused" },
     { name: "folder.qcow2", code: "FormatRefused" },
-    { name: "flat.vmdk", code: "RefersToFiles", names: "VMDK" },
+    { name: "flat.vmdk", code: "FormatRefused", names: "VMDK" },
     { name: "other.vdi", code: "FormatRefused", names: "qemu-img convert" },
     { name: "other.vhdx", code: "FormatRefused", names: "qemu-img convert" },
-    { name: "missing.qcow2", code: "Failed", names: "ENOENT" },
+    { name: "missing.qcow2", code: "ENOENT", names: "ENOENT" },
   ])("$name", async ({ name, ...refusal }) => {
     makes[name]?.();
     await expectRefusal(name, refusal);
@@ -253,7 +254,7 @@ describe("OVAs", () => {
     {
       what: "an OVF that names a file of the machine it is read on",
       make: () => [{ path: "web.ovf", content: wish("/etc/passwd") }],
-      code: "RefersToFiles",
+      code: "Damaged",
       names: "/etc/passwd",
     },
     {

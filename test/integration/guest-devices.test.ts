@@ -25,8 +25,9 @@ const withPair = sharePair({
   disksCount: 3,
   options: { vcpuCount: 4, memoryMiB: 192, display: true, secondMonitor: true, devices: ["agent", "balloon"] },
 });
+/** Busy clients would take most of the CPU from the guest while it fills its memory and its balloon. */
 const withClients = (body: (pair: Pair) => Promise<void>): Promise<void> =>
-  withPair((pair) => expectUnnoticed(pair, () => body(pair)));
+  withPair((pair) => expectUnnoticed(pair, () => body(pair), { thinkMs: 200 }));
 
 test(
   "display, balloon and frozen file systems are after a takeover what they were before; its disks are not resized",

@@ -28,7 +28,7 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
     await withPair(
       (story) =>
         expectUnnoticed(story, async () => {
-          const { primary, standby } = story;
+          const { standby } = story;
           const sinceMs = Date.now();
           const { specs } = story.guest;
           const equal = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
