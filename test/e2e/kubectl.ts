@@ -1,5 +1,6 @@
 /** kubectl as a user of the cluster has it. */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
+import { once } from "node:events";
 import { join } from "node:path";
 import { type Readable } from "node:stream";
 import { present } from "../../src/lib/assert.ts";
@@ -31,8 +32,12 @@ export function twinrun(platform: Platform, ...args: readonly string[]): Promise
   return collectOutput(spawnTwinrun(platform, args), ["kubectl", "twinrun", ...args], "here");
 }
 
-/** A person makes a node the owner of the guest, whatever its disks lack; what kubectl said, also where it refused. */
-export function forceOwner(platform: Platform, guest: string, node: string, reason: string): Promise<string> {
+/** A person makes a node the owner of the guest, whatever its disks lack; the exit status, which is 3 for a refusal. */
+export async function forceOwner(platform: Platform, guest: string, node: string, reason: string): Promise<number | null> {
   const order = ["--force-owner", node, "--reason", reason, "--yes", "--namespace", tenantNamespace];
-  return twinrun(platform, "failover", guest, ...order).catch(String);
+  const child = spawnTwinrun(platform, ["failover", guest, ...order]);
+  child.stdout.resume();
+  child.stderr.pipe(process.stderr);
+  await once(child, "close");
+  return child.exitCode;
 }

@@ -137,7 +137,7 @@ const killSourceAgent = (scene: MigrationScene): Promise<void> =>
 function decideForSource(scene: MigrationScene): Promise<void> {
   const { platform, machine, witness } = scene;
   return withoutPower(scene, machine.target, async () => {
-    await expectExplainedWait(scene, /force/);
+    await expectExplainedWait(scene, /--force-owner/);
     const order = [
       "--force-owner",
       machine.source,

@@ -136,18 +136,20 @@ export class MonitoredShop {
 /** What has to be said while the database's disk is slow. */
 export function checkFindings(found: Findings, { node, volume }: DatabasePlace): readonly Check[] {
   const subject = `volume ${volume} on ${node}`;
+  const namesVolume = ({ says }: Slowdown): boolean => says.includes(volume) && says.includes(node);
   const command = found.database.remedy?.command;
   return [
     {
       what: `the database's slowdown is put down to ${subject} alone`,
-      isMet: found.database.causes.join() === "Disk" && found.database.says.includes(`disk requests of ${subject}`),
+      isMet: found.database.causes.join() === "Disk" && namesVolume(found.database),
       seen: found.database.says,
     },
     {
       what: "the shop's slowdown is put down to the database, and to that volume",
       isMet:
         found.shop.causes.join() === "Dependency" &&
-        found.shop.says.includes(`waits for ${database}, which is slowed by ${subject}`),
+        namesVolume(found.shop) &&
+ found.shop.says.replaceAll(volume, "").includes(database),
       seen: found.shop.says,
     },
     {

@@ -113,7 +113,7 @@ async function drain({ platform, primary }: Scene): Promise<void> {
 async function tryDeleteDefinitions({ platform }: Scene): Promise<void> {
   for (const name of ["protectedvms.twinrun.dev", "guestpairs.twinrun.dev"]) {
     const said = await kubectl(platform, "delete", "crd", name, "--wait=false").catch(String);
-    assert(/is protected: delete every ProtectedVM first/.test(said), `kubectl delete crd ${name} is refused: ${said}`);
+    assert(/twinrun-crd-deletion.*kubectl get protectedvms/.test(said), `kubectl delete crd ${name} is refused: ${said}`);
   }
 }
 

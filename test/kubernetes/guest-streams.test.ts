@@ -313,12 +313,12 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       await until("the line is there", () => line.text().includes("shop/web-node-a console"));
       kubevirt.refused.add("shop/web-node-b");
       await runOn("node-b");
-      expect(await screen.ended).toEqual({ code: 4001, says: "the guest runs on node-b now: connect again" });
+      expect(await screen.ended).toEqual({ code: 4001, says: expect.stringContaining("node-b") });
       line.socket.send("while it moves\n", { binary: true });
       kubevirt.refused.clear();
       await until("the line is that of the other side", () => line.text().includes("shop/web-node-b console"));
       await until("what was typed meanwhile arrives", () => line.text().includes("while it moves"));
-      expect(line.text()).toContain("[The guest runs on node-b now.]");
+      expect(line.text()).toMatch(/\[.*node-b.*\]/);
       const again = await open(alice, "screen");
       await until("the screen is that of the other side", () => again.text().includes("shop/web-node-b vnc"));
       again.socket.terminate();
@@ -334,10 +334,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       await until("the line is there", () => first.text() !== "");
       await reach(1);
       await expect(open(admin, "serial")).rejects.toMatchObject({
-        detail: { code: "Conflict", says: "the serial of web is open: alice has it" },
+        detail: { code: "Conflict", says: expect.stringContaining("alice") },
       });
       const second = await open(admin, "serial", { preserveSession: "false" });
-      expect(await first.ended).toEqual({ code: 4002, says: "admin has taken it over" });
+      expect(await first.ended).toEqual({ code: 4002, says: expect.stringContaining("admin") });
       await until("the line is the other's", () => second.text().includes("shop/web-node-a console"));
       await leave(second);
       await reach(0);

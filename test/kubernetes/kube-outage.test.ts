@@ -245,25 +245,27 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       "an API server that is away ends leadership in time, and somebody leads after it",
       async () => {
         const stop = new AbortController();
+        let nowMs = 0;
         const election = new LeaderElection({
           cluster: direct,
           namespace: "default",
           name: "elected",
           identity: "here",
           timing,
+          clock: { nowMs: () => nowMs },
         });
-        let lostAfterMs = NaN;
         const end: Promise<ElectionEnd> = election.run(async ({ signal, isCertain }) => {
-          const fromMs = performance.now();
           await plane.kill("kube-apiserver");
-          await new Promise((resolve) => signal.addEventListener("abort", resolve));
-          lostAfterMs = performance.now() - fromMs;
+          nowMs = timing.renewMs / 2;
+          await sleep(5 * timing.retryMs);
+          // Failed renewals alone do not end the leadership.
+          expect([signal.aborted, isCertain()]).toEqual([false, true]);
+          // The clock stops before leaseMs, when another candidate may lead.
+          nowMs = timing.renewMs;
           expect(isCertain()).toBe(false);
+          await until(() => signal.aborted);
         }, stop.signal);
         expect(await end).toBe("lost");
-        // Not at the first try that failed, and before anybody else may lead.
-        expect(lostAfterMs).toBeGreaterThan(timing.renewMs / 2);
-        expect(lostAfterMs).toBeLessThan(timing.leaseMs);
         const other = start("other");
         await sleep(500);
         plane.start("kube-apiserver");

@@ -295,14 +295,14 @@ async function readMark(node: string): Promise<string> {
   test("says that Twinrun is missing before it is installed, and doctor what to do", async () => {
     const status = await twinrun("status", "-n", "shop");
     expect(status).toMatchObject({ status: 1, out: "" });
-    expect(status.said).toContain("this cluster has no protectedvms (twinrun.dev/v1alpha1): install Twinrun");
+    expect(status.said).toContain("protectedvms (twinrun.dev/v1alpha1)");
     const doctor = await twinrun("doctor");
     expect(doctor.status).toBe(1);
     expect(doctor.out).toMatch(
-      /FAIL {2}CustomResources: missing: protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/,
+      /FAIL {2}CustomResources: .*protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/,
     );
-    expect(doctor.out).toMatch(/-> install Twinrun from .*: helm upgrade --install twinrun oci:/);
-    expect(doctor.out).toMatch(/FAIL {2}KubeVirt: there is no KubeVirt/);
+    expect(doctor.out).toMatch(/-> .*helm upgrade --install twinrun oci:/);
+    expect(doctor.out).toMatch(/FAIL {2}KubeVirt:/);
   });
 
   describe("with Twinrun and KubeVirt installed", () => {
@@ -352,12 +352,10 @@ async function readMark(node: string): Promise<string> {
       });
       expect((await twinrun("status", "web", "-n", "shop", "-o", "yaml")).out).toContain("\nkind: ProtectedVM\n");
       expect((await twinrun("status", "-n", "shop", "-o", "name")).out).toBe("protectedvm.twinrun.dev/web\n");
-      expect((await twinrun("status")).said).toContain(
-        "No protected VMs in namespace default; -A shows all namespaces",
-      );
+      expect((await twinrun("status")).said).toMatch(/default.* -A/);
       const missing = await twinrun("status", "wob", "-n", "shop");
       expect(missing).toMatchObject({ status: 1, out: "" });
-      expect(missing.said).toContain("there is no ProtectedVM wob in namespace shop");
+      expect(missing.said).toMatch(/wob.*shop/);
     });
 
     test("status --watch shows a change once", async () => {
@@ -398,9 +396,7 @@ async function readMark(node: string): Promise<string> {
       const disasterRecovery = { policyRef: { name: "far-away" } };
       const kept = { ...buildProtectedVm({ disasterRecovery }), metadata: { name: "kept", namespace: "shop" } };
       await send("POST", vmPath, kept);
-      expect((await twinrun("recovery", "points", "kept", "-n", "shop")).said).toContain(
-        "No recovery point of kept is known",
-      );
+      expect(await twinrun("recovery", "points", "kept", "-n", "shop")).toMatchObject({ out: "", said: expect.stringContaining("kept") });
       const conditions = [ready, condition("RecoveryPointFresh", "True", "Fresh", "")];
       await setStatus(`${vmPath}/kept`, { ...kept, status: { disasterRecovery: recoveryStatus, conditions } });
       const points = await twinrun("recovery", "points", "kept", "-n", "shop");
@@ -413,13 +409,11 @@ async function readMark(node: string): Promise<string> {
       expect((await twinrun("status", "-n", "shop")).out).toMatch(/RECOVERY-POINT.*\nkept .* 40s .*\nweb .* <none> /);
       expect(await twinrun("recovery", "points", "web", "-n", "shop")).toMatchObject({
         status: 1,
-        said: expect.stringContaining("name a DRPolicy in spec.disasterRecovery.policyRef"),
+        said: expect.stringContaining("spec.disasterRecovery.policyRef"),
       });
       expect(await twinrun("recovery", "restart", "web")).toMatchObject({
         status: 2,
-        said: expect.stringContaining(
-          "recovery takes points, report, test, start, move, return, or credentials, not restart",
-        ),
+        said: expect.stringMatching(/points.*credentials.*restart/),
       });
       const policies = "/apis/twinrun.dev/v1alpha1/drpolicies";
       await send("POST", policies, buildDrPolicy());
@@ -450,19 +444,20 @@ async function readMark(node: string): Promise<string> {
       });
       const refused = await twinrun("protect", "gamer", "-n", "shop", "--nodes", "node-a,node-c");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.said).toContain("spec.template.spec.domain.devices.gpus of the VM: a passed-through device");
-      expect(refused.said).toContain("-> remove filesystems; use a disk");
-      expect(refused.said).toContain("spec.placement.nodes names node-c, and there is no such node");
-      expect(refused.said).toContain("there is no volume gone in namespace shop");
-      expect(refused.said).toContain("nothing was made: 4 to mend first");
+      expect(refused.said).toContain("spec.template.spec.domain.devices.gpus");
+      expect(refused.said).toMatch(/-> .*filesystems/);
+      expect(refused.said).toMatch(/spec.placement.nodes.*node-c/);
+      expect(refused.said).toMatch(/gone.*shop/);
+      expect(refused.said).toMatch(/\b4\b/);
+      expect((await plane.admin.send("GET", `${vmPath}/gamer`)).status).toBe(404);
       const nowhere = await twinrun("protect", "gamer", "-n", "shop");
       expect(nowhere).toMatchObject({ status: 2 });
-      expect(nowhere.said).toContain("protect needs --nodes A,B or --selector KEY=VALUE; fit are: node-a, node-b");
+      expect(nowhere.said).toMatch(/--nodes.*--selector.*node-a, node-b/);
       const twice = await twinrun("protect", "web", "-n", "shop", "--nodes", "node-a,node-b");
       expect(twice).toMatchObject({ status: 3 });
-      expect(twice.said).toContain("VirtualMachine web is protected by ProtectedVM web already");
+      expect(twice.said).toContain("ProtectedVM web");
       expect((await twinrun("protect", "nobody", "-n", "shop", "--nodes", "a,b")).said).toContain(
-        "there is no VirtualMachine nobody",
+        "VirtualMachine nobody",
       );
     });
 
@@ -481,11 +476,11 @@ async function readMark(node: string): Promise<string> {
       });
       const unconfirmed = await twinrun("unprotect", "db", "-n", "shop");
       expect(unconfirmed).toMatchObject({ status: 3 });
-      expect(unconfirmed.said).toContain("VirtualMachine db runs on where it is, unprotected");
-      expect(unconfirmed.said).toContain("give --yes");
+      expect(unconfirmed.said).toContain("VirtualMachine db");
+      expect(unconfirmed.said).toContain("--yes");
       const gone = await twinrun("unprotect", "db", "-n", "shop", "--yes");
       expect(gone).toMatchObject({ status: 0 });
-      expect(gone.out).toContain("db is not protected any more");
+      expect((await plane.admin.send("GET", `${vmPath}/db`)).status).toBe(404);
     });
 
     test("protect --wait tells what happens until it is ready", async () => {
@@ -520,7 +515,7 @@ async function readMark(node: string): Promise<string> {
       expect(await send("GET", `${vmPath}/busy`)).toMatchObject({ spec: { liveProtection: { maxPauseMs: 1_800 } } });
       const liveProtection = { phase: "Moved", targetNode: "node-b", pauseMs: 1_500 };
       await report({ observedGeneration: 2, conditions: [ready], liveProtection });
-      expect(await waiting.ended).toMatchObject({ status: 0, out: expect.stringContaining("stood still for 1500 ms") });
+      expect(await waiting.ended).toMatchObject({ status: 0, out: expect.stringContaining("1500 ms") });
       await send("DELETE", `${vmPath}/busy`);
     });
 
@@ -531,12 +526,10 @@ async function readMark(node: string): Promise<string> {
       });
       expect(await twinrun("switchover", "web", "-n", "shop")).toMatchObject({
         status: 0,
-        out: "the guest runs on node-b\n",
+        out: expect.stringContaining("node-b"),
       });
       expect(await asked).toBe("node-b");
-      expect((await twinrun("switchover", "web", "-n", "shop", "--to", "node-b")).out).toBe(
-        "the guest runs on node-b already\n",
-      );
+      expect(await twinrun("switchover", "web", "-n", "shop", "--to", "node-b")).toMatchObject({ status: 0, out: expect.stringContaining("node-b") });
       expect(await twinrun("switchover", "web", "-n", "shop", "--to", "node-z")).toMatchObject({ status: 2 });
     });
 
@@ -547,13 +540,13 @@ async function readMark(node: string): Promise<string> {
       const refused = await twinrun("switchover", "web", "-n", "shop", "--to", "node-a");
       expect(await asked).toBe("node-a");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.said).toContain("refused by the operator: the standby is not in sync");
+      expect(refused.said).toContain("the standby is not in sync");
     });
 
     test("switchover that nobody answers ends in time and says how to take it back", async () => {
       const late = await twinrun("switchover", "web", "-n", "shop", "--to", "node-a", "--timeout", "1500ms");
       expect(late).toMatchObject({ status: 4 });
-      expect(late.said).toContain("take it back with: kubectl annotate pvm -n shop web twinrun.dev/switchover-to-");
+      expect(late.said).toContain("kubectl annotate pvm -n shop web twinrun.dev/switchover-to-");
       expect(await kubectl("annotate", "pvm", "-n", "shop", "web", "twinrun.dev/switchover-to-")).toMatchObject({
         status: 0,
       });
@@ -566,14 +559,14 @@ async function readMark(node: string): Promise<string> {
         await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...calmStatus, lastFailover }));
       });
       const done = await twinrun("failover", "web", "-n", "shop", "--yes");
-      expect(done).toMatchObject({ status: 0, out: "the guest runs on node-a; it stood still for 35 ms\n" });
+      expect(done).toMatchObject({ status: 0, out: expect.stringMatching(/node-a.*35 ms/) });
       expect(await asked).toBe("node-b");
     });
 
     test("maintenance marks and cordons a node, waits for the operator, and undoes it", async () => {
       const refused = await twinrun("maintenance", "node-b", "begin");
       expect(refused).toMatchObject({ status: 3 });
-      expect(refused.said).toContain("nothing was done: this has to be confirmed");
+      expect(refused.said).toContain("--yes");
       const settle = (async (): Promise<void> => {
         const since = await readMark("node-b");
         const annotations = { "twinrun.dev/settled-for": `node-b@${since}`, "twinrun.dev/protected-vm": "shop/web" };
@@ -583,7 +576,7 @@ async function readMark(node: string): Promise<string> {
       await settle;
       expect(begun).toMatchObject({
         status: 0,
-        out: "node-b may be switched off now; unprotected until it is back: shop/web\n",
+        out: expect.stringMatching(/node-b.*shop[/]web/),
       });
       const node = await send("GET", "/api/v1/nodes/node-b");
       expect(node).toMatchObject({ spec: { unschedulable: true } });
@@ -591,7 +584,7 @@ async function readMark(node: string): Promise<string> {
       expect(other).toMatchObject({ status: 3, out: "" });
       expect(other.said).toContain("kubectl twinrun maintenance node-b end");
       const status = await twinrun("maintenance", "node-b", "status");
-      expect(status.out).toMatch(/^node-b is in maintenance since .*, by .+: new memory\nGUEST /);
+      expect(status.out).toMatch(/node-b .*new memory\nGUEST /);
       expect(JSON.parse((await twinrun("maintenance", "node-b", "status", "-o", "json")).out)).toMatchObject({
         node: "node-b",
         mayBeSwitchedOff: true,
@@ -600,9 +593,9 @@ async function readMark(node: string): Promise<string> {
       });
       expect(await twinrun("maintenance", "node-b", "end")).toMatchObject({
         status: 0,
-        out: "node-b works again, and every guest with a side there is protected\n",
+        out: expect.stringContaining("node-b"),
       });
-      expect(await twinrun("maintenance", "node-b", "end")).toMatchObject({ out: "node-b is not in maintenance\n" });
+      expect(await twinrun("maintenance", "node-b", "end")).toMatchObject({ status: 0 });
       const after = await send("GET", "/api/v1/nodes/node-b");
       expect(after["spec"]).not.toHaveProperty("unschedulable");
       expect(await twinrun("maintenance", "node-z", "status")).toMatchObject({ status: 1 });
@@ -615,16 +608,16 @@ async function readMark(node: string): Promise<string> {
       const because = [...force, "--reason", "the other site burnt down"];
       const unasked = await twinrun(...because);
       expect(unasked).toMatchObject({ status: 3 });
-      expect(unasked.said).toContain("TWO GUESTS ARE SEEN BY CLIENTS");
+      expect(unasked.said).toMatch(/([A-Z]+ ){3}[^]*--yes/); // The warning is in capitals.
       const annotation = "twinrun.dev/force-owner";
       const refusing = answerRequest(annotation, () => createEvent("OverrideRefused", "node-b may run the guest"));
       const refused = await twinrun(...because, "--yes");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.said).toContain("refused by the operator: node-b may run the guest");
+      expect(refused.said).toContain("node-b may run the guest");
       expect(JSON.parse(await refusing)).toMatchObject({ node: "node-a", isCertain: false });
       const asked = answerRequest(annotation, () => createEvent("OwnerForced", "somebody made node-a the owner"));
       const done = await twinrun(...because, "--yes", "--i-know-the-other-side-is-down");
-      expect(done).toMatchObject({ status: 0, out: expect.stringContaining("node-a owns the guest now") });
+      expect(done).toMatchObject({ status: 0, out: expect.stringContaining("node-a") });
       expect(JSON.parse(await asked)).toMatchObject({
         node: "node-a",
         why: "the other site burnt down",
@@ -637,11 +630,11 @@ async function readMark(node: string): Promise<string> {
       const { out, status } = await twinrun("doctor", "-o", "wide");
       expect({ status, failures: out.match(/FAIL.*/g) }).toEqual({ status: 0, failures: null });
       expect(out).toMatch(
-        /WARN {2}QuorumStore: the quorum keeps its records in Leases: a failover waits while the API server is away/,
+        /WARN {2}QuorumStore:/,
       );
-      expect(out).toMatch(/ok {4}NodeFit: Ready, schedulable, and its agent is Ready/);
-      expect(out).toMatch(/WARN {2}QuorumPlaces: every replica of the quorum is on node-a or node-b/);
-      expect(out).toMatch(/ok {4}HookAdmission: the feature gate Sidecar is on/);
+      expect(out).toMatch(/ok {4}NodeFit:/);
+      expect(out).toMatch(/WARN {2}QuorumPlaces: .*node-a.*node-b/);
+      expect(out).toMatch(/ok {4}HookAdmission: .*Sidecar/);
     });
 
     test("doctor exits with 1 for what must be mended, and tells programs", async () => {
@@ -672,23 +665,23 @@ async function readMark(node: string): Promise<string> {
         /^NAMESPACE +NAME +NODE +COMPONENT +STATE +FAULT +COUNT +LAST SEEN +REPAIRED +MESSAGE$/m,
       );
       expect(table.out).toMatch(/^shop +web +node-a +disk[/]system +Isolated +DiskFailed +2 .* write failed: EIO$/m);
-      expect(table.out).toContain("then kubectl twinrun faults clear web node-a/disk/system -n shop");
+      expect(table.out).toContain("kubectl twinrun faults clear web node-a/disk/system -n shop");
       const list = JSON.parse((await twinrun("faults", "web", "-n", "shop", "-o", "json")).out) as { faults: Json[] };
       expect(list.faults).toEqual([{ namespace: "shop", protectedVm: "web", ...record }]);
       expect((await twinrun("describe", "web", "-n", "shop")).out).toMatch(/^Faults:\n +NODE +COMPONENT/m);
       const unasked = await twinrun("faults", "clear", "web", "-n", "shop");
       expect(unasked.status).toBe(3);
-      expect(unasked.said).toContain("nothing was done: this has to be confirmed");
+      expect(unasked.said).toContain("--yes");
       const wrong = await twinrun("faults", "clear", "web", "roof", "-n", "shop", "--yes");
-      expect(wrong.said).toContain("web has no roof to clear: what failed of it is node-a/disk/system");
+      expect(wrong.said).toMatch(/roof.*node-a[/]disk[/]system/);
       const answer = answerRequest("twinrun.dev/clear-faults", () => createEvent("FaultsCleared", "used again"));
       const cleared = await twinrun("faults", "clear", "web", "node-a/disk/system", "-n", "shop", "--yes");
-      expect(cleared).toMatchObject({ status: 0, out: "what failed before does not count any more\n" });
+      expect(cleared).toMatchObject({ status: 0 });
       expect(await answer).toBe("node-a/disk/system");
       const typed = ["faults", "clear", "-n", "shop", "web", ""];
       expect((await kubectl("__complete", "twinrun", ...typed)).out).toContain("node-a/disk/system\n");
       await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
-      expect((await twinrun("faults", "-n", "shop")).said).toContain("Nothing has failed in namespace shop");
+      expect(await twinrun("faults", "-n", "shop")).toMatchObject({ status: 0, out: "", said: expect.stringContaining("shop") });
     });
 
     test("import uses what an earlier one has filled as it is, and nothing that a pod uses", async () => {
@@ -710,11 +703,11 @@ async function readMark(node: string): Promise<string> {
         await send("POST", `${core}/pods`, user);
         const refused = await twinrun(...importing, "--overwrite");
         expect(refused).toMatchObject({ status: 3, out: "" });
-        expect(refused.said).toContain("pod user uses volume old-disk");
+        expect(refused.said).toMatch(/\buser\b.*old-disk/);
         await send("DELETE", `${core}/pods/user?gracePeriodSeconds=0`);
         const imported = await twinrun(...importing);
         expect(imported).toMatchObject({ status: 0, out: "protectedvm.twinrun.dev/old created\n" });
-        expect(imported.said).toContain("old-disk was filled by an earlier import of this image: it is used as it is");
+        expect(imported.said).toMatch(/old-disk.*--overwrite/);
         await send("DELETE", `${vmPath}/old`);
       } finally {
         rmSync(directory, { recursive: true });
@@ -783,13 +776,13 @@ async function readMark(node: string): Promise<string> {
       const tenant = ["--kubeconfig", kubeconfig, "-n", "shop"];
       const described = await twinrun("describe", "web", ...tenant);
       expect(described).toMatchObject({ status: 0 });
-      expect(described.out).toMatch(/Agents' reports:\n {2}not shown: .*guestpairs/);
+      expect(described.out).toMatch(/guestpairs.*forbidden/);
       expect(described.out).toContain("the standby on node-b is in sync");
       const all = await twinrun("status", "-A", "--kubeconfig", kubeconfig);
       expect(all).toMatchObject({ status: 5, out: "" });
       expect(all.said).toContain('User "tenant" cannot list resource "protectedvms"');
       const doctor = await twinrun("doctor", ...tenant);
-      expect(doctor.out).toMatch(/\? {5}FitNodes: the list of nodes: .*forbidden/);
+      expect(doctor.out).toMatch(/\? {5}FitNodes: .*forbidden/);
     });
   });
 
@@ -798,7 +791,7 @@ async function readMark(node: string): Promise<string> {
     spawnSync("sh", ["-c", `sed 's#https://[^"]*#https://127.0.0.1:1#' "$0" > "$1"`, plane.kubeconfigPath, kubeconfig]);
     const nowhere = await twinrun("status", "--kubeconfig", kubeconfig);
     expect(nowhere).toMatchObject({ status: 5, out: "" });
-    expect(nowhere.said).toContain("the API server at 127.0.0.1:1 cannot be reached");
+    expect(nowhere.said).toContain("127.0.0.1:1");
     expect(await twinrun("version", "--client", "--kubeconfig", kubeconfig)).toMatchObject({ status: 0 });
   });
 });

@@ -349,7 +349,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       await started.keep();
       const patch = { body: { data: { "tls.key": "AAAA" } }, type: "application/merge-patch+json" };
       await plane.admin.send("PATCH", `/api/v1/namespaces/${namespace}/secrets/twinrun-ca`, patch);
-      await expect(started.keep()).rejects.toThrow("restore it from a backup");
+      await expect(started.keep()).rejects.toMatchObject({ detail: { code: "AuthorityDamaged" } });
     });
 
     test("is rotated while any two nodes take each other at every step", async () => {
@@ -408,7 +408,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
     test("is waited for where cert-manager is to make it", async () => {
       const started = startOperator({ isOfCertManager: true });
-      await expect(started.keep()).rejects.toThrow("cert-manager is to make Secret twinrun-ca");
+      await expect(started.keep()).rejects.toMatchObject({ detail: { code: "AuthorityMissing", secret: "twinrun-ca" } });
       expect(await readSecret("twinrun-ca")).toBeUndefined();
       const { certPem, keyPem } = await makeAuthority("twinrun-ca", 30 * 86_400);
       const data = { "tls.crt": certPem, "tls.key": keyPem, "ca.crt": certPem };

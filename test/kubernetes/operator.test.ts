@@ -362,7 +362,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await waitFor(secrets, "twinrun", "twinrun-operator-tls");
       // Without a certificate of ours nothing is said.
       await expect(fetch("https://127.0.0.1:7198/metrics")).rejects.toThrow();
-      await until(() => said.includes("screens and serial lines are served"));
+      await until(() => said.includes('"port":7196'));
       await expect(fetch("https://127.0.0.1:7196/apis")).rejects.toThrow();
       expect(pair.spec).toMatchObject({ roles: { term: 1, primary: "node-a" }, port: 7_100, disks: ["system"] });
       await bringUp("web", guest);

@@ -102,7 +102,8 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       }
       const awayCount = await writeFrom(platform.lab, 1);
       const flags = ["--namespace", tenantNamespace, "--yes", `--timeout=${Math.round(patienceMs / 1_000)}s`];
-      expect(await twinrun(platform, "recovery", "return", "moved", ...flags)).toContain("has returned to hamburg");
+      expect(await twinrun(platform, "recovery", "return", "moved", ...flags)).toContain("hamburg");
+      expect((await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase).toBe("Returned");
       for (const disk of listDisks(await platform.waitForProtectedVm("web", isFresh, patienceMs))) {
         expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();
         expect(findMissingInImage([disk], 1, awayCount)).toBeUndefined();

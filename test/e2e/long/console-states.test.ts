@@ -39,7 +39,7 @@ describePages("every state of the console's pages", (browser) => {
       await page.locator("option", { hasText: HARMFUL }).first().waitFor({ state: "attached" });
     } else if (name === "export") {
       await see(page, `Export ${LONG_NAME}`);
-      await page.getByText("Asking the cluster where its disks are.").waitFor({ state: "detached" });
+      await page.locator(".tw-notice--info").waitFor({ state: "detached" });
     } else {
       // On a phone the list has no column for nodes, which have the hostile names.
       await see(page, name === "machines" ? LONG_NAME : HARMFUL);
@@ -58,7 +58,7 @@ describePages("every state of the console's pages", (browser) => {
     }
     await browser().api.close();
     for (const page of pages) {
-      await see(page, /^The API server does not answer[.] What you see is .* old[.]$/);
+      await page.locator(".tw-notice--danger .tw-notice__title", { hasText: /API server.*\d/ }).first().waitFor();
       expect(await page.locator(".tw-old").count()).toBe(1);
       await expectRight(page, []);
     }

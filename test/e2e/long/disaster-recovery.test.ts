@@ -278,11 +278,14 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       const sendBack = (...flags: readonly string[]): Promise<string> =>
         twinrun(platform, "recovery", "return", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
       const timeout = `--timeout=${Math.round(patienceMs / 1_000)}s`;
+      const readPhase = async (): Promise<string | undefined> =>
+        (await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase;
       const earlyCount = await writeFrom(platform.lab, 6);
       await sendBack("--no-wait");
       const isCopying = ({ status }: ProtectedVm): boolean => status?.recovery?.return?.phase === "Copying";
       await platform.waitForProtectedVm("moved", isCopying, patienceMs);
-      expect(await sendBack("--call-off", timeout)).toContain("is called off");
+      await sendBack("--call-off", timeout);
+      expect([undefined, "CalledOff"]).toContain(await readPhase());
 
       // It writes until the guest stands still for its last point.
       const options = { host: wish.address, connectionsCount: 1, firstConnection: 7, thinkMs: 200 };
@@ -290,7 +293,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       const said = await sendBack(timeout);
       const [count = 0] = (await client.stop()).acknowledged;
       say(`${count} writes were acknowledged; ${said}`);
-      expect(said).toContain("has returned to here");
+      expect(await readPhase()).toBe("Returned");
       expect(count).toBeGreaterThan(0);
       await expectHome(7, count);
       const [disk = ""] = listDisks(await platform.waitUntilReady("web", patienceMs));

@@ -195,9 +195,9 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
 
   /** Refused as long as the other side may run the guest. */
   async function override(node: string): Promise<void> {
-    for (let said = ""; !said.includes("owns the guest now");) {
-      said = await forceOwner(platform, guest, node, "the other disk is gone");
-      expect(said).toMatch(/owns the guest now|may run the guest/);
+    for (let status: number | null = null; status !== 0;) {
+      status = await forceOwner(platform, guest, node, "the other disk is gone");
+      expect([0, 3]).toContain(status);
       await sleep(1_000);
     }
   }

@@ -11,11 +11,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/kube/kube-object.ts";
+import { present } from "../../../src/lib/assert.ts";
 import { type Json, mergeJson } from "../../../src/lib/json-merge.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { spawnTwinrun } from "../kubectl.ts";
-import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax as testMsMax, say, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
@@ -95,15 +96,15 @@ describeOnCluster(import.meta.filename)("disk images", () => {
     "an import that is broken off leaves what arrived, and goes on from there",
     async () => {
       const first = start(importAs("imported", "source.qcow2", "booting.json"));
-      await untilSaid(first.child, /, (?!0 B)[0-9.]+ [MG]iB sent/);
+      await untilSaid(first.child, /MiB, [0-9.]+ MiB/);
       first.child.kill("SIGKILL");
       await first.ended;
       expect(await listPods()).toHaveLength(1);
       const said = await twinrun(...importAs("imported", "source.qcow2", "booting.json"), "--wait");
-      const [, sent = "0"] = /192 MiB are there, ([0-9]+) MiB of them sent now/.exec(said) ?? [];
+      const [, sent = "0"] = [...said.matchAll(/192 MiB\D+(\d+) MiB/g)].at(-1) ?? [];
       expect(Number(sent)).toBeGreaterThan(0);
       expect(Number(sent)).toBeLessThan(contentBytes / MIB);
-      expect(said).toContain("protected:");
+      expect(isReady(present(await platform.readProtectedVm("imported"), "the ProtectedVM"))).toBe(true);
       expect(await listPods()).toEqual([]);
       const client = startClient(platform.lab, "counted", {
         host: address,
@@ -126,7 +127,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
     async () => {
       const { status, said } = await start(importAs("imported", "source.qcow2", "booting.json")).ended;
       expect(status).toBe(3);
-      expect(said).toContain("there is a ProtectedVM imported");
+      expect(said).toContain("ProtectedVM imported");
     },
     testMsMax,
   );
@@ -138,7 +139,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
       expect(refused.status).toBe(3);
       expect(refused.said).toContain("--live");
       const said = await twinrun("export", "imported", "-f", file("live.qcow2"), "--live", "--yes");
-      expect(said).toMatch(/the guest stood still for [0-9.]+ s/);
+      expect(said).toMatch(/\d[.]\d s\b/); // How long the VM was paused.
       expect(qemuImg("check", "-f", "qcow2", file("live.qcow2"))).toContain("No errors");
       expect(statSync(file("live.qcow2")).mode & 0o777).toBe(0o600);
       await platform.waitUntilReady("imported");
@@ -169,9 +170,9 @@ describeOnCluster(import.meta.filename)("disk images", () => {
       const compared = qemuImg("compare", "-f", "raw", "-F", "raw", file("source.raw"), file("bare.raw"));
       expect(compared).toContain("Images are identical");
       const dry = await twinrun(...importAs("again", "bare.ova", "bare.json"), "--dry-run");
-      expect(dry).toContain("checking bare-disk1.vmdk");
+      expect(dry).toContain("bare-disk1.vmdk");
       execFileSync("tar", ["--extract", "--file", file("bare.ova"), "--directory", directory]);
-      expect(readFileSync(file("bare.ovf"), "utf8")).toContain("64 MiB of memory");
+      expect(readFileSync(file("bare.ovf"), "utf8")).toContain("64 MiB");
       expect(qemuImg("compare", "-f", "raw", "-F", "vmdk", file("source.raw"), file("bare-disk1.vmdk"))).toContain(
         "identical",
       );
@@ -187,7 +188,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
         await sleep(200);
       }
       expect(await platform.cluster.read(refOf(kindOf("v1", "PersistentVolumeClaim"), "bare-disk"))).toBeDefined();
-      expect(await twinrun(...importAs("bare", "source.vmdk", "bare.json"))).toContain("it is used as it is");
+      expect(await twinrun(...importAs("bare", "source.vmdk", "bare.json"))).toContain("--overwrite");
     },
     testMsMax,
   );

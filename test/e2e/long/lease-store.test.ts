@@ -57,7 +57,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
     // It fails where anything is amiss in the lab; what it says counts.
     const args = ["-c", '"$@" || true', "sh", ...doctor, "--kubeconfig", platform.lab.kubeconfigPath];
     const child = spawn("sh", args, { cwd: root, stdio: ["ignore", "pipe", "pipe"] });
-    expect(await collectOutput(child, doctor, "here")).toMatch(/a failover waits while the API server is away/);
+    expect(await collectOutput(child, doctor, "here")).toMatch(/WARN +QuorumStore:/);
   });
 
   test("the record of a protected guest is not deleted by hand", async () => {
@@ -66,7 +66,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
     const [record] = (await platform.cluster.list(leases, scope)).items;
     const name = record?.metadata.name ?? "";
     const said = await kubectl(platform, "--namespace", systemNamespace, "delete", "lease", name).catch(String);
-    expect(said).toMatch(/is protected, and this is what keeps it from running twice/);
+    expect(said).toContain("twinrun-guest-records");
   });
 
   testNothingLost(() => witness);

@@ -94,7 +94,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
         expect(status?.liveProtection?.neededPauseMs).toBeGreaterThan(MAX_PAUSE_MS_DEFAULT);
         const stalled = status?.conditions?.find(({ type }) => type === "Stalled");
         expect(stalled).toMatchObject({ status: "True", reason: "RestartNeeded" });
-        for (const words of ["memory", "maxPauseMs", ALLOW_RESTART_ANNOTATION]) {
+        for (const words of ["maxPauseMs", ALLOW_RESTART_ANNOTATION]) {
           expect(stalled?.message).toContain(words);
         }
         await waitUntil("the VirtualMachine is as before", async () => isSameJson(await machine.readSpec(), original));

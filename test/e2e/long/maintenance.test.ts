@@ -55,11 +55,11 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
       const { primary, standby } = await witness.readScene();
       expect(await maintenance(platform, primary, "begin")).toMatchObject({
         status: 0,
-        out: `${primary} may be switched off now; unprotected until it is back: shop/${guest}\n`,
+        out: expect.stringContaining(`shop/${guest}`),
       });
       expect((await platform.readProtectedVm(guest))?.status?.primary?.node).toBe(standby);
       const refused = await maintenance(platform, standby, "begin");
-      expect(refused).toMatchObject({ status: 3, said: expect.stringContaining(`${primary} is in maintenance since`) });
+      expect(refused).toMatchObject({ status: 3, said: expect.stringContaining(`maintenance ${primary} end`) });
       await platform.lab.powerOff(primary);
       await witness.hear();
       const told = await maintenance(platform, primary, "status");

@@ -13,11 +13,11 @@ import {
   buildDatabase,
   buildShop,
   checkFindings,
-  checkOrders,
   database,
   type DatabasePlace,
   type Findings,
   MonitoredShop,
+  OBJECTIVE_MS,
   objectiveOf,
   shop,
 } from "../monitored-shop.ts";
@@ -159,7 +159,7 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expect(slow.events).toEqual(before.map((count) => count + 1));
     const subject = `volume ${place.volume} on ${place.node}`;
     expect((await platform.readProtectedVm(database))?.status?.conditions).toContainEqual(
-      expect.objectContaining({ type: "ObjectiveMet", status: "False", message: expect.stringContaining(subject) }),
+      expect.objectContaining({ type: "ObjectiveMet", status: "False", message: expect.stringContaining(place.volume) }),
     );
     const text = await scrapeLeader(platform);
     expect(findSeries(text, "twinrun_slowdown_cause", { name: database, layer: "Disk", subject })).toBe(1);
@@ -179,7 +179,9 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
   story("the offered command helps, although the disk stays slow", async () => {
     const command = present(slow.found.shop.remedy?.command, "a command");
     await twinrun(platform, ...command.split(" ").slice(2));
-    expectAll(checkOrders({ ...slow, afterMs: await monitored.measureOrders() }));
+    const { beforeMs, duringMs } = slow;
+    expect(duringMs).toBeGreaterThan(Math.max(OBJECTIVE_MS, 2 * beforeMs));
+    await waitUntil(async () => (await monitored.measureOrders()) < beforeMs + (duringMs - beforeMs) / 3);
     await monitored.waitUntilInTime();
     await platform.lab.provideFaultyVolumes().mend(place.node);
   });

@@ -20,6 +20,7 @@ import { type Client, startClient } from "../../lab/clients/client-process.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";
 import { installConsole } from "../chart-console.ts";
 import { kubectl } from "../kubectl.ts";
+import { locateProtected, locateRunningAlone } from "../machine-page.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
@@ -97,9 +98,8 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     await field("Runs on").fill("node-a");
     await field("Has its copy on").fill("node-b");
     await button("Check").click();
-    await see("The cluster would take this.");
     await button(`Import ${guest}`).click();
-    await see(/, [0-9.]+ MiB sent/);
+    await see(/MiB, [0-9.]+ MiB/);
     await kubectl(
       platform,
       "delete",
@@ -109,14 +109,14 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
       systemNamespace,
       "--wait=false",
     );
-    await see("The disks are there.");
-    await see(/192 MiB are there/);
+    await button(`Protect ${guest}`).waitFor();
+    await see(/192 MiB/);
   }
 
   /** The newcomer protects it, and sees it go on when its node loses power. */
   async function protectAndCutPower(): Promise<void> {
     await button(`Protect ${guest}`).click();
-    await see(`If either node fails now, ${guest} keeps running`);
+    await locateProtected(page).waitFor();
     const { status } = await platform.waitUntilReady(guest);
     expect(status?.primary?.node).toBe("node-a");
     const options = { host: guestAddress, memoryOnly: true, connectionsCount: 1, thinkMs: 100 };
@@ -128,7 +128,7 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     await awaitReplies(client);
     say("node-a loses power");
     await platform.lab.powerOff("node-a");
-    await see(`${guest} runs on node-b alone`);
+    await locateRunningAlone(page, "node-b").waitFor();
     await awaitReplies(client);
     expect((await client.stop()).faults).toEqual([]);
   }
@@ -137,14 +137,14 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
   async function exportAgain(): Promise<void> {
     await page.getByText("More", { exact: true }).click();
     await page.getByRole("link", { name: "Export", exact: true }).click();
-    await see(/in namespace twinrun-guests: ask an administrator for the ClusterRole twinrun-transfer there/);
+    await see(/twinrun-guests.*twinrun-transfer/);
     await create("twinrun-guests", "rolebinding", "newcomer", "--clusterrole=twinrun-transfer", account);
     await button("Check again").click();
     await page.getByRole("radio", { name: /^qcow2/ }).check();
     await button(`Export ${guest}`).click();
     await button("Export").click();
-    await see(`${guest}.qcow2 is ready`);
-    await see(/the guest stood still for [0-9.]+ s/);
+    await page.getByRole("link", { name: `Save ${guest}.qcow2` }).waitFor();
+    await see(/\d[.]\d s\b/); // How long the VM was paused.
     const [download] = await Promise.all([
       page.waitForEvent("download"),
       page.getByRole("link", { name: `Save ${guest}.qcow2` }).click(),

@@ -12,6 +12,7 @@ import { startClient } from "../../lab/clients/client-process.ts";
 import { kubectl } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { component, cyclePower, deletePods, rollAgents } from "../strikes.ts";
+import { waitUntil } from "../wait-until.ts";
 import {
   describeOnCluster,
   type ClusterFault,
@@ -210,14 +211,13 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
     "both nodes of a pair lose power: the guest boots anew on one side only, and that is said",
     async () => {
       const { primary, standby } = await witness.readScene();
+      const earlier = await listEvents(platform);
       await Promise.all([platform.lab.powerOff(primary), platform.lab.powerOff(standby)]);
       await sleep(5_000);
       await Promise.all([platform.lab.powerOn(primary), platform.lab.powerOn(standby)]);
-      const says = `no side has the guest's memory any more; ${primary} starts it anew from its disks`;
-      while (!(await listEvents(platform)).includes(`NotRunning: ${says}`)) {
-        await sleep(500);
-      }
-      say(`both nodes are back: ${says}`);
+      const isRestart = (line: string): boolean =>
+        !earlier.includes(line) && line.startsWith("NotRunning:") && line.includes(primary) && !line.includes(standby);
+      say(await waitUntil("an event names the node that boots the VM", async () => (await listEvents(platform)).find(isRestart)));
       await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === primary);
       await platform.waitUntilReady(guest, faultMsMax / 2);
       const client = startClient(platform.lab, "counted", {

@@ -317,7 +317,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     return items.map(({ metadata }) => metadata.uid);
   }
 
-  const override = (node: string): Promise<string> => forceOwner(platform, guest, node, "the other site burnt down");
+  const override = (node: string): Promise<number | null> => forceOwner(platform, guest, node, "the other site burnt down");
 
   test(
     "a site is lost for good with the only good copy: a person makes the other one the owner, and that is recorded",
@@ -329,14 +329,15 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         readPair,
         (pair) => pair.status?.sides?.some(({ node, state }) => node === primary && state === "alone") === true,
       );
-      expect(await override(standby)).toMatch(/may run the guest/);
+      expect(await override(standby)).toBe(3);
+      expect(await kubectl(platform, "--namespace", tenantNamespace, "get", "events")).toMatch(/OverrideRefused/);
       note("an override while the other side is there", "refused");
       await platform.lab.powerOff(primary);
       await platform.lab.powerOn(standby);
       await until(
         "given up",
         () => override(standby),
-        (said) => said.includes("owns the guest now"),
+        (status) => status === 0,
       );
       const vm = await platform.waitForProtectedVm(
         guest,

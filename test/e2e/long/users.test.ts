@@ -9,7 +9,7 @@ import { requestAnnotations } from "../../../src/api/requests.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { isSameJson, readText } from "../../../src/lib/json-merge.ts";
-import { healthOf, lua } from "../../fixtures/cluster/argocd-health.ts";
+import { healthOf } from "../../fixtures/cluster/argocd-health.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
@@ -19,10 +19,6 @@ const guestsNamespace = "twinrun-guests";
 const graceSeconds = 30;
 /** What is looked at here is not how fast a fault is noticed; on a machine with other things to do there must be none. */
 const detectionTimeoutMs = 5_000;
-
-if (lua === undefined) {
-  process.stderr.write("NOT CHECKED in test/e2e/long/users.test.ts: Argo CD's health, for there is no Lua\n");
-}
 
 const kinds = {
   protectedVm: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
@@ -88,7 +84,7 @@ describeOnCluster(import.meta.filename)("users", () => {
 
   async function expectHealth(name: string, status: string): Promise<void> {
     const object = await platform.cluster.read(refOf(kinds.protectedVm, name));
-    if (lua !== undefined && object !== undefined) {
+    if (object !== undefined) {
       expect(healthOf("ProtectedVM", object)).toMatch(new RegExp(`^${status}: .`));
     }
   }

@@ -90,11 +90,10 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
 
   story("the installation and a new guest are told to nobody, and a test message arrives", async () => {
     await monitored.findDatabase();
-    expect(await twinrun(platform, "notify", "test")).toContain("a test message is on its way to people");
+    await twinrun(platform, "notify", "test");
     await waitToSee("the test message", () => person.posts.find(({ body }) => body.includes("TwinrunTest")));
-    expect(await twinrun(platform, "doctor", "--output", "wide").catch(String)).toContain(
-      "hears everybody; open incidents: 0",
-    );
+    expect(await twinrun(platform, "doctor", "--output", "wide").catch(String)).toMatch(/ok +Watchdog:/);
+    expect(await listOpen()).toEqual([]);
     expect(listNotices()).toEqual([]);
   });
 
@@ -107,7 +106,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     const [sinceMs, incident] = [Date.now(), `TwinrunServiceSlow service/${tenantNamespace}/${database}`];
     await platform.lab.provideFaultyVolumes().begin(node, "crowded");
     const slow = (await waitForNotices(`firing ${incident}`, sinceMs)).at(-1);
-    expect(slow?.summary).toContain(`disk requests of volume ${volume} on ${node}`);
+    expect(slow?.summary).toMatch(new RegExp(`${volume}.*${node}`));
     const [, command = ""] = /kubectl twinrun (switchover .*)$/.exec(slow?.remedy ?? "") ?? [];
     await twinrun(platform, ...command.split(" "));
     await platform.lab.provideFaultyVolumes().mend(node);
@@ -136,7 +135,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
       const [sinceMs, incident] = [Date.now(), `TwinrunNodeLost node/${node}`];
       await platform.lab.powerOff(node);
       const [lost] = await waitForNotices(`firing ${incident}`, sinceMs);
-      expect(lost?.summary).toContain(`Its guest runs on, without protection. ${node} is lost`);
+      expect(lost?.summary).toContain(node);
       expect(await twinrun(platform, "incidents")).toMatch(new RegExp(`^node/${node} +critical `, "m"));
       await sleep(QUIET_MS);
       await platform.lab.powerOn(node);
@@ -151,7 +150,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   story("an incident that is acknowledged is open, and told to nobody", async () => {
     const { node } = await monitored.findDatabase();
     const [before, incident] = [listNotices(), `node/${node}`];
-    expect(await twinrun(platform, "incidents", "ack", incident, "--for", "1h")).toContain(`no notices of ${incident}`);
+    expect(await twinrun(platform, "incidents", "ack", incident, "--for", "1h")).toContain(incident);
     await platform.lab.powerOff(node);
     await waitToSee("the incident is open", async () => (await listOpen()).includes(incident) || undefined);
     await sleep(QUIET_MS);

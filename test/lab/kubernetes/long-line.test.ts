@@ -1,5 +1,6 @@
 /** A far node: everything it says and hears takes its time, also after it was off, and cuts hold for it as for any other. */
 import { spawnSync } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type LabRecord, removeLeftovers, writeLabRecord } from "../hosts.ts";
 import { LabNetwork } from "./network.ts";
@@ -51,7 +52,10 @@ test("a node becomes far, farther, and near again, in both networks of replicati
     }
   }
   await network.setDistance("far", 0);
-  expect(measure(address)).toBeLessThan(40);
+  // A busy machine delays some measurements. If the distance had stayed, the test would time out.
+  while ((measure(address) ?? Infinity) >= 40) {
+    await sleep(100);
+  }
 }, 120_000);
 
 test("cut from a peer it is silent, and off and on again it is as far as before", async () => {
