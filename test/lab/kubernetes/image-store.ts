@@ -6,13 +6,14 @@
  * made anew. Only containerd's databases are copied.
  */
 import { spawn } from "node:child_process";
-import { createHash } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import {
   existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   utimesSync,
@@ -34,23 +35,30 @@ export class ImageImportFailure extends Failure<{ readonly code: "ImageNotImport
 export const busyboxImage = "docker.io/lab/busybox:1";
 
 /** More than this many are not kept; those used last are. */
-const storesMax = 3;
+const storesMax = 5;
 const patienceMs = 60_000;
 
-/** The root directory of a containerd that has busybox and these docker-archives; made now if this set never was. */
+/**
+ * The root directory of a containerd that has busybox and these docker-archives; made now if this set never was. The first archive
+ * gets a store of its own, on which the others build, so it should be the large one that seldom changes.
+ */
 export async function provideImageStore(archives: readonly string[], say: (line: string) => void): Promise<string> {
   const folder = join(cachePath(), "kubernetes/stores");
   mkdirSync(folder, { recursive: true });
+  const base = join(folder, hashArchives(archives.slice(0, 1)));
   const store = join(folder, hashArchives(archives));
   const unlock = await lockFile(join(folder, "lock"), say);
   try {
     if (!existsSync(store)) {
       const startedAtMs = performance.now();
       say(`importing ${archives.length} images, once`);
-      await makeStore(store, archives);
+      await provideStore(base, archives.slice(0, 1));
+      await provideStore(store, archives.slice(1), base);
       say(`images are imported, it took ${Math.round((performance.now() - startedAtMs) / 1000)} s`);
     }
-    utimesSync(store, new Date(), new Date());
+    for (const path of [base, store].filter((each) => existsSync(each))) {
+      utimesSync(path, new Date(), new Date());
+    }
     removeOldStores(folder);
   } finally {
     await unlock();
@@ -98,13 +106,22 @@ function hashArchives(archives: readonly string[]): string {
   return hash.digest("hex").slice(0, 16);
 }
 
-async function makeStore(store: string, archives: readonly string[]): Promise<void> {
+async function provideStore(store: string, archives: readonly string[], base?: string): Promise<void> {
+  if (existsSync(store)) {
+    return;
+  }
   const making = `${store}.making`;
   rmSync(making, { recursive: true, force: true });
   const directory = mkdtempSync(join(volatileBase, "twinrun-images-"));
   try {
-    const busybox = writeBusyboxArchive(directory);
-    await importImages(making, directory, [busybox, ...archives]);
+    if (base !== undefined) {
+      await copyImageStore(base, making);
+    }
+    await importImages(
+      making,
+      directory,
+      base === undefined ? [writeBusyboxArchive(directory), ...archives] : archives,
+    );
     await rename(making, store);
   } finally {
     rmSync(directory, { recursive: true, force: true });
@@ -154,15 +171,20 @@ disabled_plugins = ["io.containerd.grpc.v1.cri"]
   address = "${socket}"
 `;
 
-/** A node that was given one has links of its own. */
+/** In the background, because it takes many seconds. A node that was given a store has links of its own. */
 function removeOldStores(folder: string): void {
+  const trash = `${folder}-trash`;
+  mkdirSync(trash, { recursive: true });
   const stores = readdirSync(folder, { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
     .map(({ name }) => ({ path: join(folder, name), usedAtMs: statSync(join(folder, name)).mtimeMs }))
     .sort((one, other) => other.usedAtMs - one.usedAtMs);
   for (const { path } of stores.slice(storesMax)) {
-    rmSync(path, { recursive: true, force: true });
+    renameSync(path, join(trash, randomUUID()));
   }
+  // The next lab finishes a removal that is interrupted.
+  const command = ["--pdeathsig", "KILL", "find", trash, "-mindepth", "1", "-delete"];
+  spawn("setpriv", command, { stdio: "ignore" }).unref();
 }
 
 /** Busybox as a docker-archive in `directory`. */
