@@ -33,7 +33,12 @@ export function twinrun(platform: Platform, ...args: readonly string[]): Promise
 }
 
 /** A person makes a node the owner of the guest, whatever its disks lack; the exit status, which is 3 for a refusal. */
-export async function forceOwner(platform: Platform, guest: string, node: string, reason: string): Promise<number | null> {
+export async function forceOwner(
+  platform: Platform,
+  guest: string,
+  node: string,
+  reason: string,
+): Promise<number | null> {
   const order = ["--force-owner", node, "--reason", reason, "--yes", "--namespace", tenantNamespace];
   const child = spawnTwinrun(platform, ["failover", guest, ...order]);
   child.stdout.resume();

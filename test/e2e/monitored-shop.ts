@@ -149,7 +149,7 @@ export function checkFindings(found: Findings, { node, volume }: DatabasePlace):
       isMet:
         found.shop.causes.join() === "Dependency" &&
         namesVolume(found.shop) &&
- found.shop.says.replaceAll(volume, "").includes(database),
+        found.shop.says.replaceAll(volume, "").includes(database),
       seen: found.shop.says,
     },
     {

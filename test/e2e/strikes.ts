@@ -113,7 +113,10 @@ async function drain({ platform, primary }: Scene): Promise<void> {
 async function tryDeleteDefinitions({ platform }: Scene): Promise<void> {
   for (const name of ["protectedvms.twinrun.dev", "guestpairs.twinrun.dev"]) {
     const said = await kubectl(platform, "delete", "crd", name, "--wait=false").catch(String);
-    assert(/twinrun-crd-deletion.*kubectl get protectedvms/.test(said), `kubectl delete crd ${name} is refused: ${said}`);
+    assert(
+      /twinrun-crd-deletion.*kubectl get protectedvms/.test(said),
+      `kubectl delete crd ${name} is refused: ${said}`,
+    );
   }
 }
 

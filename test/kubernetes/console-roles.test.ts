@@ -83,7 +83,9 @@ const importing =
     const disks = [{ virtualBytes: 2 ** 20, identity: "0".repeat(16), isBlank: true }];
     const wish = { texts: { name: "disk", image: "twinrun" }, isOverwriting: false, isVolumeOnly: true, disks };
     const end = await visit.transfer({ tag: "import", step: "check", cluster, namespace, ...wish });
-    expect(end).toMatchObject(end.tag === "done" ? {} : { code: "Refused", says: expect.stringMatching(/pods.*twinrun-transfer/) });
+    expect(end).toMatchObject(
+      end.tag === "done" ? {} : { code: "Refused", says: expect.stringMatching(/pods.*twinrun-transfer/) },
+    );
     return end.tag === "done";
   };
 

@@ -20,6 +20,7 @@ import {
   type ResourceObject,
 } from "../fixtures/cluster/resources.ts";
 import { applyPatch } from "../lab/kubernetes/api-client.ts";
+import { decideReady } from "../../src/ui/cli/commands/protection-wait.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findPrograms, findRemedy } from "../lab/kubernetes/programs.ts";
 
@@ -298,9 +299,7 @@ async function readMark(node: string): Promise<string> {
     expect(status.said).toContain("protectedvms (twinrun.dev/v1alpha1)");
     const doctor = await twinrun("doctor");
     expect(doctor.status).toBe(1);
-    expect(doctor.out).toMatch(
-      /FAIL {2}CustomResources: .*protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/,
-    );
+    expect(doctor.out).toMatch(/FAIL {2}CustomResources: .*protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/);
     expect(doctor.out).toMatch(/-> .*helm upgrade --install twinrun oci:/);
     expect(doctor.out).toMatch(/FAIL {2}KubeVirt:/);
   });
@@ -396,7 +395,10 @@ async function readMark(node: string): Promise<string> {
       const disasterRecovery = { policyRef: { name: "far-away" } };
       const kept = { ...buildProtectedVm({ disasterRecovery }), metadata: { name: "kept", namespace: "shop" } };
       await send("POST", vmPath, kept);
-      expect(await twinrun("recovery", "points", "kept", "-n", "shop")).toMatchObject({ out: "", said: expect.stringContaining("kept") });
+      expect(await twinrun("recovery", "points", "kept", "-n", "shop")).toMatchObject({
+        out: "",
+        said: expect.stringContaining("kept"),
+      });
       const conditions = [ready, condition("RecoveryPointFresh", "True", "Fresh", "")];
       await setStatus(`${vmPath}/kept`, { ...kept, status: { disasterRecovery: recoveryStatus, conditions } });
       const points = await twinrun("recovery", "points", "kept", "-n", "shop");
@@ -511,7 +513,12 @@ async function readMark(node: string): Promise<string> {
         liveProtection: { phase: "Refused", reason: "MemoryTooBusy", neededPauseMs: 1_800, generation: 1 },
       });
       const waiting = startKubectl("twinrun", ...protect, "--max-pause", "1800ms", "--wait");
-      await waitFor(() => waiting.readSaid().includes("waiting for the operator\n"));
+      const { says } = decideReady({
+        apiVersion: "twinrun.dev/v1alpha1",
+        kind: "ProtectedVM",
+        metadata: { name: "busy" },
+      });
+      await waitFor(() => waiting.readSaid().includes(`${says}\n`));
       expect(await send("GET", `${vmPath}/busy`)).toMatchObject({ spec: { liveProtection: { maxPauseMs: 1_800 } } });
       const liveProtection = { phase: "Moved", targetNode: "node-b", pauseMs: 1_500 };
       await report({ observedGeneration: 2, conditions: [ready], liveProtection });
@@ -529,7 +536,10 @@ async function readMark(node: string): Promise<string> {
         out: expect.stringContaining("node-b"),
       });
       expect(await asked).toBe("node-b");
-      expect(await twinrun("switchover", "web", "-n", "shop", "--to", "node-b")).toMatchObject({ status: 0, out: expect.stringContaining("node-b") });
+      expect(await twinrun("switchover", "web", "-n", "shop", "--to", "node-b")).toMatchObject({
+        status: 0,
+        out: expect.stringContaining("node-b"),
+      });
       expect(await twinrun("switchover", "web", "-n", "shop", "--to", "node-z")).toMatchObject({ status: 2 });
     });
 
@@ -629,9 +639,7 @@ async function readMark(node: string): Promise<string> {
     test("doctor finds nothing to mend, and warns of what is less than it could be", async () => {
       const { out, status } = await twinrun("doctor", "-o", "wide");
       expect({ status, failures: out.match(/FAIL.*/g) }).toEqual({ status: 0, failures: null });
-      expect(out).toMatch(
-        /WARN {2}QuorumStore:/,
-      );
+      expect(out).toMatch(/WARN {2}QuorumStore:/);
       expect(out).toMatch(/ok {4}NodeFit:/);
       expect(out).toMatch(/WARN {2}QuorumPlaces: .*node-a.*node-b/);
       expect(out).toMatch(/ok {4}HookAdmission: .*Sidecar/);
@@ -681,7 +689,11 @@ async function readMark(node: string): Promise<string> {
       const typed = ["faults", "clear", "-n", "shop", "web", ""];
       expect((await kubectl("__complete", "twinrun", ...typed)).out).toContain("node-a/disk/system\n");
       await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
-      expect(await twinrun("faults", "-n", "shop")).toMatchObject({ status: 0, out: "", said: expect.stringContaining("shop") });
+      expect(await twinrun("faults", "-n", "shop")).toMatchObject({
+        status: 0,
+        out: "",
+        said: expect.stringContaining("shop"),
+      });
     });
 
     test("import uses what an earlier one has filled as it is, and nothing that a pod uses", async () => {

@@ -408,7 +408,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
     test("is waited for where cert-manager is to make it", async () => {
       const started = startOperator({ isOfCertManager: true });
-      await expect(started.keep()).rejects.toMatchObject({ detail: { code: "AuthorityMissing", secret: "twinrun-ca" } });
+      await expect(started.keep()).rejects.toMatchObject({
+        detail: { code: "AuthorityMissing", secret: "twinrun-ca" },
+      });
       expect(await readSecret("twinrun-ca")).toBeUndefined();
       const { certPem, keyPem } = await makeAuthority("twinrun-ca", 30 * 86_400);
       const data = { "tls.crt": certPem, "tls.key": keyPem, "ca.crt": certPem };

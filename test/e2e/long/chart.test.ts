@@ -114,8 +114,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   test(
     "helm uninstall is refused, says why and what to do, and changes nothing",
     async () => {
-      const says =
-        /shop\/counter[^]*kubectl delete protectedvms[^]*helm (rollback twinrun 1) /;
+      const says = /shop\/counter[^]*kubectl delete protectedvms[^]*helm (rollback twinrun 1) /;
       const said = await platform.helm(["uninstall", "twinrun"]).catch(String);
       expect(said).toMatch(says);
       const before = await listPodUids(platform);

@@ -58,7 +58,10 @@ describePages("every state of the console's pages", (browser) => {
     }
     await browser().api.close();
     for (const page of pages) {
-      await page.locator(".tw-notice--danger .tw-notice__title", { hasText: /API server.*\d/ }).first().waitFor();
+      await page
+        .locator(".tw-notice--danger .tw-notice__title", { hasText: /API server.*\d/ })
+        .first()
+        .waitFor();
       expect(await page.locator(".tw-old").count()).toBe(1);
       await expectRight(page, []);
     }

@@ -159,7 +159,11 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expect(slow.events).toEqual(before.map((count) => count + 1));
     const subject = `volume ${place.volume} on ${place.node}`;
     expect((await platform.readProtectedVm(database))?.status?.conditions).toContainEqual(
-      expect.objectContaining({ type: "ObjectiveMet", status: "False", message: expect.stringContaining(place.volume) }),
+      expect.objectContaining({
+        type: "ObjectiveMet",
+        status: "False",
+        message: expect.stringContaining(place.volume),
+      }),
     );
     const text = await scrapeLeader(platform);
     expect(findSeries(text, "twinrun_slowdown_cause", { name: database, layer: "Disk", subject })).toBe(1);

@@ -217,7 +217,11 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
       await Promise.all([platform.lab.powerOn(primary), platform.lab.powerOn(standby)]);
       const isRestart = (line: string): boolean =>
         !earlier.includes(line) && line.startsWith("NotRunning:") && line.includes(primary) && !line.includes(standby);
-      say(await waitUntil("an event names the node that boots the VM", async () => (await listEvents(platform)).find(isRestart)));
+      say(
+        await waitUntil("an event names the node that boots the VM", async () =>
+          (await listEvents(platform)).find(isRestart),
+        ),
+      );
       await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === primary);
       await platform.waitUntilReady(guest, faultMsMax / 2);
       const client = startClient(platform.lab, "counted", {

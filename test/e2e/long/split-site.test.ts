@@ -317,7 +317,8 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     return items.map(({ metadata }) => metadata.uid);
   }
 
-  const override = (node: string): Promise<number | null> => forceOwner(platform, guest, node, "the other site burnt down");
+  const override = (node: string): Promise<number | null> =>
+    forceOwner(platform, guest, node, "the other site burnt down");
 
   test(
     "a site is lost for good with the only good copy: a person makes the other one the owner, and that is recorded",
