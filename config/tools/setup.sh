@@ -342,12 +342,13 @@ setup_kvm() {
 }
 
 setup_kubernetes() {
-  bash test/lab/kubernetes/build.sh >/dev/null
+  TWINRUN_KUBERNETES=current bash test/lab/kubernetes/build.sh >/dev/null
 }
 
 setup_control_plane() {
   # One build of all programs is faster than two builds.
-  is_needed kubernetes || bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} kubectl helm >/dev/null
+  is_needed kubernetes ||
+    TWINRUN_KUBERNETES=current bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} kubectl helm >/dev/null
 }
 
 setup_helm() {
@@ -425,6 +426,9 @@ end_groups() {
 trap 'end_groups; exit 130' INT TERM HUP
 
 add_needs "$@"
+if is_needed control_plane && [ "${TWINRUN_KUBERNETES:-}" = oldest ]; then
+  add_needs oldest_api
+fi
 if [ "$(list_missing_packages)" != "" ]; then
   run_step packages
 fi

@@ -18,7 +18,7 @@ import { readRules } from "./alert-rules.ts";
 import { type ChartObject, chartPath, renderChart } from "./chart.ts";
 import { type FiringAlert, Prometheus, type ScrapedPod } from "./scrape.ts";
 
-const remedy = hasAlertmanager() ? findRemedy(["helm"]) : "there is no prometheus-alertmanager (make for-unit)";
+const remedy = hasAlertmanager() ? findRemedy(["helm"]) : "there is no prometheus-alertmanager (make for-prometheus)";
 if (remedy !== undefined) {
   process.stderr.write(`SKIPPED in delivered-alerts.test.ts: ${remedy}\n`);
 }

@@ -80,7 +80,7 @@ class PlayedNodes {
 }
 
 if (!hasAlertmanager()) {
-  process.stderr.write("SKIPPED in watchdog.test.ts: there is no prometheus-alertmanager (make for-unit)\n");
+  process.stderr.write("SKIPPED in watchdog.system.test.ts: there is no prometheus-alertmanager (make for-prometheus)\n");
 }
 
 (hasAlertmanager() ? describe : describe.skip)("with a real Alertmanager", () => {

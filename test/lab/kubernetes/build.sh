@@ -1,18 +1,23 @@
 #!/usr/bin/env bash
-# Builds the programs of a real Kubernetes, and Helm, from their Go modules, each once, and says where they are.
+# Provides the programs of a real Kubernetes, and Helm, each once.
 #
 # usage: build.sh [PROGRAM...]     kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kubectl, helm, and
 #                                  debian: what a node needs of Debian's packages, unpacked and not installed. All when none
-#                                  is named. The last line on standard output is the directory they are in.
+#                                  is named. The last line on standard output is the directory of the last one.
+#
+# The first source that has a program is used (programs.ts searches in the same order):
+#   1. the directory $TWINRUN_KUBERNETES_DIR
+#   2. kubectl and helm on the PATH; kube-apiserver and kubectl of $KUBEBUILDER_ASSETS, if etcd is there too
+#   3. conda-forge, if there is micromamba, in the versions of conda-forge.env
+#   4. a build from Go modules
+# With TWINRUN_KUBERNETES=oldest, all but kubectl and helm come from $TWINRUN_KUBERNETES_DIR/oldest or conda-forge.
 #
 # go.mod beside this script names the version, go.sum pins every module that goes into it; Helm has its own two in helm/. It
 # is the newest Helm that the Go which builds this Kubernetes compiles. The programs are put under
 # $TWINRUN_CACHE/kubernetes/VERSION, else ~/.cache/twinrun/kubernetes/VERSION. On two cores all of them take six minutes, with
 # 1.5 GB of memory at the peak. What was compiled before an interruption is in Go's own cache and not compiled again; a program that
 # is there is left as it is.
-#
-# A kubectl on the machine will do, and so will the kube-apiserver of KUBEBUILDER_ASSETS if etcd is beside it: they are not
-# built. Needs a Go; one older than 1.24 is used only to fetch that.
+# Any Go will do: one older than 1.24 is used only to fetch that.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 programs=(debian kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kubectl helm)
@@ -20,6 +25,8 @@ version=$(awk '$1 == "require" && $2 == "k8s.io/kubernetes" { print $3 } $1 == "
 helm_version=$(awk '$1 == "helm.sh/helm/v3" { print $2 }' "$here/helm/go.mod")
 toolchain=go1.24.13
 go=go
+release=${TWINRUN_KUBERNETES:-current}
+named=${TWINRUN_KUBERNETES_DIR:-}
 target=${TWINRUN_CACHE:-${HOME:-/root}/.cache/twinrun}/kubernetes/$version
 
 say() { echo "kubernetes: $*" >&2; }
@@ -37,13 +44,66 @@ has_assets() {
   [ -x "${KUBEBUILDER_ASSETS:-}/kube-apiserver" ] && [ -x "${KUBEBUILDER_ASSETS:-}/etcd" ]
 }
 
-is_elsewhere() {
-  case $1 in
-    kubectl) command -v kubectl >/dev/null || { has_assets && [ -x "$KUBEBUILDER_ASSETS/kubectl" ]; } ;;
-    kube-apiserver) has_assets ;;
-    helm) command -v helm >/dev/null ;;
-    *) return 1 ;;
-  esac
+is_oldest() {
+  [ "$release" = oldest ] && [ "$1" != kubectl ] && [ "$1" != helm ]
+}
+
+read_pin() {
+  local key=current
+  if [ "$1" = helm ]; then key=helm; elif is_oldest "$1"; then key=oldest; fi
+  sed -n "s/^$key=//p" "$here/conda-forge.env"
+}
+
+conda_path() { echo "${target%/*}/conda-forge/$(read_pin "$1")/$1"; }
+
+list_candidates() {
+  if is_oldest "$1"; then
+    echo "${named:+$named/oldest/$1}"
+  else
+    echo "${named:+$named/$1}"
+    case $1 in kubectl | helm) command -v "$1" || true ;; esac
+    case $1 in kubectl | kube-apiserver) ! has_assets || echo "$KUBEBUILDER_ASSETS/$1" ;; esac
+  fi
+  conda_path "$1"
+}
+
+# Prints the path of a program from the first three sources.
+find_prebuilt() {
+  local path
+  while IFS= read -r path; do
+    if [ -x "$path" ]; then
+      echo "$path"
+      return
+    fi
+  done <<<"$(list_candidates "$1")"
+  return 1
+}
+
+# Only the programs are stored: they need no library of the environment.
+install_from_conda() {
+  local scratch=${target%/*}/conda-forge/new program package path specs=()
+  for program in "$@"; do
+    case $program in
+      helm) package=helm ;;
+      kubectl) package=client ;;
+      kubelet | kube-proxy) package=node ;;
+      *) package=server ;;
+    esac
+    specs+=("kubernetes-$package=$(read_pin "$program")")
+  done
+  say "installing from conda-forge: $*"
+  rm -rf "$scratch"
+  if micromamba create --yes --quiet --no-deps --always-copy --root-prefix "$scratch/packages" --prefix "$scratch/all" \
+    --override-channels --channel conda-forge "${specs[@]}" >"$target/conda.log" 2>&1 </dev/null; then
+    for program in "$@"; do
+      path=$(conda_path "$program")
+      mkdir -p "${path%/*}"
+      mv "$scratch/all/bin/$program" "$path"
+    done
+  else
+    say "the installation from conda-forge failed, see $target/conda.log"
+  fi
+  rm -rf "$scratch"
 }
 
 can_build() {
@@ -155,6 +215,14 @@ for program in "$@"; do
   esac
 done
 [ $# = 0 ] || programs=("$@")
+[[ $release =~ ^(current|oldest)$ ]] || fail "TWINRUN_KUBERNETES is $release: set it to current or oldest"
+if [ "$named" != "" ]; then
+  [[ $named == /* && -d $named ]] || fail "TWINRUN_KUBERNETES_DIR is $named: set it to the absolute path of a directory"
+  # A node mounts one directory for both.
+  if [[ -x $named/kubelet && ! -x $named/kube-proxy || ! -x $named/kubelet && -x $named/kube-proxy ]]; then
+    fail "TWINRUN_KUBERNETES_DIR must have both kubelet and kube-proxy, or neither"
+  fi
+fi
 
 mkdir -p "$target"
 # Two runs at once would only compile the same twice.
@@ -163,12 +231,23 @@ flock --nonblock 9 || {
   say "another run is at it, waiting"
   flock 9
 }
+wanted=()
+for program in "${programs[@]}"; do
+  [ "$program" = debian ] || find_prebuilt "$program" >/dev/null || wanted+=("$program")
+done
+if [ "${#wanted[@]}" != 0 ] && command -v micromamba >/dev/null; then
+  install_from_conda "${wanted[@]}"
+fi
 missing=()
 helm_is_missing=
 for program in "${programs[@]}"; do
   if [ "$program" = debian ]; then
     unpack_debian
-  elif is_built "$program" || is_elsewhere "$program"; then
+  elif find_prebuilt "$program" >/dev/null; then
+    continue
+  elif is_oldest "$program"; then
+    fail "there is no $program $(read_pin "$program"): install micromamba, or put the program in \$TWINRUN_KUBERNETES_DIR/oldest"
+  elif is_built "$program"; then
     continue
   elif [ "$program" = helm ]; then
     helm_is_missing=yes
@@ -185,4 +264,4 @@ fi
 if [ "$helm_is_missing" != "" ]; then
   build_helm
 fi
-echo "$target"
+dirname "$(find_prebuilt "${programs[-1]}" || echo "$target/${programs[-1]}")"

@@ -1,14 +1,11 @@
 /**
- * Where the programs of Kubernetes are on this machine. First wins:
- *
- *   kube-apiserver         KUBEBUILDER_ASSETS if it has both this and etcd, what build.sh built
- *   etcd                   the same KUBEBUILDER_ASSETS, PATH
- *   kubectl                PATH, the same KUBEBUILDER_ASSETS, what build.sh built
- *   helm                   PATH, what build.sh built
- *   all others             what build.sh built
+ * Where the programs of Kubernetes are on this machine, in the order that the head of build.sh describes. etcd is taken from
+ * KUBEBUILDER_ASSETS or the PATH.
  */
 import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { parseEnv } from "node:util";
+import { assert, present } from "../../../src/lib/assert.ts";
 import { Failure } from "../../../src/lib/failure.ts";
 import { cachePath } from "../images.ts";
 
@@ -45,7 +42,7 @@ export function findRemedy(names: readonly ProgramName[]): string | undefined {
   const missing = names.filter((name) => !found.has(name));
   const toBuild = missing.filter((name) => name !== "etcd");
   const remedies = [
-    ...(missing.includes("etcd") ? ["make setup"] : []),
+    ...(missing.includes("etcd") ? ["make for-api"] : []),
     ...(toBuild.length > 0 ? [`make lab-binaries PROGRAMS="${toBuild.join(" ")}"`] : []),
   ];
   return missing.length === 0 ? undefined : `there is no ${missing.join(", no ")}: ${remedies.join(" and ")}`;
@@ -63,19 +60,34 @@ export function requirePrograms(names: readonly ProgramName[]): Programs {
 
 function listCandidates(name: ProgramName): string[] {
   const inPath = (process.env["PATH"] ?? "").split(":").map((directory) => join(directory, name));
-  const built = name === "etcd" ? [] : [join(builtDirectory(), name)];
+  const directory = process.env["TWINRUN_KUBERNETES_DIR"] ?? "";
+  const named = (folder = ""): string[] => (directory === "" ? [] : [join(directory, folder, name)]);
+  const fromConda = (pin: Pin): string => join(cachePath(), "kubernetes/conda-forge", readPin(pin), name);
+  const built = join(builtDirectory(), name);
   switch (name) {
-    case "kube-apiserver":
-      return [...listAssets(name), ...built];
     case "etcd":
       return [...listAssets(name), ...inPath];
     case "kubectl":
-      return [...inPath, ...listAssets(name), ...built];
+      return [...named(), ...inPath, ...listAssets(name), fromConda("current"), built];
     case "helm":
-      return [...inPath, ...built];
+      return [...named(), ...inPath, fromConda("helm"), built];
     default:
-      return built;
+      return usesOldestKubernetes()
+        ? [...named("oldest"), fromConda("oldest")]
+        : [...named(), ...(name === "kube-apiserver" ? listAssets(name) : []), fromConda("current"), built];
   }
+}
+
+function usesOldestKubernetes(): boolean {
+  const release = process.env["TWINRUN_KUBERNETES"] ?? "";
+  assert(["", "current", "oldest"].includes(release), `TWINRUN_KUBERNETES is current or oldest, not ${release}`);
+  return release === "oldest";
+}
+
+type Pin = "current" | "oldest" | "helm";
+
+export function readPin(pin: Pin): string {
+  return present(parseEnv(readFileSync(join(import.meta.dirname, "conda-forge.env"), "utf8"))[pin], pin);
 }
 
 /** Half a set would pair an etcd and an API server that nobody has tried together. */
@@ -108,9 +120,9 @@ export function debianEnvironment(): NodeJS.ProcessEnv {
 }
 
 /** Where build.sh puts what it builds. */
-const builtDirectory = (): string => join(cachePath(), "kubernetes", readVersion());
+const builtDirectory = (): string => join(cachePath(), "kubernetes", readBuiltVersion());
 
-function readVersion(): string {
+export function readBuiltVersion(): string {
   const text = readFileSync(join(import.meta.dirname, "go.mod"), "utf8");
   return /^(?:require)?\s+k8s[.]io\/kubernetes (v\S+)/m.exec(text)?.[1] ?? "";
 }
