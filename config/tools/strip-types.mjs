@@ -1,4 +1,9 @@
 /** The whole build step of a test: what Node itself does to a .ts file. */
+import { hash } from "node:crypto";
 import { stripTypeScriptTypes } from "node:module";
 
-export default { process: (source) => ({ code: stripTypeScriptTypes(source) }) };
+export default {
+  // Jest's own key includes the configuration, so each run with other options would strip every file again.
+  getCacheKey: (source) => hash("sha1", process.version + source),
+  process: (source) => ({ code: stripTypeScriptTypes(source) }),
+};
