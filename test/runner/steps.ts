@@ -1,5 +1,5 @@
 /** Runs one step of a shard. */
-import { mkdtempDisposableSync, readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type FileResult, hasPassed, listFailures, parseJestResults, resultOfCheck } from "./jest-results.ts";
@@ -36,13 +36,14 @@ export async function runTestFiles(step: JestStep, files: readonly string[], run
 }
 
 async function runJest(step: JestStep, files: readonly string[], run: RunCommand): Promise<FileResult[]> {
-  using scratch = mkdtempDisposableSync(join(tmpdir(), "twinrun-jest-"));
-  const summary = join(scratch.path, "summary.json");
+  const scratch = mkdtempSync(join(tmpdir(), "twinrun-jest-"));
+  const summary = join(scratch, "summary.json");
   const program = step.onKvm ? ["bash", "test/kvm/machine/run.sh"] : [...jest, `--maxWorkers=${step.workers ?? 2}`];
   // A test that timed out keeps running, and without --forceExit Jest would wait for it.
   const options = ["--runTestsByPath", "--ci", "--json", `--outputFile=${summary}`, "--forceExit"];
   const { status } = await run([...program, ...files, ...options], { env: { ...step.env } });
   const results = parseJestResults(readJson(summary), files);
+  rmSync(scratch, { recursive: true });
   const isUnexplained = status !== 0 && results.every(hasPassed);
   return isUnexplained ? [...results, resultOfCheck(step.name, 0, `Jest exited with status ${status}`)] : results;
 }

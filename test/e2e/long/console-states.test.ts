@@ -1,4 +1,4 @@
-/** Every state of every page of the console in a real browser; `make test` has a few of them. */
+/** Every state of every page of the console in a real browser; test/console has a few of them. */
 import { expect, test } from "@jest/globals";
 import { STREAM_CLOSES } from "../../../src/api/guest-streams.ts";
 import { listDefects } from "../../console/console-browser.ts";

@@ -26,7 +26,7 @@ export type SwitchConfiguration = Circumstances & { readonly faultsMax: number }
 
 type Named = SwitchConfiguration & {
   readonly name: string;
-  /** Explored by `make model`, and not by `make test`. */
+  /** Explored by `make model`, and not in CI. */
   readonly isLong?: true;
 };
 
