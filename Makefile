@@ -217,7 +217,7 @@ clean: ## Remove build/, dist/, node_modules/ and the remains of dead labs; cach
 for-unit: modules
 ifneq ($(TEST),)
 	@files=$$($(JEST) --listTests $(TEST) | sed 's|^$(CURDIR)/||' | \
-	  grep -E '[.]system[.]test[.]ts$$|^test/(chart|console|contract|e2e|integration|kubernetes|lab|packages)/'); \
+	  grep -E '[.]system[.]test[.]ts$$|^test/(chart|console|contract|e2e|integration|kubernetes|lab|packages|release)/'); \
 	[ -z "$$files" ] || $(SETUP) for-system $$(grep -q s3-server $$files && echo for-s3) \
 	  $$(grep -qE '/(real-alertmanager|third-place|alert-rules|scrape)[.]ts' $$files && echo for-prometheus) || \
 	  echo "setup: incomplete, so tests that need more than Node may fail"

@@ -119,7 +119,7 @@ const long: readonly Shard[] = [
     steps: [
       {
         name: "oldest supported Kubernetes",
-        files: ["test/kubernetes/*", "test/chart/{hook-plugin,platforms,rights}"],
+        files: ["test/kubernetes/*", "test/chart/{platforms,rights}"],
         env: { TWINRUN_KUBERNETES: "oldest" },
         isRepeat: true,
       },

@@ -39,7 +39,7 @@ list_members() {
     for-lab) echo for-hosts for-api npm nftables curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-qemu10) echo qemu10 ;;
-    for-contract) echo for-hosts libvirt swtpm libcap2-bin qemu10 glibc launcher ;;
+    for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin qemu10 glibc launcher ;;
     for-browser) echo pages chromium openssl qemu-utils ;;
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
     for-s3) echo host-tools seaweedfs ;;
