@@ -7,6 +7,7 @@ import { type HeardMessage, until } from "../../test/fixtures/replication/agent-
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { silentListener } from "../../test/fixtures/silent-listener.ts";
+import { present } from "../lib/assert.ts";
 import { type AgentMessage, type EngineMessage } from "../replication/core/assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
@@ -87,6 +88,17 @@ test("an engine without a QEMU makes room for one that knows the disks that are 
   await until("an engine runs", () => listHeard("configure")[0]);
   runner.awaitNextStart(buildAssignment({ disks }));
   expect(await until("another one runs", () => listHeard("configure")[1])).toMatchObject({ config: { disks } });
+});
+
+test("a killed engine is replaced after 50 ms, without waiting for the agent's periodic check", async () => {
+  const runner = await startRunner();
+  await until("an engine runs", () => listHeard("configure")[0]);
+  jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
+  process.kill(present(runner.readStatus().enginePid, "the engine's pid"), "SIGKILL");
+  await until("the exit is noticed", () => runner.readStatus().supervision === "waiting" || undefined);
+  await jest.advanceTimersByTimeAsync(50);
+  await until("another engine runs", () => listHeard("configure")[1]);
+  expect(runner.readStatus().engineRestartsCount).toBe(1);
 });
 
 test("an engine that takes over stays, and its QEMU gets the disks that this engine knows", async () => {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterEach, expect, test } from "@jest/globals";
+import { afterEach, expect, jest, test } from "@jest/globals";
 import { until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { type SideStatus } from "./core/side-status.ts";
@@ -73,6 +73,7 @@ function statusOf(report: EngineReport | null): GuestStatus {
 let server = new Server();
 afterEach(() => {
   server.reporter.close();
+  jest.useRealTimers();
   server = new Server();
 });
 
@@ -102,14 +103,16 @@ test("what changes while a write is under way follows it", async () => {
 });
 
 test("through an outage only the newest is kept, and written when the server is back", async () => {
+  jest.useFakeTimers({ doNotFake: ["nextTick", "performance"] });
   server.isAway = true;
   server.say(buildReport());
   for (const state of ["alone", "syncing", "declaring", "protected"]) {
     server.say(buildReport({ state, term: 4 }));
     await sleep(10);
   }
-  expect(server.attempts).toBeLessThan(3);
+  expect(server.attempts).toBe(1);
   server.isAway = false;
+  jest.advanceTimersByTime(1_000);
   await until("it is written", () => server.applied.length > 0 || undefined);
   expect(server.applied).toHaveLength(1);
   expect(server.applied[0]?.status.sides?.[0]).toMatchObject({

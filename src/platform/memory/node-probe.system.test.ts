@@ -14,8 +14,8 @@ test("the probe attaches to a process with the shim, and finds a write where the
   expect(report.shim).toEqual({});
   expect(report.userfaultfd.error === undefined).toBe(userfaultfd !== undefined);
   expect(parseNodeReport(JSON.stringify(report))).toEqual(report);
-}, 30_000);
+});
 
 test("a library that is not the shim is reported", async () => {
   expect((await probeNode("libm.so.6")).shim.error).toMatch(/libm.so.6 was not loaded/);
-}, 30_000);
+});

@@ -38,8 +38,9 @@ test("a later arm replaces an earlier one; disarmed or closed it is silent", asy
   timer.disarm();
   await sleep(30);
   expect(fired).toBe(0);
+  const firing = new Promise<void>((resolve) => (onFire = resolve));
   timer.arm(0);
-  await sleep(30);
+  await firing;
   expect(fired).toBe(1);
   timer.arm(5);
   timer.close();

@@ -13,6 +13,7 @@ const identity = { service: "node", name: "node-1" } as const;
 describe("an authority", () => {
   test("signs what others can check, for whom was wished and for as long", async () => {
     const authority = await makeAuthority("A", 10 * dayS);
+    const beforeMs = Date.now();
     const leaf = await makeCertificate(authority, { identity, seconds: dayS, hosts: ["etcd.a.svc", "10.0.0.1"] });
     const certificate = new X509Certificate(leaf.certPem);
     const facts = readCertificate(leaf.certPem);
@@ -23,7 +24,9 @@ describe("an authority", () => {
     expect(certificate.checkIP("10.0.0.1")).toBe("10.0.0.1");
     expect(certificate.ca).toBe(false);
     expect([...certificate.keyUsage].sort()).toEqual(["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"]);
-    expect(Math.abs((facts?.notAfterMs ?? 0) - Date.now() - dayS * 1_000)).toBeLessThan(60_000);
+    // A certificate has whole seconds.
+    expect(facts?.notAfterMs).toBeGreaterThanOrEqual(beforeMs + (dayS - 1) * 1_000);
+    expect(facts?.notAfterMs).toBeLessThanOrEqual(Date.now() + (dayS + 1) * 1_000);
     // Hosts' clocks differ.
     expect(facts?.notBeforeMs).toBeLessThan(Date.now() - 300_000);
     expect(new X509Certificate(authority.certPem).ca).toBe(true);

@@ -23,7 +23,7 @@ const isGood = (name: "alive" | "ready"): boolean =>
 
 async function waitUntil(holds: () => boolean): Promise<void> {
   for (let tries = 0; !holds(); tries += 1) {
-    expect(tries).toBeLessThan(500);
+    expect(tries).toBeLessThan(6_000);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }

@@ -1,5 +1,5 @@
 /** The service and its client over real mutual TLS; the store is real, or a small one that can be told to misbehave. */
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/globals";
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from "@jest/globals";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { tmpdir } from "node:os";
@@ -48,6 +48,7 @@ afterAll(async () => {
 });
 
 afterEach(async () => {
+  jest.restoreAllMocks();
   for (const close of closing.splice(0).reverse()) {
     await close();
   }
@@ -85,6 +86,9 @@ function ask(name: string, ports: readonly number[], change: Partial<QuorumConne
   });
   return connection;
 }
+
+/** Longer than a test may take, so a call that returns has not waited for a timeout. */
+const NO_TIMEOUTS = { askTimeoutMs: 3_600_000, answerTimeoutMs: 3_600_000 };
 
 const newStore = (): Promise<FileStore> => FileStore.load(new FakeDisk());
 const reading = (connection: QuorumConnection, guest = "guest"): Promise<unknown> =>
@@ -301,19 +305,17 @@ describe("bad input", () => {
   });
 
   test("a node that asks without end is slowed down, and others are not", async () => {
+    // With a frozen clock the rate limit allows one burst per connection and nothing more.
+    jest.spyOn(performance, "now").mockReturnValue(performance.now());
     const { port } = await serve(await newStore());
     const raw = await connectRaw(port);
     const calls = Array.from({ length: 5_000 }, (_, id) =>
       encodeQuorumMessage({ version: 1, id, call: { tag: "read", guest: "guest" } }),
     );
     raw.write(Buffer.concat(calls));
-    await until(() => raw.answers.length >= 100, "the burst is answered");
-    const b = ask("b", [port]);
-    await b.read("guest");
-    const startedMs = performance.now();
-    await b.read("guest");
-    expect(performance.now() - startedMs).toBeLessThan(200);
-    expect(raw.answers.length).toBeLessThan(1_000);
+    await until(() => raw.answers.length >= 200, "the burst is answered");
+    expect(await ask("b", [port], { timing: NO_TIMEOUTS }).read("guest")).toMatchObject({ tag: "read" });
+    expect(raw.answers).toHaveLength(200);
   });
 
   test("a connection that says nothing is closed", async () => {
@@ -397,13 +399,11 @@ describe("what the client makes of faults", () => {
     const hanging = new WilfulStore(store);
     hanging.beforeSet = never;
     const [first, second] = [await serve(hanging), await serve(store)];
-    const a = ask("a", [first.port, second.port]);
+    const a = ask("a", [first.port, second.port], { timing: NO_TIMEOUTS });
     await until(() => a.reachable, "connected");
     await a.read("guest");
     await new Promise((resolve) => setTimeout(resolve, 50)); // Both connections are warm.
-    const startedMs = performance.now();
     expect(await a.ask(create)).toMatchObject({ tag: "granted", changed: true });
-    expect(performance.now() - startedMs).toBeLessThan(400);
     expect(store.sets).toBe(1);
   });
 
@@ -416,10 +416,8 @@ describe("what the client makes of faults", () => {
     const { port } = probe.address() as AddressInfo;
     await new Promise((resolve) => probe.close(resolve));
     const seen: boolean[] = [];
-    const a = ask("a", [port], { onReachable: (reachable) => seen.push(reachable) });
-    const startedMs = performance.now();
+    const a = ask("a", [port], { onReachable: (reachable) => seen.push(reachable), timing: NO_TIMEOUTS });
     const outcome = await a.ask(create);
-    expect(performance.now() - startedMs).toBeLessThan(1_000);
     expect(outcome).toMatchObject({ tag: "unreachable", failure: { detail: { code: "QuorumUnreachable" } } });
     expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toContain(
       `nothing listens on 127.0.0.1 port ${port}`,

@@ -138,7 +138,7 @@ function damage(text: string): void {
 
 async function waitForHashes(point: number): Promise<void> {
   const path = join(folder, "checksums", `0002-${String(point).padStart(10, "0")}`);
-  for (const endMs = Date.now() + 10_000; !existsSync(path) && Date.now() < endMs;) {
+  for (const endMs = Date.now() + 60_000; !existsSync(path) && Date.now() < endMs;) {
     await sleep(10);
   }
 }

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,37 +8,24 @@ import { DiskFaults, isOfDisk, planFault, planRestMs, sayDiskFault } from "./dis
 let directory: string;
 
 beforeEach(() => {
+  jest.useFakeTimers();
   directory = mkdtempSync(join(tmpdir(), "twinrun-faults-"));
 });
 
 afterEach(() => {
+  jest.useRealTimers();
   rmSync(directory, { recursive: true });
 });
-
-/** By the wall clock. */
-function later(ms: number, act: () => void): void {
-  const { now } = Date;
-  try {
-    Date.now = () => now() + ms;
-    act();
-  } finally {
-    Date.now = now;
-  }
-}
 
 test("a fault outlives the engine, and each more lets the disk rest longer, up to half a minute", () => {
   const first = new DiskFaults(directory, silentLog);
   expect([first.list(), first.restMs]).toEqual([[], 0]);
   first.note("disk0", { message: "worn", isFull: false });
   const second = new DiskFaults(directory, silentLog);
-  later(1_000, () => {
-    second.note("disk0", { message: "worn still", isFull: false });
-  });
+  jest.advanceTimersByTime(1_000);
+  second.note("disk0", { message: "worn still", isFull: false });
   expect(second.list()).toMatchObject([{ message: "worn still", count: 2, isHealed: false }]);
-  later(1_000, () => {
-    expect(second.restMs).toBeGreaterThan(1_500);
-    expect(second.restMs).toBeLessThanOrEqual(2_000);
-  });
+  expect(second.restMs).toBe(2_000);
   expect([1, 2, 5, 6, 100].map(planRestMs)).toEqual([1_000, 2_000, 16_000, 30_000, 30_000]);
 });
 
@@ -86,9 +73,8 @@ test("a disk that lacks writes lacks them whatever fails next, until it is heale
 test("a clock that was set back does not let a disk rest for ever", () => {
   const faults = new DiskFaults(directory, silentLog);
   faults.note("disk0", { message: "worn", isFull: false });
-  later(-3_600_000, () => {
-    expect(faults.restMs).toBeLessThanOrEqual(1_000);
-  });
+  jest.setSystemTime(Date.now() - 3_600_000);
+  expect(faults.restMs).toBeLessThanOrEqual(1_000);
 });
 
 test("both sides know a disk's fault from another reason", () => {

@@ -1,4 +1,4 @@
-import { expect, test } from "@jest/globals";
+import { afterEach, expect, jest, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Checkpointer, CheckpointFailure } from "../../../platform/qemu/device-state.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
@@ -42,6 +42,10 @@ class PlayedQemu {
 const broken = new CheckpointFailure({ code: "HoldBroken", stateBytes: 1, roomBytes: 2 }, "not held");
 const hangs = new CheckpointFailure({ code: "StopTimedOut", afterMs: 5_000 }, "a disk hangs");
 
+afterEach(() => {
+  jest.restoreAllMocks();
+});
+
 test("it waits for a checkpoint that is under way, and libvirt hears of no stop", async () => {
   const qemu = new PlayedQemu();
   qemu.checkpointer.isCapturing = true;
@@ -68,12 +72,14 @@ test("a stop that fails for once is repeated, one that a disk does not let happe
 test("disks are written out before the guest is stopped for them, until that is quickly done", async () => {
   const qemu = new PlayedQemu();
   const tookMs = [40, 20, 0, 0];
+  let nowMs = 0;
+  jest.spyOn(performance, "now").mockImplementation(() => nowMs);
   const syncDisks = async (): Promise<void> => {
     expect(qemu.holds).toEqual([]);
-    await sleep(tookMs.shift() ?? 0);
+    nowMs += tookMs.shift() ?? 0;
   };
   await new GuestThrottle(qemu, silentLog, { syncDisks }).drainDisks();
-  expect(tookMs.length).toBeLessThanOrEqual(1); // On a busy host the third may not be quick.
+  expect(tookMs).toEqual([0]);
   expect(qemu.holds).toEqual([0]);
 });
 

@@ -1,5 +1,4 @@
-import { afterEach, expect, test } from "@jest/globals";
-import { setTimeout as sleep } from "node:timers/promises";
+import { afterEach, expect, jest, test } from "@jest/globals";
 import { issueShared, until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { findFreePort } from "../../../../test/fixtures/free-port.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
@@ -8,6 +7,7 @@ import { Links } from "./links.ts";
 const closing: (() => void)[] = [];
 
 afterEach(() => {
+  jest.restoreAllMocks();
   closing.splice(0).forEach((close) => {
     close();
   });
@@ -40,13 +40,16 @@ test("two engines measure the link between them, not how long their heartbeats w
   const port = await findFreePort();
   const [a, b] = [await openLinks("host-a", "host-b", port), await openLinks("host-b", "host-a", port)];
   const limits = { heartbeatMs: 400, silenceMs: 10_000 };
+  // The clock only moves while a heartbeat waits for its echo, so the link itself takes no time.
+  let nowMs = performance.now();
+  jest.spyOn(performance, "now").mockImplementation(() => nowMs);
   b.open("listen");
-  b.setLimits(limits);
-  await sleep(limits.heartbeatMs / 2);
   a.open("dial");
   a.setLimits(limits);
+  await until("the first heartbeat has arrived", () => b.heardForMs === 0 || undefined);
+  b.setLimits(limits);
   for (const links of [a, b]) {
-    const rttMs = await until("there is a round trip", () => links.figures()[0]?.rttMs ?? undefined);
-    expect(rttMs).toBeLessThan(limits.heartbeatMs / 4);
+    nowMs += 150;
+    expect(await until("there is a round trip", () => links.figures()[0]?.rttMs ?? undefined)).toBeCloseTo(0);
   }
 });
