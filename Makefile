@@ -39,7 +39,7 @@ NETWORK ?= replication
 .DEFAULT_GOAL := help
 .PHONY: help setup modules build pages pictures generate format lint unit test sim model soak points demo traces bench clean \
   recordings package lab-binaries kubernetes kvm e2e for-unit named-setups $(SETUPS) \
-  release github-shards github-release \
+  golden release github-shards github-release \
   shard shards test-changed test-all test-status lab lab-down lab-power-off lab-power-on lab-cut-link \
   lab-mend-link lab-api-outage \
   lab-frail-disks lab-fail-disk lab-mend-disk
@@ -103,6 +103,10 @@ generate: modules ## Write crds/, config/kustomize and the copies of the version
 	@$(NODEJS) src/main/generate.ts
 	@$(NODEJS) test/chart/generated-values.ts
 	@$(NODEJS) test/chart/kustomize.ts
+
+golden: for-system for-s3 for-prometheus for-api pages ## Rewrite snapshots and golden files after a change of wording; TEST=PATH for a part
+	@UPDATE=1 $(JEST) --updateSnapshot $(or $(TEST),$$(grep -rlE --include='*.test.ts' \
+	  'fixtures/messages[.]ts|golden-text[.]ts|MatchSnapshot|env."UPDATE"' src test))
 
 sim: modules ## Simulate 10,000 lives of a pair (1 min); SEED=N replays one of them with its log
 	@$(NODEJS) test/sim/main.ts $(if $(SEED),--seed $(SEED),--seeds 10000)

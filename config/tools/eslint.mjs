@@ -11,6 +11,14 @@ const spreadLiteral = {
   message: "Write the fields into the object itself.",
 };
 
+/** Two words in a row are wording; a code, a field or a flag has no space. */
+const wordingInToThrow = {
+  selector: ["Literal[raw=/[a-z] [a-z]/]", "TemplateLiteral > TemplateElement[value.raw=/[a-z] [a-z]/]"]
+    .map((text) => `CallExpression[callee.property.name='toThrow'] > ${text}`)
+    .join(", "),
+  message: "Match the error by its code: failureWith() in test/fixtures/messages.ts.",
+};
+
 export default tseslint.config(
   { ignores: ["**/node_modules/**", "build/**"] },
   {
@@ -84,6 +92,10 @@ export default tseslint.config(
       "@typescript-eslint/unbound-method": "off",
       "@typescript-eslint/no-empty-function": "off",
     },
+  },
+  {
+    files: ["src/**/*.test.ts"],
+    rules: { "no-restricted-syntax": ["error", spreadLiteral, wordingInToThrow] },
   },
   {
     // A component is what it shows, and its length is that of its markup.

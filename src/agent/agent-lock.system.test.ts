@@ -24,9 +24,8 @@ test("a second agent is refused also if it knows the directory by another name",
   const alias = join(host.directory, "alias");
   symlinkSync(host.runDirectory, alias);
   const refused = host.startRefused("--run-directory", alias);
-  await until("it is refused or has started", () => /another agent runs with|(agent started.*){2}/s.exec(host.output));
-  expect(host.output).toContain("another agent runs with");
   expect(await refused).toBe(2);
+  expect(host.output).toMatch(/^twinrun agent: .*--successor/m);
 });
 
 /** Nothing else happens in this process until the other one is gone, however slow the machine is. */
@@ -92,9 +91,9 @@ describe("the time limit of an agent whose start is watched", () => {
       ...["--assignments", "kubernetes", "--namespace", "twinrun", "--kubeconfig", missing],
       ...["--cert", missing],
     );
-    await until("it hangs", () => host.output.includes("waiting for this node's certificate") || undefined);
+    await until("it hangs", () => host.output.includes(`"missing":["${missing}"`) || undefined);
     expect(await leap(successor)).toBe(1);
-    await until("it says why", () => host.output.includes("the agent has not started in time") || undefined);
+    await until("it says why", () => host.output.includes('"limitMs":') || undefined);
   });
 
   test("does not end an agent that has started", async () => {

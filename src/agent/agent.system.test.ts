@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, describe, expect, test } from "@jest/globals";
+import { type Names, textWith, varying } from "../../test/fixtures/messages.ts";
 import {
   AgentHost,
   type HttpAnswer,
@@ -175,7 +176,7 @@ describe("a guest that is assigned", () => {
     await host.start();
     const failed = await untilHeard(host, "guestFailed");
     expect(failed).toMatchObject({
-      message: { message: expect.stringMatching(/ended with status 1.*qemu\.args.*no-such-device/s) },
+      message: { message: textWith("1", "qemu.args", "no-such-device", varying(/qemu-system.*/s)) },
     });
     expect((await host.guest("web"))?.trouble).toMatch(/no-such-device/);
     expect(host.listQemus()).toEqual([]);
@@ -187,7 +188,7 @@ describe("a guest that is assigned", () => {
     host.script("web", { wants: "primary" });
     await host.start();
     expect(await untilHeard(host, "guestFailed")).toMatchObject({
-      message: { message: expect.stringMatching(/cannot run \/usr\/bin\/no-qemu .*correct qemu\.binary/) },
+      message: { message: textWith("/usr/bin/no-qemu", "qemu.binary") },
     });
   });
 
@@ -349,26 +350,26 @@ describe("the end of the agent", () => {
     host.assign();
     await host.start();
     expect(await host.startRefused()).toBe(2);
-    expect(host.output).toMatch(/another agent runs with the directory .*: stop it, or give this one another/);
+    expect(/^twinrun agent: .*/m.exec(host.output)?.[0]).toEqual(textWith(host.runDirectory));
   });
 
-  test.each<{ when: string; flags: string[]; says: RegExp }>([
+  test.each<{ when: string; flags: string[]; says: Names }>([
     { when: "a flag is unknown", flags: ["--nod", "x"], says: /Unknown option '--nod'/ },
     {
       when: "the configuration file is missing",
       flags: ["--config", "/no/such/file"],
-      says: /no such file.*\/no\/such\/file/,
+      says: "/no/such/file",
     },
     {
       when: "fields are wrong",
       flags: ["--node", "Host_A", "--quorum", "there"],
-      says: /2 mistakes; correct them:\n {2}node: must be .*\n {2}quorum\[1\]: must be an object with host and port, found "there"/,
+      says: ["node:", "quorum[1]:", '"there"'],
     },
     { when: "a certificate is missing", flags: ["--cert", "/no/such.crt"], says: /\/no\/such\.crt/ },
   ])("status 2 when $when", async ({ flags, says }) => {
     const host = await openHost();
     expect(await host.startRefused(...flags)).toBe(2);
-    expect(host.output).toMatch(says);
+    expect(host.output).toEqual(textWith(says));
     expect(host.output).not.toMatch(/\n +at /);
   });
 });
@@ -405,7 +406,7 @@ describe("faults", () => {
       return faults.length === 0 ? undefined : faults;
     });
     expect(record).toMatchObject({ component: "engine", code: "EngineFailed" });
-    expect(record?.message).toBe("engine ended with signal SIGKILL without a word");
+    expect(record?.message).toEqual(textWith("SIGKILL"));
   });
 });
 
@@ -459,8 +460,8 @@ describe("a change of assignments", () => {
     const before = await untilRunning(host);
     host.writeAssignments("guests: [{ guest: web ");
     const problem = await until("the problem shows", async () => (await host.status())?.assignmentProblem ?? undefined);
-    expect(problem).toMatch(/is not YAML/);
-    await until("the problem is logged", () => /is not YAML/.test(host.output) || undefined); // Its pipe may be read later.
+    expect(problem).toEqual(textWith("YAML"));
+    await until("the problem is logged", () => host.output.includes("YAML") || undefined); // Its pipe may be read later.
     expect((await host.ask("GET", "/metrics"))?.body).toMatch(/^twinrun_assignments_good 0$/m);
     await host.end("SIGKILL");
     await host.start();
@@ -468,7 +469,7 @@ describe("a change of assignments", () => {
     expect(after.qemu).toEqual(before.qemu);
     host.assign({ ...web, peerNode: "host-a" });
     await until("the next problem shows", async () =>
-      (await host.status())?.assignmentProblem?.includes("peerNode is this node") === true ? true : undefined,
+      (await host.status())?.assignmentProblem?.includes("peerNode") === true ? true : undefined,
     );
     host.assign(web);
     await until("all is well", async () => ((await host.status())?.assignmentProblem === null ? true : undefined));
@@ -565,7 +566,7 @@ describe("the endpoint", () => {
     expect(families.get("twinrun_guest_term")?.samples).toMatchObject([{ labels: { guest: "web" }, value: 9 }]);
     expect(await host.ask("POST", "/guests/web/switchover")).toMatchObject({
       code: 202,
-      body: expect.stringMatching(/handing over/),
+      body: textWith(),
     });
     expect(await host.ask("POST", "/guests/mail/switchover")).toMatchObject({ code: 404 });
     expect(await host.ask("GET", "/guests/web/switchover")).toMatchObject({ code: 405 });
@@ -605,11 +606,11 @@ describe("the endpoint", () => {
     await untilHeard(host, "totalsWanted");
     expect(await ask([...others, "web", "db"])).toMatchObject({
       code: 400,
-      body: expect.stringMatching(/at most 1024/),
+      body: textWith("1024"),
     });
     expect(await ask(["web", "../db"])).toMatchObject({
       code: 400,
-      body: expect.stringMatching(/guests: name 2 must be/),
+      body: textWith("guests", "2"),
     });
     expect(JSON.parse((await ask([]))?.body ?? "")).toMatchObject({ runningCount: 1, guests: [] });
     expect(await host.ask("POST", "/figures")).toMatchObject({ code: 405 });
@@ -675,7 +676,7 @@ describe("heartbeats", () => {
     });
     expect(scraped.every(({ name, value }) => name.endsWith("_count") || value < 5)).toBe(true);
     await b.end("SIGKILL");
-    expect((await untilLinks(a, false))[0]?.problem).toMatch(/host-b|127\.0\.1\.|connection was lost/);
+    expect((await untilLinks(a, false))[0]?.problem).toMatch(/host-b|127\.0\.1\.|connection/);
     await b.start("--heartbeat-port", String(heartbeatPort));
     await untilLinks(a, true);
   });
@@ -699,7 +700,7 @@ describe("heartbeats", () => {
     expect(await untilHost("OutOfService")).toMatchObject({
       node: "host-b",
       code: "HostSilent",
-      message: "host-b fell silent on its only link",
+      message: textWith("host-b"),
       count: 1,
     });
     b.agent?.kill("SIGCONT");

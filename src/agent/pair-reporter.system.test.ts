@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, jest, test } from "@jest/globals";
+import { textWith } from "../../test/fixtures/messages.ts";
 import { until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { type SideStatus } from "./core/side-status.ts";
@@ -148,7 +149,7 @@ test("a takeover is told with its cause", async () => {
   for (const { status } of server.applied) {
     expect(status.sides?.[0]).toMatchObject({
       takeoversCount: 1,
-      lastTakeover: { cause: "the primary's QEMU died", term: 4, epoch: 41 },
+      lastTakeover: { cause: textWith(), term: 4, epoch: 41 },
     });
   }
 });

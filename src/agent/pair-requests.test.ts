@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { textWith } from "../../test/fixtures/messages.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { type RoleRequest } from "./core/pair-assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
@@ -92,7 +93,7 @@ test("a refusal is told until the wish is gone", async () => {
   };
   wishes.setWishes([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
   await turn();
-  expect(told).toEqual(["the hand-over to host-b was refused: the standby is not in sync: wait"]);
+  expect(told).toEqual([textWith("host-b", "the standby is not in sync: wait")]);
   wishes.setWishes([calm]);
   expect(told).toHaveLength(2);
   expect(wishes.readTrouble("web")).toBeUndefined();

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { describeRunningMachine, parseRunningMachine } from "./running-machine.ts";
 
 const running = readFileSync(new URL("../../test/golden/hook/running.xml", import.meta.url), "utf8");
@@ -24,31 +25,31 @@ describe("the description", () => {
   });
 
   test.each([
-    ["no domain", "<network/>", "libvirt printed <network>"],
-    ["memory that was plugged in", withDevices("<memory model='virtio-mem'/>"), "cannot follow it: memory"],
-    ["the node's own processor", withCpu("<cpu mode='host-passthrough'/>"), "its node (host-passthrough)"],
-    ["all features of KVM", withCpu("<cpu mode='maximum'/>").replace("'qemu'", "'kvm'"), "its node (maximum)"],
-    ["no machine type", running.replace(" machine='pc-q35-9.2'", ""), "os/type/@machine is missing"],
-    ["a value with an option", running.replace("EPYC", "EPYC,pmu=on"), "cpu/model/#text must be a plain name"],
-    ["too many devices", withDevices("<hub type='usb'/>".repeat(3_000)), "more than 32768"],
+    ["no domain", "<network/>", "<network>"],
+    ["memory that was plugged in", withDevices("<memory model='virtio-mem'/>"), "memory"],
+    ["the node's own processor", withCpu("<cpu mode='host-passthrough'/>"), "host-passthrough"],
+    ["all features of KVM", withCpu("<cpu mode='maximum'/>").replace("'qemu'", "'kvm'"), "maximum"],
+    ["no machine type", running.replace(" machine='pc-q35-9.2'", ""), "os/type/@machine"],
+    ["a value with an option", running.replace("EPYC", "EPYC,pmu=on"), "cpu/model/#text"],
+    ["too many devices", withDevices("<hub type='usb'/>".repeat(3_000)), "32768"],
   ])("of %s is refused", (_, xml, says) => {
-    expect(() => describeRunningMachine(xml)).toThrow(says);
+    expect(() => describeRunningMachine(xml)).toThrow(failureWith("MachineNotDescribable", says));
   });
 });
 
 test.each([
-  ["no JSON", "<domain/>", "domain must be a JSON object"],
-  ["a list", "[]", "domain must be a JSON object"],
-  ["nothing", "{}", "is missing"],
-  ["too much", text + " ".repeat(32_768), "more than 32768"],
-  ["a disk's file", text.replace('"disk":[{', '$&"source":[{"@file":"a"}],'), "disk/source is not a known fact"],
-  ["a device of the host", text.replace('"devices":[{', '$&"hostdev":[{}],'), "devices/hostdev is not a known fact"],
-  ["a name that every object has", text.replace("{", '{"__proto__":[{}],'), "__proto__ is not a known fact"],
-  ["markup", text.replace("EPYC", "a'/><b"), "must be a plain name"],
-  ["a path", text.replace("EPYC", "/etc/a"), "must be a plain name"],
-  ["a number", text.replace('"EPYC"', "1"), "must be a plain name"],
-  ["a child that is no list", text.replace('"acpi":[{}]', '"acpi":{}'), "features/acpi must be a list"],
-  ["a child that is null", text.replace('"acpi":[{}]', '"acpi":[null]'), "features/acpi must be a JSON object"],
+  ["no JSON", "<domain/>", "domain"],
+  ["a list", "[]", "domain"],
+  ["nothing", "{}", []],
+  ["too much", text + " ".repeat(32_768), "32768"],
+  ["a disk's file", text.replace('"disk":[{', '$&"source":[{"@file":"a"}],'), "disk/source"],
+  ["a device of the host", text.replace('"devices":[{', '$&"hostdev":[{}],'), "devices/hostdev"],
+  ["a name that every object has", text.replace("{", '{"__proto__":[{}],'), "__proto__"],
+  ["markup", text.replace("EPYC", "a'/><b"), []],
+  ["a path", text.replace("EPYC", "/etc/a"), []],
+  ["a number", text.replace('"EPYC"', "1"), []],
+  ["a child that is no list", text.replace('"acpi":[{}]', '"acpi":{}'), "features/acpi"],
+  ["a child that is null", text.replace('"acpi":[{}]', '"acpi":[null]'), ["features/acpi", "JSON"]],
 ])("a text with %s is refused", (_, given, says) => {
-  expect(() => parseRunningMachine(given)).toThrow(says);
+  expect(() => parseRunningMachine(given)).toThrow(failureWith("DescriptionInvalid", says));
 });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { z } from "zod";
+import { failureWith, type Names, textWith } from "../../test/fixtures/messages.ts";
 import { listByKey, sequence, struct, text, textMap, time, wholeNumber } from "./fields.ts";
 import { encodeStructural, openObject, withRule, withTransitionRule } from "./structural.ts";
 
@@ -76,28 +77,28 @@ test("lists say how several writers share them", () => {
     },
   });
   const twice = [{ node: "a" }, { node: "a" }];
-  expect(listByKey(item, "node", { max: 2 }).safeParse(twice).error?.issues).toMatchObject([
-    { message: "must not hold the same node twice" },
-  ]);
+  expect(listByKey(item, "node", { max: 2 }).safeParse(twice).error?.issues).toMatchObject([{ message: textWith() }]);
 });
 
 describe("what the API server would refuse or drop without a word is found here, with its path", () => {
-  test.each<{ when: string; schema: z.ZodType; says: string }>([
-    { when: "a text has no greatest length", schema: z.string(), says: "/list/items: needs a greatest length" },
-    { when: "a union", schema: z.union([z.int(), z.boolean()]), says: "/list/items: has a keyword" },
-    { when: "a nullable field", schema: wholeNumber(0, 1).nullable(), says: "/list/items: has a keyword" },
-    { when: "anything goes", schema: z.unknown(), says: "/list/items: needs a type" },
-    { when: "two patterns", schema: text(9).regex(/a/).regex(/b/), says: "/list/items: has a keyword" },
-    { when: "look-ahead", schema: text(9).regex(/^(?!a)/), says: "/list/items: has a pattern with look-around" },
-    { when: "an unbounded map", schema: z.record(z.string(), text(9)), says: "/list/items: needs a greatest length" },
-    { when: "a list without a type", schema: z.array(text(9)).max(2), says: "/list/items: needs a list type" },
+  test.each<{ when: string; schema: z.ZodType; says: Names }>([
+    { when: "a text has no greatest length", schema: z.string(), says: "/list/items" },
+    { when: "a union", schema: z.union([z.int(), z.boolean()]), says: "/list/items" },
+    { when: "a nullable field", schema: wholeNumber(0, 1).nullable(), says: "/list/items" },
+    { when: "anything goes", schema: z.unknown(), says: "/list/items" },
+    { when: "two patterns", schema: text(9).regex(/a/).regex(/b/), says: "/list/items" },
+    { when: "look-ahead", schema: text(9).regex(/^(?!a)/), says: "/list/items" },
+    { when: "an unbounded map", schema: z.record(z.string(), text(9)), says: "/list/items" },
+    { when: "a list without a type", schema: z.array(text(9)).max(2), says: "/list/items" },
     {
       when: "a struct with a catch-all",
       schema: z.object({ a: text(9) }).catchall(text(9)),
-      says: "/list/items: is a struct and a map at once",
+      says: "/list/items",
     },
   ])("$when", ({ schema, says }) => {
-    expect(() => encodeStructural(struct({ list: sequence(schema, { max: 3 }) }))).toThrow(says);
+    expect(() => encodeStructural(struct({ list: sequence(schema, { max: 3 }) }))).toThrow(
+      failureWith("AssertionFailed", says),
+    );
   });
 
   test("what JSON cannot hold", () => {

@@ -5,11 +5,22 @@
  */
 export class Failure<Detail extends { readonly code: string }> extends Error {
   readonly detail: Detail;
+  #subcode: string | undefined;
 
   constructor(detail: Detail, message: string, options?: { readonly cause?: unknown }) {
     super(message, options);
     this.name = detail.code;
     this.detail = detail;
+  }
+
+  /** Distinguishes errors with the same code independently of their wording. Unlike `detail` it is never logged or sent. */
+  get subcode(): string | undefined {
+    return this.#subcode;
+  }
+
+  withSubcode(subcode: string): this {
+    this.#subcode = subcode;
+    return this;
   }
 }
 

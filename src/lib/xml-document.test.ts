@@ -1,5 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { findChild, parseXml, readAttribute, XmlEdits, XmlFailure } from "./xml-document.ts";
 
 describe("reading", () => {
@@ -14,23 +15,23 @@ describe("reading", () => {
   });
 
   test.each([
-    ["", "there is no element"],
-    ["<a>", "<a> is never closed"],
-    ["<a></b>", "</b> closes <a>"],
-    ["<a/></a>", "</a> closes nothing"],
-    ["<a/><b/>", "a second root element"],
-    ["<a/>text", "text outside"],
-    ["<a b=c/>", "<a> is not well-formed"],
-    ["<a b='1' b='2'/>", "b is given twice"],
-    ["<a b='<'/>", "<a> is not well-formed"],
-    ["<a b='&nbsp;'/>", "&nbsp; is no reference"],
-    ["<a b='&#x110000;'/>", "&#x110000; is no reference"],
-    ["<a b='R & D'/>", "is no reference"],
-    ["<!DOCTYPE a [<!ENTITY b 'c'>]><a/>", "document type"],
-    ["<a><!-- </a>", "<!-- without -->"],
-    ["<a>1 < 2</a>", "begins no tag"],
+    ["", "XmlMalformed/NoRoot"],
+    ["<a>", ["XmlMalformed/Unclosed", "<a>"]],
+    ["<a></b>", ["XmlMalformed/TagMismatch", "</b> closes <a>"]],
+    ["<a/></a>", ["XmlMalformed/TagMismatch", "</a> closes nothing"]],
+    ["<a/><b/>", "XmlMalformed/SecondRoot"],
+    ["<a/>text", "XmlMalformed/TextOutsideRoot"],
+    ["<a b=c/>", ["XmlMalformed/BadTag", "<a>"]],
+    ["<a b='1' b='2'/>", "XmlMalformed/DuplicateAttribute"],
+    ["<a b='<'/>", ["XmlMalformed/BadTag", "<a>"]],
+    ["<a b='&nbsp;'/>", ["XmlMalformed/BadReference", "&nbsp"]],
+    ["<a b='&#x110000;'/>", ["XmlMalformed/BadReference", "&#x110000"]],
+    ["<a b='R & D'/>", "XmlMalformed/BadReference"],
+    ["<!DOCTYPE a [<!ENTITY b 'c'>]><a/>", "XmlMalformed/Declaration"],
+    ["<a><!-- </a>", ["XmlMalformed/Unterminated", "<!-- without -->"]],
+    ["<a>1 < 2</a>", "XmlMalformed/BadTagStart"],
   ])("%s is refused", (text, says) => {
-    expect(() => parseXml(text)).toThrow(says);
+    expect(() => parseXml(text)).toThrow(failureWith(says));
     expect(() => parseXml(text)).toThrow(XmlFailure);
   });
 

@@ -82,16 +82,16 @@ class XmlReader {
     }
     const unclosed = this.#open.at(-1);
     if (unclosed !== undefined) {
-      throw XmlFailure.at(this.#text, unclosed.start, `<${unclosed.name}> is never closed`);
+      throw XmlFailure.at(this.#text, unclosed.start, `<${unclosed.name}> is never closed`).withSubcode("Unclosed");
     }
-    return this.#root ?? this.#fail("there is no element");
+    return this.#root ?? this.#fail("NoRoot", "there is no element");
   }
 
   #readText(): void {
     const said = this.#match(TEXT)?.[0] ?? "";
     if (this.#open.length === 0 && said.trim() !== "") {
       this.#at -= said.trimStart().length;
-      this.#fail("text outside the root element");
+      this.#fail("TextOutsideRoot", "text outside the root element");
     }
   }
 
@@ -103,7 +103,7 @@ class XmlReader {
     const [begin, end] = kind;
     const endAt = this.#text.indexOf(end, this.#at + begin.length);
     if (endAt < 0) {
-      this.#fail(`${begin} without ${end}`);
+      this.#fail("Unterminated", `${begin} without ${end}`);
     }
     this.#at = endAt + end.length;
     return true;
@@ -112,15 +112,15 @@ class XmlReader {
   #readStartTag(): void {
     const start = this.#at;
     if (this.#text.startsWith("<!", start)) {
-      this.#fail("a document type or other declaration; none belongs here");
+      this.#fail("Declaration", "a document type or other declaration; none belongs here");
     }
-    const name = this.#match(START_TAG)?.[1] ?? this.#fail("a < that begins no tag; write &lt; in text");
+    const name = this.#match(START_TAG)?.[1] ?? this.#fail("BadTagStart", "a < that begins no tag; write &lt; in text");
     if (this.#open.length === 0 && this.#root !== undefined) {
       this.#at = start;
-      this.#fail("a second root element");
+      this.#fail("SecondRoot", "a second root element");
     }
     const attributes = this.#readAttributes();
-    const tagEnd = this.#match(START_TAG_END) ?? this.#fail(`the tag <${name}> is not well-formed here`);
+    const tagEnd = this.#match(START_TAG_END) ?? this.#fail("BadTag", `the tag <${name}> is not well-formed here`);
     const at = this.#at;
     const element: OpenElement = { name, attributes, children: [], start, openEnd: at, closeStart: at, end: at };
     this.#open.at(-1)?.children.push(element);
@@ -136,7 +136,7 @@ class XmlReader {
       const [whole, name = "", quoted = ""] = found;
       const end = this.#at;
       if (attributes.some((earlier) => earlier.name === name)) {
-        this.#fail(`the attribute ${name} is given twice`);
+        this.#fail("DuplicateAttribute", `the attribute ${name} is given twice`);
       }
       const value = this.#decode(quoted.slice(1, -1));
       attributes.push({ name, value, start: end - whole.trimStart().length, end });
@@ -146,11 +146,11 @@ class XmlReader {
 
   #readEndTag(): void {
     const closeStart = this.#at;
-    const name = this.#match(END_TAG)?.[1] ?? this.#fail("an end tag that does not end");
+    const name = this.#match(END_TAG)?.[1] ?? this.#fail("BadEndTag", "an end tag that does not end");
     const element = this.#open.pop();
     if (element?.name !== name) {
       this.#at = closeStart;
-      this.#fail(`</${name}> closes ${element === undefined ? "nothing" : `<${element.name}>`}`);
+      this.#fail("TagMismatch", `</${name}> closes ${element === undefined ? "nothing" : `<${element.name}>`}`);
     }
     element.closeStart = closeStart;
     element.end = this.#at;
@@ -159,7 +159,9 @@ class XmlReader {
   #decode(value: string): string {
     return value.replaceAll(/&([^;]*);?/g, (whole, reference: string) => {
       const decoded = decodeReference(reference);
-      return whole.endsWith(";") && decoded !== undefined ? decoded : this.#fail(`${whole} is no reference known here`);
+      return whole.endsWith(";") && decoded !== undefined
+        ? decoded
+        : this.#fail("BadReference", `${whole} is no reference known here`);
     });
   }
 
@@ -170,8 +172,8 @@ class XmlReader {
     return found;
   }
 
-  #fail(says: string): never {
-    throw XmlFailure.at(this.#text, this.#at, says);
+  #fail(subcode: string, says: string): never {
+    throw XmlFailure.at(this.#text, this.#at, says).withSubcode(subcode);
   }
 }
 

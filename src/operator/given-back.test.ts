@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../test/fixtures/messages.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { answerDrains, type GivenBackOptions } from "./given-back.ts";
 
@@ -71,10 +72,10 @@ test.each<Case>([
   const expected = {
     "ends it": [/^ends db uid-1$/],
     "forgets it": [/^patches .*"evacuationNodeName":null/],
-    "tells once": [/cannot be live-migrated.*restart db -n shop/],
+    "tells once": [/restart db -n shop/],
     nothing: [],
   };
-  expect(done).toEqual(expected[given.does].map((text) => expect.stringMatching(text)));
+  expect(done).toEqual(expected[given.does].map((text) => textWith(text)));
   await answerDrains(options, told, 0);
   expect(done).toHaveLength(given.does.endsWith("it") ? 2 : expected[given.does].length);
 });

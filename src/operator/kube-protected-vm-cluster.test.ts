@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { type SplitSitePair } from "../api/split-site-pair.ts";
 import { type Action, type Observed } from "../cluster/core/guest/plan-types.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
@@ -27,7 +28,7 @@ async function deleteRecord(quorum: SplitSitePair["spec"]["quorum"]): Promise<re
 
 test("a guest is not gone before its record is, in a quorum that others still ask", async () => {
   await expect(deleteRecord({ preferred: ["192.0.2.1:7400"], alternate: ["192.0.2.2:7400"] })).rejects.toThrow(
-    "it does not answer",
+    new Error("it does not answer"),
   );
 });
 
@@ -44,6 +45,6 @@ test("no side is replaced by a plan that is older than the agents' last report",
   const cluster = new KubeProtectedVmCluster(options as unknown as KubeClusterOptions);
   const action = { tag: "applyPair", pair: buildPair("node-c") } as Action;
   await expect(cluster.perform(action, { pair: buildPair("node-b", "7") } as Observed)).rejects.toThrow(
-    "reported something new",
+    failureWith("Outdated"),
   );
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseOperatorFlags } from "./operator-flags.ts";
 
@@ -52,16 +53,16 @@ describe("the operator's flags", () => {
   });
 
   test.each([
-    { args: ["--identity=a", "--hook-image=i"], says: "--namespace is missing" },
+    { args: ["--identity=a", "--hook-image=i"], says: "--namespace" },
     { args: [...calm, "--hook-mode=Webhook"], says: "Sidecar, NetworkBinding, Plugin" },
     { args: [...calm, "--ports=9-1"], says: "LOW-HIGH" },
     { args: [...calm, "--metrics=9443"], says: "HOST:PORT" },
     { args: [...calm, "--quorum=q"], says: "HOST:PORT" },
-    { args: [...calm, "--cert=c"], says: "--key is missing" },
-    { args: [...calm, "--guests-namespace=twinrun"], says: "another one" },
+    { args: [...calm, "--cert=c"], says: "--key" },
+    { args: [...calm, "--guests-namespace=twinrun"], says: [] },
     { args: [...calm, "--what"], says: "--what" },
-  ])("$args is refused: $says", ({ args, says }) => {
+  ])("$args is refused", ({ args, says }) => {
     expect(() => parseOperatorFlags(args)).toThrow(FlagFailure);
-    expect(() => parseOperatorFlags(args)).toThrow(says);
+    expect(() => parseOperatorFlags(args)).toThrow(failureWith("BadFlag", says));
   });
 });

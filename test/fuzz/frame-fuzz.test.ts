@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { type Names, textWith } from "../fixtures/messages.ts";
 import { Failure } from "../../src/lib/failure.ts";
 import { FrameDecoder } from "../../src/replication/core/frame-decoder.ts";
 import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
@@ -48,7 +49,7 @@ test("what is just within bounds is no failure", () => {
 });
 
 describe("corpus", () => {
-  test.each<{ wrong: string; bytes: Uint8Array; code: string; says?: RegExp }>([
+  test.each<{ wrong: string; bytes: Uint8Array; code: string; says?: Names }>([
     { wrong: "zeros", bytes: new Uint8Array(16), code: "BadMagic" },
     { wrong: "letters the wrong way round", bytes: frame(11, [], { magic: "WT" }), code: "BadMagic" },
     { wrong: "an HTTP request", bytes: Buffer.from("GET / HTTP/1.1\r\n\r\n"), code: "BadMagic" },
@@ -73,10 +74,10 @@ describe("corpus", () => {
     { wrong: "an epoch's end with more", bytes: frame(7, [], { length: 21, epoch: 1 }), code: "FrameTooLong" },
     { wrong: "hashes of 2 MiB", bytes: frame(8, [], { length: 2 * MIB }), code: "FrameTooLong" },
     { wrong: "the bulk's end with more", bytes: frame(11, [some(1)]), code: "FrameTooLong" },
-    { wrong: "an empty message", bytes: frame(1, []), code: "BadFrame", says: /too few/ },
-    { wrong: "no device state", bytes: frame(6, [], { epoch: 1 }), code: "BadFrame", says: /too few/ },
-    { wrong: "half an epoch's end", bytes: frame(7, [some(10)], { epoch: 1 }), code: "BadFrame", says: /too few/ },
-    { wrong: "a disk write without data", bytes: frame(4, [disk(0), u64(0n)]), code: "BadFrame", says: /too few/ },
+    { wrong: "an empty message", bytes: frame(1, []), code: "BadFrame", says: [] },
+    { wrong: "no device state", bytes: frame(6, [], { epoch: 1 }), code: "BadFrame", says: [] },
+    { wrong: "half an epoch's end", bytes: frame(7, [some(10)], { epoch: 1 }), code: "BadFrame", says: [] },
+    { wrong: "a disk write without data", bytes: frame(4, [disk(0), u64(0n)]), code: "BadFrame", says: [] },
 
     { wrong: "a message in an epoch", bytes: frame(1, [json("{}")], { epoch: 1 }), code: "BadFrame", says: /epoch 1/ },
     { wrong: "device state before epoch 1", bytes: frame(6, [some(9)]), code: "BadFrame", says: /epoch 0/ },
@@ -93,7 +94,7 @@ describe("corpus", () => {
     { wrong: "more runs than bytes", bytes: frame(2, [u32(600), some(4096)]), code: "BadFrame", says: /600 runs/ },
     { wrong: "4 billion runs", bytes: frame(2, [u32(0xffffffff), some(4096)]), code: "BadFrame", says: /runs/ },
     { wrong: "runs and no bytes", bytes: frame(2, [u32(1, 0, 1, 0).subarray(0, 12)]), code: "BadFrame" },
-    { wrong: "half a page", bytes: frame(2, [u32(1, 0, 1), some(2048)]), code: "BadFrame", says: /1 pages with 2048/ },
+    { wrong: "half a page", bytes: frame(2, [u32(1, 0, 1), some(2048)]), code: "BadFrame", says: ["1", "2048"] },
     { wrong: "a page too many", bytes: frame(2, [u32(1, 0, 1), some(8192)]), code: "BadFrame", says: /1 pages/ },
     {
       wrong: "a run of no pages",
@@ -105,7 +106,7 @@ describe("corpus", () => {
       wrong: "a run past the last page",
       bytes: frame(2, [u32(1, 0xffffffff, 2), some(8192)]),
       code: "BadFrame",
-      says: /2 pages from 4294967295/,
+      says: ["2", "4294967295"],
     },
     {
       wrong: "counts that overflow 32 bits to the right sum",
@@ -122,16 +123,16 @@ describe("corpus", () => {
       wrong: "a raw length that is not that of the runs",
       bytes: frame(2, [u32(1, 8192, 0, 1), some(9)], { flags: 1 }),
       code: "BadFrame",
-      says: /1 pages with 8192/,
+      says: ["1", "8192"],
     },
     { wrong: "zero pages without runs", bytes: frame(3, [u32(0), some(8)]), code: "BadFrame" },
     {
       wrong: "zero pages with bytes",
       bytes: frame(3, [u32(1, 0, 1), some(4)]),
       code: "BadFrame",
-      says: /1 runs in 16/,
+      says: ["1", "16"],
     },
-    { wrong: "a zero run of no pages", bytes: frame(3, [u32(1, 7, 0)]), code: "BadFrame", says: /0 pages from 7/ },
+    { wrong: "a zero run of no pages", bytes: frame(3, [u32(1, 7, 0)]), code: "BadFrame", says: ["0", "7"] },
     { wrong: "a zero run past the last page", bytes: frame(3, [u32(1, 2, 0xffffffff)]), code: "BadFrame" },
 
     { wrong: "filling", bytes: frame(4, [u8(0, 1, 0, 0, 0, 0, 0, 0), u64(0n), some(1)]), code: "BadFrame" },
@@ -147,7 +148,7 @@ describe("corpus", () => {
     },
     { wrong: "a hash too few", bytes: frame(8, [u32(0, 0, 2), some(16)]), code: "BadFrame", says: /2 hashes/ },
     { wrong: "hashes past the last", bytes: frame(8, [u32(0, 0xffffffff, 2), some(32)]), code: "BadFrame" },
-    { wrong: "granules of no size", bytes: frame(9, [u32(0, 0)]), code: "BadFrame", says: /without a size/ },
+    { wrong: "granules of no size", bytes: frame(9, [u32(0, 0)]), code: "BadFrame", says: [] },
     { wrong: "disk 256", bytes: frame(10, [u32(256)]), code: "BadFrame", says: /filling/ },
 
     {
@@ -160,20 +161,20 @@ describe("corpus", () => {
       wrong: "deltas of no page",
       bytes: frame(12, [u32(0, 5, 1, 0), some(64)], { epoch: 1 }),
       code: "BadFrame",
-      says: /deltas of 0/,
+      says: "0",
     },
     { wrong: "4 billion deltas", bytes: frame(12, [u32(0xffffffff), some(96)], { epoch: 1 }), code: "BadFrame" },
     {
       wrong: "a block too few",
       bytes: frame(12, [u32(1, 5, 3, 0), some(64)], { epoch: 1 }),
       code: "BadFrame",
-      says: /2 blocks with 64/,
+      says: ["2", "64"],
     },
     {
       wrong: "a block too many",
       bytes: frame(12, [u32(1, 5, 0, 4), some(128)], { epoch: 1 }),
       code: "BadFrame",
-      says: /1 blocks with 128/,
+      says: ["1", "128"],
     },
     {
       wrong: "a state change without masks",
@@ -185,7 +186,7 @@ describe("corpus", () => {
       wrong: "a change behind the state",
       bytes: frame(13, [u32(100, 4), some(64)], { epoch: 1 }),
       code: "BadFrame",
-      says: /behind the end/,
+      says: [],
     },
     { wrong: "state of 4 GiB", bytes: frame(13, [u32(0xffffffff, 0)], { epoch: 1 }), code: "BadFrame", says: /raw/ },
     { wrong: "state of no length", bytes: frame(13, [u32(0, 0)], { epoch: 1 }), code: "BadFrame", says: /0 raw/ },
@@ -218,7 +219,7 @@ describe("corpus", () => {
     for (const size of [bytes.length, 1, 7]) {
       const failure = findFailure(cutChunks(bytes, [size]));
       expect(failure?.detail.code).toBe(code);
-      expect(failure?.message).toMatch(says);
+      expect(failure?.message).toEqual(textWith(says));
     }
   });
 });

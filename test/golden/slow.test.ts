@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse } from "yaml";
+import { textWith } from "../fixtures/messages.ts";
 import { monitoring } from "../../src/api/monitoring.ts";
 import { run } from "../../src/ui/cli/run.ts";
 import { COMPLETE_WORD } from "../../src/ui/cli/shell/completion.ts";
@@ -99,12 +100,12 @@ test("the lines that a guest without probes is offered are a spec that the API t
 
 test("the figures of a quiet guest may be minutes old; older ones are stale, and nothing is offered on their word", async () => {
   clock.mockReturnValue(nowMs + 10 * 60_000);
-  expect(await type("slow cache")).toMatch(/^In time: [^]*Measured 10m ago/);
+  expect(await type("slow cache")).toEqual(textWith("10m"));
   clock.mockReturnValue(nowMs + 60 * 60_000);
   const shown = await type("slow orders-db");
-  expect(shown).toContain("Stale: The figures of orders-db are 60m old, and said then: slow.");
+  expect(shown).toEqual(textWith("Stale", "orders-db", "60m"));
   expect(shown).not.toContain("switchover");
-  expect(await type("slow")).not.toContain("In time");
+  expect(await type("slow")).toEqual(textWith("Stale"));
 });
 
 test("a cycle that nothing leads to is drawn, and each dependency once", async () => {

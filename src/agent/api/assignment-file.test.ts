@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 import { parseAssignments } from "./assignment-file.ts";
 import { InputFailure } from "../../api/checked-input.ts";
@@ -47,35 +48,35 @@ test.each([
   expect(parsed?.failover).toEqual({ detectionTimeoutMs: ms });
 });
 
-test.each<{ when: string; guest?: object; file?: unknown; says: RegExp }>([
+test.each<{ when: string; guest?: object; file?: unknown; says: Names }>([
   {
     when: "a field is missing",
     guest: { port: undefined },
-    says: /^ {2}guests\[0\]\.port: must be the port .* 1 to 65535, found nothing$/m,
+    says: ["guests[0].port", "1", "65535"],
   },
-  { when: "a port is too great", guest: { port: 70_000 }, says: /guests\[0\]\.port: must be .*, found 70000$/m },
-  { when: "a field is misspelt", guest: { disk: [] }, says: /guests\[0\]\.disk: no such field; remove it or correct/ },
+  { when: "a port is too great", guest: { port: 70_000 }, says: ["guests[0].port", "70000"] },
+  { when: "a field is misspelt", guest: { disk: [] }, says: "guests[0].disk" },
   {
     when: "a list is a text",
     guest: { links: "direct" },
-    says: /guests\[0\]\.links: must be the list of replication links/,
+    says: "guests[0].links",
   },
-  { when: "there is no link", guest: { links: [] }, says: /at least one replication link/ },
+  { when: "there is no link", guest: { links: [] }, says: "guests[0].links" },
   {
     when: "a link lacks its host",
     guest: { links: [{ name: "a", localHost: "x" }] },
-    says: /links\[0\]\.peerHost: must be the address/,
+    says: "links[0].peerHost",
   },
-  { when: "a name is bad", guest: { guest: "Web/1" }, says: /guests\[0\]\.guest: must be the name .* found "Web\/1"/ },
+  { when: "a name is bad", guest: { guest: "Web/1" }, says: ["guests[0].guest", '"Web/1"'] },
   {
     when: "a disk path is relative",
     guest: { disks: [{ id: "a", path: "x.raw" }] },
-    says: /disks\[0\]\.path: must be .*absolute path/,
+    says: "disks[0].path",
   },
   {
     when: "the args hold -incoming",
     guest: { qemu: { ...calm.qemu, args: ["-incoming", "defer"] } },
-    says: /qemu\.args\[0\]: remove -incoming: the agent adds it/,
+    says: ["qemu.args[0]", "-incoming"],
   },
   {
     when: "the args hold --daemonize",
@@ -85,72 +86,72 @@ test.each<{ when: string; guest?: object; file?: unknown; says: RegExp }>([
   {
     when: "a field of the contract is misspelt",
     guest: { checkpoint: { maxLatencyMs: 9 } },
-    says: /checkpoint\.maxLatencyMs: no such field; remove it or correct/,
+    says: "checkpoint.maxLatencyMs",
   },
   {
     when: "the intervals cross",
     guest: { checkpoint: { minIntervalMs: 9, maxIntervalMs: 8 } },
-    says: /checkpoint\.minIntervalMs: must not be greater/,
+    says: "checkpoint.minIntervalMs",
   },
   {
     when: "two disks are one",
     guest: { disks: [1, 2].map((n) => ({ id: `d${n}`, path: "/d" })) },
-    says: /disks\[1\]\.path: \/d stands here twice/,
+    says: ["disks[1].path", "/d"],
   },
   {
     when: "two guests share a port",
     file: { guests: [calm, { ...calm, guest: "mail" }] },
-    says: /guests\[1\]\.port: 7100 stands here twice/,
+    says: ["guests[1].port", "7100"],
   },
   {
     when: "a guest is named like a socket",
     guest: { guest: "agent.sock" },
-    says: /guests\[0\]\.guest: must not end in \.sock/,
+    says: "guests[0].guest",
   },
   {
     when: "the mode is unknown",
     guest: { mode: "Fast" },
-    says: /guests\[0\]\.mode: must be the level of availability, FaultTolerant or HighAvailability, found "Fast"/,
+    says: ["guests[0].mode", "FaultTolerant", "HighAvailability", '"Fast"'],
   },
   {
     when: "the vault has no port",
     guest: { recovery: { ...recovery, vault: "vault.example.org" } },
-    says: /recovery\.vault: must be the vault's HOST:PORT, such as/,
+    says: ["recovery.vault", "HOST:PORT"],
   },
   {
     when: "there is no certificate for the vault",
     guest: { recovery: { ...recovery, tls: undefined } },
-    says: /recovery\.tls: must be an object with certPath, keyPath and caPath/,
+    says: ["recovery.tls", "certPath", "keyPath", "caPath"],
   },
   {
     when: "the objective is a duration",
     guest: { recovery: { ...recovery, objectiveSeconds: "1m" } },
-    says: /recovery\.objectiveSeconds: must be the greatest age .* from 5 to 86400, found "1m"/,
+    says: ["recovery.objectiveSeconds", "5", "86400", '"1m"'],
   },
   {
     when: "an hour is none",
     guest: { recovery: { ...recovery, bandwidth: { hours: [{ from: "8:00", to: "24:00", mibPerSecond: 1 }] } } },
-    says: /bandwidth\.hours\[0\]\.from: must be the time .* such as "08:00"/,
+    says: ["bandwidth.hours[0].from", '"08:00"'],
   },
   {
     when: "there is nothing to recover",
     guest: { disks: [], recovery },
-    says: /recovery: has nothing to keep: the guest has no disks/,
+    says: "recovery",
   },
   {
     when: "the file is empty",
     file: null,
-    says: /\(whole file\): must be an object with the field guests, found null/,
+    says: ["guests", "null"],
   },
 ])("$when => a line that names it", ({ guest, file, says }) => {
   const parse = (): unknown =>
     parseAssignments(file === undefined ? { guests: [{ ...calm, ...guest }] } : file, "a.yaml");
   expect(parse).toThrow(InputFailure);
-  expect(parse).toThrow(says);
+  expect(parse).toThrow(failureWith("InputInvalid", says));
 });
 
 test("all mistakes are told at once", () => {
   const parse = (): unknown =>
     parseAssignments({ guests: [{ ...calm, port: 0, tracker: "magic" }], more: 1 }, "a.yaml");
-  expect(parse).toThrow(/a\.yaml has 3 mistakes/);
+  expect(parse).toThrow(failureWith("InputInvalid", "a.yaml", "3"));
 });

@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair, buildSide } from "../../../test/fixtures/cluster/resources.ts";
@@ -109,7 +110,7 @@ test("a pair that cannot be used is told of, keeps its last good version, and di
   watch.give(pair("web"), mail);
   watch.give(pair("web", { port: "x" }), pair("mail", { port: 7_509 }));
   expect(heard.last.map(({ guest, port }) => `${guest} ${port}`)).toEqual(["web 7500", "mail 7509"]);
-  expect(heard.problems.at(-1)).toMatch(/twinrun\/web.*port.*last good version/s);
+  expect(heard.problems.at(-1)).toEqual(textWith("twinrun/web", "port"));
   watch.give(pair("web"), mail);
   expect(heard.problems.at(-1)).toBeUndefined();
 });
@@ -126,7 +127,7 @@ test("of two pairs that want the same port the first one has it", () => {
   const { watch, heard } = open();
   watch.give(pair("web"), pair("shop"));
   expect(heard.sets.at(-1)).toEqual(["web"]);
-  expect(heard.problems.at(-1)).toMatch(/twinrun\/shop has the port of twinrun\/web/);
+  expect(heard.problems.at(-1)).toEqual(textWith("twinrun/shop", "twinrun/web"));
 });
 
 test("an agent that starts while the API server is away uses what it knew last, after a while", () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 import { listAssignmentProblems, planAssignmentChange } from "./assignment-change.ts";
@@ -78,8 +79,8 @@ test.each<Case>([
 
 test("a peer that is this node and a first primary that is a stranger are named", () => {
   expect(listAssignmentProblems([web, mail], "host-a")).toEqual([]);
-  expect(listAssignmentProblems([web], "host-b").join()).toMatch(/peerNode is this node, host-b/);
-  expect(listAssignmentProblems([buildAssignment({ firstPrimary: "host-x" })], "host-a").join()).toMatch(
-    /firstPrimary is host-x/,
+  expect(listAssignmentProblems([web], "host-b").join()).toEqual(textWith("peerNode", "host-b"));
+  expect(listAssignmentProblems([buildAssignment({ firstPrimary: "host-x" })], "host-a").join()).toEqual(
+    textWith("firstPrimary", "host-x"),
   );
 });

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { CertificateDirectory } from "../../platform/net/certificate-directory.ts";
 import { makeAuthority, makeCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
@@ -41,7 +42,7 @@ test("with a certificate on the disk a node needs neither API server nor operato
   const credentials = await TlsCredentials.open(certificate.files);
   expect(credentials.identity).toEqual({ service: "node", name: "node-1" });
   credentials.close();
-  await expect(certificate.check()).rejects.toThrow("the API server is away");
+  await expect(certificate.check()).rejects.toThrow(failureWith("Error", "the API server is away"));
   (await TlsCredentials.open(certificate.files)).close();
 });
 

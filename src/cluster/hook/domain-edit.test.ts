@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { type DomainEditRequest, DomainFailure, planDomainEdit } from "./domain-edit.ts";
 import { type DomainObstacle } from "./domain-obstacles.ts";
 
@@ -155,32 +156,32 @@ describe("refusals", () => {
   };
   const ephemeral = overlay("/var/run/kubevirt-private/vmi-disks/data/disk.img");
 
-  test.each<[xml: string, code: DomainObstacle["code"], says: string]>([
+  test.each<[xml: string, code: DomainObstacle["code"], says: Names]>([
     [domain("<launchSecurity type='sev'/>"), "MemoryEncrypted", "launchSecurity"],
     [domain("", "<interface type='vhostuser'/>"), "DeviceWritesMemoryFromOutside", "interface (vhostuser)"],
     [domain("", "<interface type='vdpa'/>"), "DeviceWritesMemoryFromOutside", "masquerade"],
-    [domain("", "<interface type='hostdev'/>"), "DeviceIsOfTheHost", "interface is hardware"],
-    [domain("", "<interface type='user'/>"), "OutputCannotBeHeld", "no tap"],
-    [domain("", "<interface type='direct'/>"), "OutputCannotBeHeld", "no tap"],
+    [domain("", "<interface type='hostdev'/>"), "DeviceIsOfTheHost", []],
+    [domain("", "<interface type='user'/>"), "OutputCannotBeHeld", []],
+    [domain("", "<interface type='direct'/>"), "OutputCannotBeHeld", []],
     [domain("", "<filesystem type='mount'/>"), "DeviceWritesMemoryFromOutside", "virtiofsd"],
-    [domain("", "<hostdev mode='subsystem'/>"), "DeviceIsOfTheHost", "remove it"],
+    [domain("", "<hostdev mode='subsystem'/>"), "DeviceIsOfTheHost", []],
     [domain("", "<vsock/>"), "DeviceWritesMemoryFromOutside", "vsock"],
     [domain("", "<shmem name='a'/>"), "DeviceWritesMemoryFromOutside", "shmem"],
-    [domain("", "<tpm model='tpm-crb'/>"), "DeviceStateIsElsewhere", "remove the TPM"],
+    [domain("", "<tpm model='tpm-crb'/>"), "DeviceStateIsElsewhere", "TPM"],
     [domain("", "<memory model='virtio-mem'/>"), "MemoryHotplug", "maxGuest"],
     [domain("", "<video><driver name='vhostuser'/></video>"), "DeviceWritesMemoryFromOutside", "video"],
-    [domain("", disk("type='vhostuser'")), "DeviceWritesMemoryFromOutside", "disk data"],
-    [domain("", disk("device='lun'")), "DeviceIsOfTheHost", "disk data"],
-    [domain("", disk("", "<shareable/>")), "DiskIsShared", "disk data"],
-    [domain("", disk("", "<driver type='qcow2'/>")), "DiskNotRaw", "disk data is qcow2"],
-    [domain("", ephemeral), "DiskNotRaw", "disk data is qcow2"],
+    [domain("", disk("type='vhostuser'")), "DeviceWritesMemoryFromOutside", "data"],
+    [domain("", disk("device='lun'")), "DeviceIsOfTheHost", "data"],
+    [domain("", disk("", "<shareable/>")), "DiskIsShared", "data"],
+    [domain("", disk("", "<driver type='qcow2'/>")), "DiskNotRaw", ["data", "qcow2"]],
+    [domain("", ephemeral), "DiskNotRaw", ["data", "qcow2"]],
   ])("%s", (xml, code, says) => {
     expect(() => edit(xml)).toThrow(
       expect.objectContaining({
         detail: { code: "DomainNotProtectable", obstacles: [expect.objectContaining({ code })] },
       }),
     );
-    expect(() => edit(xml)).toThrow(says);
+    expect(() => edit(xml)).toThrow(failureWith("DomainNotProtectable", says));
   });
 
   test("everything that is in the way is told at once", () => {
@@ -201,6 +202,6 @@ describe("refusals", () => {
   });
 
   test("another document is no domain", () => {
-    expect(() => edit("<network/>")).toThrow("a libvirt domain was expected");
+    expect(() => edit("<network/>")).toThrow(failureWith("NoDomain", "<network>"));
   });
 });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   decodeOnDefineDomainParams,
   encodeInfoResult,
@@ -36,16 +37,16 @@ describe("decoding", () => {
   });
 
   test.each([
-    ["a missing field", domain, "vmi is missing"],
-    ["an empty message", Buffer.alloc(0), "domainXML is missing"],
-    ["a field that goes beyond the end", hex("0a05 3c"), "4 bytes beyond the end"],
-    ["a key that does not end", hex("ff"), "does not end"],
-    ["a number of eleven bytes", hex("18 ffffffffffffffffffffff01"), "does not end"],
-    ["a group", hex("0b"), "wire type 3"],
-    ["the field 0", hex("0200"), "field 0"],
-    ["what is not UTF-8", Buffer.concat([hex("0a01 ff"), vmi]), "domainXML is not UTF-8"],
+    ["a missing field", domain, ["MessageMalformed", "vmi"]],
+    ["an empty message", Buffer.alloc(0), ["MessageMalformed", "domainXML"]],
+    ["a field that goes beyond the end", hex("0a05 3c"), ["MessageMalformed", "4"]],
+    ["a key that does not end", hex("ff"), "MessageMalformed/TruncatedVarint"],
+    ["a number of eleven bytes", hex("18 ffffffffffffffffffffff01"), "MessageMalformed/TruncatedVarint"],
+    ["a group", hex("0b"), ["MessageMalformed", "3"]],
+    ["the field 0", hex("0200"), ["MessageMalformed", "field 0"]],
+    ["what is not UTF-8", Buffer.concat([hex("0a01 ff"), vmi]), ["MessageMalformed", "domainXML", "UTF-8"]],
   ])("%s is refused", (_, bytes, says) => {
-    expect(() => decodeOnDefineDomainParams(bytes)).toThrow(says);
+    expect(() => decodeOnDefineDomainParams(bytes)).toThrow(failureWith(says));
   });
 
   test("what is encoded is decoded; garbage makes nothing but a MessageFailure", () => {

@@ -103,7 +103,7 @@ function decodeFields(bytes: Buffer, message: string): ReadonlyMap<number, Buffe
   const readVarint = (): number => {
     const [value, length] = decodeVarint(bytes, at) ?? [];
     if (value === undefined || length === undefined) {
-      throw malformed(message, `the number at byte ${at} does not end`);
+      throw malformed(message, `the number at byte ${at} does not end`).withSubcode("TruncatedVarint");
     }
     at += length;
     return value;

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { aVmi } from "../../../test/fixtures/cluster/hooked-vmi.ts";
 import { parseVmi } from "./hooked-vmi.ts";
 
@@ -12,16 +13,11 @@ test("a migration that is over is no obstacle", () => {
 });
 
 test.each([
-  ["no JSON", "{", "VmiMalformed", "no JSON"],
-  ["no object", "null", "AnnotationInvalid", "it is missing"],
-  ["no guest", aVmi({ guest: undefined }), "AnnotationInvalid", "twinrun.dev/guest must name the guest"],
-  ["a guest that is a path", aVmi({ guest: "../web" }), "AnnotationInvalid", 'it is "../web"'],
-  [
-    "no shape",
-    aVmi({ startedAs: undefined }),
-    "AnnotationInvalid",
-    "twinrun.dev/started-as must be primary or standby",
-  ],
+  ["no JSON", "{", "VmiMalformed", "JSON"],
+  ["no object", "null", "AnnotationInvalid", []],
+  ["no guest", aVmi({ guest: undefined }), "AnnotationInvalid", "twinrun.dev/guest"],
+  ["a guest that is a path", aVmi({ guest: "../web" }), "AnnotationInvalid", '"../web"'],
+  ["no shape", aVmi({ startedAs: undefined }), "AnnotationInvalid", ["twinrun.dev/started-as", "primary", "standby"]],
   [
     "a VMI that KubeVirt may resume",
     aVmi({ startStrategy: undefined }),
@@ -30,10 +26,10 @@ test.each([
   ],
   ["a machine that is none", aVmi({ runningMachine: "{}" }), "AnnotationInvalid", "twinrun.dev/running-machine: "],
   ["no node", aVmi({ node: undefined }), "NodeUnknown", "status.nodeName"],
-  ["a live migration", aVmi({ migrationState: { targetNode: "node-b" } }), "Migrating", "restart it first"],
+  ["a live migration", aVmi({ migrationState: { targetNode: "node-b" } }), "Migrating", []],
 ])("%s is refused", (_, json, code, says) => {
   expect(() => parseVmi(json)).toThrow(
     expect.objectContaining({ detail: expect.objectContaining({ code }) as object }),
   );
-  expect(() => parseVmi(json)).toThrow(says);
+  expect(() => parseVmi(json)).toThrow(failureWith(code, says));
 });

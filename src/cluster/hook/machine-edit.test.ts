@@ -4,6 +4,7 @@
  */
 import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { describeRunningMachine, parseRunningMachine } from "../../api/running-machine.ts";
 import { planDomainEdit } from "./domain-edit.ts";
 
@@ -48,20 +49,12 @@ test("ports that KubeVirt hands back changed become what they are in the guest",
 });
 
 test.each([
-  ["a disk less", second.replace("ua-extra", "ua-other"), "only the guest has disk (extra, disk, virtio)"],
-  [
-    "a disk on another bus",
-    second.replace('bus="scsi"', 'bus="sata"'),
-    "only this instance has disk (logs, disk, sata)",
-  ],
-  [
-    "another network card",
-    withDevices("<interface type='ethernet'><alias name='ua-lan'/></interface>"),
-    "only this instance has interface (lan)",
-  ],
-  ["less memory", second.replace("268435456", "134217728"), "the guest has 256 MiB of memory and this instance 128"],
-  ["fewer processors", second.replace('"1" enabled="yes"', '"1" enabled="no"'), "2 processors and this instance 1"],
+  ["a disk less", second.replace("ua-extra", "ua-other"), "extra, disk, virtio"],
+  ["a disk on another bus", second.replace('bus="scsi"', 'bus="sata"'), "logs, disk, sata"],
+  ["another network card", withDevices("<interface type='ethernet'><alias name='ua-lan'/></interface>"), "lan"],
+  ["less memory", second.replace("268435456", "134217728"), ["256 MiB", "128"]],
+  ["fewer processors", second.replace('"1" enabled="yes"', '"1" enabled="no"'), ["2", "1"]],
 ])("an instance with %s is refused", (_, xml, says) => {
-  expect(() => edit(xml)).toThrow(says);
-  expect(() => edit(xml)).toThrow("restart the guest");
+  expect(() => edit(xml)).toThrow(failureWith("MachineDiffers", says));
+  expect(() => edit(xml)).toThrow(failureWith("MachineDiffers"));
 });

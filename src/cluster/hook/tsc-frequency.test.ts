@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { aVmi } from "../../../test/fixtures/cluster/hooked-vmi.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { planDomainEdit } from "./domain-edit.ts";
@@ -21,5 +22,5 @@ test.each(["", "<clock offset='utc'/>", "<clock offset='utc'><timer name='tsc' f
 );
 
 test.each(["", "0", "2.1GHz", "2099998000,vmx=on"])("%j is refused", (frequency) => {
-  expect(() => edit("<domain/>", frequency)).toThrow("twinrun.dev/tsc-frequency must be a frequency in Hz");
+  expect(() => edit("<domain/>", frequency)).toThrow(failureWith("AnnotationInvalid", "twinrun.dev/tsc-frequency"));
 });

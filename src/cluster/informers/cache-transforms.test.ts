@@ -1,5 +1,6 @@
 /** Objects as the API server gives them, and what plans make of the operator's copies. */
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { type PairView } from "../core/guest/pair-view.ts";
 import { findStartFailure } from "../core/sides/start-failure.ts";
 import { planThaw } from "../core/sides/thaw.ts";
@@ -32,7 +33,7 @@ const terminated = {
 };
 
 test.each([
-  { when: "an image volume is missing", state: { terminated }, says: /StartError: exec .*no such file$/ },
+  { when: "an image volume is missing", state: { terminated }, says: ["StartError: exec", "no such file"] },
   {
     when: "an image cannot be had",
     state: { waiting: { reason: "ImagePullBackOff", message: 'Back-off pulling image "a"' } },
@@ -48,7 +49,7 @@ test.each([
     status: { initContainerStatuses: [{ name: "container-disk-binary", state }] },
   } as Given;
   const failure = findStartFailure([keepLauncher(pod)], keepVmi(instance));
-  expect(failure?.message).toEqual(says === undefined ? undefined : expect.stringMatching(says));
+  expect(failure?.message).toEqual(says === undefined ? undefined : textWith(says));
   expect(findStartFailure([keepLauncher(pod)], { ...instance, metadata: { name: "other", uid: "uid-2" } })).toBe(
     undefined,
   );

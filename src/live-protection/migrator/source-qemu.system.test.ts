@@ -1,6 +1,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { type GuestProcess } from "../../platform/memory/guest-process.ts";
 import { SourceQemu } from "./source-qemu.ts";
 
@@ -10,5 +11,5 @@ test("a QEMU's process shows its arguments, and that it has no KVM", async () =>
   const qemu = new SourceQemu({ pid: child.pid } as GuestProcess, { namespace: "shop", name: "web" });
   const blockers = qemu.findBlockers({ major: 8, minor: 2 });
   child.stdin.end();
-  expect(blockers).toEqual([expect.stringContaining("8.2 without KVM"), expect.stringContaining("send-configuration")]);
+  expect(blockers).toEqual([textWith("8.2", "KVM"), expect.stringContaining("send-configuration")]);
 });

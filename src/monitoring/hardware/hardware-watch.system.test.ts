@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { HardwareWatch, type HardwareWatchOptions } from "./hardware-watch.ts";
 
@@ -136,7 +137,7 @@ describe("disks", () => {
     expect(await look(watch, HOUR_MS)).toEqual([`${part} DiskWearing`]);
     answer = ata(true, { 5: 4, 187: 4 });
     expect(await look(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
-    expect(watch.faults[0]?.message).toContain("serial number Z1");
+    expect(watch.faults[0]?.message).toEqual(textWith("Z1"));
     answer = JSON.stringify({ smartctl: { exit_status: 2 } });
     expect(await lookAfterCalm(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
     expect(watch.readStatus().sources["disks"]).toEqual({ measured: 0, notMeasured: 1 });
@@ -233,15 +234,15 @@ describe("disks", () => {
   });
 
   test.each([
-    [{ "dev-sda1/state": "faulty" }, "RaidExhausted", "faulty: sda1 on disk/sda@Slot_04"],
-    [{ "dev-sda1/state": "faulty", sync_action: "recover" }, "RaidDegraded", "is being rebuilt"],
-    [{ "dev-sda1/state": "faulty", level: "raid6", raid_disks: 6 }, "RaidDegraded", "lacks 1 of 6"],
-    [{}, "RaidDegraded", "lacks 1 of 2"],
+    [{ "dev-sda1/state": "faulty" }, "RaidExhausted", ["sda1", "disk/sda@Slot_04"]],
+    [{ "dev-sda1/state": "faulty", sync_action: "recover" }, "RaidDegraded", []],
+    [{ "dev-sda1/state": "faulty", level: "raid6", raid_disks: 6 }, "RaidDegraded", ["1", "6"]],
+    [{}, "RaidDegraded", ["1", "2"]],
   ])("an array that lacks a member at the start, with %j", async (files, code, says) => {
     put("block/md0/md", { ...array, degraded: 1, ...files });
     const watch = open();
     expect(await look(watch)).toEqual([`raid/md0 ${code}`]);
-    expect(watch.faults[0]?.message).toContain(says);
+    expect(watch.faults[0]?.message).toEqual(textWith(says));
   });
 });
 

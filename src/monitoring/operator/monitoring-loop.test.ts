@@ -1,6 +1,7 @@
 /** The leader's rounds with played probers and agents; prober-controller.test.ts has their pods. */
 import { afterEach, expect, test } from "@jest/globals";
 import { setImmediate as settle } from "node:timers/promises";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { PlayedMonitoring } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
 import { type ShopWish } from "../../../test/fixtures/monitoring/probed-shop.ts";
 import { Random } from "../../lib/random.ts";
@@ -50,7 +51,7 @@ test("a paused guest costs nothing", async () => {
   world.calls.length = 0;
   await world.pass(30);
   expect([listAddresses("shop/node-b"), world.calls.filter((call) => call.includes("agent"))]).toEqual([idle, []]);
-  expect(world.read()?.probes).toMatchObject([{ state: "Unknown", trouble: "the guest is paused" }]);
+  expect(world.read()?.probes).toMatchObject([{ state: "Unknown", trouble: textWith() }]);
 });
 
 test("the address outlasts a takeover together with a change of leader", async () => {
@@ -68,7 +69,7 @@ test("the prober on the guest's own node stands in, without a path, until the ot
     prober.node === "node-b" ? Promise.reject(new Error("timed out")) : meddle(prober, answer);
   await world.pass(10);
   expect(listAddresses("shop/node-a")).toEqual({ targets: ["192.0.2.10:80"], paths: [] });
-  expect(world.rounds.get("shop/web")?.changes).toEqual(["the probes began to come from node-a"]);
+  expect(world.rounds.get("shop/web")?.changes).toEqual([textWith("node-a")]);
   world.meddle = meddle;
   await world.pass(10);
   expect([listAddresses("shop/node-a"), world.events]).toEqual([idle, []]);
@@ -85,9 +86,7 @@ test("a prober that hangs or talks nonsense holds up no guest of another namespa
   late.resolve("marked-nonsense");
   await collecting;
   await world.pass(30);
-  expect(world.read()?.probes).toMatchObject([
-    { state: "Unknown", trouble: expect.stringContaining("not that of a prober") },
-  ]);
+  expect(world.read()?.probes).toMatchObject([{ state: "Unknown", trouble: textWith() }]);
   expect(world.read("bank/web")?.probes).toMatchObject([{ state: "Met" }]);
 });
 
@@ -96,13 +95,13 @@ test("a slowdown has one Warning and one Normal event, also when the leader chan
   world.latencyMs = () => 300;
   await world.pass(60);
   const { since, says } = world.read()?.slowdown ?? {};
-  expect(says).toContain("instead of 20");
+  expect(says).toEqual(textWith("20"));
   await world.changeLeader();
   await world.pass(60);
   world.latencyMs = () => 20;
   await world.pass(120);
   expect(listReasons()).toEqual(["Warning ServiceSlow", "Normal SlowdownEnded"]);
-  expect(world.events[0]?.message).toContain("instead of 20");
+  expect(world.events[0]?.message).toEqual(textWith("20"));
   expect(world.read()?.slowdown).toMatchObject({ since, until: expect.any(String) });
   const times = world.writes.map(({ at }) => Date.parse(at));
   expect(Math.min(...times.slice(1).map((ms, index) => ms - (times[index] ?? 0)))).toBeGreaterThanOrEqual(10_000);
@@ -112,9 +111,7 @@ test("a probe that fails has an event, and so has its recovery", async () => {
   await begin({});
   world.latencyMs = () => Infinity;
   await world.pass(30);
-  expect(world.read()?.probes).toMatchObject([
-    { state: "Failing", trouble: expect.stringContaining("port 80 is closed") },
-  ]);
+  expect(world.read()?.probes).toMatchObject([{ state: "Failing", trouble: textWith("80") }]);
   world.latencyMs = () => 20;
   await world.pass(400);
   expect(listReasons()).toEqual(["Warning ProbeFailed", "Normal ProbeRecovered"]);
@@ -138,12 +135,12 @@ test("a round has the findings of the same round for dependencies, the Services'
   await world.pass(5);
   const round = world.rounds.get("shop/web");
   expect(Date.parse(round?.dependencies["zebra"]?.at ?? "")).toBe(round?.atMs);
-  expect(round?.changes).toEqual(["the spec was edited"]);
+  expect(round?.changes).toEqual([textWith()]);
   expect(listAddresses("shop/node-b")).toMatchObject({ targets: expect.arrayContaining(["10.96.0.9:443"]) });
   expect(world.read()?.dependencies).toMatchObject([
     { name: "zebra", state: "Met" },
     { name: "gone", state: "Unknown" },
     { name: "payments", state: "Met" },
-    { name: "none", state: "Unknown", trouble: expect.stringContaining("there is no Service none") },
+    { name: "none", state: "Unknown", trouble: textWith("Service none") },
   ]);
 });

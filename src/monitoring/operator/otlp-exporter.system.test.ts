@@ -6,6 +6,7 @@ import { type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
+import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
 import {
   buildAnswer,
@@ -82,12 +83,12 @@ test("a failure has its error.type, and a removed probe or guest has no points",
 });
 
 test.each([
-  [{ otlp: "collector:4318" }, "--otlp is no URL"],
-  [{ otlp: "https://me:SECRET@collector" }, "--otlp must not hold a user or password"],
+  [{ otlp: "collector:4318" }, ["--otlp", "URL"]],
+  [{ otlp: "https://me:SECRET@collector" }, "--otlp"],
   [{ otlp: "http://collector", "otlp-ca": "/ca.crt" }, "--otlp-ca needs"],
-  [{ "otlp-headers": "/headers" }, "--otlp is missing"],
+  [{ "otlp-headers": "/headers" }, "--otlp"],
 ])("the flags %j are refused", (values, says) => {
-  expect(() => parseOtlpFlags(values)).toThrow(says);
+  expect(() => parseOtlpFlags(values)).toThrow(failureWith("BadFlag", says));
 });
 
 const cleanups: (() => void)[] = [];
@@ -154,5 +155,5 @@ test("a receiver that hangs, fails or rejects points costs one line of the log a
   await next();
   expect(listPoints(taken.body)).toMatchObject([{ count: "2" }]);
   expect(metrics.write()).toContain('total{result="taken"} 1\ntwinrun_otlp_exports_total{result="failed"} 3\n');
-  expect(warnings).toEqual([expect.stringMatching(/^the export by OTLP fails: http:..127.0.0.1:\d+ does not take it/)]);
+  expect(warnings).toEqual([textWith("OTLP", "http://127.0.0.1:", varying(/\(.*\)/))]);
 });

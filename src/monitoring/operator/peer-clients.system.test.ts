@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { type ReadyProber } from "../core/probing/round-plan.ts";
 import { keyOf, type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
@@ -57,7 +58,7 @@ function openCredentials(secret: SecretObject): Promise<TlsCredentials> {
 beforeAll(async () => {
   await keeper.keep([{ secret: "operator", identity: { service: "operator", name: "twinrun" } }]);
   await keeper.keepLeaf(ownedBy("first"));
-}, 60_000);
+});
 
 afterAll(() => {
   rmSync(directory, { recursive: true });
@@ -77,9 +78,9 @@ test("a prober gets the orders of its own namespace, and no others", async () =>
     peers.askProber({ namespace, host: "127.0.0.1" } as ReadyProber, { targets: [], paths: [] });
   try {
     expect(await ask("shop")).toMatchObject({ targets: [], paths: [] });
-    await expect(ask("bank")).rejects.toThrow("expected twinrun://prober/bank");
+    await expect(ask("bank")).rejects.toThrow(failureWith("WrongCertificate", "twinrun://prober/bank"));
     await expect(peers.askAgent({ node: "shop", host: "127.0.0.1" }, [])).rejects.toThrow(
-      "expected twinrun://node/shop",
+      failureWith("WrongCertificate", "twinrun://node/shop"),
     );
   } finally {
     [peers, prober, credentials, own].forEach((each) => {
@@ -87,7 +88,7 @@ test("a prober gets the orders of its own namespace, and no others", async () =>
     });
     await server.close();
   }
-}, 60_000);
+});
 
 test("the certificate stays for other owners, and is renewed in time", async () => {
   const { data } = findSecret();
@@ -96,4 +97,4 @@ test("the certificate stays for other owners, and is renewed in time", async () 
   aheadMs = 61 * DAY_MS;
   await keeper.keepLeaf(ownedBy("second"));
   expect(findSecret().data?.["tls.crt"]).not.toBe(data?.["tls.crt"]);
-}, 60_000);
+});

@@ -1,5 +1,6 @@
 /** The probers' pods on a played cluster, and what the status says when they do not run. */
 import { afterEach, expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { nodeOfPod, PlayedMonitoring, startPod } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
 import { buildShopNode } from "../../../test/fixtures/monitoring/probed-shop.ts";
 import { type Json } from "../../lib/json-merge.ts";
@@ -73,7 +74,7 @@ test("a refusal is told with the server's words, tried less and less often, and 
   world = new PlayedMonitoring({});
   world.refusal = "exceeded quota: small, requested: pods=1";
   await world.pass(900);
-  expect(readTrouble()).toMatch(/prober on node-b cannot be made; let the quota .*: exceeded quota: small/);
+  expect(readTrouble()).toEqual(textWith("node-b", "exceeded quota: small"));
   expect(countCalls("create Pod")).toBeLessThanOrEqual(2 * 8);
   world.refusal = undefined;
   await world.pass(330);
@@ -86,8 +87,8 @@ test("a pod that the kubelet turns away is told, and is made anew less and less 
     status: { phase: "Failed", reason: "OutOfmemory", message: "Node didn't have enough resource" },
   });
   await world.pass(900);
-  expect(readTrouble()).toMatch(
-    /does not run; see kubectl describe pod twinrun-prober-\w+ -n shop: OutOfmemory: Node didn't/,
+  expect(readTrouble()).toEqual(
+    textWith("kubectl describe pod twinrun-prober-", "-n shop", "OutOfmemory: Node didn't"),
   );
   expect(countCalls("create Pod")).toBeGreaterThan(2);
   expect(countCalls("create Pod")).toBeLessThanOrEqual(2 * 8);
@@ -95,7 +96,7 @@ test("a pod that the kubelet turns away is told, and is made anew less and less 
 
 const withContainer = (container: Json) => (): Json => ({ status: { containerStatuses: [container] } });
 
-test.each<[string, PlayedMonitoring["kubelet"], RegExp]>([
+test.each<[string, PlayedMonitoring["kubelet"], Names]>([
   [
     "its image cannot be had",
     withContainer({ state: { waiting: { reason: "ImagePullBackOff", message: "no such image" } } }),
@@ -112,18 +113,14 @@ test.each<[string, PlayedMonitoring["kubelet"], RegExp]>([
   [
     "its network is not set up",
     withContainer({ state: { waiting: { reason: "ContainerCreating" } } }),
-    /not ready yet; .* attachment shop\/lan exists .* see kubectl/,
+    ["shop/lan", "kubectl"],
   ],
-  [
-    "the network gives it no address",
-    (pod) => startPod(pod, []),
-    /no address in network shop\/lan: .*network.attachment$/,
-  ],
+  ["the network gives it no address", (pod) => startPod(pod, []), ["shop/lan", "network.attachment"]],
 ])("a prober stays, and the status says why nothing is measured, when %s", async (_when, kubelet, says) => {
   world = new PlayedMonitoring({});
   world.kubelet = kubelet;
   await world.pass(120);
-  expect([readTrouble(), countCalls("create Pod"), world.orders.size]).toEqual([expect.stringMatching(says), 2, 0]);
+  expect([readTrouble(), countCalls("create Pod"), world.orders.size]).toEqual([textWith(says), 2, 0]);
 });
 
 test("a drained node gets its prober back when it is uncordoned, and the guest is probed meanwhile", async () => {

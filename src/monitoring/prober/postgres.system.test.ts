@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { createSecret, outline, type Probing, startProbing } from "../../../test/fixtures/monitoring/probing.ts";
@@ -87,9 +88,9 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
   });
 
   test.each([
-    [{ database: "private" }, "PostgreSQL refuses the connection (3D000): create the database, or correct database"],
-    [{ query: "SELECT * FROM private" }, "the statement fails (42P01): see PostgreSQL's log, or correct query"],
-    [{ query: "SELECT repeat('x', 2000000)" }, "the answer is longer than 1 MiB: ask for something smaller"],
+    [{ database: "private" }, textWith("3D000", "database")],
+    [{ query: "SELECT * FROM private" }, textWith("42P01", "query")],
+    [{ query: "SELECT repeat('x', 2000000)" }, textWith("1 MiB")],
   ])("%j is a wrong answer", async (postgres, message) => {
     expect((await probe("trusted", postgres).take(1))[0]?.failure).toEqual({ code: "WrongAnswer", message });
   });

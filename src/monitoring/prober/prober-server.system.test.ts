@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
+import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { createTalker } from "../../../test/fixtures/monitoring/fake-services.ts";
 import { openProber, orderProbe, serveAsGuest } from "../../../test/fixtures/monitoring/probing.ts";
@@ -121,7 +122,9 @@ describe("the prober's server", () => {
     install(await issueShared("bank", "prober"));
     const { port, credentials } = await openServer(files);
     const client = await openClient(port);
-    await expect(client.post("/round", NOTHING)).rejects.toThrow("the peer shows twinrun://prober/bank");
+    await expect(client.post("/round", NOTHING)).rejects.toThrow(
+      failureWith("WrongCertificate", "twinrun://prober/bank"),
+    );
     install(next);
     await credentials.reload();
     expect(await client.post("/round", NOTHING)).toMatchObject(NOTHING);
@@ -175,17 +178,20 @@ describe("twinrun prober", () => {
   const tls = ["--cert", "c", "--key", "k", "--ca", "a"];
 
   test.each([
-    [tls, "--listen is missing"],
-    [["--listen", "7800", ...tls], "--listen 7800 is no HOST:PORT"],
-    [["--listen", "[::]:7800", ...tls.slice(2)], "--cert is missing"],
-    [["--listen", "[::]:7800", ...tls, "--log-level", "loud"], "--log-level must be one of"],
+    [tls, "--listen"],
+    [
+      ["--listen", "7800", ...tls],
+      ["--listen 7800", "HOST:PORT"],
+    ],
+    [["--listen", "[::]:7800", ...tls.slice(2)], "--cert"],
+    [["--listen", "[::]:7800", ...tls, "--log-level", "loud"], "--log-level"],
   ])("refuses %j", (args, says) => {
-    expect(() => parseProberFlags(args)).toThrow(says);
+    expect(() => parseProberFlags(args)).toThrow(failureWith("BadFlag", says));
   });
 
   test("ends with status 2 and its usage for an unknown flag", () => {
     const { status, stderr } = spawnSync("sh", [script, "prober", "--loopback"], { encoding: "utf8" });
-    expect([status, stderr]).toEqual([2, expect.stringMatching(/--loopback.*usage: twinrun prober/s)]);
+    expect([status, stderr]).toEqual([2, textWith("--loopback")]);
   });
 
   test("answers, does not probe its own pod, and ends cleanly on SIGTERM", async () => {
@@ -208,7 +214,7 @@ describe("twinrun prober", () => {
     const guest = await serveAsGuest(createTalker(() => undefined));
     const ask = async () => parseProbeResults(await client.post("/round", orderProbe(guest.port, {})), "it");
     const sample = await until("there is a sample", async () => (await ask()).targets[0]?.samples[0]);
-    expect([sample.failure?.message, guest.sockets]).toEqual([expect.stringContaining("loopback addresses"), []]);
+    expect([sample.failure?.message, guest.sockets]).toEqual([textWith("loopback"), []]);
     child.kill("SIGTERM");
     expect(await once(child, "exit")).toEqual([0, null]);
   });

@@ -1,6 +1,7 @@
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
+import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
 import { createTalker } from "../../../test/fixtures/monitoring/fake-services.ts";
 import {
@@ -35,13 +36,13 @@ describe("failures", () => {
     const [sample] = await startProbing(port, { http: {} }).take(1);
     expect(sample?.failure).toEqual({
       code: "Refused",
-      message: expect.stringContaining(`nothing listens on port ${port}`),
+      message: textWith(String(port), varying(/\d+/)),
     });
   });
 
   test.each(["EHOSTUNREACH", "ENETUNREACH"])("%s is Unreachable", (code) => {
     const { detail, message } = parseSocketFailure(Object.assign(new Error("words"), { code }), 80);
-    expect([detail.code, message]).toEqual(["Unreachable", expect.stringContaining(`(${code}): see whether it runs`)]);
+    expect([detail.code, message]).toEqual(["Unreachable", textWith(code)]);
   });
 
   test("a request without an answer is given up, and the next one has a new connection", async () => {
@@ -178,16 +179,18 @@ describe("Secrets", () => {
   test.each(["../login", "..", "a/../../login"])("the name %s does not lead out of the directory", (name) => {
     const { credentialsDirectory } = createSecret({ password: "outside" });
     expect(() => new SecretFiles(join(credentialsDirectory, "login/below"), 0).read(name, 0)).toThrow(
-      "finds no password",
+      failureWith("NoCredentials"),
     );
-    expect(() => new SecretFiles(join(credentialsDirectory, "below"), 0).read(name, 0)).toThrow("finds no password");
+    expect(() => new SecretFiles(join(credentialsDirectory, "below"), 0).read(name, 0)).toThrow(
+      failureWith("NoCredentials"),
+    );
   });
 
   test.each(["x".repeat(1_025), "a\0b"])(
     "a password that is too long or has a zero byte is not used (%#)",
     (password) => {
       expect(() => new SecretFiles(createSecret({ password }).credentialsDirectory, 0).read("login", 0)).toThrow(
-        "no password",
+        failureWith("NoCredentials"),
       );
     },
   );

@@ -4,6 +4,7 @@ import { createServer as createHttpsServer } from "node:https";
 import { createServer, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { beforeAll, describe, expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { createTalker, playPostgres, POSTGRES_READY } from "../../../test/fixtures/monitoring/fake-services.ts";
 import { createSecret, outline, serveAsGuest, startProbing } from "../../../test/fixtures/monitoring/probing.ts";
@@ -85,7 +86,7 @@ describe("tcp and tls", () => {
 
   test("a port without TLS is a wrong answer", async () => {
     const [sample] = await startProbing((await answerWith("this is no TLS\n")).port, { tls: {} }).take(1);
-    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: expect.stringContaining("TLS fails (ERR_SSL_") });
+    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith("TLS", "ERR_SSL_") });
   });
 });
 
@@ -118,12 +119,12 @@ describe("http and https", () => {
   test.each([
     [302, undefined, undefined],
     [401, 401, undefined],
-    [503, undefined, "the status is 503 instead of 200 to 399"],
-    [200, 204, "the status is 200 instead of 204"],
-  ])("status %d where %s is expected: %s", async (status, expectStatus, says) => {
+    [503, undefined, textWith("503", "200", "399")],
+    [200, 204, textWith("200", "204")],
+  ])("status %d where %s is expected", async (status, expectStatus, says) => {
     const { port } = await answerWith(`HTTP/1.1 ${status} Private\r\nContent-Length: 7\r\n\r\nprivate`);
     const [, sample] = await startProbing(port, { http: { expectStatus } }).take(2);
-    expect([sample?.failure?.message.split(":")[0], sample?.roundTripsCount]).toEqual([says, 1]);
+    expect([sample?.failure?.message, sample?.roundTripsCount]).toEqual([says, 1]);
     expect(JSON.stringify(sample)).not.toMatch(/private/i);
   });
 
@@ -217,7 +218,7 @@ describe("redis", () => {
     );
     const samples = await probing.take(15);
     expect(new Set(samples.map(outline))).toEqual(new Set(["LoginFailed, 2", "LoginFailed, 0"]));
-    expect(samples[0]?.failure?.message).toBe("Redis refuses the login (WRONGPASS): correct the probe's Secret");
+    expect(samples[0]?.failure?.message).toEqual(textWith("Redis", "WRONGPASS"));
     secret.write({ password: "right" });
     await probing.find(({ failure }) => failure === undefined);
     secret.write({ password: "changed" });
@@ -241,7 +242,7 @@ describe("redis", () => {
     const [missing] = await startProbing(port, { redis: { credentialsSecretRef } }, createSecret({})).take(1);
     expect([unnamed?.failure, missing?.failure]).toEqual([
       { code: "NoCredentials", message: expect.stringContaining("credentialsSecretRef") },
-      { code: "NoCredentials", message: expect.stringContaining("in Secret login") },
+      { code: "NoCredentials", message: textWith("Secret login") },
     ]);
   });
 });
@@ -252,48 +253,36 @@ describe("a hostile guest", () => {
   const postgres = { postgres: { credentialsSecretRef } };
   const secret = { username: "probe", password: "PRIVATE" };
 
-  test.each<[string, object, string, string, string]>([
-    ["a body without end", { http: {} }, `${OK}\r\n`, filler, "longer than 1 MiB"],
-    ["a huge body", { http: {} }, `${OK}Content-Length: 99999999999\r\n\r\n`, filler, "longer than 1 MiB"],
-    [
-      "chunks without end",
-      { http: {} },
-      `${OK}Transfer-Encoding: chunked\r\n\r\n`,
-      `10000\r\n${filler}\r\n`,
-      "longer than 1 MiB",
-    ],
-    ["hints without end", { http: {} }, "", `HTTP/1.1 103 ${filler.slice(0, 9_000)}\r\n\r\n`, "longer than 1 MiB"],
-    ["headers without end", { http: {} }, OK, filler, "longer than 32 KiB"],
-    ["a negative length", { http: {} }, `${OK}Content-Length: -1\r\n\r\n`, filler, "is not HTTP"],
-    [
-      "a chunk without a size",
-      { http: {} },
-      `${OK}Transfer-Encoding: chunked\r\n\r\nPRIVATE\r\n`,
-      filler,
-      "is not HTTP",
-    ],
-    ["another protocol than HTTP", { http: {} }, "", filler, "is not HTTP"],
-    ["a line without end", { tcp: { send: "a" } }, "", filler, "no line feed within 4096 bytes"],
-    ["another protocol than Redis", { redis: {} }, "", filler, "is not that of Redis"],
-    ["an error of its own making", { redis: {} }, "-PRIVATE words\r\n", filler, "PING fails (ERR)"],
-    ["another protocol than PostgreSQL", postgres, "", filler, "is not that of PostgreSQL"],
+  test.each<[string, object, string, string, Names]>([
+    ["a body without end", { http: {} }, `${OK}\r\n`, filler, "1 MiB"],
+    ["a huge body", { http: {} }, `${OK}Content-Length: 99999999999\r\n\r\n`, filler, "1 MiB"],
+    ["chunks without end", { http: {} }, `${OK}Transfer-Encoding: chunked\r\n\r\n`, `10000\r\n${filler}\r\n`, "1 MiB"],
+    ["hints without end", { http: {} }, "", `HTTP/1.1 103 ${filler.slice(0, 9_000)}\r\n\r\n`, "1 MiB"],
+    ["headers without end", { http: {} }, OK, filler, "32 KiB"],
+    ["a negative length", { http: {} }, `${OK}Content-Length: -1\r\n\r\n`, filler, "HTTP"],
+    ["a chunk without a size", { http: {} }, `${OK}Transfer-Encoding: chunked\r\n\r\nPRIVATE\r\n`, filler, "HTTP"],
+    ["another protocol than HTTP", { http: {} }, "", filler, "HTTP"],
+    ["a line without end", { tcp: { send: "a" } }, "", filler, "4096"],
+    ["another protocol than Redis", { redis: {} }, "", filler, "Redis"],
+    ["an error of its own making", { redis: {} }, "-PRIVATE words\r\n", filler, ["PING", "ERR"]],
+    ["another protocol than PostgreSQL", postgres, "", filler, "PostgreSQL"],
   ])("%s is a wrong answer that quotes nothing", async (...[, probe, beginning, rest, says]) => {
     const talker = createTalker((socket) => {
       flood(socket, beginning, rest);
     });
     const [sample] = await startProbing((await serveAsGuest(talker)).port, probe, createSecret(secret)).take(1);
-    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: expect.stringContaining(says) });
+    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(says) });
     expect(sample?.failure?.message).not.toContain("PRIVATE");
   });
 
-  test.each<[string, Buffer, string]>([
-    ["a row of 2 GiB", announce("D", 2 ** 31 - 1), "longer than 1 MiB"],
-    ["an error of 2 GiB", announce("E", 2 ** 31 - 1), "is not that of PostgreSQL"],
-    ["a negative length", announce("D", -1), "is not that of PostgreSQL"],
+  test.each<[string, Buffer, Names]>([
+    ["a row of 2 GiB", announce("D", 2 ** 31 - 1), "1 MiB"],
+    ["an error of 2 GiB", announce("E", 2 ** 31 - 1), "PostgreSQL"],
+    ["a negative length", announce("D", -1), "PostgreSQL"],
     [
       "words as SQLSTATE",
       Buffer.concat([encodePostgresMessage("E", "CPRIVATE\0MPRIVATE\0\0"), POSTGRES_READY]),
-      "(no SQLSTATE)",
+      "SQLSTATE",
     ],
   ])("PostgreSQL that sends %s gives a wrong answer", async (_name, result, says) => {
     const talker = createTalker((socket, _said, turn) => {
@@ -303,12 +292,12 @@ describe("a hostile guest", () => {
       }
     });
     const [sample] = await startProbing((await serveAsGuest(talker)).port, postgres, createSecret(secret)).take(1);
-    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: expect.stringContaining(says) });
+    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(says) });
   });
 
   test.each([
     ["asks for endless computing", 2_000_000_000, "iterations"],
-    ["cannot prove that it knows the password", 1, "does not know the password"],
+    ["cannot prove that it knows the password", 1, []],
   ])("a SCRAM server that %s is not logged in to", async (_name, iterations, says) => {
     const demand = (code: number, data: string): Buffer => encodePostgresMessage("R", encodeInt32(code), data);
     const talker = createTalker((socket, said, turn) => {
@@ -316,6 +305,6 @@ describe("a hostile guest", () => {
       socket.write(["N", demand(10, "SCRAM-SHA-256\0\0"), demand(11, challenge)][turn] ?? demand(12, "v=AAAA"));
     });
     const [sample] = await startProbing((await serveAsGuest(talker)).port, postgres, createSecret(secret)).take(1);
-    expect(sample?.failure).toEqual({ code: "LoginFailed", message: expect.stringContaining(says) });
+    expect(sample?.failure).toEqual({ code: "LoginFailed", message: textWith(says) });
   });
 });

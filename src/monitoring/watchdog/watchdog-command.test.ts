@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { parseWatchdogCommand } from "./watchdog-command.ts";
 
 const configPath = "/etc/twinrun/watchdog.yaml";
@@ -15,15 +16,15 @@ test.each([
 });
 
 test.each([
-  ["", "--config FILE is missing"],
-  ["notify", "there is no verb notify"],
-  ["ack", "needs one INCIDENT"],
-  ["ack a b", "needs one INCIDENT"],
-  ['ack node/"x', "needs one INCIDENT"],
-  ["ack node/a --for soon", "--for soon is no time"],
-  ["ack node/a --for 31d", "up to 30d"],
-  ["incidents --for 2h", "--for does not go with this verb"],
-  ["incidents -o yaml", "is not json"],
+  ["", "--config FILE"],
+  ["notify", "notify"],
+  ["ack", "INCIDENT"],
+  ["ack a b", "INCIDENT"],
+  ['ack node/"x', "INCIDENT"],
+  ["ack node/a --for soon", "--for soon"],
+  ["ack node/a --for 31d", "30d"],
+  ["incidents --for 2h", "--for"],
+  ["incidents -o yaml", "json"],
 ])("twinrun watchdog %s is refused", (line, says) => {
-  expect(() => parseWatchdogCommand(line === "" ? [] : line.split(" "))).toThrow(says);
+  expect(() => parseWatchdogCommand(line === "" ? [] : line.split(" "))).toThrow(failureWith("BadFlag", says));
 });

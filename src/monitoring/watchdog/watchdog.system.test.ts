@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import {
   hasAlertmanager,
   planAlertmanager,
@@ -124,7 +125,7 @@ if (!hasAlertmanager()) {
       await watchdog.close();
       expect(listNotices()).toEqual(expected);
       const [first] = (JSON.parse(person.posts[0]?.body ?? "") as Notice).alerts;
-      expect(first?.annotations["summary"]).toMatch(/^All 10 guests run on, without protection[.] small is lost/);
+      expect(first?.annotations["summary"]).toEqual(textWith("10", "small"));
     },
     2 * WAIT_MS,
   );

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import {
   AGENT_SETTLE_MS,
   type AgentPod,
@@ -74,13 +75,13 @@ describe("agents are replaced", () => {
   test("only while every guest is whole, for a quarter of an hour at most where it has nothing to do with the node", () => {
     const agents = [agent("a"), agent("b"), agent("c")];
     const pairs = [pair("web", "a b", { isWhole: false })];
-    expect(plan(agents, pairs)).toEqual({ tag: "wait", until: "web is whole" });
+    expect(plan(agents, pairs)).toEqual({ tag: "wait", until: textWith("web") });
     expect(plan(agents, pairs, { waitedMs: ROLL_PATIENCE_MS })).toEqual(replaced("b"));
   });
 
   test("never where a guest has its only whole copy, or may have", () => {
     const alone = [pair("web", "a b", { isWhole: false })];
-    const says = { tag: "wait", until: "web has a second whole copy" };
+    const says = { tag: "wait", until: textWith("web") };
     expect(plan([agent("a")], alone, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
     const unknown = [pair("web", "a b", { isWhole: false, primary: undefined })];
     expect(plan([agent("b")], unknown, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
@@ -89,16 +90,16 @@ describe("agents are replaced", () => {
   test("not while a guest lacks what it needs to lose the side there", () => {
     const [quorum, way] = ["an answer of the quorum", "a way to its clients on node-b"];
     const unheard = [pair("web", "a b", { lacks: quorum, lacksToMove: quorum })];
-    expect(plan([agent("a"), agent("b")], unheard)).toEqual({ tag: "wait", until: `web has ${quorum}` });
+    expect(plan([agent("a"), agent("b")], unheard)).toEqual({ tag: "wait", until: textWith("web", quorum) });
     expect(plan([agent("a"), agent("c")], unheard)).toEqual(replaced("c"));
     const unreachable = [pair("web", "a b", { lacksToMove: way })];
-    expect(plan([agent("a")], unreachable)).toEqual({ tag: "wait", until: `web has ${way}` });
+    expect(plan([agent("a")], unreachable)).toEqual({ tag: "wait", until: textWith("web", way) });
     expect(plan([agent("a"), agent("b")], unreachable)).toEqual(replaced("b"));
   });
 
   test("after the quorum, for a quarter of an hour at most: a guest whose agent goes stands still until that answers", () => {
     const pairs = [pair("web", "a b")];
-    const says = { tag: "wait", until: "the quorum and its etcd are replaced" };
+    const says = { tag: "wait", until: textWith("etcd") };
     expect(plan([agent("a"), agent("b")], pairs, { isQuorumChanging: true })).toEqual(says);
     const waited = { isQuorumChanging: true, waitedMs: ROLL_PATIENCE_MS };
     expect(plan([agent("a"), agent("b")], pairs, waited)).toEqual(replaced("b"));
@@ -114,7 +115,7 @@ describe("agents are replaced", () => {
     const fresh = agent("a", { isOutdated: false, sinceMs: nowMs - AGENT_SETTLE_MS + 1 });
     expect(plan([fresh, agent("b")], [])).toEqual({
       tag: "wait",
-      until: "the agent on node-a has been ready for 10 s",
+      until: textWith("node-a", "10 s"),
     });
     expect(plan([{ ...fresh, sinceMs: nowMs - AGENT_SETTLE_MS }, agent("b")], [])).toEqual(replaced("b"));
     expect(plan([agent("a", { isGoing: true }), agent("b")], [])).toMatchObject({ tag: "wait" });
@@ -138,7 +139,7 @@ describe("an agent with a successor beside it is replaced", () => {
       isReady: false,
       runsSinceMs: runsForMs === "never" ? undefined : nowMs - runsForMs,
     });
-  const awaited = (letter: string) => ({ tag: "wait", until: `the next agent on node-${letter} has run for 20 s` });
+  const awaited = (letter: string) => ({ tag: "wait", until: textWith(`node-${letter}`, "20 s") });
   const old = [agent("a"), agent("b")];
 
   test("when all successors have loaded, though none of them is ready", () => {
@@ -165,7 +166,7 @@ describe("an agent with a successor beside it is replaced", () => {
 
   test("only when the successor before it has taken its turn and settled", () => {
     const rest = [agent("b"), successor("b")];
-    const says = { tag: "wait", until: "the agent on node-a has been ready for 10 s" };
+    const says = { tag: "wait", until: textWith("node-a", "10 s") };
     expect(plan([agent("a", { isGoing: true }), successor("a"), ...rest], [], surging)).toEqual(says);
     expect(plan([successor("a"), ...rest], [], surging)).toEqual(says);
     expect(plan([{ ...successor("a"), isReady: true }, ...rest], [], surging)).toEqual(replaced("b"));

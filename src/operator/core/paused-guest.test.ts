@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair, buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
@@ -11,13 +12,13 @@ import { planStatus } from "./protected-vm-status.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");
 
-test.each<{ guestState: GuestState | undefined; says: RegExp }>([
-  { guestState: undefined, says: /^the guest runs on node-a, and node-b could go on/ },
+test.each<{ guestState: GuestState | undefined; says: Names }>([
+  { guestState: undefined, says: ["node-a", "node-b"] },
   {
     guestState: "Paused",
-    says: /^the guest is paused on node-a [(]virtctl unpause vmi \S+ -n \S+[)], and node-b could/,
+    says: ["node-a", "virtctl unpause vmi", "node-b"],
   },
-  { guestState: "Asleep", says: /^the guest sleeps on node-a, .*, and node-b could go on/ },
+  { guestState: "Asleep", says: ["node-a", "node-b"] },
 ])("[paused-status] a guest that is as well protected as ever: $guestState", ({ guestState, says }) => {
   const said = { primaryNode: "node-a", guestState };
   const inSync = {
@@ -45,7 +46,7 @@ test.each<{ guestState: GuestState | undefined; says: RegExp }>([
   expect(status.conditions?.find(({ type }) => type === "Ready")).toMatchObject({
     status: "True",
     reason: "Protected",
-    message: expect.stringMatching(says),
+    message: textWith(says),
   });
   expect(status.guestState).toBe(guestState);
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair, buildSplitSitePair } from "../../../test/fixtures/cluster/resources.ts";
@@ -61,7 +62,7 @@ test("two sites with a node each are ready; without a guest nothing is measured"
 
 test("a site whose only node has no agent is not", () => {
   const status = planSplitSiteStatus(observe({ agents: [buildAgent("node-a")] }));
-  expect(status.conditions?.[0]).toMatchObject({ status: "False", message: expect.stringContaining("south: none of") });
+  expect(status.conditions?.[0]).toMatchObject({ status: "False", message: textWith("south") });
   expect(status.sites).toEqual([
     { name: "north", nodesCount: 1, fitNodesCount: 1 },
     { name: "south", nodesCount: 1, fitNodesCount: 0 },

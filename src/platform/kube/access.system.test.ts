@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { findAccess, openKubeconfigs, openServiceAccount } from "./access.ts";
 import { KubeFailure } from "./kube-failure.ts";
 
@@ -68,7 +69,7 @@ describe("a pod's service account", () => {
     write("ca.crt", "authority");
     write("token", "t1");
     await expect(source.read()).resolves.toBeDefined();
-    await expect(openServiceAccount(directory, {}).read()).rejects.toThrow(/set KUBECONFIG/);
+    await expect(openServiceAccount(directory, {}).read()).rejects.toThrow(failureWith("AccessUnusable", "KUBECONFIG"));
   });
 });
 
@@ -152,7 +153,9 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     expect(await source.read()).toBe(await again);
     nowMs.mockRestore();
     const broken = write("broken", config({ exec: { ...exec, args: [join(directory, "missing")] } }));
-    await expect(openKubeconfigs([broken]).read()).rejects.toThrow(/kubectl get nodes/);
+    await expect(openKubeconfigs([broken]).read()).rejects.toThrow(
+      failureWith("AccessUnusable", "kubectl get nodes", varying(/\/\S+/)),
+    );
   });
 
   test("[exec-plugin-info] tells the plug-in which cluster it is for, and runs one that lies beside the file", async () => {
@@ -206,7 +209,7 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
       await openKubeconfigs([${JSON.stringify(path)}]).read().catch((error) => console.log(error.message));`;
     const ran = spawnSync(process.execPath, ["--input-type=module", "--eval", program], { encoding: "utf8" });
     expect(ran.stderr).toContain("open https://login.example and enter 1234");
-    expect(ran.stdout).toContain("the sign-in program sh failed (status 3)");
+    expect(ran.stdout).toEqual(textWith("sh", "3"));
   });
 
   test.each([
@@ -238,14 +241,18 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     [
       "a program that is not there",
       { command: "/nowhere/sign-in", installHint: "get it from IT\u001b[1m" },
-      /: get it from IT\[1m$/,
+      ["AccessUnusable", /: get it from IT\[1m$/],
     ],
-    ["one that has to ask, without a terminal", { command: "true", interactiveMode: "Always" }, /no terminal/],
-    ["one that says nothing", { command: "true" }, /gives no token/],
-    ["none", {}, /without command/],
+    [
+      "one that has to ask, without a terminal",
+      { command: "true", interactiveMode: "Always" },
+      "AccessUnusable/NoTerminal",
+    ],
+    ["one that says nothing", { command: "true" }, "AccessUnusable/NoToken"],
+    ["none", {}, ["AccessUnusable", "command"]],
   ])("whose plug-in is %s", async (_what, exec, says) => {
     const path = write("config", config({ exec: { apiVersion: "client.authentication.k8s.io/v1", ...exec } }));
-    await expect(openKubeconfigs([path]).read()).rejects.toThrow(says);
+    await expect(openKubeconfigs([path]).read()).rejects.toThrow(failureWith(says));
   });
 
   test("[kubeconfig-missing] as kubectl leaves it when it is emptied, and a file that is not there, hide nothing of the next", async () => {
@@ -307,27 +314,27 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
   });
 
   test.each([
-    ["no file", undefined, /cannot be read/],
-    ["no YAML", "a:\n\tb: c", /is no kubeconfig \(Tabs/],
-    ["nothing", "", /has no current context: name a kubeconfig that has contexts/],
-    ["no server", { "current-context": "c", contexts: [context] }, /no server/],
+    ["no file", undefined, []],
+    ["no YAML", "a:\n\tb: c", "Tabs"],
+    ["nothing", "", []],
+    ["no server", { "current-context": "c", contexts: [context] }, []],
     ["no URL", config({}, { server: "k/path" }), /https:\/\/HOST:PORT/],
-    ["no user", { ...config({}), users: [] }, /no user "u" for context c/],
-    ["no token's file", config({ tokenFile: "gone" }), /gone, named in the kubeconfig, cannot be read/],
-    ["no list", { contexts: "c" }, /is no kubeconfig/],
-    ["no certificate", config({ "client-certificate": "c", "client-key": "k" }), /cannot be read/],
+    ["no user", { ...config({}), users: [] }, '"u"'],
+    ["no token's file", config({ tokenFile: "gone" }), "gone"],
+    ["no list", { contexts: "c" }, []],
+    ["no certificate", config({ "client-certificate": "c", "client-key": "k" }), []],
   ])("%s is AccessUnusable", async (_when, content, says) => {
     const path = content === undefined ? join(directory, "missing") : write("config", content);
     const failure: unknown = await openKubeconfigs([path])
       .read()
       .catch((error: unknown) => error);
     expect(failure).toBeInstanceOf(KubeFailure);
-    expect(failure).toMatchObject({ detail: { code: "AccessUnusable" }, message: expect.stringMatching(says) });
+    expect(failure).toEqual(failureWith("AccessUnusable", says));
   });
 
   test("of another context is chosen by name", async () => {
     const path = write("config", config({ token: "t" }));
-    await expect(openKubeconfigs([path], "d").read()).rejects.toThrow(/choose one of: c/);
+    await expect(openKubeconfigs([path], "d").read()).rejects.toThrow(failureWith("AccessUnusable", ": c"));
     await expect(openKubeconfigs([path], "c").read()).resolves.toBeDefined();
   });
 });

@@ -62,7 +62,7 @@ function decideInteractive(command: string, mode: string | undefined): boolean {
     throw accessUnusable(
       `the sign-in program ${command} has to ask you something, and standard input is no terminal`,
       "run this at a terminal",
-    );
+    ).withSubcode("NoTerminal");
   }
   return mode !== "Never" && isTerminal;
 }
@@ -104,7 +104,7 @@ function parseCredential(text: string, command: string, apiVersion: string): Omi
     throw accessUnusable(
       `the sign-in program ${command} gives no token and no certificate with its key as ${apiVersion}`,
       "update it, or correct exec.apiVersion in the kubeconfig",
-    );
+    ).withSubcode("NoToken");
   }
   const expires = Date.parse(readText(answer, "status", "expirationTimestamp") ?? "");
   return {

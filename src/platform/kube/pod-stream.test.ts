@@ -4,6 +4,7 @@ import { Agent, createServer } from "node:http";
 import { type AddressInfo } from "node:net";
 import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { PodStream } from "./pod-stream.ts";
 
 test("[exec-verbs] who may only create pods/exec, as kubectl's older way needs it, is told which verbs are missing", async () => {
@@ -25,7 +26,7 @@ test("[exec-verbs] who may only create pods/exec, as kubectl's older way needs i
     const opening = PodStream.open(access, new Agent(), what, { timeoutMs: 5_000 });
     await expect(opening).rejects.toMatchObject({
       detail: { code: "Forbidden" },
-      message: expect.stringMatching(/cannot get resource.*get and create on pods\/exec.*twinrun-transfer/),
+      message: textWith("cannot get resource", "create", "pods/exec", "twinrun-transfer"),
     });
   } finally {
     server.close();

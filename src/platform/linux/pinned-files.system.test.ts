@@ -14,6 +14,7 @@ import {
 import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { SwappingPod } from "../../../test/fixtures/cluster/swapping-pod.ts";
 import { LauncherClient } from "../../recovery/freeze/launcher-client.ts";
 import { type MirrorSink, MirrorTarget } from "../../replication/engine/disks/mirror-target.ts";
@@ -112,7 +113,7 @@ test("no client reaches a socket outside", async () => {
   const socketPath = pod.pathOf("/run/shared/socket");
   symlinkSync(join(pod.outside, "socket"), socketPath);
   expect(await readRunState(socketPath, 1000)).toBeUndefined();
-  await expect(QmpClient.connect(socketPath)).rejects.toThrow(/no QMP monitor.*ENOENT/);
+  await expect(QmpClient.connect(socketPath)).rejects.toThrow(failureWith("QmpUnreachable", "ENOENT"));
   const launcher = new LauncherClient({ tag: "launcher", socketPath, namespace: "shop", name: "web" });
   await expect(launcher.freeze()).rejects.toThrow(/ENOENT/);
   await expect(launcher.thaw().catch(() => false)).resolves.toBe(false);
@@ -138,9 +139,9 @@ test("a directory is given to the pod's user, and a link in its place is refused
 
 test("neither a FIFO nor a file that is too long is read", () => {
   execFileSync("mkfifo", [name]);
-  expect(() => readPinned(name, 100)).toThrow(`${name} is no regular file`);
+  expect(() => readPinned(name, 100)).toThrow(failureWith("Error", name));
   writeFileSync(`${name}2`, "long");
-  expect(() => readPinned(`${name}2`, 3)).toThrow(/at most 3 bytes/);
+  expect(() => readPinned(`${name}2`, 3)).toThrow(failureWith("Error", "3"));
 });
 
 test("a descriptor that has become another file is not opened", () => {

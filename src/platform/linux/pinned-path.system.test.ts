@@ -2,6 +2,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync,
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { SwappingPod } from "../../../test/fixtures/cluster/swapping-pod.ts";
 import { nameInRoot, pinEntry, pinFile, walkInRoot } from "./pinned-path.ts";
 
@@ -44,13 +45,13 @@ describe("a path of a process with another root", () => {
   });
 
   test.each([
-    { path: "/loop/file", says: /more than 40 symbolic links/ },
-    { path: "/deep".repeat(70), says: /more than 64 directories deep/ },
+    { path: "/loop/file", says: "40" },
+    { path: "/deep".repeat(70), says: "64" },
     { path: "/var/run/gone", says: /ENOENT.*twinrun-root-\w+\/run\/gone'/ },
     { path: "/etc/own/a", says: /ENOTDIR/ },
-  ])("is refused with $says, and no descriptor stays open", ({ path, says }) => {
+  ])("is refused (case $#), and no descriptor stays open", ({ path, says }) => {
     const before = readdirSync("/proc/self/fd").length;
-    expect(() => walkInRoot(root, path)).toThrow(says);
+    expect(() => walkInRoot(root, path)).toThrow(failureWith("Error", says));
     expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before);
   });
 });
@@ -83,14 +84,14 @@ describe("a pin in a pod", () => {
   });
 
   test.each(["", "/", "/..", "/run/."])("has no entry at '%s'", (path) => {
-    expect(() => pinEntry(pod.pathOf(path))).toThrow(/names no entry/);
+    expect(() => pinEntry(pod.pathOf(path))).toThrow(failureWith("Error"));
   });
 
   test("is closed after work that fails, whose error has the name", async () => {
     const before = readdirSync("/proc/self/fd").length;
     const name = pod.pathOf("/run/shared/file");
     const work = (path: string): Promise<never> => Promise.reject(new Error(`${path} is bad`));
-    await expect(pinFile(name).useUntilSettled(work)).rejects.toThrow(`${name} is bad`);
+    await expect(pinFile(name).useUntilSettled(work)).rejects.toThrow(failureWith("Error", `${name} is bad`));
     expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before);
   });
 });

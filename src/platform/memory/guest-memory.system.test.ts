@@ -3,6 +3,7 @@
  */
 import { closeSync, openSync, readdirSync, readlinkSync, statSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { countSetBits } from "../../lib/bits.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { GuestMemory, type GuestMemoryOptions } from "./guest-memory.ts";
@@ -114,7 +115,7 @@ test("writes single blocks, in every block of RAM, and nothing beside them", () 
   }).toThrow(RangeError);
   expect(() => {
     memory.writeBlocks(Uint32Array.of(PAGES), Uint32Array.of(1, 0), Buffer.alloc(64));
-  }).toThrow(/outside of the guest/);
+  }).toThrow(failureWith("RangeError"));
   expect(readAll().equals(expected)).toBe(true);
 });
 
@@ -234,7 +235,7 @@ describe("choice of the method", () => {
   test("auto falls back to userfaultfd where QEMU does not export its dirty log", () => {
     open("auto").startTracking();
     expect(memory.method).toBe("userfaultfd");
-    expect(memory.passedOver).toEqual([expect.stringMatching(/^dirtyLog: .*built with modules/)]);
+    expect(memory.passedOver).toEqual([textWith("dirtyLog")]);
   });
 
   test("[huge-pages-compared] where the kernel misses writes to huge pages, a guest that may have some is compared, and the remedy is named", () => {
@@ -253,7 +254,7 @@ describe("choice of the method", () => {
     memory = GuestMemory.open({ ...options, shim: { userfaultfd: shim.userfaultfd, mappings: ofOldShim } });
     memory.startTracking();
     expect(memory.method).toBe("comparison");
-    expect(memory.passedOver[1]).toMatch(/^userfaultfd: .*huge pages.*restart the guest/);
+    expect(memory.passedOver[1]).toEqual(textWith("userfaultfd"));
   });
 
   test("auto without a shim falls back and says why", () => {
@@ -269,9 +270,7 @@ describe("choice of the method", () => {
     for (let session = 0; session < 2; session += 1) {
       expect(() => {
         memory.startTracking();
-      }).toThrow(
-        /^writes .* cannot be tracked [(]comparison: a guest with 1025 MiB .* is 1024 MiB[)]: set tracker to auto, or use/,
-      );
+      }).toThrow(failureWith("TrackingUnavailable", "comparison", "1025 MiB", "1024 MiB", "tracker", "auto"));
     }
   });
 
@@ -279,7 +278,7 @@ describe("choice of the method", () => {
     open("userfaultfd", false);
     expect(() => {
       memory.startTracking();
-    }).toThrow(/cannot be tracked .*set tracker to auto/);
+    }).toThrow(failureWith("TrackingUnavailable", "tracker", "auto"));
   });
 });
 
@@ -401,7 +400,7 @@ describe("untouched memory", () => {
     runs.add(PAGES, 1);
     expect(() => {
       takeAtOnce(memory.applyZeros(runs));
-    }).toThrow(/outside of the guest/);
+    }).toThrow(failureWith("RangeError"));
   });
 });
 
@@ -430,8 +429,8 @@ describe("copying", () => {
     open("auto");
     runs.clear();
     runs.add(PAGES - 1, 2);
-    expect(() => memory.read(runs, Buffer.alloc(2 * PAGE_BYTES))).toThrow(/outside of the guest/);
-    expect(() => memory.read(runs, Buffer.alloc(PAGE_BYTES))).toThrow(/do not fit/);
+    expect(() => memory.read(runs, Buffer.alloc(2 * PAGE_BYTES))).toThrow(failureWith("RangeError"));
+    expect(() => memory.read(runs, Buffer.alloc(PAGE_BYTES))).toThrow(failureWith("RangeError"));
   });
 
   test("a block that went away is an error, not zeros", async () => {
@@ -439,7 +438,9 @@ describe("copying", () => {
     await guest.ask({ tag: "unmap", block: 1 }, "done");
     runs.clear();
     runs.add(0, 3000);
-    expect(() => memory.read(runs, Buffer.alloc(3000 * PAGE_BYTES))).toThrow(/a RAM block was unmapped/);
+    expect(() => memory.read(runs, Buffer.alloc(3000 * PAGE_BYTES))).toThrow(
+      failureWith("GuestMemoryGone", varying(/\d+/)),
+    );
   });
 
   test("a guest that died is an error", async () => {

@@ -2,6 +2,7 @@ import { afterEach, expect, test } from "@jest/globals";
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { getPriority } from "node:os";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { applyNice, findThread, listThreads, openGuestProcess, readStartTime } from "./guest-process.ts";
 
@@ -51,7 +52,7 @@ test("a process is known again by its start time, and another one with its numbe
 });
 
 test("a process that does not exist is an error", () => {
-  expect(() => openGuestProcess(4_194_303)).toThrow(/process 4194303 is gone: start the guest anew/);
+  expect(() => openGuestProcess(4_194_303)).toThrow(failureWith("ProcessGone", "4194303"));
   expect(readStartTime(4_194_303)).toBeUndefined();
 });
 
@@ -103,7 +104,7 @@ test("threads are listed and scheduled", () => {
   expect(getPriority(pid)).toBe(5);
   expect(() => {
     applyNice(4_194_303, 1);
-  }).toThrow(/setpriority failed with ESRCH/);
+  }).toThrow(failureWith("SystemCallFailed", "setpriority", "ESRCH"));
 });
 
 test("a thread of a process in a PID namespace of its own is found by the number it has in there", async () => {

@@ -1,6 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { closeSync } from "node:fs";
 import { join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { parseNodeReport } from "../../api/node-report.ts";
 import { probeNode } from "./node-probe.ts";
 import { openOwnUserfaultfd } from "./userfaultfd.ts";
@@ -17,5 +18,5 @@ test("the probe attaches to a process with the shim, and finds a write where the
 });
 
 test("a library that is not the shim is reported", async () => {
-  expect((await probeNode("libm.so.6")).shim.error).toMatch(/libm.so.6 was not loaded/);
+  expect((await probeNode("libm.so.6")).shim.error).toEqual(textWith("libm.so.6"));
 });

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { failureWith, varying } from "../../../test/fixtures/messages.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Failure } from "../../lib/failure.ts";
@@ -204,11 +205,13 @@ describe("modes", () => {
 test("a packet that QEMU is in the middle of sending is waited for, and a frozen QEMU is an error", async () => {
   await begin({ TWINRUN_OUTPUT: "held" });
   guest.applyWord(WORD.lock, LOCK.qemu);
-  expect(() => shim.gate.openAndRelease()).toThrow(/frozen or dying/);
+  expect(() => shim.gate.openAndRelease()).toThrow(
+    failureWith("OutputGateStuck", String(guest.pid), varying(/(?<=QEMU )\d+/)),
+  );
   expect(shim.gate.mode).toBe("held");
   expect(() => {
     shim.gate.setMode("closed");
-  }).toThrow(/frozen or dying/);
+  }).toThrow(failureWith("OutputGateStuck", String(guest.pid), varying(/(?<=QEMU )\d+/)));
   guest.applyWord(WORD.lock, LOCK.free);
   shim.gate.openAndRelease();
   expect(shim.gate.mode).toBe("open");
@@ -371,7 +374,7 @@ describe("engines come and go", () => {
   beforeEach(() => begin({ TWINRUN_OUTPUT: "held" }));
 
   test("a second engine is refused", () => {
-    expect(() => openShim(guest.pid)).toThrow(/another engine/);
+    expect(() => openShim(guest.pid)).toThrow(failureWith("ShimInUse", String(guest.pid), varying(/(?<=QEMU )\d+/)));
   });
 
   test("what is held outlives the engine and is released by the next, each packet once", async () => {
@@ -409,7 +412,9 @@ describe("engines come and go", () => {
     shim.close();
     guest.applyWord(WORD.version, 7);
     try {
-      expect(() => openShim(guest.pid)).toThrow(/version 7 .* speaks 2.*restart the guest/);
+      expect(() => openShim(guest.pid)).toThrow(
+        failureWith("ShimVersionMismatch", "7", "2", String(guest.pid), varying(/(?<=QEMU )\d+/)),
+      );
     } finally {
       guest.applyWord(WORD.version, SHIM_VERSION);
       shim = openShim(guest.pid);

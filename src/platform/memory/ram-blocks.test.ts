@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { planLayout, planRamBlocks } from "./ram-blocks.ts";
 
 const mapping = (address: bigint, bytes: number): { address: bigint; bytes: number; shared: boolean } => ({
@@ -37,5 +38,7 @@ test("pages are numbered through all blocks", () => {
 });
 
 test("a block that is not made of whole pages is refused", () => {
-  expect(() => planLayout([{ name: "odd", bytes: 0x1800, address: 0n }])).toThrow(/odd .*whole pages/);
+  expect(() => planLayout([{ name: "odd", bytes: 0x1800, address: 0n }])).toThrow(
+    failureWith("RamBlockMisaligned", "odd"),
+  );
 });

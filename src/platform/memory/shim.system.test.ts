@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { findVhostDevice, openShim, type Shim } from "./shim.ts";
 import { WORD } from "./shim-layout.ts";
@@ -290,9 +291,9 @@ describe("mappings", () => {
 
   test("a program without QEMU's descriptions of virtio queues runs on, and the fallback is reported", async () => {
     await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
-    expect(shim.slowSavingReason).toContain("does not recognize");
+    expect(shim.slowSavingReason).toEqual(textWith());
     guest.applyWord(WORD.queueSaving, 0);
-    expect(shim.slowSavingReason).toContain("older release");
+    expect(shim.slowSavingReason).toEqual(textWith());
   });
 
   test("a program whose clocks cannot be kept says so, and one that an older shim is in says nothing", async () => {

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { closeSync, ftruncateSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { applyHole, findData } from "./sparse-file.ts";
 
 const MIB = 1 << 20;
@@ -46,6 +47,6 @@ test("what cannot tell counts as data", () => {
   expect(findData(tun, 0, 4096)).toBe(0);
   expect(() => {
     applyHole(tun, 0, 4096);
-  }).toThrow(/fallocate failed with \w+: write zeros instead/);
+  }).toThrow(failureWith("SystemCallFailed", "fallocate"));
   closeSync(tun);
 });

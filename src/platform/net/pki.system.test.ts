@@ -4,6 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { hasKey, isIssuedBy, readCertificate } from "./certificate.ts";
 import { makeAuthority, makeCertificate, makeRequest, PkiFailure, readRequest, signRequest } from "./pki.ts";
 
@@ -87,7 +88,7 @@ describe("a request", () => {
 
   test("a name that is none is refused", async () => {
     const making = makeRequest({ service: "node", name: "a,URI:twinrun://node/b" });
-    await expect(making).rejects.toThrow("is no name of a node");
+    await expect(making).rejects.toThrow(failureWith("BadPeerName"));
   });
 });
 

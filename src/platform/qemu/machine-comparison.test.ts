@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { compareMachineFacts } from "./machine-comparison.ts";
 
 test("the order of facts does not count", () => {
@@ -6,7 +7,7 @@ test("the order of facts does not count", () => {
 });
 
 test("the first differences of both machines are named", () => {
-  expect(compareMachineFacts(["same", "a", "b", "c", "d", "e", "f"], ["same", "g"])).toBe(
-    "only the running machine has a, b, c, d and 2 more; only the new one has g",
+  expect(compareMachineFacts(["same", "a", "b", "c", "d", "e", "f"], ["same", "g"])).toEqual(
+    textWith("a, b, c, d", "2"),
   );
 });

@@ -3,6 +3,7 @@ import { describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeQemu } from "../../../test/fixtures/replication/guest-qemu-fake.ts";
 import {
   countModels,
@@ -123,7 +124,7 @@ test("a QEMU without a command that is needed is an obstacle that names the comm
     expect(obstacles).toEqual([
       {
         code: "CommandMissing",
-        message: "this QEMU has no command blockdev-mirror; use a build that has it (Debian's and KubeVirt's do)",
+        message: textWith("blockdev-mirror"),
       },
     ]);
   } finally {
@@ -140,11 +141,11 @@ describe("devices", () => {
 
   test.each([
     ["nothing", [disk, card], [card, disk], undefined],
-    ["one more", [disk], [disk, card], "virtio-net-pci device[0] was plugged in"],
-    ["one less", [disk, card], [card], "virtio-blk-pci disk0 was taken out"],
-    ["another of that name", [disk], [same], "virtio-net-pci disk0 was plugged in, virtio-blk-pci disk0 was taken out"],
+    ["one more", [disk], [disk, card], textWith("virtio-net-pci", "device[0]")],
+    ["one less", [disk, card], [card], textWith("virtio-blk-pci", "disk0")],
+    ["another of that name", [disk], [same], textWith("virtio-net-pci", "disk0", "virtio-blk-pci")],
   ])("%s has changed", (_, before, after, says) => {
-    expect(describeDeviceChange(before, after)).toBe(says);
+    expect(describeDeviceChange(before, after)).toEqual(says);
   });
 
   test("are counted by what they are, not by what they are called", () => {

@@ -5,6 +5,7 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { readBitmap } from "./nbd-bitmap.ts";
 
 const exported = { name: "disk", context: "qemu:dirty-bitmap:written", bytes: 0x3_0000 };
@@ -63,7 +64,7 @@ test.each([answers.length, 19, 1])(
 
 test("a connection that ends within an answer is a failure that says so", async () => {
   await expect(readBitmap(await serve(answers.subarray(0, -3), 19), exported)).rejects.toMatchObject({
-    detail: { code: "BitmapNotRead", reason: "the connection ended" },
+    detail: { code: "BitmapNotRead", reason: textWith() },
   });
 });
 

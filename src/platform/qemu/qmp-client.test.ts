@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeQemu } from "../../../test/fixtures/replication/guest-qemu-fake.ts";
 import { connectWithRetry, QmpClient } from "./qmp-client.ts";
 
@@ -57,7 +58,7 @@ test.each([
   const pending = qmp.execute("query-name", {}, { timeoutMs: 0 });
   fake.write(bytes);
   await expect(pending).rejects.toMatchObject({ detail: { code: "QmpClosed", command: "query-name" } });
-  expect(await qmp.closed).toMatch(/not QMP/);
+  expect(await qmp.closed).toEqual(textWith("QMP"));
 });
 
 test("what listens there but is no QMP monitor is told apart", async () => {

@@ -2,6 +2,7 @@
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { AgentHost, issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { findFreePort } from "../../../test/fixtures/free-port.ts";
@@ -94,7 +95,7 @@ test("a guest that runs at another site is not booted, and its engine is told by
   host.assign(web);
   host.script("web", { wants: "primary" });
   await host.start();
-  expect(await hears("guestFailed")).toMatchObject({ message: expect.stringMatching(/ada .* another site \(fire\)/) });
+  expect(await hears("guestFailed")).toMatchObject({ message: textWith("ada", "fire") });
   expect(await hears("superseded")).toMatchObject({ by: "ada", reason: "fire" });
   expect(host.listQemus()).toEqual([]);
   // No courier runs for a guest that does not, and the side says it all the same.
@@ -187,6 +188,7 @@ test("[boot-without-vault] a guest whose vault is away boots all the same, and t
   host.script("web", { wants: "primary" });
   await host.start();
   await hears("guestFound");
-  expect(host.output).toMatch(/the guest starts although its vault does not say whether another site runs it/);
+  const warning = host.output.split("\n").find((line) => /"warn".*"guest":"web".*"error":/.test(line));
+  expect(JSON.parse(warning ?? "{}")).toMatchObject({ msg: textWith() });
   expect(readFileSync(`/proc/${host.listQemus()[0] ?? 0}/cmdline`, "utf8")).toContain("-machine");
 });

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { AgentHost, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
@@ -199,11 +200,11 @@ test("an unpause is refused while the disks come back, and a pod whose guest ran
   await beginReturn();
   await waitForTrouble("enlarge it here");
   expect(existsSync(join(host.directory, "recovery", `${name}.returning.json`))).toBe(true);
-  expect(await askQemu('{"execute":"cont","id":"asked"}')).toContain("has to stand still");
+  expect(await askQemu('{"execute":"cont","id":"asked"}')).toEqual(textWith());
+  const failedCount = listHeard("guestFailed").length;
   await askQemu('{"execute":"cont","arguments":{},"id":"asked"}');
-  await until("the boot fails", () =>
-    listHeard("guestFailed").find((each) => JSON.stringify(each).includes("run before")),
-  );
+  const failed = await until("the boot fails", () => listHeard("guestFailed")[failedCount]);
+  expect(failed).toMatchObject({ message: textWith() });
   expect(listHeard("guestFound")).toEqual([]);
   expect(vault.guests[0]?.record.start).not.toBeNull();
 });

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
 import { RETURN_POLICY } from "../../api/recovery-return.ts";
@@ -19,5 +20,5 @@ test("a guest that the vault has never heard of may run, but not one whose retur
   const question = { order, takesBack: true, timeoutMs: 10_000 };
   expect(await askForOtherSite(question)).toBeNull();
   const ofReturn = { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } };
-  await expect(askForOtherSite({ ...question, order: ofReturn })).rejects.toThrow(/there is no guest/);
+  await expect(askForOtherSite({ ...question, order: ofReturn })).rejects.toThrow(failureWith("NotFound"));
 });

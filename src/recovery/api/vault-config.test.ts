@@ -1,6 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { parse } from "yaml";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { parseCopiesReaderConfig, parseVaultConfig } from "./vault-config.ts";
 
 const sample = parse(readFileSync("config/samples/vault.yaml", "utf8")) as Readonly<Record<string, unknown>>;
@@ -27,28 +28,25 @@ test("copies are read from a file that has nothing else, and from that of a vaul
   expect(parseCopiesReaderConfig({ copies }, "copies.yaml")).toMatchObject({ copies: { ...copies, ...defaults } });
   expect(parseCopiesReaderConfig({ ...sample, copies }, "vault.yaml")).toMatchObject({ copies });
   expect(() => parseCopiesReaderConfig(sample, "vault.yaml")).toThrow(
-    "copies: must be an object with endpoint, bucket,",
+    failureWith("InputInvalid", "copies:", "endpoint", "bucket"),
   );
 });
 
 describe("a mistake is named with its field and what has to stand there", () => {
   test.each([
-    [{ lockedFor: 10 }, "lockedFor: must be for how long hourly and daily points are locked, a time such as"],
-    [{ lokedFor: "10d" }, "lokedFor: no such field; remove it or correct its name"],
-    [{ sites: { Hamburg: {} } }, "sites: must be named as in their certificates"],
-    [{ sites: { hamburg: { guests: { web: { proof: {} } } } } }, "guests.web.proof: must have port or text"],
-    [{ sites: { hamburg: { guests: { web: { append: "quiet" } } } } }, "guests.web.kernel: must be there"],
-    [{ network: { bridge: "br0", tap: "tap0" } }, "network: must have either bridge or tap"],
-    [{ network: { bridge: "br0,script=x" } }, "network.bridge: must be the name of a bridge"],
-    [{ tests: { at: "3 pm" } }, 'tests.at: must be a time of the day such as 03:00, found "3 pm"'],
-    [{ tls: undefined }, "tls: must be an object with certPath, keyPath and caPath, found nothing"],
-    [
-      { copies: { ...copies, endpoint: "s3.example.org" } },
-      "copies.endpoint: must be the address of an S3 store, such as",
-    ],
-    [{ copies: { ...copies, every: "1m" } }, "copies.wholeEvery: must be `every`, or up to 64 times as long"],
-    [{ directory: "points" }, "directory: must be the directory of the recovery points, an absolute path"],
+    [{ lockedFor: 10 }, "lockedFor"],
+    [{ lokedFor: "10d" }, "lokedFor"],
+    [{ sites: { Hamburg: {} } }, "sites"],
+    [{ sites: { hamburg: { guests: { web: { proof: {} } } } } }, ["guests.web.proof", "port", "text"]],
+    [{ sites: { hamburg: { guests: { web: { append: "quiet" } } } } }, "guests.web.kernel"],
+    [{ network: { bridge: "br0", tap: "tap0" } }, ["network:", "bridge", "tap"]],
+    [{ network: { bridge: "br0,script=x" } }, "network.bridge"],
+    [{ tests: { at: "3 pm" } }, ["tests.at", "03:00", '"3 pm"']],
+    [{ tls: undefined }, ["tls", "certPath", "keyPath", "caPath"]],
+    [{ copies: { ...copies, endpoint: "s3.example.org" } }, ["copies.endpoint", "S3"]],
+    [{ copies: { ...copies, every: "1m" } }, ["copies.wholeEvery", "64"]],
+    [{ directory: "points" }, "directory"],
   ])("%j", (changes, says) => {
-    expect(() => read(changes)).toThrow(says);
+    expect(() => read(changes)).toThrow(failureWith("InputInvalid", says));
   });
 });

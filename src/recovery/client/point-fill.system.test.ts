@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, w
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { ScriptedVault, type VaultScript } from "../../../test/fixtures/recovery/scripted-vault.ts";
 import { issueCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
@@ -80,11 +81,7 @@ test("a vault that goes away, falls silent or sends too little is asked again fo
     question.tag === "readWanted" && question.offset === 2 * MIB && faults.length > 0 ? faults.shift() : usual;
   await fill();
   expect(listOffsets()).toEqual([0, 1, 2, 2, 2, 2, 3, 4, 5]);
-  expect(troubles).toEqual([
-    expect.stringContaining("the vault ended the conversation"),
-    expect.stringContaining("has said nothing for 2 s"),
-    expect.stringContaining("the vault sent 512 of 1048576 bytes"),
-  ]);
+  expect(troubles).toEqual([textWith(), textWith("2 s"), textWith("512", "1048576")]);
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
 
@@ -125,14 +122,14 @@ test("a position whose file is gone does not vouch for the next one, of which no
 });
 
 test("what no repetition mends is said at once", async () => {
-  await expect(fill({ disk: { guest: "1", point: 7, disk: 3, bytes } })).rejects.toThrow("there is no disk 3");
+  await expect(fill({ disk: { guest: "1", point: 7, disk: 3, bytes } })).rejects.toThrow(failureWith("NotFound", "3"));
   await expect(fill({ disk: { guest: "1", point: 7, disk: 0, bytes: 2 ** 52 } })).rejects.toThrow(
-    "the volume has room for",
+    failureWith("VolumeTooSmall", String(2 ** 52), varying(/\d+/g)),
   );
   expect(troubles).toEqual([]);
 });
 
 test("a vault that stays away is given up with its last words", async () => {
   await vault.stop();
-  await expect(fill()).rejects.toThrow(/nothing listens .* [(]10 attempts[)]/);
+  await expect(fill()).rejects.toThrow(failureWith("VaultGone", "10"));
 });

@@ -3,6 +3,7 @@ import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import { HASH_BYTES, type VaultFrame } from "../core/wire/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
@@ -79,5 +80,5 @@ test("what the vault has already is not sent: of an empty one's nothing but data
 test("a disk that cannot be read is named, with the remedy", async () => {
   const shipped = ship({ source: { id: "root", bytes, path: `${path}.gone` } });
   await expect(shipped).rejects.toThrow(CourierFailure);
-  await expect(shipped).rejects.toThrow(/disk root .* cannot be read: .*ENOENT.*; mend the volume/);
+  await expect(shipped).rejects.toThrow(failureWith("DiskReadFailed", "root", "ENOENT"));
 });

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildDrPolicy } from "../../../test/fixtures/cluster/resources.ts";
 import { type DrPolicy, parseDrPolicy } from "../../api/dr-policy.ts";
 import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
@@ -54,20 +55,20 @@ const judge = (texts: Texts | undefined, afterDays = 0): string => {
 
 test("a Secret is usable, or it is said what is wrong with it and nothing of what is in it", () => {
   expect(judge(site)).toBe("usable");
-  expect(judge(undefined)).toMatch(/^SecretNotFound: there is no Secret twinrun\/far-away: make it, with tls[.]crt/);
-  const wrong: readonly (readonly [Texts, string])[] = [
-    [{}, "tls.crt and tls.key and ca.crt are missing"],
-    [{ ...site, "ca.crt": "" }, "ca.crt is missing"],
-    [{ ...site, "tls.crt": "hunter2" }, "tls.crt is no certificate in PEM"],
-    [{ ...site, "tls.key": node["tls.key"] ?? "" }, "tls.key is not the key of tls.crt"],
-    [node, "tls.crt is no certificate of a site"],
-    [{ ...site, "ca.crt": foreignCa }, "tls.crt was not issued by an authority in ca.crt"],
+  expect(judge(undefined)).toEqual(textWith("SecretNotFound", "twinrun/far-away", "tls.crt"));
+  const wrong: readonly (readonly [Texts, Names])[] = [
+    [{}, ["tls.crt", "tls.key", "ca.crt"]],
+    [{ ...site, "ca.crt": "" }, "ca.crt"],
+    [{ ...site, "tls.crt": "hunter2" }, ["tls.crt", "PEM"]],
+    [{ ...site, "tls.key": node["tls.key"] ?? "" }, ["tls.key", "tls.crt"]],
+    [node, "tls.crt"],
+    [{ ...site, "ca.crt": foreignCa }, ["tls.crt", "ca.crt"]],
   ];
   for (const [texts, says] of wrong) {
-    expect(judge(texts)).toContain(`SecretUnusable: Secret twinrun/far-away: ${says}`);
+    expect(judge(texts)).toEqual(textWith("SecretUnusable", "twinrun/far-away", says));
     expect(judge(texts)).not.toMatch(/BEGIN|hunter2/);
   }
-  expect(judge(site, 4_000)).toMatch(/^CertificateExpired: the certificate in Secret twinrun\/far-away ended at/);
+  expect(judge(site, 4_000)).toEqual(textWith("CertificateExpired", "twinrun/far-away"));
 });
 
 /** An API server with Secrets; `applied` is what was written, by entry. */

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { type VaultConfig } from "../api/vault-config.ts";
 import { type Log, silentLog } from "../../platform/telemetry/log.ts";
 import { ConfigFile } from "./config-file.ts";
@@ -36,7 +37,7 @@ test("a changed file is taken up, but for what a vault cannot change while it ru
 
   writeFileSync(path, `${sample}lokedFor: 1d\n`);
   await until(1);
-  expect(said[0]?.message).toBe("the configuration has changed and cannot be used; the earlier one stays in use");
+  expect(said[0]?.message).toEqual(textWith());
   expect(changes).toEqual([]);
 
   writeFileSync(path, `${sample.replace("/var/lib/twinrun-vault", "/srv/points")}lockedFor: 1d\n`);
@@ -47,6 +48,6 @@ test("a changed file is taken up, but for what a vault cannot change while it ru
 
 test("a file that is missing is named, with the flag", () => {
   expect(() => ConfigFile.open(join(directory, "nothing.yaml"))).toThrow(
-    /nothing.yaml cannot be read .* --config FILE/,
+    failureWith("ConfigUnreadable", "nothing.yaml", "--config FILE"),
   );
 });

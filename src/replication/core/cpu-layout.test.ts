@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { compareLayouts } from "./machine-layout.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { type CpuLayout, type MachineLayout, type Message } from "./messages.ts";
@@ -20,17 +21,17 @@ test.each<[string, Partial<CpuLayout>, Partial<CpuLayout>]>([
   expect(compareLayouts(layout(primary), layout(standby))).toBeUndefined();
 });
 
-test.each<[string, Partial<CpuLayout>, Partial<CpuLayout>]>([
-  ["2000000 kHz on the primary and 2000001 kHz", configured, { ...configured, tscKhz: 2_000_001 }],
-  ["2000000 kHz on the primary and 2000600 kHz", {}, { tscKhz: 2_000_600 }],
-  ["2000000 kHz on the primary and 0 kHz", {}, { tscKhz: 0, hasTscScaling: true }],
-  ["only with a configured TSC frequency", hyperv, hyperv],
-  ["EPYC on the primary and EPYC-Rome", {}, { model: "EPYC-Rome" }],
-  ["2 vCPUs and the standby 4", {}, { count: 4 }],
-  ["only the primary has the CPU feature CPUID.1.ECX bit 31", word(2 ** 31 + 1), {}],
-  ["only the standby has the CPU feature hv-reenlightenment:", {}, hyperv],
-])("refused: %s", (message, primary, standby) => {
-  expect(compareLayouts(layout(primary), layout(standby))?.message).toContain(message);
+test.each<[Names, Partial<CpuLayout>, Partial<CpuLayout>]>([
+  [["2000000 kHz", "2000001 kHz"], configured, { ...configured, tscKhz: 2_000_001 }],
+  [["2000000 kHz", "2000600 kHz"], {}, { tscKhz: 2_000_600 }],
+  [["2000000 kHz", "0 kHz"], {}, { tscKhz: 0, hasTscScaling: true }],
+  ["TSC", hyperv, hyperv],
+  [["EPYC", "EPYC-Rome"], {}, { model: "EPYC-Rome" }],
+  [["2", "4"], {}, { count: 4 }],
+  [["CPUID.1.ECX", "31"], word(2 ** 31 + 1), {}],
+  [["hv-reenlightenment"], {}, hyperv],
+])("refused: %j", (message, primary, standby) => {
+  expect(compareLayouts(layout(primary), layout(standby))?.message).toEqual(textWith(message));
 });
 
 test("a peer of an older release gets no CPU, and is accepted without one", () => {

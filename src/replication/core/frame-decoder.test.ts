@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { anyEncodedFrame, bulkEnd, cutChunks, joinParts } from "../../../test/fixtures/replication/wire-frames.ts";
 import { FrameDecoder } from "./frame-decoder.ts";
 import * as frames from "./frames.ts";
@@ -90,7 +91,7 @@ test("another version is named beside our own", () => {
   bytes[2] = 9;
   const detail = { code: "UnsupportedVersion", theirs: 9, ours: 4 };
   expect(() => new FrameDecoder().push(bytes)).toThrow(expect.objectContaining({ detail }));
-  expect(() => new FrameDecoder().push(bytes)).toThrow(/version 9, this side 4: run the same release/);
+  expect(() => new FrameDecoder().push(bytes)).toThrow(failureWith("UnsupportedVersion", "9", "4"));
 });
 
 test("a chunk of which nothing is kept is freed, one that is part of something else is not", () => {

@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { anyMessage, messagesByTag } from "../../../test/fixtures/replication/wire-frames.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { MessageFailure } from "../../lib/message-parsers.ts";
@@ -106,7 +107,7 @@ test.each<[string, Uint8Array]>([
 });
 
 test("what a message lacks is called missing", () => {
-  expect(() => parse({ tag: "guestDied" })).toThrow(/message[.]epoch is missing/);
+  expect(() => parse({ tag: "guestDied" })).toThrow(failureWith("BadMessage", "message.epoch"));
 });
 
 test("a field that would change the prototype is an unknown field", () => {

@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   encodeNodeHeartbeat,
   NodeHeartbeatDecoder,
@@ -43,5 +44,5 @@ test("whatever bytes come, the decoder throws nothing but its own failure", () =
 test("another version is refused with both named", () => {
   const bytes = encodeNodeHeartbeat({ tag: "ping", uplinksUp: true, sequence: 1, sentAtMs: 1 });
   bytes[2] = 9;
-  expect(() => new NodeHeartbeatDecoder().push(bytes)).toThrow(/version 9, this one 1/);
+  expect(() => new NodeHeartbeatDecoder().push(bytes)).toThrow(failureWith("HeartbeatVersionMismatch", "9", "1"));
 });

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { type QuorumRequest } from "../core/quorum-record.ts";
 import { startSide } from "../core/side.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
@@ -83,7 +84,7 @@ test("a guest that runs stops, unheard, also for the next engine, until that is 
   site.take(superseded);
   site.take(superseded);
   expect(did.splice(0)).toEqual(["hold", "pause begin", "report"]);
-  expect(problems.get("superseded")).toMatch(/ann started it .*flooded.*nothing is deleted/);
+  expect(problems.get("superseded")).toEqual(textWith("ann", "flooded"));
 
   problems.clear();
   const next = open("primary");

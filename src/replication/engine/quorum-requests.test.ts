@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { type QuorumRecord } from "../core/quorum-record.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { QuorumRequests, type QuorumRequestsOptions } from "./quorum-requests.ts";
@@ -31,7 +32,7 @@ test.each([
     post: ({ tag }) => did.push(tag),
   });
   await talk.force(order, () => did.push("the disks are accepted"));
-  expect([did, problems.get("override")]).toEqual([[], expect.stringMatching(/not known yet.*the connection ended/)]);
+  expect([did, problems.get("override")]).toEqual([[], textWith("the connection ended")]);
   talk.performers.readRecord({ tag: "readRecord" });
   talk.performers.readRecord({ tag: "readRecord" });
   await new Promise(setImmediate);

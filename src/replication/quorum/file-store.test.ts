@@ -102,7 +102,7 @@ describe("a killed process", () => {
       versions.forEach((version, guest) => seen.set(guest, version));
       await expectKept(directory, seen);
     }
-  }, 60_000);
+  });
 });
 
 describe("a disk that loses power", () => {
@@ -242,7 +242,7 @@ describe("one process at a time", () => {
     const directory = await newDirectory();
     const store = await FileStore.open(directory);
     expect(await codeOf(FileStore.open(directory))).toBe("StoreLocked");
-    await expect(runWriter(directory, Infinity)).rejects.toThrow("in use by another quorum process");
+    await expect(runWriter(directory, Infinity)).rejects.toThrow("StoreLocked");
     await store.close();
     const writing = runWriter(directory, Infinity, 300);
     await new Promise((resolve) => setTimeout(resolve, 250));

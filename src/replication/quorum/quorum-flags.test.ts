@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { FlagFailure } from "../../lib/flag-failure.ts";
 import { parseQuorumFlags } from "./quorum-flags.ts";
 
@@ -7,31 +8,31 @@ const tls = ["--cert", "c", "--key", "k", "--ca", "a"] as const;
 const file = ["--store", "file:/var/lib/q"] as const;
 
 test.each([
-  { args: [], says: "--listen is missing" },
-  { args: ["--listen", "nowhere"], says: "--listen nowhere is no HOST:PORT" },
-  { args: ["--listen", "::1:7800"], says: "write an IPv6 address as [ADDRESS]:PORT" },
-  { args: ["--listen", "a:70000"], says: "is no HOST:PORT" },
-  { args: ["--listen", "a:1,b:2", ...file], says: "all addresses must have the same port" },
-  { args: [...listen, "--store", "redis:x"], says: "is none of file:DIRECTORY, etcd:URL[,URL...] and lease" },
-  { args: [...listen, "--store", "file:"], says: "is none of file:DIRECTORY, etcd:URL[,URL...] and lease" },
-  { args: [...listen, "--store", "etcd:10.0.0.1:2379"], says: "is no etcd address like" },
-  { args: [...listen, "--store", "etcd:https://e:1", "--etcd-cert", "x"], says: "belong together" },
+  { args: [], says: ["BadFlag", "--listen"] },
+  { args: ["--listen", "nowhere"], says: ["BadFlag", "--listen nowhere", "HOST:PORT"] },
+  { args: ["--listen", "::1:7800"], says: ["BadFlag", "IPv6", "[ADDRESS]:PORT"] },
+  { args: ["--listen", "a:70000"], says: ["BadFlag", "HOST:PORT"] },
+  { args: ["--listen", "a:1,b:2", ...file], says: "BadFlag/PortsDiffer" },
+  { args: [...listen, "--store", "redis:x"], says: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"] },
+  { args: [...listen, "--store", "file:"], says: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"] },
+  { args: [...listen, "--store", "etcd:10.0.0.1:2379"], says: "BadFlag" },
+  { args: [...listen, "--store", "etcd:https://e:1", "--etcd-cert", "x"], says: "BadFlag" },
   {
     args: [...listen, "--store", "etcd:https://e:1", "--etcd-user-file", "x"],
-    says: "--etcd-password-file belong together",
+    says: ["BadFlag", "--etcd-password-file"],
   },
-  { args: [...listen, ...file, "--etcd-ca", "x"], says: "--etcd-ca has no meaning with --store file" },
-  { args: [...listen, ...file, "--namespace", "x"], says: "--namespace has no meaning with --store file" },
-  { args: [...listen, "--store", "lease:x"], says: "is none of file:DIRECTORY, etcd:URL[,URL...] and lease" },
-  { args: [...listen, "--store", "lease", "--namespace", "X"], says: "--namespace X is no name of a namespace" },
-  { args: [...listen, "--store", "lease", "--etcd-ca", "x"], says: "--etcd-ca has no meaning with --store lease" },
-  { args: [...listen, ...file], says: "--cert is missing" },
-  { args: [...listen, ...file, ...tls, "--log-level", "loud"], says: "--log-level loud is none of" },
-  { args: [...listen, ...file, ...tls, "extra"], says: "Unexpected argument 'extra'" },
-  { args: ["--lisen", "a:1"], says: "Unknown option '--lisen'" },
-])("$says", ({ args, says }) => {
+  { args: [...listen, ...file, "--etcd-ca", "x"], says: ["BadFlag", "--etcd-ca", "--store file"] },
+  { args: [...listen, ...file, "--namespace", "x"], says: ["BadFlag", "--namespace", "--store file"] },
+  { args: [...listen, "--store", "lease:x"], says: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"] },
+  { args: [...listen, "--store", "lease", "--namespace", "X"], says: ["BadFlag", "--namespace X"] },
+  { args: [...listen, "--store", "lease", "--etcd-ca", "x"], says: ["BadFlag", "--etcd-ca", "--store lease"] },
+  { args: [...listen, ...file], says: ["BadFlag", "--cert"] },
+  { args: [...listen, ...file, ...tls, "--log-level", "loud"], says: ["BadFlag", "--log-level loud"] },
+  { args: [...listen, ...file, ...tls, "extra"], says: ["BadFlag", "Unexpected argument 'extra'"] },
+  { args: ["--lisen", "a:1"], says: ["BadFlag", "Unknown option '--lisen'"] },
+])("wrong flags are refused (case $#)", ({ args, says }) => {
   expect(() => parseQuorumFlags(args)).toThrow(FlagFailure);
-  expect(() => parseQuorumFlags(args)).toThrow(says);
+  expect(() => parseQuorumFlags(args)).toThrow(failureWith(says));
 });
 
 test("what they mean", () => {

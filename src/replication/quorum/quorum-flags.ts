@@ -85,7 +85,7 @@ function parseListen(text: string): { readonly hosts: readonly string[]; readonl
   });
   const port = addresses[0]?.port ?? 0;
   if (addresses.some((address) => address.port !== port)) {
-    throw new FlagFailure("--listen: all addresses must have the same port");
+    throw new FlagFailure("--listen: all addresses must have the same port").withSubcode("PortsDiffer");
   }
   return { hosts: addresses.map(({ host }) => host), port };
 }

@@ -4,6 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
 import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord, aRequest } from "../../../test/fixtures/quorum/records.ts";
@@ -181,7 +182,7 @@ describe("who may ask", () => {
     await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
     const outcome = await b.ask(request("a", "a2", 1, { tag: "declareInSync", epoch: 1 }));
     expect(outcome).toMatchObject({ tag: "unreachable", failure: { detail: { code: "ForeignNode" } } });
-    expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toContain("node b asks in the name of node a");
+    expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toEqual(textWith("node b", "node a"));
     expect(await reading(a)).toMatchObject({ version: 1, peerState: "Stale" });
   });
 
@@ -230,7 +231,7 @@ describe("who may ask", () => {
 
   test("where records are objects of the API server the operator is told so", async () => {
     const { port } = await serve(new LeaseStore({ leases: new FakeLeases() }));
-    await expect(ask("o", [port]).remove("guest")).rejects.toThrow("objects of the API server");
+    await expect(ask("o", [port]).remove("guest")).rejects.toThrow(failureWith("BadRequest", "API"));
   });
 
   test("a quorum's certificate is none of a node, and a node's none of a quorum", async () => {
@@ -241,7 +242,7 @@ describe("who may ask", () => {
     expect(outcome.tag).toBe("unreachable");
     const impostor = await serve(await newStore(), { credentials: credentialsOf("b") });
     const refused = await ask("a", [impostor.port], { timing: { askTimeoutMs: 2_000 } }).read("guest");
-    expect(refused.tag === "unreachable" ? refused.failure.message : "").toContain("expected any twinrun://quorum/");
+    expect(refused.tag === "unreachable" ? refused.failure.message : "").toEqual(textWith("twinrun://quorum/"));
   });
 });
 
@@ -419,9 +420,7 @@ describe("what the client makes of faults", () => {
     const a = ask("a", [port], { onReachable: (reachable) => seen.push(reachable), timing: NO_TIMEOUTS });
     const outcome = await a.ask(create);
     expect(outcome).toMatchObject({ tag: "unreachable", failure: { detail: { code: "QuorumUnreachable" } } });
-    expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toContain(
-      `nothing listens on 127.0.0.1 port ${port}`,
-    );
+    expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toEqual(textWith("127.0.0.1", String(port)));
     const server = await serve(await newStore(), { port });
     await until(() => a.reachable, "reachable");
     expect((await a.ask(create)).tag).toBe("granted");

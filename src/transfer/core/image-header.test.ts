@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { ImageFailure } from "./image-failure.ts";
+import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { type ImageStart, parseImageHeader } from "./image-header.ts";
 
 const GIB = 2 ** 30;
@@ -85,18 +85,6 @@ function withGuids(lastSector: number): Uint8Array {
 }
 const footer = Uint8Array.from(raw([0, "conectix"]).subarray(0, 512));
 
-function findRefusal(given: ImageStart): string {
-  try {
-    parseImageHeader(given);
-    return "taken";
-  } catch (error) {
-    if (error instanceof ImageFailure) {
-      return `${error.detail.code}: ${error.message}`;
-    }
-    throw error;
-  }
-}
-
 describe("taken", () => {
   test.each([
     { what: "a qcow2", given: start(qcow2()), format: "qcow2", bytes: GIB },
@@ -147,14 +135,14 @@ describe("taken", () => {
 });
 
 describe("refused", () => {
-  test.each<{ what: string; given: ImageStart; says: RegExp }>([
-    { what: "nothing", given: start(new Uint8Array(0), { fileBytes: 0 }), says: /^Damaged: the file is empty/ },
+  test.each<{ what: string; given: ImageStart; says: Names }>([
+    { what: "nothing", given: start(new Uint8Array(0), { fileBytes: 0 }), says: "Damaged/Empty" },
     {
       what: "a backing file",
       given: start(qcow2([[8, 104n]])),
-      says: /^RefersToFiles: .*backing file.*qemu-img convert/,
+      says: ["RefersToFiles/BackingFile", "qemu-img"],
     },
-    { what: "an external data file", given: start(qcow2([[72, 4n]])), says: /^RefersToFiles: .*external data file/ },
+    { what: "an external data file", given: start(qcow2([[72, 4n]])), says: ["RefersToFiles/DataFile", "data"] },
     {
       what: "the name of one, without the bit that makes it count",
       given: start(
@@ -163,7 +151,7 @@ describe("refused", () => {
           [108, 11],
         ]),
       ),
-      says: /^RefersToFiles: .*external data file/,
+      says: ["RefersToFiles/DataFile", "data"],
     },
     {
       what: "the name of one behind other extensions",
@@ -175,112 +163,112 @@ describe("refused", () => {
           [132, 4],
         ]),
       ),
-      says: /^RefersToFiles/,
+      says: "RefersToFiles/DataFile",
     },
-    { what: "encryption", given: start(qcow2([[32, 2]])), says: /^FormatRefused: it is encrypted/ },
-    { what: "a dirty one", given: start(qcow2([[72, 1n]])), says: /^Damaged: .*qemu-img check/ },
-    { what: "a corrupt one", given: start(qcow2([[72, 2n]])), says: /^Damaged: .*qemu-img check/ },
-    { what: "a feature nobody knows", given: start(qcow2([[72, 1n << 40n]])), says: /^FormatRefused: .*feature/ },
-    { what: "version 1", given: start(qcow2([[4, 1]])), says: /^FormatRefused: it is version 1/ },
-    { what: "clusters of 2 GiB", given: start(qcow2([[20, 31]])), says: /^Damaged: its clusters/ },
-    { what: "8 EiB", given: start(qcow2([[24, 1n << 63n]])), says: /^TooLarge: its disk has 8 EiB.*--max-size/ },
-    { what: "no size", given: start(qcow2([[24, 0n]])), says: /^Damaged: its disk has no size/ },
-    { what: "half a header", given: start(qcow2().subarray(0, 50)), says: /^Damaged: it is cut off/ },
+    { what: "encryption", given: start(qcow2([[32, 2]])), says: "FormatRefused/Encrypted" },
+    { what: "a dirty one", given: start(qcow2([[72, 1n]])), says: ["Damaged/Dirty", /qemu-img check/] },
+    { what: "a corrupt one", given: start(qcow2([[72, 2n]])), says: ["Damaged/Dirty", /qemu-img check/] },
+    { what: "a feature nobody knows", given: start(qcow2([[72, 1n << 40n]])), says: ["FormatRefused", /feature/] },
+    { what: "version 1", given: start(qcow2([[4, 1]])), says: ["FormatRefused/Version", "1"] },
+    { what: "clusters of 2 GiB", given: start(qcow2([[20, 31]])), says: "Damaged/ClusterSize" },
+    { what: "8 EiB", given: start(qcow2([[24, 1n << 63n]])), says: ["TooLarge", "8 EiB", "--max-size"] },
+    { what: "no size", given: start(qcow2([[24, 0n]])), says: "Damaged/NoSize" },
+    { what: "half a header", given: start(qcow2().subarray(0, 50)), says: "Damaged/Truncated" },
     {
       what: "a header of version 3 as long as one of 2",
       given: start(qcow2().subarray(0, 80)),
-      says: /^Damaged: it is cut off/,
+      says: "Damaged/Truncated",
     },
     {
       what: "a VMDK whose disk is elsewhere",
       given: start(vmdk({ capacity: 0n })),
-      says: /^RefersToFiles: its disk is not/,
+      says: "RefersToFiles/ExternalDisk",
     },
     {
       what: "a VMDK in two parts",
       given: start(vmdk({ descriptor: `${DESCRIPTOR}\nRW 2097152 SPARSE "/etc/shadow"` })),
-      says: /^RefersToFiles: its disk is in 2 parts/,
+      says: ["RefersToFiles/Extents", "2"],
     },
     {
       what: "a VMDK with a flat extent",
       given: start(vmdk({ descriptor: DESCRIPTOR.replace('SPARSE "disk.vmdk"', 'FLAT "/etc/shadow" 0') })),
-      says: /^RefersToFiles: its disk is in 1 parts or not in this file/,
+      says: ["RefersToFiles/Extents", "1"],
     },
     {
       what: "a VMDK of another type",
       given: start(vmdk({ descriptor: DESCRIPTOR.replace("streamOptimized", "monolithicFlat") })),
-      says: /^RefersToFiles: it is a VMDK monolithicFlat/,
+      says: ["RefersToFiles", "VMDK", "monolithicFlat"],
     },
     {
       what: "a snapshot's VMDK",
       given: start(vmdk({ descriptor: DESCRIPTOR.replace("ffffffff", "5f3a1c2a") })),
-      says: /^RefersToFiles: it is a snapshot/,
+      says: "RefersToFiles/Snapshot",
     },
     {
       what: "one that hides its parent",
       given: start(vmdk({ descriptor: `${DESCRIPTOR}\nparentFileNameHint="/etc/shadow"` })),
-      says: /^RefersToFiles: it is a snapshot/,
+      says: "RefersToFiles/Snapshot",
     },
-    { what: "a VMDK without its descriptor", given: start(vmdk({ at: 0n })), says: /^Damaged: it has no descriptor/ },
+    { what: "a VMDK without its descriptor", given: start(vmdk({ at: 0n })), says: "Damaged/NoDescriptor" },
     {
       what: "a descriptor behind the end",
       given: start(vmdk({ at: 1n << 50n })),
-      says: /^Damaged: it has no descriptor/,
+      says: "Damaged/NoDescriptor",
     },
-    { what: "a VMDK that was not closed", given: start(vmdk({ dirty: 1 })), says: /^Damaged: it was not closed/ },
+    { what: "a VMDK that was not closed", given: start(vmdk({ dirty: 1 })), says: "Damaged/Dirty" },
     {
       what: "the wrong format",
       given: start(qcow2(), { wanted: "raw" }),
-      says: /^FormatRefused: it is qcow2 and not raw/,
+      says: ["FormatRefused/FormatMismatch", "qcow2", "raw"],
     },
     {
       what: "a text of whole sectors",
       given: start(raw([0, "<html>"])),
-      says: /does not begin like a disk.*--format raw/,
+      says: ["FormatRefused/NoSignature", "--format raw"],
     },
     {
       what: "[vmdk-split-later] a later part of a split VMDK",
       given: start(raw(), { name: "web-f002.vmdk" }),
-      says: /^FormatRefused: .*does not begin like a disk/,
+      says: "FormatRefused/NoSignature",
     },
     {
       what: "[vmdk-split-first] the first part of one",
       given: start(partitioned(4_000_000), { name: "web-f001.vmdk" }),
-      says: /^Damaged: its partitions reach to 1.9 GiB, and the file has 1 MiB: .*--format raw/,
+      says: ["Damaged/Partitions", "1.9 GiB", "1 MiB", "--format raw"],
     },
     {
       what: "a disk with GUIDs that is cut off",
       given: start(withGuids(2048)),
-      says: /^Damaged: its partitions reach/,
+      says: "Damaged/Partitions",
     },
     {
       what: "[archive-7z] a 7z archive",
       given: start(raw([0, "7z\xbc\xaf\x27\x1c"])),
-      says: /^FormatRefused: it is a 7z archive/,
+      says: ["FormatRefused/ForeignFormat", "7z"],
     },
-    { what: "a rar archive", given: start(raw([0, "Rar!\x1a\x07"])), says: /^FormatRefused: it is a rar archive/ },
-    { what: "lz4", given: start(raw([0, "\x04\x22\x4d\x18"])), says: /^FormatRefused: it is packed by lz4/ },
+    { what: "a rar archive", given: start(raw([0, "Rar!\x1a\x07"])), says: ["FormatRefused/ForeignFormat", "rar"] },
+    { what: "lz4", given: start(raw([0, "\x04\x22\x4d\x18"])), says: ["FormatRefused/ForeignFormat", "lz4"] },
     {
       what: "a VHD that grows",
       given: start(raw([0, "conectix"])),
-      says: /^FormatRefused: it is a VHD image of growing/,
+      says: ["FormatRefused/ForeignFormat", "VHD"],
     },
     {
       what: "half sectors",
       given: start(new Uint8Array(4096), { fileBytes: 1000 }),
-      says: /^FormatRefused: it is no image/,
+      says: "FormatRefused/PartialSector",
     },
     {
       what: "gzip",
       given: start(Uint8Array.of(0x1f, 0x8b, 8, 0)),
-      says: /^FormatRefused: it is packed by gzip; unpack/,
+      says: ["FormatRefused/ForeignFormat", "gzip"],
     },
     {
       what: "a VMDK descriptor",
       given: start(new TextEncoder().encode(DESCRIPTOR)),
-      says: /^FormatRefused: .*several files; make one/,
+      says: "FormatRefused/ForeignFormat",
     },
   ])("$what", ({ given, says }) => {
-    expect(findRefusal(given)).toMatch(says);
+    expect(() => parseImageHeader(given)).toThrow(failureWith(says));
   });
 });

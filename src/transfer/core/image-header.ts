@@ -36,15 +36,17 @@ export type ImageStart = {
 export function parseImageHeader(start: ImageStart): ImageHeader {
   const { head, fileBytes, wanted, virtualBytesMax } = start;
   if (fileBytes === 0) {
-    throw new ImageFailure("Damaged", "the file is empty");
+    throw new ImageFailure("Damaged", "the file is empty").withSubcode("Empty");
   }
   const refused = FOREIGN.find(({ at, magic }) => hasBytes(head, at, magic));
   if (refused !== undefined) {
-    throw new ImageFailure("FormatRefused", `it is ${refused.what}; ${refused.remedy}`);
+    throw new ImageFailure("FormatRefused", `it is ${refused.what}; ${refused.remedy}`).withSubcode("ForeignFormat");
   }
   const header = parseKnown(start);
   if (wanted !== undefined && wanted !== header.format) {
-    throw new ImageFailure("FormatRefused", `it is ${header.format} and not ${wanted}: leave out --format`);
+    throw new ImageFailure("FormatRefused", `it is ${header.format} and not ${wanted}: leave out --format`).withSubcode(
+      "FormatMismatch",
+    );
   }
   assertDiskSize(header.virtualBytes, virtualBytesMax);
   return header;
@@ -61,7 +63,7 @@ function parseKnown({ name, head, tail, fileBytes, wanted, isNamedByOvf }: Image
     throw new ImageFailure(
       "FormatRefused",
       `it is no image known here: a raw disk has whole sectors of ${SECTOR_BYTES} bytes`,
-    );
+    ).withSubcode("PartialSector");
   }
   if (hasBytes(tail, 0, "conectix")) {
     return { format: "raw", virtualBytes: fileBytes - SECTOR_BYTES };
@@ -75,7 +77,7 @@ function parseKnown({ name, head, tail, fileBytes, wanted, isNamedByOvf }: Image
 /** Throws an {@link ImageFailure} for a disk without a size, or with more than `bytesMax`. */
 export function assertDiskSize(bytes: number, bytesMax = VIRTUAL_BYTES_MAX): void {
   if (bytes === 0) {
-    throw new ImageFailure("Damaged", "its disk has no size");
+    throw new ImageFailure("Damaged", "its disk has no size").withSubcode("NoSize");
   }
   if (bytes > bytesMax) {
     const says = `its disk has ${writeBytes(bytes)}, and the limit is ${writeBytes(bytesMax)}`;

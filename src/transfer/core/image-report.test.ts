@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { parseManifest } from "./ova-manifest.ts";
 import { type ImageHeader } from "./image-header.ts";
 import { writeBytes } from "./image-limits.ts";
@@ -17,28 +18,28 @@ test("what agrees with the header is taken", () => {
   }).not.toThrow();
 });
 
-test.each<{ what: string; change: object; says: RegExp }>([
-  { what: "another format", change: { format: "raw" }, says: /takes it for raw/ },
-  { what: "another size", change: { "virtual-size": 2 ** 40 }, says: /header says 1 GiB, qemu-img finds 1 TiB/ },
-  { what: "a backing file", change: { "backing-filename": "/etc/passwd" }, says: /another file/ },
+test.each<{ what: string; change: object; says: Names }>([
+  { what: "another format", change: { format: "raw" }, says: ["Damaged/FormatMismatch", "raw"] },
+  { what: "another size", change: { "virtual-size": 2 ** 40 }, says: ["Damaged", "1 GiB", "qemu-img", "1 TiB"] },
+  { what: "a backing file", change: { "backing-filename": "/etc/passwd" }, says: "RefersToFiles/HiddenFile" },
   {
     what: "a data file",
     change: { "format-specific": { data: { "data-file": "/etc/passwd" } } },
-    says: /another file/,
+    says: "RefersToFiles/HiddenFile",
   },
-  { what: "parts", change: { "format-specific": { data: { extents: [{}, {}] } } }, says: /several parts/ },
-  { what: "damage", change: { "format-specific": { data: { corrupt: true } } }, says: /damaged/ },
-  { what: "encryption", change: { encrypted: true }, says: /encrypted/ },
+  { what: "parts", change: { "format-specific": { data: { extents: [{}, {}] } } }, says: "RefersToFiles/Extents" },
+  { what: "damage", change: { "format-specific": { data: { corrupt: true } } }, says: ["Damaged", /damaged/] },
+  { what: "encryption", change: { encrypted: true }, says: ["FormatRefused/Encrypted", /encrypted/] },
 ])("refused: $what", ({ change, says }) => {
   expect(() => {
     assertReport({ ...info, ...change }, header);
-  }).toThrow(says);
+  }).toThrow(failureWith(says));
 });
 
 test("nothing comes to more than its file can hold by honest means", () => {
   expect(parseContentBytes({ required: 2 ** 30 }, 1000)).toBe(2 ** 30);
-  expect(() => parseContentBytes({ required: 2 ** 40 }, 400_000)).toThrow(/1 TiB would come out of a file of 391 KiB/);
-  expect(() => parseContentBytes({}, 1)).toThrow(/cannot tell/);
+  expect(() => parseContentBytes({ required: 2 ** 40 }, 400_000)).toThrow(failureWith("TooLarge", "1 TiB", "391 KiB"));
+  expect(() => parseContentBytes({}, 1)).toThrow(failureWith("Damaged/UnknownSize"));
 });
 
 test("a manifest", () => {
@@ -48,9 +49,9 @@ test("a manifest", () => {
     { name: "web.ovf", digest: { algorithm: "sha256", hex: hex.toLowerCase() } },
     { name: "web-disk1.vmdk", digest: { algorithm: "sha1", hex: "0".repeat(40) } },
   ]);
-  expect(() => parseManifest(`SHA256(web.ovf)= ${hex.slice(2)}`)).toThrow(/gives no checksum/);
-  expect(() => parseManifest("MD5(web.ovf)= 00")).toThrow(/gives no checksum/);
-  expect(() => parseManifest(`SHA512(web.ovf)= ${hex}`)).toThrow(/gives no checksum/);
+  expect(() => parseManifest(`SHA256(web.ovf)= ${hex.slice(2)}`)).toThrow(failureWith("Damaged/BadManifest"));
+  expect(() => parseManifest("MD5(web.ovf)= 00")).toThrow(failureWith("Damaged/BadManifest"));
+  expect(() => parseManifest(`SHA512(web.ovf)= ${hex}`)).toThrow(failureWith("Damaged/BadManifest"));
 });
 
 test.each([

@@ -14,7 +14,7 @@ export function assertReport(info: unknown, header: ImageHeader): void {
     throw new ImageFailure(
       "Damaged",
       `qemu-img takes it for ${format ?? "nothing it knows"}, its header says ${header.format}`,
-    );
+    ).withSubcode("FormatMismatch");
   }
   const names = ["backing-filename", "full-backing-filename"].filter((name) => info[name] !== undefined);
   const data = readObject(info, "format-specific", "data");
@@ -22,7 +22,7 @@ export function assertReport(info: unknown, header: ImageHeader): void {
     throw new ImageFailure(
       "RefersToFiles",
       "qemu-img finds another file that it names, which its header hid; do not use it",
-    );
+    ).withSubcode("HiddenFile");
   }
   const size = readPath(info, "virtual-size");
   if (size !== header.virtualBytes) {
@@ -34,13 +34,19 @@ export function assertReport(info: unknown, header: ImageHeader): void {
 
 function assertWhole(info: Json, data: Json): void {
   if (info["encrypted"] === true) {
-    throw new ImageFailure("FormatRefused", "it is encrypted; decrypt it first, a guest may encrypt its own disk");
+    throw new ImageFailure(
+      "FormatRefused",
+      "it is encrypted; decrypt it first, a guest may encrypt its own disk",
+    ).withSubcode("Encrypted");
   }
   if (data["corrupt"] === true || info["dirty-flag"] === true) {
     throw new ImageFailure("Damaged", "it is marked as damaged; repair a copy of it: qemu-img check -r all COPY");
   }
   if (readObjects(data, "extents").length > 1) {
-    throw new ImageFailure("RefersToFiles", "it is in several parts; make one file of it: qemu-img convert -O qcow2");
+    throw new ImageFailure(
+      "RefersToFiles",
+      "it is in several parts; make one file of it: qemu-img convert -O qcow2",
+    ).withSubcode("Extents");
   }
 }
 
@@ -48,7 +54,7 @@ function assertWhole(info: Json, data: Json): void {
 export function parseContentBytes(measure: unknown, fileBytes: number): number {
   const bytes = readPath(measure, "required");
   if (typeof bytes !== "number" || !(bytes >= 0)) {
-    throw new ImageFailure("Damaged", "qemu-img cannot tell how much is in it");
+    throw new ImageFailure("Damaged", "qemu-img cannot tell how much is in it").withSubcode("UnknownSize");
   }
   assertHonest(fileBytes, bytes);
   return bytes;

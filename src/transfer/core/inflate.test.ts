@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { constants, deflateRawSync, deflateSync, inflateRawSync } from "node:zlib";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { ImageFailure } from "./image-failure.ts";
 import { inflate, inflateZlib } from "./inflate.ts";
 
@@ -30,7 +31,7 @@ test("the checksum of zlib is verified", () => {
   const packed = deflateSync(text, { level: 0 });
   expect(inflateZlib(packed, new Uint8Array(text.length))).toBe(text.length);
   packed.writeUInt8(packed.readUInt8(100) ^ 1, 100);
-  expect(() => inflateZlib(packed, new Uint8Array(text.length))).toThrow(/cannot be unpacked/);
+  expect(() => inflateZlib(packed, new Uint8Array(text.length))).toThrow(failureWith("Damaged/BadCompression"));
 });
 
 test("with any bit turned, it is refused as damaged or gives what zlib gives", () => {

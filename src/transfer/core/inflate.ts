@@ -10,7 +10,7 @@ const damaged = (): ImageFailure =>
   new ImageFailure(
     "Damaged",
     "it is cut off or damaged: a compressed part cannot be unpacked; fetch it again, or repair a copy of it",
-  );
+  ).withSubcode("BadCompression");
 
 /** Returns how many bytes of `target` are filled, and how many of `packed` are used. Throws Damaged, also if `target` is full. */
 export function inflate(

@@ -34,7 +34,7 @@ function parseLine(line: string): ManifestLine {
     throw new ImageFailure(
       "Damaged",
       `the manifest has a line that gives no checksum: ${JSON.stringify(line.slice(0, 80))}`,
-    );
+    ).withSubcode("BadManifest");
   }
   return { name, digest: { algorithm, hex: hex.toLowerCase() } };
 }

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { ImageFailure } from "./image-failure.ts";
+import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { encodeOvf } from "./ovf-writer.ts";
 import { parseOvf } from "./ovf.ts";
 
@@ -21,18 +21,6 @@ const VMWARE = `<?xml version="1.0" encoding="UTF-8"?>
       <Item><rasd:ResourceType>17</rasd:ResourceType><rasd:HostResource>ovf:/disk/vmdisk1</rasd:HostResource></Item>
       <vmw:Config ovf:required="false" vmw:key="firmware" vmw:value="efi"/>
     </VirtualHardwareSection></VirtualSystem></Envelope>`;
-
-function findRefusal(text: string): string {
-  try {
-    parseOvf(text);
-    return "taken";
-  } catch (error) {
-    if (error instanceof ImageFailure) {
-      return `${error.detail.code}: ${error.message}`;
-    }
-    throw error;
-  }
-}
 
 test("what VMware writes", () => {
   expect(parseOvf(VMWARE)).toEqual({
@@ -119,8 +107,10 @@ describe("sizes to choose from", () => {
   });
 
   test("one that is not there is refused with those that are", () => {
-    expect(() => parseOvf(offer(""), "huge")).toThrow(/configurations tiny, usual, large, and not huge/);
-    expect(() => parseOvf(VMWARE, "huge")).toThrow(/has no configurations/);
+    expect(() => parseOvf(offer(""), "huge")).toThrow(
+      failureWith("FormatRefused/UnknownConfiguration", "tiny, usual, large", "huge"),
+    );
+    expect(() => parseOvf(VMWARE, "huge")).toThrow(failureWith("FormatRefused/UnknownConfiguration"));
   });
 
   test("[ovf-bounds] a bound is no size, nor is a part of a size that is not offered", () => {
@@ -168,8 +158,8 @@ test("[ovf-blank-disk] a disk without a file is an empty one", () => {
     { tag: "file", file: "web-disk1.vmdk" },
     { tag: "blank", name: "data", bytes: 10 * 2 ** 30 },
   ]);
-  expect(findRefusal(text.replace('capacity="10"', 'capacity="${size}"'))).toMatch(
-    /^Damaged: .*blank disk data has no size/,
+  expect(() => parseOvf(text.replace('capacity="10"', 'capacity="${size}"'))).toThrow(
+    failureWith("Damaged/NoSize", "data"),
   );
 });
 
@@ -284,53 +274,53 @@ test("units of older writers, and none where they are not known", () => {
 });
 
 describe("refused", () => {
-  test.each<{ what: string; text: string; says: RegExp }>([
-    { what: "no XML", text: "Envelope", says: /^Damaged: the OVF is not well-formed XML/ },
-    { what: "another document", text: "<domain/>", says: /^Damaged: the OVF begins with <domain>/ },
+  test.each<{ what: string; text: string; says: Names }>([
+    { what: "no XML", text: "Envelope", says: ["Damaged/BadXml", "XML"] },
+    { what: "another document", text: "<domain/>", says: ["Damaged", "<domain>"] },
     {
       what: "entities",
       text: `<!DOCTYPE a [<!ENTITY b SYSTEM "file:///etc/passwd">]>${VMWARE}`,
-      says: /^Damaged: .*document type/,
+      says: "Damaged/BadXml",
     },
-    { what: "a very long one", text: `${VMWARE}${" ".repeat(2 ** 21)}`, says: /^TooLarge/ },
-    { what: "very many elements", text: `<Envelope>${"<a/>".repeat(20_000)}</Envelope>`, says: /^TooLarge/ },
+    { what: "a very long one", text: `${VMWARE}${" ".repeat(2 ** 21)}`, says: "TooLarge" },
+    { what: "very many elements", text: `<Envelope>${"<a/>".repeat(20_000)}</Envelope>`, says: "TooLarge" },
     {
       what: "no machine",
       text: VMWARE.replaceAll("VirtualSystem", "Nothing"),
-      says: /^FormatRefused: the OVF describes no machine/,
+      says: "FormatRefused/NoMachine",
     },
     {
       what: "several machines",
       text: VMWARE.replace(/<VirtualSystem [^]*<\/VirtualSystem>/, (machine) => machine + machine),
-      says: /^FormatRefused: the OVF describes 2 machines \(Web Server 01, Web Server 01\)/,
+      says: ["FormatRefused", "2", "Web Server 01, Web Server 01"],
     },
     {
       what: "[ovf-old-version] OVF 0.9",
       text: VMWARE.replaceAll("VirtualSystem", "Content"),
-      says: /^FormatRefused: it is OVF 0.9.*ovftool/,
+      says: ["FormatRefused", "0.9", "ovftool"],
     },
-    { what: "no disk", text: VMWARE.replace(">17<", ">18<"), says: /^FormatRefused: .*has 0 disks/ },
+    { what: "no disk", text: VMWARE.replace(">17<", ">18<"), says: ["FormatRefused", /has 0 disks/] },
     {
       what: "a disk without a file",
       text: VMWARE.replace('fileRef="file1"', 'fileRef="file2"'),
-      says: /^Damaged: .*without a file/,
+      says: "Damaged/NoDiskFile",
     },
     {
       what: "a disk that is a layer",
       text: VMWARE.replace("ovf:fileRef", 'ovf:parentRef="base" ovf:fileRef'),
-      says: /^RefersToFiles/,
+      says: "RefersToFiles",
     },
     {
       what: "[ovf-gzip] a packed file",
       text: VMWARE.replace("ovf:size", 'ovf:compression="gzip" ovf:size'),
-      says: /^FormatRefused: web-disk1.vmdk is packed \(gzip\).*tar xOf FILE.ova 'web-disk1.vmdk' \| gunzip/,
+      says: ["FormatRefused", "gzip", "tar xOf FILE.ova 'web-disk1.vmdk'", "gunzip"],
     },
     {
       what: "a file in pieces",
       text: VMWARE.replace("ovf:size", 'ovf:chunkSize="7" ovf:size'),
-      says: /^FormatRefused: web-disk1.vmdk is in pieces.*cat 'web-disk1.vmdk'/,
+      says: ["FormatRefused", "cat 'web-disk1.vmdk'"],
     },
   ])("$what", ({ text, says }) => {
-    expect(findRefusal(text)).toMatch(says);
+    expect(() => parseOvf(text)).toThrow(failureWith(says));
   });
 });

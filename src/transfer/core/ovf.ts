@@ -74,7 +74,7 @@ function parseEnvelope(text: string): OvfElement {
     return root;
   } catch (cause) {
     if (cause instanceof XmlFailure) {
-      throw new ImageFailure("Damaged", `the OVF is ${cause.message}`, { cause });
+      throw new ImageFailure("Damaged", `the OVF is ${cause.message}`, { cause }).withSubcode("BadXml");
     }
     throw cause;
   }
@@ -101,7 +101,7 @@ function findMachine(envelope: OvfElement): OvfElement {
       "it is OVF 0.9, and 1.0 and later are taken: convert it with VMware's ovftool OLD.ovf NEW.ova",
     );
   }
-  throw new ImageFailure("FormatRefused", "the OVF describes no machine");
+  throw new ImageFailure("FormatRefused", "the OVF describes no machine").withSubcode("NoMachine");
 }
 
 /** The size that the user wants, else the one that is marked as default, else the first. */
@@ -112,7 +112,9 @@ function chooseConfiguration(envelope: OvfElement, wanted: string | undefined): 
   const chosen = wanted ?? preset ?? all[0];
   if (wanted !== undefined && !all.includes(wanted)) {
     const has = all.length === 0 ? "no configurations" : `the configurations ${all.join(", ")}`;
-    throw new ImageFailure("FormatRefused", `the OVF has ${has}, and not ${wanted}`);
+    throw new ImageFailure("FormatRefused", `the OVF has ${has}, and not ${wanted}`).withSubcode(
+      "UnknownConfiguration",
+    );
   }
   return chosen === undefined ? undefined : { chosen, all };
 }
@@ -192,7 +194,7 @@ function findDiskFile(envelope: OvfElement, fileId: string, resource: string): O
     throw new ImageFailure(
       "Damaged",
       `the OVF's machine has a disk ${JSON.stringify(resource.slice(0, 80))} without a file`,
-    );
+    ).withSubcode("NoDiskFile");
   }
   assertPlainFile(file, href);
   return { tag: "file", file: href };
@@ -227,7 +229,9 @@ function readCapacity(envelope: OvfElement, disk: OvfElement, configuration: str
   const capacity = readCount(key === undefined ? stated : readProperty(envelope, key, configuration));
   const unit = parseUnit(disk.attribute("capacityAllocationUnits") ?? "byte");
   if (capacity === undefined || unit === undefined) {
-    throw new ImageFailure("Damaged", `the OVF's blank disk ${disk.attribute("diskId") ?? ""} has no size`);
+    throw new ImageFailure("Damaged", `the OVF's blank disk ${disk.attribute("diskId") ?? ""} has no size`).withSubcode(
+      "NoSize",
+    );
   }
   return capacity * unit;
 }

@@ -11,36 +11,45 @@ const EXTENSION_EXTERNAL_DATA = 0x44415441;
 export function parseQcow2Header(head: Uint8Array): number {
   const header = new DataView(head.buffer, head.byteOffset, head.byteLength);
   if (head.length < HEADER_V2_BYTES) {
-    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again");
+    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again").withSubcode("Truncated");
   }
   const version = header.getUint32(4);
   if (version !== 2 && version !== 3) {
     const remedy = "convert it where you trust it: qemu-img convert -f qcow -O qcow2 FILE NEW.qcow2";
-    throw new ImageFailure("FormatRefused", `it is version ${version} of qcow, and 2 and 3 are taken; ${remedy}`);
+    throw new ImageFailure(
+      "FormatRefused",
+      `it is version ${version} of qcow, and 2 and 3 are taken; ${remedy}`,
+    ).withSubcode("Version");
   }
   if (header.getBigUint64(8) !== 0n) {
     throw new ImageFailure(
       "RefersToFiles",
       "it has a backing file, and only part of the disk is in this one; make one of the chain where both are, and where you " +
         "trust them: qemu-img convert -f qcow2 -O qcow2 FILE NEW.qcow2",
-    );
+    ).withSubcode("BackingFile");
   }
   if (header.getUint32(32) !== 0) {
-    throw new ImageFailure("FormatRefused", "it is encrypted; decrypt it first, a guest may encrypt its own disk");
+    throw new ImageFailure(
+      "FormatRefused",
+      "it is encrypted; decrypt it first, a guest may encrypt its own disk",
+    ).withSubcode("Encrypted");
   }
   if (version === 3) {
     assertFeatures(header);
   }
   const clusterBits = header.getUint32(20);
   if (clusterBits < 9 || clusterBits > 21) {
-    throw new ImageFailure("Damaged", `its clusters have 2^${clusterBits} bytes, and qcow2 knows 2^9 to 2^21`);
+    throw new ImageFailure(
+      "Damaged",
+      `its clusters have 2^${clusterBits} bytes, and qcow2 knows 2^9 to 2^21`,
+    ).withSubcode("ClusterSize");
   }
   return Number(header.getBigUint64(24));
 }
 
 function assertFeatures(header: DataView): void {
   if (header.byteLength < HEADER_V3_BYTES) {
-    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again");
+    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again").withSubcode("Truncated");
   }
   const features = header.getBigUint64(72);
   if ((features & INCOMPATIBLE.externalData) !== 0n || hasExternalDataName(header)) {
@@ -48,13 +57,13 @@ function assertFeatures(header: DataView): void {
       "RefersToFiles",
       "its content is in another file (external data file); make one of them where you trust both: " +
         "qemu-img convert -f qcow2 -O qcow2 FILE NEW.qcow2",
-    );
+    ).withSubcode("DataFile");
   }
   if ((features & (INCOMPATIBLE.dirty | INCOMPATIBLE.corrupt)) !== 0n) {
     throw new ImageFailure(
       "Damaged",
       "it was not closed in order; repair a copy of it: qemu-img check -f qcow2 -r all COPY",
-    );
+    ).withSubcode("Dirty");
   }
   if ((features & ~KNOWN) !== 0n) {
     throw new ImageFailure("FormatRefused", "it needs a feature of qcow2 that is not known here; write it as raw");

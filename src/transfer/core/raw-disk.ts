@@ -39,7 +39,7 @@ export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string)
     throw new ImageFailure(
       "FormatRefused",
       "it is no image known here, and does not begin like a disk; if it is a raw disk all the same, add --format raw",
-    );
+    ).withSubcode("NoSignature");
   }
   const end = Math.max(0, ...listPartitionEnds(head)) * SECTOR_BYTES;
   if (end > fileBytes) {
@@ -47,7 +47,7 @@ export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string)
       "Damaged",
       `its partitions reach to ${writeBytes(end)}, and the file has ${writeBytes(fileBytes)}: it is cut off, or one of several ` +
         "parts; fetch or join it whole, or add --format raw if it is meant to be so",
-    );
+    ).withSubcode("Partitions");
   }
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { ImageFailure } from "./image-failure.ts";
+import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { isTar, parseTarExtension, parseTarHeader, tarStride } from "./tar-index.ts";
 import { encodeTarHeader } from "./tar-writer.ts";
 
@@ -13,18 +13,6 @@ function header(name: string, bytes: number, changes: readonly (readonly [number
   const sum = block.reduce((total, byte) => total + byte, 0);
   block.write(`${sum.toString(8).padStart(6, "0")}\0 `, 148);
   return block;
-}
-
-function findRefusal(block: Uint8Array): string {
-  try {
-    parseTarHeader(block);
-    return "taken";
-  } catch (error) {
-    if (error instanceof ImageFailure) {
-      return error.message;
-    }
-    throw error;
-  }
 }
 
 test.each([
@@ -90,40 +78,48 @@ test("a name behind ./ is plain, and an empty block is the end", () => {
 });
 
 describe("refused", () => {
-  test.each<{ what: string; block: Uint8Array; says: RegExp }>([
-    { what: "a path up", block: header("../web.ovf", 1), says: /no plain file name/ },
-    { what: "a path up behind ./", block: header("./../web.ovf", 1), says: /no plain file name/ },
-    { what: "an absolute path", block: header("/etc/passwd", 1), says: /no plain file name/ },
-    { what: "a path up in the prefix", block: header("passwd", 1, [[345, "../etc"]]), says: /no plain file name/ },
-    { what: "a backslash", block: header("..\\web.ovf", 1), says: /no plain file name/ },
-    { what: "a line break", block: header("web\n.ovf", 1), says: /no plain file name/ },
-    { what: "..", block: header("..", 1), says: /no plain file name/ },
-    { what: "a symbolic link", block: header("web.ovf", 0, [[156, "2"]]), says: /no file/ },
-    { what: "a device", block: header("web.ovf", 0, [[156, "3"]]), says: /no file/ },
-    { what: "a sparse file", block: header("web.ovf", 0, [[156, "S"]]), says: /no file/ },
-    { what: "a size below zero", block: header("web.ovf", 0, [[124, "\xff".repeat(12)]]), says: /size that cannot be/ },
+  test.each<{ what: string; block: Uint8Array; says: Names }>([
+    { what: "a path up", block: header("../web.ovf", 1), says: "FormatRefused/UnsafePath" },
+    { what: "a path up behind ./", block: header("./../web.ovf", 1), says: "FormatRefused/UnsafePath" },
+    { what: "an absolute path", block: header("/etc/passwd", 1), says: "FormatRefused/UnsafePath" },
+    {
+      what: "a path up in the prefix",
+      block: header("passwd", 1, [[345, "../etc"]]),
+      says: "FormatRefused/UnsafePath",
+    },
+    { what: "a backslash", block: header("..\\web.ovf", 1), says: "FormatRefused/UnsafePath" },
+    { what: "a line break", block: header("web\n.ovf", 1), says: "FormatRefused/UnsafePath" },
+    { what: "..", block: header("..", 1), says: "FormatRefused/UnsafePath" },
+    { what: "a symbolic link", block: header("web.ovf", 0, [[156, "2"]]), says: "FormatRefused/EntryType" },
+    { what: "a device", block: header("web.ovf", 0, [[156, "3"]]), says: "FormatRefused/EntryType" },
+    { what: "a sparse file", block: header("web.ovf", 0, [[156, "S"]]), says: "FormatRefused/EntryType" },
+    { what: "a size below zero", block: header("web.ovf", 0, [[124, "\xff".repeat(12)]]), says: "Damaged/BadSize" },
     {
       what: "a size that is no number",
       block: header("web.ovf", 0, [[124, "12345678901x"]]),
-      says: /size that cannot be/,
+      says: "Damaged/BadSize",
     },
-    { what: "half a block", block: header("web.ovf", 0).subarray(0, 300), says: /cut off/ },
-    { what: "a wrong sum", block: Buffer.from(encodeTarHeader("web.ovf", 1, 0).fill(1, 0, 1)), says: /no tar archive/ },
+    { what: "half a block", block: header("web.ovf", 0).subarray(0, 300), says: "Damaged/Truncated" },
+    {
+      what: "a wrong sum",
+      block: Buffer.from(encodeTarHeader("web.ovf", 1, 0).fill(1, 0, 1)),
+      says: "FormatRefused/NotTar",
+    },
   ])("$what", ({ block, says }) => {
-    expect(findRefusal(block)).toMatch(says);
+    expect(() => parseTarHeader(block)).toThrow(failureWith(says));
   });
 
   test("a path up in a pax header", () => {
     const extension = parseTarExtension("pax", Buffer.from("28 path=../../../etc/passwd\n"));
-    expect(() => parseTarHeader(header("a", 1), extension)).toThrow(/no plain file name/);
+    expect(() => parseTarHeader(header("a", 1), extension)).toThrow(failureWith("FormatRefused/UnsafePath"));
   });
 
   test.each([
-    ["a file with holes", "22 GNU.sparse.major=1\n", /pack it again without --sparse/],
-    ["a length that is none", "x path=a\n", /nobody can read/],
-    ["a record without a value", "8 path\n", /nobody can read/],
-    ["a size that is none", "11 size=-1\n", /size that cannot be/],
+    ["a file with holes", "22 GNU.sparse.major=1\n", ["FormatRefused", "--sparse"]],
+    ["a length that is none", "x path=a\n", "Damaged/BadPaxHeader"],
+    ["a record without a value", "8 path\n", "Damaged/BadPaxHeader"],
+    ["a size that is none", "11 size=-1\n", "Damaged/BadSize"],
   ])("a pax header with %s", (_what, content, says) => {
-    expect(() => parseTarExtension("pax", Buffer.from(content))).toThrow(says);
+    expect(() => parseTarExtension("pax", Buffer.from(content))).toThrow(failureWith(says));
   });
 });

@@ -35,13 +35,13 @@ export const isTar = (head: Uint8Array): boolean =>
 /** Throws an {@link ImageFailure}. */
 export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}): TarEntry {
   if (block.length < TAR_BLOCK_BYTES) {
-    throw new ImageFailure("Damaged", "the archive is cut off; fetch it again");
+    throw new ImageFailure("Damaged", "the archive is cut off; fetch it again").withSubcode("Truncated");
   }
   if (block.every((byte) => byte === 0)) {
     return { tag: "end" };
   }
   if (!hasSum(block)) {
-    throw new ImageFailure("FormatRefused", "it is no tar archive, as an OVA has to be");
+    throw new ImageFailure("FormatRefused", "it is no tar archive, as an OVA has to be").withSubcode("NotTar");
   }
   const bytes = extension.bytes ?? readSize(block);
   const type = String.fromCharCode(block[156] ?? 0);
@@ -59,10 +59,13 @@ function describeEntry(type: string, path: string, bytes: number): TarEntry {
     throw new ImageFailure(
       "FormatRefused",
       `the archive holds something that is no file (type ${JSON.stringify(type)})`,
-    );
+    ).withSubcode("EntryType");
   }
   if (name.length > NAME_LENGTH_MAX || !name.split("/").every((part) => PLAIN_PART.test(part))) {
-    throw new ImageFailure("FormatRefused", `the archive holds ${JSON.stringify(name)}, which is no plain file name`);
+    throw new ImageFailure(
+      "FormatRefused",
+      `the archive holds ${JSON.stringify(name)}, which is no plain file name`,
+    ).withSubcode("UnsafePath");
   }
   return { tag: "file", name, bytes };
 }
@@ -96,7 +99,9 @@ function listPaxRecords(content: Uint8Array): readonly (readonly [string, string
     const record = new TextDecoder().decode(content.subarray(blankAt + 1, at + length - 1));
     const [, key = "", value = ""] = /^([^=]+)=([^]*)$/.exec(record) ?? [];
     if (blankAt < 0 || !(length > blankAt - at) || key === "") {
-      throw new ImageFailure("Damaged", "the archive has a header that nobody can read; fetch it again");
+      throw new ImageFailure("Damaged", "the archive has a header that nobody can read; fetch it again").withSubcode(
+        "BadPaxHeader",
+      );
     }
     records.push([key, value]);
     at += length;
@@ -139,7 +144,7 @@ function readSize(block: Uint8Array): number {
 
 function assertSize(bytes: number): number {
   if (!(bytes >= 0 && bytes <= SIZE_MAX)) {
-    throw new ImageFailure("Damaged", "the archive gives a file a size that cannot be");
+    throw new ImageFailure("Damaged", "the archive gives a file a size that cannot be").withSubcode("BadSize");
   }
   return bytes;
 }

@@ -14,16 +14,19 @@ const convert = "make one file of it where it comes from: qemu-img convert -f vm
 /** The size of the guest's disk in bytes. Throws an {@link ImageFailure}. */
 export function parseVmdkHeader(head: Uint8Array): number {
   if (head.length < HEADER_BYTES) {
-    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again");
+    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again").withSubcode("Truncated");
   }
   const header = new DataView(head.buffer, head.byteOffset, head.byteLength);
   const [capacity, descriptorAt, descriptorSectors] = [12, 28, 36].map((at) => header.getBigUint64(at, true));
   // QEMU then looks for the disk in the files that the descriptor names.
   if (capacity === undefined || capacity === 0n) {
-    throw new ImageFailure("RefersToFiles", `its disk is not in this file; ${convert}`);
+    throw new ImageFailure("RefersToFiles", `its disk is not in this file; ${convert}`).withSubcode("ExternalDisk");
   }
   if (header.getUint8(72) !== 0) {
-    throw new ImageFailure("Damaged", "it was not closed in order; start and stop its machine once, or repair a copy");
+    throw new ImageFailure(
+      "Damaged",
+      "it was not closed in order; start and stop its machine once, or repair a copy",
+    ).withSubcode("Dirty");
   }
   assertDescriptor(readDescriptor(head, (descriptorAt ?? 0n) * SECTOR_BYTES, (descriptorSectors ?? 0n) * SECTOR_BYTES));
   return Number(capacity * SECTOR_BYTES);
@@ -31,7 +34,7 @@ export function parseVmdkHeader(head: Uint8Array): number {
 
 function readDescriptor(head: Uint8Array, at: bigint, bytes: bigint): string {
   if (at === 0n || bytes === 0n || bytes > DESCRIPTOR_BYTES_MAX || at + bytes > BigInt(head.length)) {
-    throw new ImageFailure("Damaged", `it has no descriptor where one belongs; ${convert}`);
+    throw new ImageFailure("Damaged", `it has no descriptor where one belongs; ${convert}`).withSubcode("NoDescriptor");
   }
   const text = new TextDecoder("latin1").decode(head.subarray(Number(at), Number(at + bytes)));
   return text.replace(/\0[^]*$/, "");
@@ -49,7 +52,7 @@ function assertDescriptor(text: string): void {
     throw new ImageFailure(
       "RefersToFiles",
       `it is a snapshot of another VMDK, and only part of the disk is in it; ${convert}`,
-    );
+    ).withSubcode("Snapshot");
   }
   const type = read("createType") ?? "without a type";
   if (!TYPES.includes(type)) {
@@ -57,6 +60,9 @@ function assertDescriptor(text: string): void {
   }
   const extents = lines.filter((line) => /^(RW|RDONLY|NOACCESS)\s/.test(line));
   if (extents.length !== 1 || !/^(RW|RDONLY)\s+[0-9]+\s+SPARSE\s/.test(extents[0] ?? "")) {
-    throw new ImageFailure("RefersToFiles", `its disk is in ${extents.length} parts or not in this file; ${convert}`);
+    throw new ImageFailure(
+      "RefersToFiles",
+      `its disk is in ${extents.length} parts or not in this file; ${convert}`,
+    ).withSubcode("Extents");
   }
 }

@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   decodeNumber,
   encodeNumbers,
@@ -54,9 +55,9 @@ test("anything else is refused and nothing is waited for in vain", () => {
   );
   const tooLong = Buffer.from(encodeVolumeHeader({ type: "write", offset: 0, payload: new Uint8Array(0) }));
   tooLong.writeUInt32LE(VOLUME_BLOCK_BYTES + 1, 4);
-  expect(() => new VolumeFrameDecoder().push(tooLong)).toThrow(/more than a block/);
+  expect(() => new VolumeFrameDecoder().push(tooLong)).toThrow(failureWith("VolumeProtocolBroken/FrameTooLong"));
   tooLong[0] = 2;
-  expect(() => new VolumeFrameDecoder().push(tooLong)).toThrow(/version 2; is its image of the same release/);
+  expect(() => new VolumeFrameDecoder().push(tooLong)).toThrow(failureWith("VolumeProtocolBroken", "2"));
 });
 
 test("numbers", () => {

@@ -109,7 +109,7 @@ export class VolumeFrameDecoder {
     }
     const offset = view.getBigUint64(8, true);
     if (length > VOLUME_BLOCK_BYTES || offset > BigInt(Number.MAX_SAFE_INTEGER)) {
-      throw new VolumeProtocolFailure("the other end sends more than a block at once");
+      throw new VolumeProtocolFailure("the other end sends more than a block at once").withSubcode("FrameTooLong");
     }
     if (this.#bytes < VOLUME_HEADER_BYTES + length) {
       return undefined;

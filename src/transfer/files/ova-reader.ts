@@ -53,7 +53,7 @@ async function listPacked(source: FileSource, { path, bytes: fileBytes }: FoundF
     }
     const offset = at + TAR_BLOCK_BYTES;
     if (offset + entry.bytes > fileBytes) {
-      throw new ImageFailure("Damaged", "the archive is cut off; fetch it again");
+      throw new ImageFailure("Damaged", "the archive is cut off; fetch it again").withSubcode("Truncated");
     }
     if (entry.tag === "pax" || entry.tag === "longName") {
       const content = await source.read(path, offset, Math.min(entry.bytes, OVF_BYTES_MAX));
@@ -140,7 +140,9 @@ export async function assertSums(
   const listed = [descriptor, ...used].map((file) => {
     const digest = digests.get(file);
     if (digest === undefined) {
-      throw new ImageFailure("Damaged", `${file.name} is not in the manifest ${manifest.name}`);
+      throw new ImageFailure("Damaged", `${file.name} is not in the manifest ${manifest.name}`).withSubcode(
+        "NotInManifest",
+      );
     }
     return { file, digest };
   });
@@ -150,7 +152,7 @@ export async function assertSums(
       throw new ImageFailure(
         "Damaged",
         `${file.name} is not what the manifest says (${digest.algorithm}); fetch it again`,
-      );
+      ).withSubcode("ChecksumMismatch");
     }
   }
 }

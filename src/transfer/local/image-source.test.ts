@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { type SourceDisk } from "../files/image-search.ts";
 import { encodeOvf } from "../core/ovf-writer.ts";
 import { present } from "../../lib/assert.ts";
@@ -135,13 +136,13 @@ describe("a folder, as vSphere exports it", () => {
     });
     const said: string[] = [];
     expect(await inspect(path, said)).toMatchObject([{ place: { path: join(directory, "whole", "disk.vmdk") } }]);
-    expect(said).toEqual(["checking ledger.ovf", "checking disk.vmdk"]);
+    expect(said).toEqual([textWith("ledger.ovf"), textWith("disk.vmdk")]);
     writeFileSync(join(directory, "whole", "disk.vmdk"), Buffer.alloc(1024));
-    await expect(inspect(path)).rejects.toThrow(/disk.vmdk is not what the manifest says/);
+    await expect(inspect(path)).rejects.toThrow(failureWith("Refused", "disk.vmdk"));
 
     writeFileSync(join(directory, "whole", "ledger.mf"), line("ledger.ovf", ovfOf("disk.vmdk")));
     said.length = 0;
-    await expect(inspect(path, said)).rejects.toThrow(/disk.vmdk is not in the manifest/);
+    await expect(inspect(path, said)).rejects.toThrow(failureWith("Refused", "disk.vmdk"));
     expect(said).toEqual([]); // Nothing was hashed first.
   });
 
@@ -153,7 +154,7 @@ describe("a folder, as vSphere exports it", () => {
   ])("a file $what is not read", async ({ folder, href }) => {
     const path = write(folder, { "ledger.ovf": ovfOf(href) });
     symlinkSync("/etc/passwd", join(directory, folder, "link.vmdk"));
-    await expect(inspect(path)).rejects.toThrow(/which is not beside it/);
+    await expect(inspect(path)).rejects.toThrow(failureWith("Refused"));
   });
 });
 
@@ -171,9 +172,7 @@ test("[blank-disk-sparse] an empty disk becomes a file of its size that takes no
 test("an empty disk has the limit of size that every disk has", async () => {
   const blank = "<Disk ovf:diskId='disk1' ovf:capacity='500' ovf:capacityAllocationUnits='byte * 2^40'/>";
   const path = pack("huge.ova", [{ path: "a.ovf", content: ovfOf("disk.vmdk").replace(/<Disk [^>]*>/, blank) }]);
-  await expect(inspect(path)).rejects.toThrow(
-    /its disk has 500 TiB, and the limit is 2 TiB; allow more with --max-size/,
-  );
+  await expect(inspect(path)).rejects.toThrow(failureWith("Refused", "500 TiB", "2 TiB", "--max-size"));
 });
 
 test("room for the largest disk is missed before the first is sent, unless an earlier attempt has converted it", async () => {
@@ -185,12 +184,12 @@ test("room for the largest disk is missed before the first is sent, unless an ea
   );
   const large = { ...present(small, "a disk"), identity: "large", contentBytes: 2 ** 60 };
   await expect(assertConvertible([present(small, "a disk"), large], directory, signal)).rejects.toThrow(
-    /the disk needs 1(.0)? EiB: name another directory with --work-dir/,
+    failureWith("Refused", /1(.0)? EiB/, "--work-dir", varying(/[\d.]+ [KMGT]iB/)),
   );
   writeFileSync(join(directory, "large.raw"), "");
   await expect(assertConvertible([large], directory, signal)).resolves.toBeUndefined();
 });
 
 test("a path with a blank at its end is named in quotes", async () => {
-  await expect(inspect(join(directory, "web.ova "))).rejects.toThrow(/web.ova " cannot be read \(ENOENT\)/);
+  await expect(inspect(join(directory, "web.ova "))).rejects.toThrow(failureWith("Failed", 'web.ova "', "ENOENT"));
 });

@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
+import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { type PodStream } from "../../platform/kube/pod-stream.ts";
 import { VOLUME_BLOCK_BYTES } from "../core/volume-frames.ts";
 import { serveVolume } from "../volume/volume-server.ts";
@@ -107,7 +108,7 @@ test("what is sent arrives, and zeros neither travel nor take room", async () =>
 test("what arrived before the connection broke is not sent again", async () => {
   const wanted = content();
   writeFileSync(file("source"), wanted);
-  await expect(send(2 * BLOCK + 1_000)).rejects.toThrow("broken off");
+  await expect(send(2 * BLOCK + 1_000)).rejects.toThrow(failureWith("Error", "broken off"));
   const { sentBytes } = await send();
   expect(readFileSync(file("target")).equals(wanted)).toBe(true);
   expect(sentBytes).toBeGreaterThan(0);
@@ -146,7 +147,9 @@ test("the way back", async () => {
 });
 
 test("a pod that cannot read its volume says why", async () => {
-  await expect(RemoteVolume.open(startPod(file("missing"), "read"), 0)).rejects.toThrow(/the pod .* says: .*ENOENT/);
+  await expect(RemoteVolume.open(startPod(file("missing"), "read"), 0)).rejects.toThrow(
+    failureWith("Failed", "ENOENT"),
+  );
 });
 
 test("a volume that may only be read is not written to", async () => {
@@ -163,5 +166,5 @@ test("who speaks something else is told so", async () => {
   volume.onOutput((part) => (said = Buffer.concat([said, part])));
   await volume.write(Buffer.from("GET / HTTP/1.1\r\n\r\n"));
   await volume.ended;
-  expect(said.subarray(16).toString()).toContain("the other end speaks version");
+  expect(said.subarray(16).toString()).toEqual(textWith());
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith, type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildShownVm, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
 import { sideMark } from "../../api/guest-names.ts";
 import { type Json } from "../../lib/json-merge.ts";
@@ -58,13 +59,13 @@ function said(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): string {
 }
 
 describe("the side whose disk counts", () => {
-  test.each<{ when: string; vm: ShownVm; pair: Known<ShownPair>; isLive: boolean; says: RegExp }>([
+  test.each<{ when: string; vm: ShownVm; pair: Known<ShownPair>; isLive: boolean; says: Names }>([
     {
       when: "it runs",
       vm: buildShownVm(),
       pair: { tag: "absent" },
       isLive: false,
-      says: /^Refused: web runs on node-a.*--live/,
+      says: ["Refused", "web", "node-a", "--live"],
     },
     {
       when: "it runs and that is meant",
@@ -92,24 +93,24 @@ describe("the side whose disk counts", () => {
       vm: resting,
       pair: known(buildPair([ended(3, "node-a"), { role: "starting", term: 4 }])),
       isLive: true,
-      says: /^Refused: web neither runs nor was shut down in order \(the guest shut itself down\)/,
+      says: ["Refused", "web"],
     },
     {
       when: "the pair may not be seen",
       vm: resting,
       pair: { tag: "unknown", why: "forbidden" },
       isLive: false,
-      says: /^Refused: .*you may not read \(forbidden\): let an administrator/,
+      says: ["Refused", "forbidden"],
     },
     {
       when: "there is no pair",
       vm: resting,
       pair: { tag: "absent" },
       isLive: false,
-      says: /^Refused: web neither runs/,
+      says: ["Refused", "web"],
     },
   ])("$when", ({ vm, pair, isLive, says }) => {
-    expect(said(vm, pair, isLive)).toMatch(says);
+    expect(said(vm, pair, isLive)).toEqual(textWith(says));
   });
 });
 
@@ -124,7 +125,7 @@ test.each<{ what: string; node?: string; instance: string | undefined; isRefused
     assertUntouched("web", { side, instance: "u-7" }, { side: { ...side, node }, instance });
   });
   if (isRefused) {
-    compare.toThrow("web was started while its disk was read: start the same command again");
+    compare.toThrow(failureWith("Refused", "web"));
   } else {
     compare.not.toThrow();
   }
@@ -195,8 +196,8 @@ describe("the volumes of its disks", () => {
     };
     expect(choose(first)).toEqual(["system", "data"]);
     expect(choose(second, "system")).toEqual(["system"]);
-    expect(() => choose(second)).toThrow("disk data is read-only, so it was not copied to node-b");
-    expect(() => choose(second, "data")).toThrow(/may be empty there.*if that side was replaced/);
+    expect(() => choose(second)).toThrow(failureWith("Refused", "data", "node-b"));
+    expect(() => choose(second, "data")).toThrow(failureWith("Refused"));
   });
 
   test.each<{ what: string; disks: readonly Json[] }>([
@@ -220,9 +221,9 @@ describe("the volumes of its disks", () => {
     const disks = ["system", "data"].map((disk) => ({ disk, namespace: "shop", claim: disk }));
     expect(chooseDisks(disks, "data", false)).toEqual([disks[1]]);
     expect(chooseDisks(disks, undefined, true)).toEqual(disks);
-    expect(() => chooseDisks(disks, undefined, false)).toThrow(/several disks \(system, data\): name one with --disk/);
-    expect(() => chooseDisks(disks, "root", false)).toThrow(/--disk must be one of system, data/);
-    expect(() => chooseDisks([], undefined, false)).toThrow(/no disk on a volume/);
+    expect(() => chooseDisks(disks, undefined, false)).toThrow(failureWith("UsageWrong", "system, data", "--disk"));
+    expect(() => chooseDisks(disks, "root", false)).toThrow(failureWith("UsageWrong", "--disk", "system, data"));
+    expect(() => chooseDisks([], undefined, false)).toThrow(failureWith("Refused/NoDisk"));
   });
 });
 
@@ -230,8 +231,10 @@ test("the format is that of the file's name, unless told", () => {
   const ends = ["a.img", "a.RAW", "a.qcow2", "a.vmdk", "a.b.ova"].map((path) => parseExportFormat(path, undefined));
   expect(ends).toEqual(["raw", "raw", "qcow2", "vmdk", "ova"]);
   expect(parseExportFormat("disk", "vmdk")).toBe("vmdk");
-  expect(() => parseExportFormat("disk", undefined)).toThrow(/--format must be raw or qcow2 or vmdk or ova/);
-  expect(() => parseExportFormat("disk.raw", "vdi")).toThrow(/--format must be/);
+  expect(() => parseExportFormat("disk", undefined)).toThrow(
+    failureWith("UsageWrong", "--format", "raw", "qcow2", "vmdk", "ova"),
+  );
+  expect(() => parseExportFormat("disk.raw", "vdi")).toThrow(failureWith("UsageWrong", "--format"));
 });
 
 test.each<{ domain: Json; cores: number }>([

@@ -162,7 +162,10 @@ function findWantedDisks(
 ): readonly GuestDisk[] {
   const names = disks.map(({ disk }) => disk).join(", ");
   if (disks.length === 0) {
-    throw new CliFailure("Refused", "the guest has no disk on a volume; what lives in its pods cannot be exported");
+    throw new CliFailure(
+      "Refused",
+      "the guest has no disk on a volume; what lives in its pods cannot be exported",
+    ).withSubcode("NoDisk");
   }
   if (wanted === undefined) {
     if (disks.length > 1 && !isOva) {

@@ -1,5 +1,6 @@
 /** What an import asks of the cluster before it reads a disk. */
 import { expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildObject, buildWorkload } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { type ResourceKind } from "../../platform/kube/kube-object.ts";
@@ -20,7 +21,7 @@ type Case = {
   readonly hidden?: readonly string[];
   /** What the API server says when an object of a kind is made. */
   readonly refusals?: Readonly<Record<string, KubeFailure>>;
-  readonly says: RegExp;
+  readonly says: Names;
 };
 
 const usual = [
@@ -74,18 +75,18 @@ test.each<Case>([
   {
     when: "a node is missing",
     flags: ["--nodes", "node-a,node-x"],
-    says: /^there is no node node-x; the nodes are: node-a, node-b/,
+    says: ["node-x", "node-a", "node-b"],
   },
   { when: "nodes cannot be seen", flags: ["--nodes", "node-a,node-x"], hidden: ["Node"], says: taken },
   {
     when: "a network is missing",
     flags: ["--network", "other/office"],
-    says: /^there is no NetworkAttachmentDefinition office in namespace other \(there are: lan\)/,
+    says: ["NetworkAttachmentDefinition office", "other", "lan"],
   },
   {
     when: "a network of the template is missing",
     template: templateWith({ virtualMachineTemplate: { spec: { template: { spec: inOffice } } } }),
-    says: /^there is no NetworkAttachmentDefinition office in namespace shop/,
+    says: ["NetworkAttachmentDefinition", "office", "shop"],
   },
   {
     when: "networks cannot be seen",
@@ -93,11 +94,11 @@ test.each<Case>([
     hidden: ["NetworkAttachmentDefinition"],
     says: taken,
   },
-  { when: "the storage class is missing", flags: fast, says: /^there is no StorageClass fast \(there are: local\)/ },
+  { when: "the storage class is missing", flags: fast, says: ["StorageClass fast", "local"] },
   {
     when: "the template's class for the second side is missing",
     template: templateWith({ storage: { second: { storageClassName: "far" } } }),
-    says: /^there is no StorageClass far/,
+    says: "StorageClass far",
   },
   { when: "only a volume that was made by hand names the class", flags: fast, objects: [madeByHand], says: taken },
   { when: "classes cannot be seen", flags: fast, hidden: ["StorageClass"], says: taken },
@@ -105,14 +106,14 @@ test.each<Case>([
   {
     when: "the hook is a network binding, and the guest gets no bridge",
     objects: [asBinding],
-    says: /^the guest could not be protected: it has no interface with bridge binding/,
+    says: [],
   },
   { when: "the hook is a network binding", flags: ["--network", "lan"], objects: [asBinding], says: taken },
   { when: "the operator cannot be seen", objects: [asBinding], hidden: ["Deployment"], says: taken },
   {
     when: "the template has a hook sidecar with a ConfigMap",
     template: templateWith({}, { annotations: { "hooks.kubevirt.io/hookSidecars": '[{"configMap":{}}]' } }),
-    says: /^the guest could not be protected: a hook sidecar of its own names a ConfigMap/,
+    says: "ConfigMap",
   },
   {
     when: "a quota leaves no room for the claim",
@@ -127,9 +128,9 @@ test.each<Case>([
   {
     when: "KubeVirt refuses the instance",
     refusals: { VirtualMachineInstance: refuse("Refused", "too many cores") },
-    says: /^KubeVirt would not take the guest: too many cores/,
+    says: "too many cores",
   },
   { when: "the user may not make instances", refusals: { VirtualMachineInstance: refuse("Forbidden") }, says: taken },
 ])("[import-preflight] before a disk is read: $when", async (given) => {
-  expect(await judge(given)).toMatch(given.says);
+  expect(await judge(given)).toEqual(textWith(given.says));
 });

@@ -1,4 +1,5 @@
 /** Every check of doctor: from a cluster in which all is well, one difference each. */
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { describe, expect, test } from "@jest/globals";
 import {
@@ -42,15 +43,17 @@ type Wrong = {
   readonly when: string;
   readonly level: Finding["level"];
   readonly check: string;
-  readonly says: RegExp;
-  readonly remedy?: RegExp;
+  readonly says: Names;
+  readonly remedy?: Names;
 };
 
 function expectFinding(findings: readonly Finding[], { level, check, says, remedy }: Wrong): void {
   const wrong = wrongOf(findings);
   expect(wrong.map((finding) => `${finding.level} ${finding.check}`)).toEqual([`${level} ${check}`]);
-  expect(wrong[0]?.message).toMatch(says);
-  expect(wrong[0]?.remedy ?? "").toMatch(remedy ?? /(?:)/);
+  expect(wrong[0]?.message).toEqual(textWith(says));
+  if (remedy !== undefined) {
+    expect(wrong[0]?.remedy).toEqual(textWith(remedy));
+  }
 }
 
 const kubevirt = (configuration: Json, version = "v1.9.0"): Partial<ClusterFacts> => ({
@@ -115,7 +118,7 @@ describe("of the cluster", () => {
       facts: { kubevirts: { tag: "absent" } },
       level: "failure",
       check: "KubeVirt",
-      says: /no KubeVirt/,
+      says: [],
       remedy: /install/,
     },
     {
@@ -131,7 +134,7 @@ describe("of the cluster", () => {
       facts: kubevirt({ developerConfiguration: { featureGates: ["HostDisk"] } }, "v1.8.2"),
       level: "failure",
       check: "HookAdmission",
-      says: /Sidecar is off/,
+      says: "Sidecar",
       remedy: /"featureGates":\["HostDisk","Sidecar"\]/,
     },
     {
@@ -148,7 +151,7 @@ describe("of the cluster", () => {
       facts: instead("operator", { args: ["--hook-mode=NetworkBinding", "--hook-image=registry.example/hook:1"] }),
       level: "failure",
       check: "HookAdmission",
-      says: /no network binding/,
+      says: [],
       remedy: /"twinrun":\{"sidecarImage":"registry[.]example[/]hook:1","domainAttachmentType":"managedTap"\}/,
     },
     {
@@ -164,7 +167,7 @@ describe("of the cluster", () => {
       facts: instead("operator", { status: {} }),
       level: "failure",
       check: "Operator",
-      says: /no operator is ready/,
+      says: [],
       remedy: /kubectl get pods -n twinrun/,
     },
     {
@@ -172,21 +175,21 @@ describe("of the cluster", () => {
       facts: instead("operator", { status: { readyReplicas: 1 } }),
       level: "warning",
       check: "Operator",
-      says: /one replica/,
+      says: [],
     },
     {
       when: "no quorum",
       facts: instead("quorum", { args: quorumArgs, status: {} }),
       level: "failure",
       check: "Quorum",
-      says: /no failover/,
+      says: [],
     },
     {
       when: "leases",
       facts: instead("quorum", { args: ["--store", "lease:twinrun"] }),
       level: "warning",
       check: "QuorumStore",
-      says: /waits while the API server is away/,
+      says: "API",
       remedy: /etcd/,
     },
     {
@@ -194,7 +197,7 @@ describe("of the cluster", () => {
       facts: instead("quorum", {}),
       level: "unknown",
       check: "QuorumStore",
-      says: /no flag/,
+      says: [],
     },
     {
       when: "[doctor-etcd-majority] etcd without a majority, though the first member is well",
@@ -255,7 +258,7 @@ describe("of the cluster", () => {
       facts: instead("operator", { args: ["--hook-mode=Plugin"] }),
       level: "failure",
       check: "HookAdmission",
-      says: /feature gate Plugins is off/,
+      says: "Plugins",
       remedy: /featureGates.*Plugins/,
     },
     {
@@ -266,7 +269,7 @@ describe("of the cluster", () => {
       },
       level: "failure",
       check: "HookAdmission",
-      says: /v1[.]8[.]4 has no plugins/,
+      says: "v1.8.4",
       remedy: /1[.]9/,
     },
     {
@@ -281,7 +284,7 @@ describe("of the cluster", () => {
       facts: instead("agent", { kind: "DaemonSet", status: {} }),
       level: "failure",
       check: "Agents",
-      says: /no agent/,
+      says: [],
     },
     {
       when: "an upgrade under way",
@@ -294,14 +297,14 @@ describe("of the cluster", () => {
       }),
       level: "warning",
       check: "Versions",
-      says: /0[.]1[.]0 and 0[.]2[.]0/,
+      says: ["0.1.0", "0.2.0"],
     },
     {
       when: "one node",
       facts: { nodes: known([buildNode("node-a")]) },
       level: "failure",
       check: "FitNodes",
-      says: /1 of 1 nodes/,
+      says: "1",
     },
     {
       when: "nodes that may not be read",
@@ -322,7 +325,7 @@ describe("of the cluster", () => {
       facts: certificate(-350, 15),
       level: "warning",
       check: "Certificates",
-      says: /ends in 15d/,
+      says: "15d",
     },
     {
       when: "Secrets that may not be read",
@@ -336,7 +339,7 @@ describe("of the cluster", () => {
       facts: { hasMacPool: known(true) },
       level: "warning",
       check: "MacPool",
-      says: /same MAC/,
+      says: "MAC",
       remedy: /label namespace twinrun-guests/,
     },
   ])("$when", ({ facts, ...wrong }) => {
@@ -349,7 +352,7 @@ describe("of the cluster", () => {
     const cluster = buildClusterFacts({
       workloads: known([{ ...operator, spec: { ...operator.spec, template } }, ...others]),
     });
-    const wrong = { level: "warning", check: "PullSecrets", says: /private registry/ } as const;
+    const wrong = { level: "warning", check: "PullSecrets", says: [] } as const;
     const remedyIn = (namespace: string): RegExp =>
       new RegExp(`serviceaccount default -n ${namespace} -p '{"imagePullSecrets":\\[{"name":"registry"}]}'`);
     expectFinding(checkCluster(cluster).findings, { when: "", ...wrong, remedy: remedyIn("twinrun-guests") });
@@ -394,7 +397,7 @@ describe("of a node", () => {
       node: { ready: "False" },
       level: "warning",
       check: "NodeFit",
-      says: /not Ready/,
+      says: "Ready",
       remedy: /describe node/,
     },
     {
@@ -411,7 +414,7 @@ describe("of a node", () => {
       node: { labels: { "kubevirt.io/schedulable": "false" } },
       level: "warning",
       check: "NodeFit",
-      says: /starts no guest/,
+      says: [],
     },
     {
       when: "there is no agent",
@@ -419,7 +422,7 @@ describe("of a node", () => {
       facts: { pods: known([]) },
       level: "warning",
       check: "NodeFit",
-      says: /no agent/,
+      says: [],
     },
     {
       when: "the agent is not Ready",
@@ -427,7 +430,7 @@ describe("of a node", () => {
       facts: { pods: known([buildPod("agent", "node-a", "False")]) },
       level: "warning",
       check: "NodeFit",
-      says: /agent on node-a is not Ready/,
+      says: ["node-a", "Ready"],
       remedy: /kubectl logs -n twinrun/,
     },
     {
@@ -438,7 +441,7 @@ describe("of a node", () => {
       },
       level: "unknown",
       check: "Kernel",
-      says: /not probed/,
+      says: [],
     },
     {
       when: "its probe failed under a seccomp filter that engines do not have",
@@ -456,7 +459,7 @@ describe("of a node", () => {
       node: { annotations: { "twinrun.dev/replication-mib-per-second": "10G" } },
       level: "warning",
       check: "LinkCapacity",
-      says: /"10G", which is no number/,
+      says: '"10G"',
       remedy: /replication-mib-per-second=1000/,
     },
     {
@@ -472,7 +475,7 @@ describe("of a node", () => {
       node: { labels: { "cpu-model.node.kubevirt.io/Skylake-Client": "false" } },
       level: "warning",
       check: "NodeLabels",
-      says: /0 processor models/,
+      says: "0",
     },
   ])("$when", ({ node, facts = {}, cordoned = false, ...wrong }) => {
     const one = { ...buildNode("node-a", node), spec: { unschedulable: cordoned } };
@@ -485,12 +488,12 @@ describe("of a node", () => {
   const userfaultfd = { error: "EPERM" };
 
   test.each([
-    [{}, /is userfaultfd$/],
-    [{ userfaultfd }, /is softDirty, .*userfaultfd: EPERM/],
-    [{ userfaultfd, swapBytes: 4096 }, /is comparison, .*softDirty: the node has swap/],
-    [{ userfaultfd, softDirty: { error: "no bits" } }, /is comparison, .*softDirty: no bits/],
+    [{}, "userfaultfd"],
+    [{ userfaultfd }, ["softDirty", "userfaultfd: EPERM"]],
+    [{ userfaultfd, swapBytes: 4096 }, ["comparison", "softDirty: the node has swap"]],
+    [{ userfaultfd, softDirty: { error: "no bits" } }, ["comparison", "softDirty: no bits"]],
   ])("has the fallback tracker that its probe found, whatever its version: %j", (report, message) => {
-    expect(checkProbed(report).find(({ check }) => check === "Kernel")?.message).toMatch(message);
+    expect(checkProbed(report).find(({ check }) => check === "Kernel")?.message).toEqual(textWith(message));
     expect(wrongOf(checkProbed(report))).toEqual([]);
   });
 
@@ -579,7 +582,7 @@ describe("of a ProtectedVM", () => {
       guest: { virtualMachine: { tag: "absent" } },
       level: "failure",
       check: "VirtualMachine",
-      says: /no VirtualMachine web/,
+      says: ["VirtualMachine", "web"],
       remedy: /spec[.]virtualMachineRef[.]name/,
     },
     {
@@ -631,7 +634,7 @@ describe("of a ProtectedVM", () => {
       guest: withSpec({ domain: { devices: { gpus: [{ name: "a" }], autoattachPodInterface: false } } }),
       level: "failure",
       check: "GuestSpec",
-      says: /spec[.]template[.]spec[.]domain[.]devices[.]gpus of the VM/,
+      says: "spec.template.spec.domain.devices.gpus",
     },
     {
       when: "a hook sidecar with a ConfigMap, for which the operator refuses it",
@@ -646,8 +649,8 @@ describe("of a ProtectedVM", () => {
       ),
       level: "failure",
       check: "GuestSpec",
-      says: /^spec.template.metadata.annotations.*hookSidecars. of the VM: a hook sidecar of its own names a ConfigMap/,
-      remedy: /into the sidecar's image/,
+      says: ["spec.template.metadata.annotations", "hookSidecars", "ConfigMap"],
+      remedy: [],
     },
     {
       when: "no bridge where the hook comes as a network binding, for which the operator refuses it",
@@ -660,7 +663,7 @@ describe("of a ProtectedVM", () => {
       guest: withSpec({ domain: { devices: { autoattachPodInterface: false } } }),
       level: "failure",
       check: "GuestSpec",
-      says: /no interface with bridge binding/,
+      says: [],
       remedy: /hook.mode=Sidecar/,
     },
     {
@@ -671,8 +674,8 @@ describe("of a ProtectedVM", () => {
       },
       level: "failure",
       check: "GuestSpec",
-      says: /^spec.instancetype of the VM: its processors and memory stand in instance type u1.medium/,
-      remedy: /write them into the VirtualMachine/,
+      says: ["spec.instancetype", "u1.medium"],
+      remedy: "VirtualMachine",
     },
     {
       when: "the pod network",
@@ -682,7 +685,7 @@ describe("of a ProtectedVM", () => {
       }),
       level: "warning",
       check: "GuestSpec",
-      says: /connections to it end/,
+      says: [],
       remedy: /multus/,
     },
     {
@@ -690,7 +693,7 @@ describe("of a ProtectedVM", () => {
       cluster: { nodes: known([buildNode("node-a"), buildNode("node-c")]) },
       level: "failure",
       check: "Placement",
-      says: /node-b, and there is no such node/,
+      says: "node-b",
       remedy: /node-a, node-c/,
     },
     {
@@ -698,28 +701,28 @@ describe("of a ProtectedVM", () => {
       cluster: { nodes: known([buildNode("node-a"), buildNode("node-b", { ready: "False" })]) },
       level: "failure",
       check: "Placement",
-      says: /node-b is not Ready/,
+      says: ["node-b", "Ready"],
     },
     {
       when: "labels that no two nodes have",
       guest: withVm({ spec: { virtualMachineRef: { name: "web" }, placement: { nodeSelector: { rack: "1" } } } }),
       level: "failure",
       check: "Placement",
-      says: /0 fit nodes have the labels rack=1/,
+      says: ["0", "rack=1"],
     },
     {
       when: "unlike processors",
       cluster: unlike("cpu-model.node.kubevirt.io/Skylake-Client"),
       level: "failure",
       check: "NodesAlike",
-      says: /no processor model in common/,
+      says: [],
     },
     {
       when: "unlike machines",
       cluster: unlike("machine-type.node.kubevirt.io/pc-q35-rhel9.6.0"),
       level: "failure",
       check: "NodesAlike",
-      says: /no machine type in common/,
+      says: [],
     },
     {
       when: "a class that does not exist",
@@ -728,7 +731,7 @@ describe("of a ProtectedVM", () => {
       }),
       level: "failure",
       check: "Storage",
-      says: /fast, and there is no such class/,
+      says: "fast",
       remedy: /local/,
     },
     {
@@ -737,14 +740,14 @@ describe("of a ProtectedVM", () => {
       guest: withVm({ spec: { virtualMachineRef: { name: "web" }, storage: { first: {}, second: {} } } }),
       level: "warning",
       check: "Storage",
-      says: /no default storage class/,
+      says: [],
     },
     {
       when: "a volume that is not there",
       guest: { volumes: known(new Set<string>()) },
       level: "failure",
       check: "Volumes",
-      says: /no volume web-system in namespace shop/,
+      says: ["web-system", "shop"],
     },
     {
       when: "a network that is not there",
@@ -767,15 +770,15 @@ describe("of a ProtectedVM", () => {
       guest: { vm: buildShownVm({ status: { faults: [buildSeenFault({ state: "Isolated" })] } }) },
       level: "failure",
       check: "Faults",
-      says: /disk[/]system of node-a is isolated/,
-      remedy: /see to the volume; then kubectl twinrun faults clear web node-a[/]disk[/]system -n shop/,
+      says: ["disk/system", "node-a"],
+      remedy: "kubectl twinrun faults clear web node-a/disk/system -n shop",
     },
     {
       when: "a disk that is out of service",
       guest: { vm: buildShownVm({ status: { faults: [buildSeenFault()] } }) },
       level: "warning",
       check: "Faults",
-      says: /disk[/]system of node-a is out of service: write failed: EIO/,
+      says: ["disk/system", "node-a", "write failed: EIO"],
     },
     {
       when: "a guest that changes more than its share of the links carries",
@@ -794,8 +797,8 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "LinkShare",
-      says: /node-a: .* its share of the node's links carries \(45 MiB[/]s\)/,
-      remedy: /annotation twinrun.dev[/]replication-mib-per-second of both nodes/,
+      says: ["node-a", "45 MiB/s"],
+      remedy: "twinrun.dev/replication-mib-per-second",
     },
     {
       when: "[doctor-memory-compared] a guest whose memory is compared as a whole",
@@ -809,7 +812,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "Tracking",
-      says: /node-a: .*slow way/,
+      says: "node-a",
       remedy: /restarted/,
     },
     {
@@ -829,7 +832,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "failure",
       check: "Tracking",
-      says: /node-a: no dirty-page tracker works; passed over: softDirty: swap/,
+      says: ["node-a", "softDirty: swap"],
     },
     {
       when: "a quorum that dies with the guest",

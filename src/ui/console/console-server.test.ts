@@ -4,6 +4,7 @@ import { createServer, type IncomingHttpHeaders, request } from "node:http";
 import { type AddressInfo } from "node:net";
 import { gzipSync } from "node:zlib";
 import { WebSocket } from "ws";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { PlayedApiServer } from "../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
 import { type FeedMessage, WATCH_PROTOCOL } from "../api/console-protocol.ts";
@@ -105,7 +106,7 @@ describe("who may ask", () => {
     expect(api.requests).toEqual([]);
     const { status, headers, body } = await ask("/api/sign-in", ownHeaders, { cluster: "berlin", token: "wrong" });
     expect({ status, cookie: headers["set-cookie"] }).toEqual({ status: 401, cookie: undefined });
-    expect(JSON.parse(body)).toMatchObject({ says: "berlin does not know this token, or it has ended" });
+    expect(JSON.parse(body)).toMatchObject({ says: textWith("berlin") });
   });
 
   test("a session is for one cluster, and ends with the key that has sealed it", async () => {
@@ -160,7 +161,7 @@ describe("what may be asked", () => {
     for (const part of [`../../../..//${elsewhere}/x`, "..", ".", "a%2fb", "a\\b"]) {
       for (const field of ["name", "namespace"]) {
         const { status, body } = await ask("/api/call", { ...ownHeaders, cookie }, { ...change(), [field]: part });
-        expect({ status, body }).toEqual({ status: 400, body: expect.stringContaining(`${field}: must be a name`) });
+        expect({ status, body }).toEqual({ status: 400, body: textWith(field) });
       }
     }
     expect(api.requests).toEqual([]);
@@ -249,7 +250,7 @@ describe("watches", () => {
     // Signed in to one cluster, she is a stranger in the other.
     watch(3, "hamburg", "ProtectedVM");
     await findOne(() => messages.find((each) => each.tag === "refused" && each.id === 3));
-    expect(messages.at(-1)).toMatchObject({ code: "Unauthorized", says: "sign in to hamburg first" });
+    expect(messages.at(-1)).toMatchObject({ code: "Unauthorized", says: textWith("hamburg") });
     socket.close();
   });
 

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { PlayedApiServer } from "../../../test/fixtures/cluster/fake-api-server.ts";
 import { openToken } from "./known-cluster.ts";
 import { runCall } from "./run-call.ts";
@@ -17,7 +18,9 @@ const askBundle = (fields: object = {}, signal = new AbortController().signal): 
   );
 
 test("a bundle of a machine that is not there is refused", async () => {
-  await expect(askBundle({ namespace: "shop", name: "wbe" })).rejects.toThrow("there is no ProtectedVM wbe");
+  await expect(askBundle({ namespace: "shop", name: "wbe" })).rejects.toThrow(
+    failureWith("NotFound", "ProtectedVM", "wbe"),
+  );
 });
 
 test("one bundle is made at a time, and a page that leaves makes room for the next", async () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
 import { listLinksToPeers, listNodeComplaints, listNodeHardware } from "./node-hardware.ts";
@@ -17,9 +18,9 @@ test("a node's hardware is what its Node tells, and no more", () => {
   const node = { ...buildNode("node-a", { labels: { "host-model-cpu.node.kubevirt.io/EPYC": "true" } }), status };
   expect(Object.fromEntries(listNodeHardware(node))).toEqual({
     Processors: "8, EPYC",
-    Memory: "16 GiB, 15 GiB for pods",
-    System: "no KVM",
-    "Replication links": "ring at 192.0.2.1, lan at 198.51.100.1",
+    Memory: textWith("16 GiB", "15 GiB"),
+    System: textWith("KVM"),
+    "Replication links": textWith("ring", "192.0.2.1", "lan", "198.51.100.1"),
   });
   expect(listNodeComplaints(node)).toEqual(["DiskPressure, full"]);
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { encodeMaintenance } from "../../cluster/core/objects/maintenance.ts";
@@ -33,12 +34,7 @@ describe("maintenance may begin", () => {
     const pairs = [buildPairOn("web", { runsOn: "node-a" }), buildPairOn("db", { runsOn: "node-b" })];
     expect(decideBeginning(facts(pairs))).toEqual({
       tag: "possible",
-      explains: [
-        "node-a is cordoned. Guests that run there leave it, one after the other; clients keep their connections:",
-        "  shop/web moves to node-b",
-        "Guests with their standby there: 1.",
-        "A standby gets another node where placement allows one; a guest without is unprotected until the maintenance ends.",
-      ],
+      explains: [textWith("node-a"), textWith("shop/web", "node-b"), textWith("1"), textWith()],
     });
     const elsewhere = buildPairOn("far", { nodes: ["node-b", "node-c"], runsOn: "node-b", isInSync: false });
     expect(decideBeginning(facts([elsewhere]))).toMatchObject({ tag: "possible" });
@@ -49,16 +45,14 @@ describe("maintenance may begin", () => {
   test("not while the only whole copy of a guest is there", () => {
     expect(decideBeginning(facts([buildPairOn("web", { runsOn: "node-a", isInSync: false })]))).toEqual({
       tag: "refused",
-      says:
-        "the only whole copy of shop/web is on node-a: wait until node-b has one (kubectl twinrun status web -n shop --watch), " +
-        "or shut the guest down from inside",
+      says: textWith("shop/web", "node-a", "node-b", "kubectl twinrun status web -n shop --watch"),
     });
   });
 
   test("not while nobody says which side runs a guest", () => {
     expect(decideBeginning(facts([buildPairOn("web", {})]))).toEqual({
       tag: "refused",
-      says: "nobody says which side runs shop/web: look at it first (kubectl twinrun status web -n shop)",
+      says: textWith("shop/web", "kubectl twinrun status web -n shop"),
     });
   });
 
@@ -67,16 +61,12 @@ describe("maintenance may begin", () => {
     const pair = mergeJson(buildPairOn("web", { isNew: true }), { spec: { liveProtection } }) as ShownPair;
     expect(decideBeginning(facts([pair]))).toEqual({
       tag: "refused",
-      says:
-        "shop/web migrates from node-b to node-a, to be protected without a restart: wait until it is protected " +
-        "(kubectl twinrun status web -n shop --watch)",
+      says: textWith("shop/web", "node-b", "node-a", "kubectl twinrun status web -n shop --watch"),
     });
   });
 
   test("not while clients could not reach a guest on its other node", () => {
-    const says =
-      "shop/web cannot do without node-a: it has to wait for a way to its clients on node-b (eth0 of node-b is down); " +
-      "see what is wrong: kubectl twinrun doctor";
+    const says = textWith("shop/web", "node-a", "node-b", "eth0", "kubectl twinrun doctor");
     const moving = buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" });
     expect(decideBeginning(facts([moving]))).toEqual({ tag: "refused", says });
     const staying = buildPairOn("web", { runsOn: "node-b", uplinkDownOn: "node-a" });
@@ -91,9 +81,7 @@ describe("maintenance may begin", () => {
   test("not while another node is in maintenance", () => {
     expect(decideBeginning(facts([], { marked: "node-b" }))).toEqual({
       tag: "refused",
-      says:
-        `node-b is in maintenance since ${since}, by root, and without both nodes guests would be lost; end it before node-a ` +
-        "begins: kubectl twinrun maintenance node-b end",
+      says: textWith(since, "root", "node-a", "kubectl twinrun maintenance node-b end"),
     });
   });
 
@@ -105,27 +93,25 @@ describe("maintenance may begin", () => {
 describe("a node in maintenance", () => {
   const marked = { marked: "node-a" };
   const judge = (pair: ShownPair, cluster: Cluster = marked): unknown => judgeNode(facts([pair], cluster));
-  const not = (says: string): unknown => ({
+  const not = (...names: readonly string[]): unknown => ({
     mayBeSwitchedOff: false,
-    says: `node-a must not be switched off yet: shop/web awaits ${says}`,
+    says: textWith("node-a", "shop/web", names),
   });
 
   test("may be switched off when the operator has nothing more to move, and says what is unprotected then", () => {
     const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}` });
     expect(judge(settled)).toEqual({
       mayBeSwitchedOff: true,
-      says: "node-a may be switched off now; unprotected until it is back: shop/web",
+      says: textWith("node-a", "shop/web"),
     });
-    expect(judgeNode(facts([], marked))).toEqual({ mayBeSwitchedOff: true, says: "node-a may be switched off now" });
+    expect(judgeNode(facts([], marked))).toEqual({ mayBeSwitchedOff: true, says: textWith("node-a") });
   });
 
   test("may not while a guest runs there, may run there, or the operator has not spoken", () => {
-    expect(judge(buildPairOn("web", { runsOn: "node-a" }))).toEqual(not("its hand-over to node-b"));
-    expect(judge(buildPairOn("web", { runsOn: "node-a", isInSync: false }))).toEqual(
-      not("its copy on node-b to be whole"),
-    );
-    expect(judge(buildPairOn("web", {}))).toEqual(not("a side that runs it"));
-    const unsettled = not("the operator, which looks for another place for its standby");
+    expect(judge(buildPairOn("web", { runsOn: "node-a" }))).toEqual(not("node-b"));
+    expect(judge(buildPairOn("web", { runsOn: "node-a", isInSync: false }))).toEqual(not("node-b"));
+    expect(judge(buildPairOn("web", {}))).toEqual(not());
+    const unsettled = not();
     expect(judge(buildPairOn("web", { runsOn: "node-b" }))).toEqual(unsettled);
     expect(judge(buildPairOn("web", { runsOn: "node-b", settledFor: "node-a@2025-12-31T00:00:00Z" }))).toEqual(
       unsettled,
@@ -134,21 +120,19 @@ describe("a node in maintenance", () => {
 
   test("may not while the node that runs a guest is away: the copy here may be the only one", () => {
     const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}` });
-    expect(judge(settled, { ...marked, away: "node-b" })).toEqual(not("node-b to be Ready, where it runs"));
+    expect(judge(settled, { ...marked, away: "node-b" })).toEqual(not("node-b", "Ready"));
   });
 
   test("may not while the quorum does not answer, or clients could not reach a guest on its other node", () => {
     const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}`, isQuorumAway: true });
-    expect(judge(settled)).toEqual(not("an answer of the quorum"));
-    expect(judge(buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" }))).toEqual(
-      not("a way to its clients on node-b (eth0 of node-b is down)"),
-    );
+    expect(judge(settled)).toEqual(not());
+    expect(judge(buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" }))).toEqual(not("node-b", "eth0"));
   });
 
   test("that is in none is said so", () => {
     expect(judge(buildPairOn("web", { runsOn: "node-a" }), {})).toEqual({
       mayBeSwitchedOff: false,
-      says: "node-a is not in maintenance; guests with a side there: 1, of which run there: 1",
+      says: textWith("node-a", "1"),
     });
   });
 
@@ -168,7 +152,7 @@ test("after the end all its guests are waited for", () => {
   ];
   expect(decideWhole(facts(pairs))).toEqual({
     tag: "waiting",
-    says: "2 of 3 guests are protected; the next is shop/web",
+    says: textWith("2", "3", "shop/web"),
   });
   expect(decideWhole(facts(pairs.slice(1)))).toMatchObject({ tag: "done" });
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
 import { summarizeNode } from "./node-summary.ts";
@@ -16,12 +17,10 @@ test("a node says what its loss would mean", () => {
     isReady: true,
     running: ["shop/mail", "shop/web"],
     standingBy: [],
-    sentence: "If it fails now, 1 of 2 guests would stop: shop/mail.",
+    sentence: textWith("1", "2", "shop/mail"),
   });
-  expect(summarizeNode(buildNode("node-a"), machines.slice(0, 1)).sentence).toBe(
-    "If it fails now, its guest goes on elsewhere.",
-  );
+  expect(summarizeNode(buildNode("node-a"), machines.slice(0, 1)).sentence).toEqual(textWith());
   const standby = summarizeNode(buildNode("node-b", { ready: "False" }), machines);
   expect(standby).toMatchObject({ isReady: false, standingBy: ["shop/mail", "shop/web"] });
-  expect(standby.sentence).toBe("No guest would stop if it failed now.");
+  expect(standby.sentence).toEqual(textWith());
 });

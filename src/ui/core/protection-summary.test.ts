@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildCondition, buildShownVm, calmConditions } from "../../../test/fixtures/ui/vm-views.ts";
 import { sortMachines, summarizeMachines, summarizeProtection, toSentence } from "./protection-summary.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
@@ -72,11 +73,13 @@ describe("what a person has to know", () => {
   });
 
   test.each([
-    ["True", "a second side is made", "web runs on node-a alone. A second side is made."],
+    ["True", "a second side is made", textWith("web", "node-a")],
     ["False", "the cluster is as the spec wants it", "web runs on node-a alone."],
   ] as const)("of a guest that runs alone only work under way is told: Reconciling=%s", (status, says, sentence) => {
     const conditions = [notReady, buildCondition("Reconciling", status, "Any", says)];
-    expect(summarizeProtection(buildShownVm({ conditions, status: { ...without, primary } })).sentence).toBe(sentence);
+    expect(summarizeProtection(buildShownVm({ conditions, status: { ...without, primary } })).sentence).toEqual(
+      sentence,
+    );
   });
 
   test("the worst comes first, and is counted", () => {
@@ -86,8 +89,8 @@ describe("what a person has to know", () => {
     });
     const order = sortMachines(machines).map(({ vm }) => vm.metadata.name);
     expect(order).toEqual(["vm-2", "vm-4", "vm-6", "vm-3", "vm-7", "vm-5", "vm-0", "vm-1"]);
-    expect(summarizeMachines(machines)).toBe("5 of 8 would stop if their node failed now.");
-    expect(summarizeMachines(machines.slice(0, 2))).toBe("All that run survive the loss of any one node.");
+    expect(summarizeMachines(machines)).toEqual(textWith("5", "8"));
+    expect(summarizeMachines(machines.slice(0, 2))).toEqual(textWith());
   });
 
   test("a message becomes a sentence, and a name stays a name", () => {

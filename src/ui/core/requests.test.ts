@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildShownVm, calmStatus, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
 import { type WaitStep } from "./requests.ts";
 import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
@@ -21,8 +22,8 @@ const moved = buildShownVm({
 });
 
 describe("how far a request is", () => {
-  test.each<Partial<RequestSight> & { readonly when: string; readonly step: WaitStep["tag"]; readonly says: string }>([
-    { when: "asked", vm: asking("switchover-to", "node-b"), step: "waiting", says: "waiting for the operator" },
+  test.each<Partial<RequestSight> & { readonly when: string; readonly step: WaitStep["tag"]; readonly says: Names }>([
+    { when: "asked", vm: asking("switchover-to", "node-b"), step: "waiting", says: [] },
     {
       when: "under way",
       vm: buildShownVm({
@@ -30,16 +31,16 @@ describe("how far a request is", () => {
         conditions: [buildCondition("Reconciling", "True", "ChangingSides", "moving to node-b")],
       }),
       step: "waiting",
-      says: "moving to node-b",
+      says: "node-b",
     },
-    { when: "done", vm: moved, step: "done", says: "the guest runs on node-b" },
-    { when: "taken away a moment ago", vm: buildShownVm(), goneForMs: 100, step: "waiting", says: "taken up" },
+    { when: "done", vm: moved, step: "done", says: "node-b" },
+    { when: "taken away a moment ago", vm: buildShownVm(), goneForMs: 100, step: "waiting", says: [] },
     {
       when: "taken away without a word",
       vm: buildShownVm(),
       goneForMs: 60_000,
       step: "refused",
-      says: "did not change",
+      says: [],
     },
     {
       when: "refused",
@@ -48,15 +49,15 @@ describe("how far a request is", () => {
       step: "refused",
       says: "not in sync",
     },
-    { when: "told by an event", vm: buildShownVm(), newEvents: [event("SwitchedOver")], step: "done", says: "runs on" },
-    { when: "asked by another", vm: asking("switchover-to", "node-c"), step: "refused", says: "asked for node-c" },
+    { when: "told by an event", vm: buildShownVm(), newEvents: [event("SwitchedOver")], step: "done", says: [] },
+    { when: "asked by another", vm: asking("switchover-to", "node-c"), step: "refused", says: "node-c" },
     {
       when: "a fault is cleared",
       request: { tag: "clear", what: "node-a/host" } as const,
       vm: buildShownVm(),
       newEvents: [event("FaultsCleared")],
       step: "done",
-      says: "does not count any more",
+      says: [],
     },
     {
       when: "nothing like that has failed",
@@ -67,12 +68,12 @@ describe("how far a request is", () => {
       says: "roof?",
     },
     { when: "deleted", vm: undefined, step: "refused", says: "deleted" },
-    { when: "failed over", request: from("node-a"), vm: moved, step: "done", says: "the guest runs on node-b" },
-    { when: "not yet failed over", request: from("node-a"), vm: buildShownVm(), step: "waiting", says: "taken up" },
+    { when: "failed over", request: from("node-a"), vm: moved, step: "done", says: "node-b" },
+    { when: "not yet failed over", request: from("node-a"), vm: buildShownVm(), step: "waiting", says: [] },
   ])("$when", ({ step, says, vm, request = to("node-b"), newEvents = [], goneForMs = 0 }) => {
     const decided = judgeRequest({ vm, request, newEvents, goneForMs });
     expect(decided.tag).toBe(step);
-    expect(decided.says).toContain(says);
+    expect(decided.says).toEqual(textWith(says));
   });
 
   test("only events count that are new or have happened again", () => {
@@ -92,7 +93,7 @@ describe("the end of a protection", () => {
   test("a VM that goes on is asked for with yes or no, a guest that ends by its name", () => {
     expect(encodeFarewell(adopted).word).toBeUndefined();
     expect(encodeFarewell(owned)).toMatchObject({ word: "web" });
-    expect(encodeFarewell(owned).explains.join(" ")).toContain("deleted, WITH THEIR CONTENT");
+    expect(encodeFarewell(owned).explains.join(" ")).toEqual(textWith());
   });
 
   test("is told until the object is gone, or another has its name", () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { RETURN_ANNOTATION, type ReturnStatus } from "../../api/recovery-return.ts";
 import { offerCallOff, offerReturn } from "./return-request.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
@@ -13,10 +14,10 @@ const build = (known?: Partial<ReturnStatus>, isAsked = false, use = "Takeover")
   }) as unknown as ShownVm;
 
 test("only a guest that has come from another site returns, and only a return under way is called off", () => {
-  expect(offerReturn(build(undefined, false, "Test")).refused).toMatch(/has not come from another site/);
+  expect(offerReturn(build(undefined, false, "Test")).refused).toEqual(textWith());
   expect(offerReturn(build()).refused).toBeUndefined();
-  expect(offerCallOff(build()).refused).toMatch(/no return of web is under way/);
-  expect(offerCallOff(build({ phase: "Returned" }, true)).refused).toMatch(/has returned to hamburg already/);
+  expect(offerCallOff(build()).refused).toEqual(textWith("web"));
+  expect(offerCallOff(build({ phase: "Returned" }, true)).refused).toEqual(textWith("hamburg"));
   expect(offerCallOff(build({ phase: "Finishing" }, true)).refused).toBeUndefined();
 });
 
@@ -47,6 +48,6 @@ test("a guest with a DRPolicy is not asked to return, but its return is followed
     ...vm,
     spec: { ...vm.spec, disasterRecovery: { policyRef: { name: "far" } } },
   });
-  expect(offerReturn(withPolicy(build())).refused).toMatch(/take spec.disasterRecovery away/);
+  expect(offerReturn(withPolicy(build())).refused).toEqual(textWith("spec.disasterRecovery"));
   expect(offerReturn(withPolicy(build({ phase: "Copying" }, true))).refused).toBeUndefined();
 });

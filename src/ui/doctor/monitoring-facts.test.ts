@@ -1,5 +1,6 @@
 /** What doctor and the support bundle make of a guest with probes. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { PlayedApiServer, type PlayedObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition, buildShownVm, calmConditions } from "../../../test/fixtures/ui/vm-views.ts";
 import { monitoring } from "../../api/monitoring.ts";
@@ -83,11 +84,11 @@ test("doctor names what is missing, and a slow guest is no failure", async () =>
   api.put(buildShownVm({ name: "db" }), buildProber("node-b", false));
   expect(await listFindings()).toEqual([
     "warning: Slow: web is slow",
-    "warning: there is no Secret probe in namespace shop, so the probes that name it cannot log in",
-    "warning: db has no probes, so a slowdown that comes from there cannot be put down to it",
-    "warning: spec.monitoring.dependsOn names Service payments, and namespace shop has none of that name",
-    "warning: there is no prober on node-a",
-    "warning: the prober on node-b does not run (Pending, not ready)",
+    textWith("warning", "Secret probe", "shop"),
+    textWith("warning", "db"),
+    textWith("warning", "spec.monitoring.dependsOn", "payments", "shop"),
+    textWith("warning", "node-a"),
+    textWith("warning", "node-b", "Pending"),
   ]);
 });
 

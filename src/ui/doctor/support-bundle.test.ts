@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildPod } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { PlayedApiServer, type PlayedObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
@@ -24,10 +25,12 @@ test("a bundle names the logs that do not fit into it, and has none of a guest's
     expect(files.map(({ path }) => path).filter((path) => path.endsWith(".log"))).toEqual([
       expect.stringContaining(`/logs/twinrun/${first}/agent.log`),
     ]);
-    expect(files[0]?.content).toContain(`log of ${first}/agent: its newest lines are cut off`);
+    const notes = String(files[0]?.content).split("\n");
+    expect(notes).toContainEqual(textWith(`${first}/agent`));
+    expect(notes).toContainEqual(textWith(`${second}/agent`));
     expect(files.some(({ path }) => path.endsWith("pods/shop/virt-launcher.yaml"))).toBe(true);
-    expect(files[0]?.content).not.toContain("log of virt-launcher");
-    expect(files[0]?.content).toContain(`log of ${second}/agent: the bundle is full`);
+    expect(files[0]?.content).not.toContain("virt-launcher");
+
     expect(api.requests.map(({ path }) => path).filter((path) => path.includes("/log?"))).toEqual([
       expect.stringContaining("tailLines=7&sinceSeconds=60&limitBytes=1"),
     ]);

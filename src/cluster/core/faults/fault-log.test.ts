@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../../test/fixtures/replication/engine-report.ts";
 import { type EngineReport } from "../../../replication/core/assignment.ts";
 import { type FaultCode } from "../../../replication/core/faults.ts";
@@ -50,8 +51,8 @@ describe("a fault", () => {
       count: 2,
       incidents: [at(0)],
     });
-    expect(record?.done).toMatch(/the other side's disk/);
-    expect(record?.remedy).toMatch(/see to the volume/);
+    expect(record?.done).toEqual(textWith());
+    expect(record?.remedy).toEqual(textWith());
     expect(record?.repairedAt).toBeUndefined();
   });
 

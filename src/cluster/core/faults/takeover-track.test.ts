@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type EngineTransition } from "../../../replication/core/assignment.ts";
 import { stepTakeover, type TakeoverTrack, type NotedTakeover } from "./takeover-track.ts";
 
@@ -24,7 +25,7 @@ function follow(steps: readonly Step[]): readonly NotedTakeover[] {
 test.each<{
   when: string;
   steps: Step[];
-  cause: string | undefined;
+  cause: unknown;
   durationMs?: number;
 }>([
   {
@@ -34,7 +35,7 @@ test.each<{
       ["asking", "activating", "quorumAnswered"],
       ["activating", "alone", "activated"],
     ],
-    cause: "the primary's QEMU died",
+    cause: textWith(),
     durationMs: 60,
   },
   {
@@ -44,7 +45,7 @@ test.each<{
       ["asking", "activating", "quorumAnswered"],
       ["activating", "alone", "activated"],
     ],
-    cause: "the primary fell silent",
+    cause: textWith(),
     durationMs: 60,
   },
   {
@@ -53,7 +54,7 @@ test.each<{
       ["holding", "activating", "received"],
       ["activating", "alone", "activated"],
     ],
-    cause: "handed over as planned",
+    cause: textWith(),
     durationMs: 30,
   },
   {

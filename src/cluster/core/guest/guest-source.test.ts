@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { findAnySource, findSource, listCopiedDisks } from "./guest-source.ts";
 
@@ -34,11 +35,11 @@ test.each([
 
 test.each([
   { when: "none", preset: {}, says: undefined },
-  { when: "an instance type", preset: { instancetype: { name: "u1.small" } }, says: "processors and memory stand in" },
+  { when: "an instance type", preset: { instancetype: { name: "u1.small" } }, says: [] },
   {
     when: "a preference",
     preset: { preference: { name: "fedora" } },
-    says: "settings stand in preference fedora; write",
+    says: "fedora",
   },
 ])(
   "what KubeVirt fills in of a VirtualMachine's instance, the other side would not have: $when",
@@ -48,9 +49,7 @@ test.each([
     const observed = { protectedVm, virtualMachine, rivals: [], settings: { hookMode: "Sidecar" } };
     const given = observed as unknown as Parameters<typeof findSource>[0];
     expect(findSource(given)).toMatchObject(
-      says === undefined
-        ? { tag: "found" }
-        : { tag: "stalled", reason: "NotProtectable", message: expect.stringContaining(says) },
+      says === undefined ? { tag: "found" } : { tag: "stalled", reason: "NotProtectable", message: textWith(says) },
     );
     // Whoever protects it already can let go of it.
     expect(findAnySource(given).tag).toBe("found");
@@ -66,10 +65,10 @@ const withSidecar = (sidecar: Json): Json => ({
 test.each([
   { hookMode: "NetworkBinding", when: "a bridge", template: withCard({ bridge: {} }) },
   { hookMode: "NetworkBinding", when: "Twinrun's binding", template: withCard({ binding: { name: "twinrun" } }) },
-  { hookMode: "NetworkBinding", when: "no bridge", template: withCard({ masquerade: {} }), says: "bridge binding" },
+  { hookMode: "NetworkBinding", when: "no bridge", template: withCard({ masquerade: {} }), says: [] },
   { hookMode: "Sidecar", when: "no bridge", template: withCard({ masquerade: {} }) },
   { hookMode: "Sidecar", when: "a sidecar of its own", template: withSidecar({ image: "other" }) },
-  { hookMode: "Sidecar", when: "a sidecar's script", template: withSidecar({ configMap: {} }), says: "a ConfigMap" },
+  { hookMode: "Sidecar", when: "a sidecar's script", template: withSidecar({ configMap: {} }), says: "ConfigMap" },
   {
     hookMode: "Sidecar",
     when: "a sidecar's volume",
@@ -80,6 +79,6 @@ test.each([
   const protectedVm = { metadata: {}, spec: { virtualMachineTemplate: { spec: { template } } } };
   const observed = { protectedVm, settings: { hookMode } } as unknown as Parameters<typeof findSource>[0];
   expect(findSource(observed)).toMatchObject(
-    says === undefined ? { tag: "found" } : { reason: "NotProtectable", message: expect.stringContaining(says) },
+    says === undefined ? { tag: "found" } : { reason: "NotProtectable", message: textWith(says) },
   );
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
 import { chooseMachine } from "./common-machine.ts";
 
@@ -26,7 +27,7 @@ type Case = {
   readonly second?: Offer;
   readonly domain?: object;
   readonly machine?: object;
-  readonly says?: string;
+  readonly says?: Names;
 };
 
 describe("the machine two nodes have in common", () => {
@@ -73,18 +74,18 @@ describe("the machine two nodes have in common", () => {
       domain: { cpu: { model: "host-model" } },
       machine: { cpuModel: "Haswell" },
     },
-    { when: "they are of different makers", first: { models: ["EPYC"] }, says: "no processor model in common" },
+    { when: "they are of different makers", first: { models: ["EPYC"] }, says: [] },
     {
       when: "the guest asks for what one has not",
       first: { models: ["Haswell", "Cascadelake-Server"] },
       domain: { cpu: { model: "Cascadelake-Server" } },
-      says: "node-b cannot be the processor model Cascadelake-Server",
+      says: ["node-b", "Cascadelake-Server"],
     },
-    { when: "they have no version in common", first: { types: ["pc-q35-10.1"] }, says: "no versioned machine type" },
+    { when: "they have no version in common", first: { types: ["pc-q35-10.1"] }, says: [] },
   ])("$when", ({ first = {}, second = {}, domain = {}, machine, says }) => {
     const choice = chooseMachine({ domain }, buildNode("node-a", first), buildNode("node-b", second));
     if (machine === undefined) {
-      expect(choice).toEqual({ tag: "none", says: expect.stringContaining(says ?? "") });
+      expect(choice).toEqual({ tag: "none", says: textWith(says ?? "") });
     } else {
       expect(choice).toMatchObject({ tag: "chosen", machine });
     }

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeMaintenance } from "../objects/maintenance.ts";
 import { type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
 import { type PairBrief } from "../objects/pair-brief.ts";
@@ -98,7 +99,7 @@ describe("maintenance", () => {
     {
       when: "the node that runs it is",
       maintained: ["node-a"],
-      is: { wish: undefined, turn: at(0), says: "node-a is in maintenance" },
+      is: { wish: undefined, turn: at(0), says: textWith("node-a") },
     },
     { when: "it has had its turn for two seconds", maintained: ["node-a"], turnAgoMs: 2_000, is: { wish: "leave" } },
     {
@@ -106,7 +107,7 @@ describe("maintenance", () => {
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "db", turnAt: at(4_000) }],
-      is: { wish: undefined, says: "node-a is in maintenance; it waits for db" },
+      is: { wish: undefined, says: textWith("node-a", "db") },
     },
     {
       when: "another has waited for as long, and comes later by name",
@@ -132,7 +133,7 @@ describe("maintenance", () => {
       turnAgoMs: 3_000,
       is: {
         ...nothing,
-        says: "node-a is in maintenance; it waits for a way to its clients on node-b (lan is down)",
+        says: textWith("node-a", "node-b", "lan"),
       },
     },
     { when: "both its nodes are", maintained: ["node-a", "node-b"], is: nothing },
@@ -143,7 +144,7 @@ describe("maintenance", () => {
       substitute: true,
       turnAgoMs: 3_000,
       others: [{ primary: "node-b" }],
-      is: { ...nothing, says: "node-b is in maintenance; it waits until no guest runs on node-b any more" },
+      is: { ...nothing, says: textWith("node-b") },
     },
     {
       when: "its standby's is, there is another, and no guest runs there",
@@ -202,7 +203,7 @@ describe("outdated launchers", () => {
       isQuorumAway: true,
       is: {
         ...nothing,
-        says: "the launcher of its standby on node-b is outdated; it waits for an answer of the quorum",
+        says: textWith("node-b"),
       },
     },
     { when: "of the standby, where no client can reach it", ...both, uplinkDownOn: "node-b", is: { wish: "renew" } },

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
 import { findStartHold, planStartAt } from "./start-order.ts";
@@ -61,7 +62,7 @@ test.each<Case>([
   { when: "what it says is from before its node went down", reportedAt: at(9) },
   { when: "this one waits not long enough", role: "starting", startAt: at(1), waitSeconds: 60 },
 ])("waits: $when", (given) => {
-  expect(ask(given)).toBe("db, which starts before it (spec.start)");
+  expect(ask(given)).toEqual(textWith("db", "spec.start"));
 });
 
 test("the time of waiting begins when the guest is to start, and ends with the waiting", () => {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { type Claim, type ClusterNode } from "../objects/cluster-objects.ts";
 import { type Observed } from "../guest/plan-types.ts";
@@ -58,12 +59,12 @@ describe("where a guest can be started", () => {
   ])("%s", (_, terms, isReachable) => {
     const node = nodeOf("node-a", { zone: "west", generation: "4" });
     const why = findUnreachable(withVolume(terms), [claimOf("disk-volume")], node);
-    expect(why).toBe(isReachable ? undefined : "volume shop/disk is elsewhere");
+    expect(why).toEqual(isReachable ? undefined : textWith("shop/disk"));
   });
 
   test("a claim that is about to be bound goes where the scheduler said", () => {
     const claims = [claimOf(undefined, "node-b")];
-    expect(findUnreachable(withVolume(undefined), claims, nodeOf("node-a"))).toBe("volume shop/disk is on node-b");
+    expect(findUnreachable(withVolume(undefined), claims, nodeOf("node-a"))).toEqual(textWith("shop/disk", "node-b"));
     expect(findUnreachable(withVolume(undefined), claims, nodeOf("node-b"))).toBeUndefined();
     expect(findLastNode([claimOf(undefined), ...claims])).toBe("node-b");
   });

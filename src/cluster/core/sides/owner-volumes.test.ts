@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
@@ -15,8 +16,8 @@ const subject = {
 const side = { node: "node-a", mark: "a", isOrigin: true, vmiName: { namespace: "shop" } } as unknown as PairSide;
 
 test.each([
-  ["that it has written to", { "node-a": { data: "uid-1" } }, expect.stringMatching(/shop\/data.*is lost/)],
-  ["of which an earlier release has noted nothing", undefined, expect.stringMatching(/shop\/data.*is lost/)],
+  ["that it has written to", { "node-a": { data: "uid-1" } }, textWith("shop/data")],
+  ["of which an earlier release has noted nothing", undefined, textWith("shop/data")],
   ["that is the first of a guest that had none", { "node-a": {} }, undefined],
 ])("a guest is to boot without a claim %s", (_what, claims, says) => {
   const view = { term: 1, notes: { inSyncTerm: 1, claims }, sides: [side, { node: "node-b" }] } as unknown as PairView;

@@ -1,14 +1,14 @@
 /** What is said while an agent does not take up an instance that runs. test/scenario has the rest of a side's life. */
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeOwnSidecar, HOOK_ANNOTATION } from "../objects/hook-sidecars.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { planSideInstance } from "./side-instance.ts";
 
 const hookImage = "registry.example/twinrun-hook:2";
-const waiting = "the agent to take up VirtualMachineInstance shop/web";
-const blame = (name: string): string =>
-  `${waiting}; if it does not, hook sidecar ${name} takes Twinrun's part out of the guest's domain, and has to be removed`;
+const waiting = textWith("VirtualMachineInstance shop/web");
+const blame = (...names: readonly string[]): object => textWith("VirtualMachineInstance shop/web", "sidecar", names);
 
 test.each([
   { when: "none", sidecars: [], says: waiting },
@@ -18,7 +18,7 @@ test.each([
     says: waiting,
   },
   { when: "another one", sidecars: [{ image: "example/disks:1" }], says: blame("example/disks:1") },
-  { when: "one without an image", sidecars: [{ args: [] }], says: blame("KubeVirt's own") },
+  { when: "one without an image", sidecars: [{ args: [] }], says: blame("KubeVirt") },
 ])(
   "[foreign-sidecar-named] a hook sidecar that may have undone the edit of the domain is named: $when",
   ({ sidecars, says }) => {

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
 import { choosePauseMs, type CopySample, type CopyTrack, judgeCopy, tellProgress, trackCopy } from "./progress.ts";
 
@@ -65,8 +66,7 @@ test("passes that stay as long are given up after 20 s, with the pause that woul
   expect(second).toBe(24);
   expect(verdict).toEqual({
     reason: "MemoryTooBusy",
-    message:
-      "the guest changes its memory faster than it is copied (10.0 MiB/s): after 7 passes 40 MiB were still left",
+    message: textWith("10.0 MiB/s", "7", "40 MiB"),
     neededPauseMs: 4_000,
   });
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { type ShopWish, viewShop } from "../../../../test/fixtures/monitoring/probed-shop.ts";
 
 const known = { network: "lan", address: "192.0.2.10" };
@@ -38,9 +39,7 @@ test("addresses that no guest can have are passed over", () => {
     "web",
   ];
   const view = (ipAddresses: readonly string[]) => viewShop({ interfaces: { "node-a": { ipAddresses } } });
-  expect(view(none).trouble).toBe(
-    "KubeVirt reports no address of the guest on network lan: run qemu-guest-agent in the guest",
-  );
+  expect(view(none).trouble).toEqual(textWith("lan", "qemu-guest-agent"));
   expect(view([...none, "2001:db8::1"]).target?.address).toBe("2001:db8::1");
 });
 
@@ -54,13 +53,13 @@ test("probers are in the same network whichever side runs the guest, or in the o
 
 const recoveryTest = { virtualMachineRef: undefined, recoverFrom: { guest: "shop/web", use: "Test" } };
 
-test.each<[string, ShopWish, RegExp, number]>([
-  ["is paused", { status: { guestState: "Paused" } }, /is paused/, 2],
-  ["does not run", { status: { primary: undefined } }, /does not run/, 2],
-  ["has no such network", { monitoring: { network: { name: "dmz" } } }, /no network dmz: .*monitoring.network.name/, 2],
-  ["is being deleted", { metadata: { deletionTimestamp: "2026-01-31T08:30:00Z" } }, /being deleted/, 0],
-  ["is a recovery test", { spec: recoveryTest }, /recovery test/, 0],
+test.each<[string, ShopWish, Names, number]>([
+  ["is paused", { status: { guestState: "Paused" } }, [], 2],
+  ["does not run", { status: { primary: undefined } }, [], 2],
+  ["has no such network", { monitoring: { network: { name: "dmz" } } }, ["dmz", "monitoring.network.name"], 2],
+  ["is being deleted", { metadata: { deletionTimestamp: "2026-01-31T08:30:00Z" } }, [], 0],
+  ["is a recovery test", { spec: recoveryTest }, [], 0],
 ])("a guest that %s is not probed", (_when, wish, says, nodesCount) => {
   const { trouble, nodes } = viewShop(wish, known);
-  expect([trouble, nodes.length]).toEqual([expect.stringMatching(says), nodesCount]);
+  expect([trouble, nodes.length]).toEqual([textWith(says), nodesCount]);
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildShopNode, viewShop } from "../../../../test/fixtures/monitoring/probed-shop.ts";
 import { parseProbeOrder, parseProbeResults, SAMPLES_MAX } from "../../api/prober-protocol.ts";
 import { keepOrdered, sortDependenciesFirst } from "./guest-round.ts";
@@ -41,9 +42,7 @@ test("no prober is given more than it takes", () => {
   const guests = Array.from({ length: 257 }, (_none, index) => ({ ...one, uid: `uid-${index}` }));
   const { orders, vantages } = plan(guests, [buildProber("node-a", "shop/lan"), buildProber("node-b", "shop/lan")]);
   expect([...orders.values()].map((order) => parseProbeOrder(order).targets.length)).toEqual([1_024, 1_024]);
-  expect([...vantages.values()].filter((each) => "trouble" in each)).toEqual([
-    { trouble: expect.stringContaining("have 1024 probes each") },
-  ]);
+  expect([...vantages.values()].filter((each) => "trouble" in each)).toEqual([{ trouble: textWith("1024") }]);
 });
 
 test("of an answer only what was ordered is read", () => {
@@ -76,13 +75,10 @@ test.each([
     { clusterIP: "10.96.0.9", ports: [{ port: 53, protocol: "UDP" }, { port: 443 }] },
     { address: "10.96.0.9", port: 443 },
   ],
-  [
-    { clusterIP: "10.96.0.9", ports: [{ port: 53, protocol: "UDP" }] },
-    { trouble: expect.stringContaining("no TCP port") },
-  ],
-  [{ clusterIP: "None", ports: [{ port: 443 }] }, { trouble: expect.stringContaining("no cluster IP") }],
-  [{ externalName: "bank.example", ports: [{ port: 443 }] }, { trouble: expect.stringContaining("no cluster IP") }],
-  [undefined, { trouble: expect.stringContaining("there is no Service payments") }],
+  [{ clusterIP: "10.96.0.9", ports: [{ port: 53, protocol: "UDP" }] }, { trouble: textWith("TCP") }],
+  [{ clusterIP: "None", ports: [{ port: 443 }] }, { trouble: textWith("IP") }],
+  [{ externalName: "bank.example", ports: [{ port: 443 }] }, { trouble: textWith("IP") }],
+  [undefined, { trouble: textWith("payments") }],
 ])("the address of a Service with %j", (spec, found) => {
   expect(findServiceAddress("payments", spec)).toEqual(found);
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { BLINDS } from "../../../../test/monitoring/blindness.ts";
 import { type Alter, type Circumstances, MadeUpGuest } from "../../../../test/monitoring/made-up-guest.ts";
 import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
@@ -14,36 +15,24 @@ const LATE_WORD = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
 const BUSY = { latencyMs: 200, vcpuRun: 0.9, vcpuWait: 0.04 };
 
 describe("each layer", () => {
-  const causes: readonly (readonly [Layer, Circumstances, string])[] = [
-    [
-      "ClientLink",
-      { latencyMs: 140, pathMs: 101 },
-      "100 of the extra 100 ms are lost in the network between the clients and node-a",
-    ],
-    ["Disk", SLOW_DISK, "240 of the extra 240 ms are disk requests of volume orders-data on node-a"],
-    ["NodeProcessor", STARVED_QEMU, "waits for the processors of node-a"],
-    ["ProcessorLimit", { ...STARVED_QEMU, throttled: 0.78 }, "the processor limit of orders is used up"],
-    [
-      "Engine",
-      { latencyMs: 120, engineWait: 0.5, holdMs: 64, acknowledgeMs: 50, diskMs: 8 },
-      "the engine on node-a waits",
-    ],
-    ["Engine", { latencyMs: 100, standbyEngineWait: 0.6, holdMs: 74, acknowledgeMs: 68 }, "the engine on node-b waits"],
-    ["ReplicationLink", LATE_WORD, "200 of the extra 200 ms are waits for the replication link from node-a to node-b"],
-    ["Resync", { ...LATE_WORD, resyncsCount: 1, rttMs: 150 }, "waits behind a resync"],
-    ["StandbyDisk", { ...LATE_WORD, standbyDiskMs: 32 }, "waits for the standby's volume orders-data on node-b"],
-    ["GuestLoad", BUSY, "waits behind the own work of orders"],
-    [
-      "GuestMemory",
-      { ...BUSY, pagesCount: 4_000, copyMs: 20, acknowledgeMs: 60, holdMs: 120 },
-      "the memory that orders changes",
-    ],
+  const causes: readonly (readonly [Layer, Circumstances, Names])[] = [
+    ["ClientLink", { latencyMs: 140, pathMs: 101 }, ["100 ms", "node-a"]],
+    ["Disk", SLOW_DISK, ["240 ms", "orders-data", "node-a"]],
+    ["NodeProcessor", STARVED_QEMU, "node-a"],
+    ["ProcessorLimit", { ...STARVED_QEMU, throttled: 0.78 }, "orders"],
+    ["Engine", { latencyMs: 120, engineWait: 0.5, holdMs: 64, acknowledgeMs: 50, diskMs: 8 }, "node-a"],
+    ["Engine", { latencyMs: 100, standbyEngineWait: 0.6, holdMs: 74, acknowledgeMs: 68 }, "node-b"],
+    ["ReplicationLink", LATE_WORD, ["200 ms", "node-a", "node-b"]],
+    ["Resync", { ...LATE_WORD, resyncsCount: 1, rttMs: 150 }, "resync"],
+    ["StandbyDisk", { ...LATE_WORD, standbyDiskMs: 32 }, ["orders-data", "node-b"]],
+    ["GuestLoad", BUSY, "orders"],
+    ["GuestMemory", { ...BUSY, pagesCount: 4_000, copyMs: 20, acknowledgeMs: 60, holdMs: 120 }, "orders"],
   ];
 
   test.each(causes)("%s is named, and the shares add up (%#)", (layer, slow, words) => {
     const { causes, says, shares, unexplainedMs, latencyMs, unmeasured, remedy } = find(slow);
     expect({ causes, unmeasured }).toEqual({ causes: [layer], unmeasured: undefined });
-    expect(says).toContain(words);
+    expect(says).toEqual(textWith(words));
     expect(remedy).toBeDefined();
     expect(shares.reduce((sum, { ms }) => sum + ms, unexplainedMs)).toBeCloseTo(latencyMs - 40, 0);
   });
@@ -52,31 +41,27 @@ describe("each layer", () => {
     const { causes, says, unmeasured } = find(slow, { alter: BLINDS[layer] });
     expect(causes).toEqual([]);
     expect(unmeasured).toContain(layer);
-    expect(says).toMatch(new RegExp(`Cause unknown.* Not measured: .*${layer}`));
+    expect(says).toEqual(textWith(layer));
   });
 });
 
 describe("the verdict", () => {
   test("is unknown if the application sleeps", () => {
-    expect(find({ latencyMs: 120 }).says).toBe(
-      "orders is slow since 10:42 UTC: 120 ms instead of 40. Cause unknown: 80 of the extra 80 ms are not explained by anything outside the guest; look at the application.",
-    );
+    expect(find({ latencyMs: 120 }).says).toEqual(textWith("orders", "10:42 UTC", "120 ms", "40", "80", "80 ms"));
   });
 
   test.each([
-    [40.24, "101 of the extra 101 ms"],
-    [40.26, "100 of the extra 100 ms"],
+    [40.24, ["101", "101 ms"]],
+    [40.26, "100 ms"],
   ])("never has a share that rounding has made larger than the whole (usually %d ms)", (usualMs, words) => {
-    expect(find({ latencyMs: 140.74, pathMs: 200 }, {}, { latencyMs: usualMs }).says).toContain(words);
+    expect(find({ latencyMs: 140.74, pathMs: 200 }, {}, { latencyMs: usualMs }).says).toEqual(textWith(words));
   });
 
   test("names two layers that have 70 percent together, and none that have less", () => {
     const both = { pathMs: 49, diskMs: 11 };
     const { causes, says } = find({ ...both, latencyMs: 140 });
     expect(causes).toEqual(["ClientLink", "Disk"]);
-    expect(says).toContain(
-      "48 of the extra 100 ms are lost in the network between the clients and node-a, and 24 ms are disk",
-    );
+    expect(says).toEqual(textWith("48", "100 ms", "node-a", "24 ms"));
     expect(find({ ...both, latencyMs: 160 }).causes).toEqual([]);
   });
 
@@ -95,7 +80,7 @@ describe("the verdict", () => {
     const guest = new MadeUpGuest().live(120, crowded).live(60, { latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 });
     const { causes, says } = guest.slowdown;
     expect(causes).toEqual([]);
-    expect(says).toMatch(/the figures prove none[.] At most \d+ of the extra 100 ms are waits for the processors/);
+    expect(says).toEqual(textWith("100 ms"));
     const starved = new MadeUpGuest().live(120, crowded).live(60, { ...crowded, latencyMs: 340, vcpuRun: 0.08 });
     expect(starved.slowdown.causes).toEqual(["NodeProcessor"]);
   });
@@ -129,8 +114,8 @@ describe("the verdict", () => {
     const guest = new MadeUpGuest().live(60).live(5, {}, edited).live(120).live(20, { resyncsCount: 1 });
     const { causes, changes, says } = guest.live(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
     expect(causes).toEqual(["Disk"]);
-    expect(changes).toEqual(["At 10:43 UTC another guest started on node-a", "At 10:43 UTC a resync began on node-a"]);
-    expect(says).toMatch(/ At 10:43 UTC a resync began on node-a[.]$/);
+    expect(changes).toEqual([textWith("10:43 UTC", "node-a"), textWith("10:43 UTC", "node-a")]);
+    expect(says).toEqual(textWith("10:43 UTC", "node-a"));
   });
 });
 
@@ -210,34 +195,30 @@ describe("the remedy", () => {
 
   test("for a slow disk is a switchover, which says what the disk may still cost", () => {
     expect(find(SLOW_DISK).remedy).toEqual({
-      says: expect.stringMatching(
-        /^A switchover moves orders to node-b, whose disk answers in 2 ms[.] The slow disk then is the standby's/,
-      ),
+      says: textWith("orders", "node-b", "2 ms"),
       command,
     });
-    expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toContain("writes are mirrored");
+    expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toEqual(textWith());
   });
 
   test("for a crowded node is a switchover to one that is not", () => {
     expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy?.command).toBe(command);
   });
 
-  test.each<[string, Circumstances, Options]>([
-    ["Moving does not help: the disk of node-b takes 60 ms", { ...SLOW_DISK, standbyDiskMs: 60 }, {}],
-    ["has to wait until the standby is in sync", { ...SLOW_DISK, isInSync: false }, {}],
-    ["the disk of node-b is not measured", SLOW_DISK, { alter: BLINDS.StandbyDisk }],
-    ["Moving does not help: on node-b tasks wait", { ...STARVED_QEMU, pressure: 0.9, standbyPressure: 0.8 }, {}],
-    ["the limit moves along", { ...STARVED_QEMU, throttled: 0.78, pressure: 0.9 }, {}],
-  ])("is no switchover, and says: %s", (words, slow, options) => {
-    expect(find(slow, options).remedy).toEqual({ says: expect.stringContaining(words) });
+  test.each<[Names, Circumstances, Options]>([
+    [["node-b", "60 ms"], { ...SLOW_DISK, standbyDiskMs: 60 }, {}],
+    [[], { ...SLOW_DISK, isInSync: false }, {}],
+    ["node-b", SLOW_DISK, { alter: BLINDS.StandbyDisk }],
+    ["node-b", { ...STARVED_QEMU, pressure: 0.9, standbyPressure: 0.8 }, {}],
+    [[], { ...STARVED_QEMU, throttled: 0.78, pressure: 0.9 }, {}],
+  ])("is no switchover, and gives the reason (%#)", (words, slow, options) => {
+    expect(find(slow, options).remedy).toEqual({ says: textWith(words) });
   });
 
   test("for several round trips in FaultTolerant is to keep connections", () => {
     const usual = { latencyMs: 70, roundTripsCount: 3 };
     const slow = { latencyMs: 220, holdMs: 64, acknowledgeMs: 58 };
-    expect(find(slow, {}, usual).remedy?.says).toContain(
-      "3 round trips waits for a checkpoint: clients that keep their connections save 128 ms",
-    );
+    expect(find(slow, {}, usual).remedy?.says).toEqual(textWith("3", "128 ms"));
     expect(find({ latencyMs: 220 }, { mode: "HighAvailability" }, usual).remedy).toBeUndefined();
   });
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { BLINDS } from "../../../../test/monitoring/blindness.ts";
 import { type Circumstances, MadeUpGuest } from "../../../../test/monitoring/made-up-guest.ts";
 import { present } from "../../../lib/assert.ts";
@@ -32,7 +33,7 @@ test("a guest that waits for a slow dependency names that one's cause and remedy
   expect(guest("orders").effects).toMatchObject([{ tag: "slowdownBegan", slowdown: { causes: ["Dependency"] } }]);
   live(20, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
   expect(guest("web").slowdown).toMatchObject({
-    says: "web is slow since 10:42 UTC: 280 ms instead of 40. 240 of the extra 240 ms are waits for orders, which waits for ledger, which is slowed by volume ledger-data on node-a.",
+    says: textWith("web", "10:42 UTC", "280 ms", "40", "240", "240 ms", "orders", "ledger", "ledger-data", "node-a"),
     remedy: { command: "kubectl twinrun switchover ledger --to node-b -n shop" },
   });
   expect(guest("web").status.dependencies).toEqual([
@@ -47,7 +48,7 @@ test("a new leader still follows the dependency when the slowdown changes its si
   live(60, { orders: { latencyMs: 880 }, ledger: { latencyMs: 880, diskMs: 283 } });
   expect(guest("orders").slowdown).toMatchObject({
     latencyMs: 880,
-    says: expect.stringContaining("waits for ledger, which is slowed by volume ledger-data on node-a"),
+    says: textWith("ledger", "ledger-data", "node-a"),
     remedy: { command: expect.stringContaining("switchover ledger") },
   });
 });
@@ -142,7 +143,7 @@ test("a Service that answers later is the cause", () => {
   const guest = new MadeUpGuest({ dependsOn: [{ service: "payments" }] })
     .live(120)
     .live(30, { ...WAITING, serviceMs: 230 });
-  expect(guest.slowdown.says).toContain("228 of the extra 240 ms are waits for Service payments");
+  expect(guest.slowdown.says).toEqual(textWith("228", "240 ms", "Service payments"));
   expect(guest.status.dependencies).toEqual([{ kind: "Service", name: "payments", state: "Slow", latencyMs: 230 }]);
 });
 
@@ -152,7 +153,7 @@ test("dependencies that are not measured say why, and a slowdown says that they 
     alter: (round) => ({ ...round, serviceTroubles: { payments: "there is no such Service" } }),
   });
   expect(guest.live(120).status.dependencies).toMatchObject([
-    { state: "Unknown", trouble: expect.stringContaining("give it spec.monitoring.probes") },
+    { state: "Unknown", trouble: textWith("spec.monitoring.probes") },
     { state: "Unknown", trouble: "there is no such Service" },
   ]);
   expect(guest.live(30, WAITING).slowdown.unmeasured).toEqual(["Dependency"]);

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { IGNORE_HARDWARE_ANNOTATION } from "../../../api/requests.ts";
 import { parseWatchdogNews } from "../../api/watchdog-report.ts";
@@ -49,7 +50,7 @@ test("a notice names part and slot, and keeps the serial number at home", () => 
     {
       labels: { alertname: "TwinrunHardwareFailing", severity: "critical", node: "node-a", part: "disk/sda@Slot_04" },
       annotations: {
-        summary: `No guest is down on account of it. disk sda in slot Slot_04 of node-a predicts a failure (DiskFailing) since ${since}.`,
+        summary: textWith("Slot_04", "node-a", "sda", "DiskFailing", since),
       },
     },
   ]);

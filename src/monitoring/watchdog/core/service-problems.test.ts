@@ -1,5 +1,6 @@
 /** From the statuses of ProtectedVMs, by the operator's news, to the alerts that leave the watchdog. */
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildPairOn } from "../../../../test/fixtures/cluster/pairs-on.ts";
 import { monitoring } from "../../../api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
@@ -94,8 +95,9 @@ function play(...stretches: readonly Stretch[]): readonly Alert[] {
 }
 
 const list = (alerts: readonly Alert[]): readonly string[] =>
-  alerts.map(({ labels, annotations }) => {
-    const what = annotations["summary"]?.startsWith("Over since") === true ? "over" : labels["alertname"];
+  alerts.map(({ labels, endsAt }) => {
+    // The clock starts at 0, and an open alert ends a day ahead.
+    const what = Date.parse(endsAt) < 24 * 3_600_000 ? "over" : labels["alertname"];
     return `${labels["incident"] ?? ""} ${what ?? ""}`;
   });
 
@@ -110,8 +112,8 @@ test("a slow service is one notice with the sentence and the remedy, however its
   const alerts = play({ vms: slow }, { vms: slower }, { vms: well });
   expect(list(alerts)).toEqual([SLOW, OVER]);
   expect(alerts[0]?.annotations).toMatchObject({
-    summary: `${SAYS} Probe web of shop/db is slow since 1970-01-01T00:00:00Z.`,
-    remedy: "A switchover moves db to node-b. kubectl twinrun switchover db -n shop",
+    summary: textWith(SAYS, "web", "shop/db", "1970-01-01T00:00:00Z"),
+    remedy: textWith("db", "node-b", "kubectl twinrun switchover db -n shop"),
   });
   expect(alerts[0]?.labels).toMatchObject({ severity: "warning", namespace: "shop", name: "db" });
 });
@@ -153,7 +155,7 @@ test.each<[string, readonly Stretch[], readonly (string | undefined)[]]>([
 
 test("the notice of a lost node names its guests whose services suffer", () => {
   const [lost] = play({ vms: well }, { vms: failing, ...takenOver });
-  expect(lost?.annotations["done"]).toMatch(/; slow or failing: shop\/db$/);
+  expect(lost?.annotations["done"]).toEqual(textWith("shop/db"));
 });
 
 test("a guest that has shut itself down is not told of", () => {
@@ -170,7 +172,7 @@ describe("dependencies", () => {
     (state) => {
       const alerts = play({ vms: [web, ledger, buildVm("db", state, { slowdown: slowDisk })] }, { vms: well });
       expect(list(alerts)).toEqual([SLOW, OVER]);
-      expect(alerts[0]?.annotations["summary"]).toContain(`${SAYS} It also affects ledger, web.`);
+      expect(alerts[0]?.annotations["summary"]).toEqual(textWith(SAYS, "ledger", "web"));
     },
   );
 

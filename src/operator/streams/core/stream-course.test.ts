@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type StreamKind } from "../../../api/guest-streams.ts";
 import { advanceCourse, beginCourse, type StreamEffect, type StreamEvent, type StreamSide } from "./stream-course.ts";
 
@@ -39,12 +40,8 @@ const opened: StreamEvent = { tag: "opened" };
 const refused: StreamEvent = { tag: "refused" };
 
 test("a serial line is joined to the other side, whether its end is noticed first or the takeover", () => {
-  expect(follow("serial", runsOn(a), runsOn(b), opened)).toEqual(["open node-b", "The guest runs on node-b now."]);
-  expect(follow("serial", brokeOff, runsOn(b), opened)).toEqual([
-    "wake 10000",
-    "open node-b",
-    "The guest runs on node-b now.",
-  ]);
+  expect(follow("serial", runsOn(a), runsOn(b), opened)).toEqual(["open node-b", textWith("node-b")]);
+  expect(follow("serial", brokeOff, runsOn(b), opened)).toEqual(["wake 10000", "open node-b", textWith("node-b")]);
 });
 
 test("a screen is to be opened again, because the other side's QEMU does not know what was drawn", () => {
@@ -67,7 +64,7 @@ test("KubeVirt may need a while to open the line of the new side, but not for ev
     "open node-b",
     "wake 1000",
     "open node-b",
-    "The guest runs on node-b now.",
+    textWith("node-b"),
   ]);
   const attempts = Array.from({ length: 61 }, () => [refused, woke]).flat();
   expect(follow("serial", runsOn(b), ...attempts).at(-1)).toBe("close broken");

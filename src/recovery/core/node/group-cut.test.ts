@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { followGroupCut, type GroupCut, type GroupCutEffect, NO_GROUP_CUT } from "./group-cut.ts";
 
 const members = ["db", "web", "queue"];
@@ -33,8 +34,7 @@ test("the first one calls the others; all are cut at one instant, and go on when
 test("a guest whose points come from elsewhere holds nobody up", () => {
   state = NO_GROUP_CUT;
   say("web", "ready");
-  const why = "no recovery points of queue are sent from this node, or the first one is still on its way";
-  expect(say("db", "ready", 1_100, ["queue"])).toEqual([`web: over ${why}`, `db: over ${why}`]);
+  expect(say("db", "ready", 1_100, ["queue"])).toEqual([textWith("web: over", "queue"), textWith("db: over", "queue")]);
   expect(state).toEqual(NO_GROUP_CUT);
 });
 

@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
 import { parse } from "yaml";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { parseAssignments } from "../../../agent/api/assignment-file.ts";
 import { deriveMachine } from "./recovered-machine.ts";
 
@@ -54,15 +55,15 @@ test("other ways to say it: two dashes, JSON, drives, a boot order, UEFI, QEMU's
   });
 });
 
-test.each<{ args: string; doubt: RegExp }>([
+test.each<{ args: string; doubt: Names }>([
   { args: "-machine microvm", doubt: /-machine microvm .* q35/ },
   { args: "-m lots", doubt: /-m lots .* 128 MiB/ },
-  { args: "-device nvme,drive=disk0,serial=1", doubt: /drive=disk0: the disk gets the bus virtio/ },
+  { args: "-device nvme,drive=disk0,serial=1", doubt: ["drive=disk0", "virtio"] },
   { args: "-device vmxnet3,netdev=n0", doubt: /vmxnet3 .* virtio/ },
   { args: "-kernel /boot/vmlinuz", doubt: /-kernel .* vault/ },
   { args: "-readconfig /etc/machine.cfg", doubt: /-readconfig .* missing/ },
 ])("$args cannot be told", ({ args, doubt }) => {
   const withDisk = args.includes("disk0") ? [] : words("-device virtio-blk-pci,drive=disk0");
   const { doubts } = deriveMachine([...words(args), ...withDisk], ["disk0"]);
-  expect(doubts).toEqual([expect.stringMatching(doubt)]);
+  expect(doubts).toEqual([textWith(doubt)]);
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildNode, buildPod } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { buildReport } from "../../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../../test/fixtures/api/guest-pair-rows.ts";
@@ -91,7 +92,7 @@ test("a node that does not reach the vault is named while it is there itself", (
   const guests = [buildGuest("web", "Fresh", { node: "node-b", ...unreachable }), buildGuest("db", "Fresh")];
   expect(plan({ guests }).conditions?.[3]).toMatchObject({
     reason: "Unreachable",
-    message: "vault.example.org:7443 is not reached from node-b: connection refused",
+    message: textWith("vault.example.org:7443", "node-b", "connection refused"),
   });
   const nodes = [buildNode("node-a"), buildNode("node-b", { ready: "Unknown" })] as unknown as readonly ClusterNode[];
   expect(sayConditions({ guests, nodes })[3]).toBe("TargetReachable True Reachable");
@@ -126,5 +127,5 @@ test("a guest that has points and no test is told that the chart's vault makes n
   const guest = buildGuest("web", "Fresh");
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, lastTest: undefined } } as ProtectedVmStatus;
   const tested = plan({ guests: [{ ...guest, status }] }).conditions?.find(({ type }) => type === "RecoveryTested");
-  expect(tested?.message).toMatch(/has not tested .*web yet.* unless vault\.tests\.everyDays is set$/);
+  expect(tested?.message).toEqual(textWith("web", "vault.tests.everyDays"));
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { pairRecovery } from "../../../../test/fixtures/cluster/resources.ts";
 import { RETURN_ANNOTATION, RETURN_POLICY, type ReturnStatus } from "../../../api/recovery-return.ts";
 import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
@@ -145,18 +146,18 @@ test("obstacles in this cluster are said, and a guest that runs at a third site 
     sides: [{ report: { courier: { points: [], trouble: { reason, message: "so it is" } } } }],
   });
   const sending = { wish: "true", phase: "Sending", ordered: id, answer: told("followReturn", "Sending") } as const;
-  expect(plan({ ...sending, view: { sides: [], hasEnded: true } }).status?.obstacle).toMatch(/shut down/);
+  expect(plan({ ...sending, view: { sides: [], hasEnded: true } }).status?.obstacle).toEqual(textWith());
   expect(plan({ ...sending, view: withTrouble("VaultFull") }).events).toMatchObject([{ reason: "ReturnWaits" }]);
   expect(plan({ ...sending, view: withTrouble("Superseded") }).status?.obstacle).toBeUndefined();
   expect(plan({ wish: "true", hasPolicy: true, view: withTrouble("Superseded") })).toMatchObject({
-    status: { phase: "Asked", obstacle: expect.stringContaining("yet another site") },
+    status: { phase: "Asked", obstacle: textWith() },
     steps: [],
   });
 });
 
 test("a guest with a DRPolicy does not begin to return, and one that is given a DRPolicy on its way goes on", () => {
   expect(plan({ wish: "true", hasPolicy: true })).toMatchObject({
-    status: { phase: "Asked", obstacle: expect.stringContaining("take spec.disasterRecovery away") },
+    status: { phase: "Asked", obstacle: textWith("spec.disasterRecovery") },
     steps: [],
   });
   expect(plan({ wish: "true", hasPolicy: true, phase: "Sending", ordered: id }).steps).toHaveLength(1);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { chooseGuest, choosePoint } from "./point-choice.ts";
 import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
 
@@ -38,7 +39,7 @@ describe("the guest", () => {
 
   test("of two sites has to be named by its uid", () => {
     const choice = chooseGuest([again, elsewhere], { guest: "shop/web" });
-    expect(choice).toMatchObject({ tag: "missing", message: expect.stringContaining("2 of north, 3 of south") });
+    expect(choice).toMatchObject({ tag: "missing", message: textWith("2", "north", "3", "south") });
     expect(chooseGuest([again, elsewhere], { guest: "shop/web", uid: "3" })).toEqual({
       tag: "found",
       value: elsewhere,
@@ -47,7 +48,7 @@ describe("the guest", () => {
 
   test("that is not there is named with what to correct", () => {
     const choice = chooseGuest([first], { guest: "shop/mail" });
-    expect(choice).toMatchObject({ message: expect.stringContaining("spec.recoverFrom.guest must be NAMESPACE/NAME") });
+    expect(choice).toMatchObject({ message: textWith("spec.recoverFrom.guest", "NAMESPACE/NAME") });
   });
 });
 
@@ -71,7 +72,7 @@ describe("the point", () => {
   });
 
   test.each(["4", "2026-01-31T07:59:59Z"])("for %s is missing, and those that are there are named", (at) => {
-    expect(number(at)).toContain(`points 1 of ${old} to 3 of ${newer}`);
+    expect(number(at)).toEqual(textWith(old, newer));
   });
 
   test("is the newest one if its test could tell nothing, as when the vault had too little memory for it", () => {
@@ -81,7 +82,7 @@ describe("the point", () => {
 
   test("is missing where each has failed its test, and where there is none", () => {
     const message = (points: KeptGuest["points"]): unknown => choosePoint(kept("1", "north", points), "Latest");
-    expect(message([point(1, old, false)])).toMatchObject({ message: expect.stringContaining("has failed its test") });
-    expect(message([])).toMatchObject({ message: expect.stringContaining("wait for the first one") });
+    expect(message([point(1, old, false)])).toMatchObject({ message: textWith() });
+    expect(message([])).toMatchObject({ message: textWith() });
   });
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../../test/fixtures/api/guest-pair-rows.ts";
 import {
@@ -121,7 +122,7 @@ describe("while another site runs the guest", () => {
     const returns = { ...away, state: "copying", trouble: { reason: "Superseded", message: "disk root is full" } };
     expect(report({ couriers: [away, returns] })?.verdict).toMatchObject({
       reason: "Superseded",
-      message: "the guest returns from another site: disk root is full",
+      message: textWith("disk root is full"),
     });
   });
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { parseVaultCommand } from "./vault-command.ts";
 
 const now = new Date("2026-03-02T10:30:00").getTime();
@@ -14,23 +15,23 @@ test("a vault is served, or asked", () => {
 
 describe("a command line that is wrong says what would be right", () => {
   test.each([
-    ["--reason fire", "--reason goes with a verb: start"],
-    ["--yes", "--yes goes with a verb: start or stop"],
-    ["tst web", "there is no verb tst; verbs are status, points"],
-    ["status web", "status takes no name, and not also: web"],
-    ["test", "test needs the name of a guest, as in: twinrun vault test shop/web"],
-    ["test web db", "test takes one guest, and not also: db"],
-    ["test web --reason fire", "test takes no --reason; it belongs to start"],
-    ["start web", "start needs --reason TEXT"],
-    ["export web", "export needs --to FILE"],
-    ["restore web", "restore needs --to DIRECTORY"],
-    ["copies web --at 10:00", "copies takes no --at; it belongs to"],
-    ["test web --at noon", "--at must be a moment of the past"],
-    ["test web --at 10:00 --point 3", "leave out one of them"],
-    ["points -o csv", "-o of points must be json, not csv"],
-    ["report --since ever", "--since must be a duration such as 90d, not ever"],
-    ["status --wide", "there is no flag '--wide'"],
+    ["--reason fire", ["--reason", "start"]],
+    ["--yes", ["--yes", "start", "stop"]],
+    ["tst web", ["tst", "status, points"]],
+    ["status web", ["status", "web"]],
+    ["test", "twinrun vault test shop/web"],
+    ["test web db", "db"],
+    ["test web --reason fire", ["test", "--reason", "start"]],
+    ["start web", ["start", "--reason TEXT"]],
+    ["export web", "--to FILE"],
+    ["restore web", ["restore", "--to DIRECTORY"]],
+    ["copies web --at 10:00", "--at"],
+    ["test web --at noon", "--at"],
+    ["test web --at 10:00 --point 3", ["--at", "--point"]],
+    ["points -o csv", ["-o", "json", "csv"]],
+    ["report --since ever", ["--since", "90d"]],
+    ["status --wide", "--wide"],
   ])("%s", (line, says) => {
-    expect(() => parse(line)).toThrow(says);
+    expect(() => parse(line)).toThrow(failureWith("BadFlag", says));
   });
 });

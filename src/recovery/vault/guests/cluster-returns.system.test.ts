@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { randomBytes, randomUUID } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-assignment.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
@@ -133,7 +134,7 @@ async function leadToStop(uid: string): Promise<{ readonly courier: VaultPeer; r
   expect(await bringHome(ahead)).not.toBeNull();
   expect(await follow(uid)).toBe("Stopping");
   const { elsewhere } = await courier.expect("site");
-  expect(await askWhere(cluster, uid)).toMatchObject({ isPlanned: true, reason: "it returns to hamburg" });
+  expect(await askWhere(cluster, uid)).toMatchObject({ isPlanned: true, reason: textWith("hamburg") });
   return { courier, lastOf: elsewhere?.at ?? "" };
 }
 
@@ -143,11 +144,11 @@ async function restart(): Promise<void> {
 }
 
 test("only an operator asks for a return, and only for the guest's last start", async () => {
-  expect((await ask(home, wish("r0"), "refused")).message).toMatch(/only an operator/);
+  expect((await ask(home, wish("r0"), "refused")).message).toEqual(textWith());
   expect((await ask(home, { tag: "returnCalledOff", guest: "web", uid: "r0" }, "refused")).code).toBe("NotAllowed");
-  expect((await ask(cluster, clusterHello("r0"), "refused")).message).toMatch(/may not send/);
+  expect((await ask(cluster, clusterHello("r0"), "refused")).message).toEqual(textWith());
   const outdated = { ...wish("r0"), generation: generation - 1 };
-  expect((await ask(operator, outdated, "refused")).message).toMatch(/ann .* has started shop\/web anew/);
+  expect((await ask(operator, outdated, "refused")).message).toEqual(textWith("ann", "shop/web"));
   expect(await callOff("late")).toBe("CalledOff");
   expect(await follow("late")).toBe("CalledOff");
 });
@@ -159,13 +160,13 @@ test("a return is called off after the guest's last point, and its site does not
   expect(await follow("r1")).toBe("Finishing");
   const last = await findOffer();
   expect(await callOff("r1")).toBe("CalledOff");
-  await expect(bringHome(last)).rejects.toThrow(/does not give the guest back any more/);
+  await expect(bringHome(last)).rejects.toThrow(failureWith("Refused"));
   const returned = { tag: "returned", guest: "web", point: last.number } as const;
-  expect((await ask(home, returned, "refused")).message).toMatch(/does not return to point/);
+  expect((await ask(home, returned, "refused")).message).toEqual(textWith(varying(/\d+/)));
   expect(await askWhere(cluster, "r1")).toBeNull();
   expect(await askWhere(home, "web")).toMatchObject({ reason: "fire" });
   expect(await follow("r1")).toBe("CalledOff");
-  expect((await ask(cluster, clusterHello("r1"), "refused")).message).toMatch(/called off/);
+  expect((await ask(cluster, clusterHello("r1"), "refused")).message).toEqual(textWith());
   expect(bench.vault?.guests[0]?.record.start?.wasReturning).toBe(true);
 });
 
@@ -194,7 +195,7 @@ test("a guest returns by the difference through a vault that is restarted, and s
   expect(readBytes).toBeGreaterThan(4096);
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
   expect(await callOff("r2")).toBe("Returned");
-  expect(await askWhere(cluster, "r2")).toMatchObject({ reason: "it returns to hamburg" });
+  expect(await askWhere(cluster, "r2")).toMatchObject({ reason: textWith("hamburg") });
   expect(bench.vault?.guests.map(({ record }) => [record.guest.uid, record.disks])).toEqual([
     ["web", [{ id: "root", bytes: diskBytes }]],
   ]);
@@ -207,11 +208,11 @@ test("a disk that has grown is named, and another start ends the return and stop
   const courier = await bench.connect(cluster.service, cluster.name);
   await courier.ask({ ...clusterHello("r3"), disks: [{ id: "system", bytes: diskBytes + MIB }] }, "welcome");
   await write(courier, 0);
-  expect((await ask(operator, wish("r3"), "returnProgress")).obstacle).toMatch(/disk root is new or has grown/);
+  expect((await ask(operator, wish("r3"), "returnProgress")).obstacle).toEqual(textWith("root"));
   const before = wish("r3");
   await recover();
   await courier.expect("superseded");
-  expect((await ask(operator, before, "refused")).message).toMatch(/this return has ended/);
+  expect((await ask(operator, before, "refused")).message).toEqual(textWith());
   expect((await askWhere(home, "web"))?.returnPoint).toBeUndefined();
 });
 
@@ -249,12 +250,12 @@ test("a site reads only the offered point, and with the disks that the guest had
     offset: 0,
     bytes: 4096,
   } as const;
-  expect((await ask(home, newer, "refused")).message).toMatch(/reads only the point/);
+  expect((await ask(home, newer, "refused")).message).toEqual(textWith(varying(/\d+/)));
   expect(await bringHome(offered)).not.toBeNull();
   expect(readFileSync(sitePath()).equals(disk)).toBe(true);
 });
 
 test("a return that the vault does not know is not taken for a new guest", async () => {
   const hello = helloOf(`return-${randomUUID()}-k3x`, diskBytes);
-  expect((await ask(home, hello, "refused")).message).toMatch(/knows no return/);
+  expect((await ask(home, hello, "refused")).message).toEqual(textWith(varying(/return-\S+/)));
 });

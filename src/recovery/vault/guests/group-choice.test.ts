@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { chooseGroupInstant } from "./group-choice.ts";
 
 const group = { name: "shop/db", size: 2 };
@@ -18,6 +19,6 @@ test("a group is started from the newest instant that all its guests have", () =
 });
 
 test("where there is none, it is said what there is", () => {
-  expect(() => chooseGroupInstant(guests.slice(0, 1), "shop/db")).toThrow("take them one by one");
-  expect(() => chooseGroupInstant(guests, "shop/web")).toThrow("groups are shop/db");
+  expect(() => chooseGroupInstant(guests.slice(0, 1), "shop/db")).toThrow(failureWith("NotFound", "shop/db"));
+  expect(() => chooseGroupInstant(guests, "shop/web")).toThrow(failureWith("NotFound", "shop/db"));
 });

@@ -290,7 +290,7 @@ function assertUntouched({ name, record }: Pick<VaultGuest, "name" | "record">):
     const says =
       `${record.site} may have begun to bring the disks of ${name} back, so they are not as they were: finish that with ` +
       "return; to drop what was written here, first stop the guest and start it from an earlier point";
-    throw new VaultRefusal("NotAllowed", says);
+    throw new VaultRefusal("NotAllowed", says).withSubcode("ReturnInProgress");
   }
 }
 

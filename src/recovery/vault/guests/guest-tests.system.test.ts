@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
 import { encodeBlocks, encodeZeros } from "../../core/wire/vault-wire.ts";
 import { makeBootSector } from "../../../../test/fixtures/replication/boot-sector.ts";
@@ -52,7 +53,7 @@ test(
     await sendPoints("good", ["the system is up"]);
     const guest = find("good");
     const result = await vault.tests.test(guest, present(guest.points[0], "a point"), () => undefined);
-    expect(result).toMatchObject({ result: "Passed", message: 'the serial console says "system is up"', point: 1 });
+    expect(result).toMatchObject({ result: "Passed", message: textWith('"system is up"'), point: 1 });
     expect(readFileSync(join(result.evidence, "console.txt"), "utf8")).toContain("the system is up");
     expect(readFileSync(join(result.evidence, "screen.png")).toString("latin1", 1, 4)).toBe("PNG");
     expect(guest.points[0]?.test).toMatchObject({ passed: true });
@@ -77,9 +78,7 @@ test(
     const said: string[] = [];
     const result = await vault.tests.test(guest, present(guest.points[0], "a point"), (line) => said.push(line));
     expect(result).toMatchObject({ result: "Failed", point: 4 });
-    expect(result.message).toMatch(
-      /^the serial console says "No bootable device"; point 2 of .* still starts, point 3 of .* does not$/,
-    );
+    expect(result.message).toEqual(textWith('"No bootable device"', "2", "3"));
     expect(guest.points.map((point) => point.test?.passed)).toEqual([false, false, true, true]);
     expect(guest.history.lastTest).toMatchObject({ point: 4, result: "Failed" });
     expect(said.filter((line) => line.startsWith("starting"))).toHaveLength(4);
@@ -99,7 +98,7 @@ test("a machine that its source described wrongly is not built, and its points a
   const result = await vault.tests.test(guest, present(guest.points[0], "a point"), () => undefined);
   expect(result).toMatchObject({
     result: "Unknown",
-    message: "machine.nics has the MAC address none,script=x, which is none",
+    message: textWith("machine.nics", "MAC", "none,script=x"),
   });
 });
 
@@ -113,12 +112,12 @@ test("a guest that is too large for this computer is not tried, and that is said
   await sendPoints("huge", [null], bench, hugeHello);
   const guest = find("huge");
   const result = await vault.tests.test(guest, present(guest.points[0], "a point"), () => undefined);
-  const message = expect.stringContaining("more than is free on this computer");
+  const message = textWith("8388608 MiB", varying(/\d+/g));
   expect(result).toMatchObject({ result: "Unknown", message });
   expect(guest.points[0]?.test).toMatchObject({
     passed: false,
     isUnknown: true,
-    message: expect.stringMatching(/^unknown: not tried/),
+    message: textWith("unknown", varying(/\d+/g)),
   });
   expect(vault.outlookOf(guest, Infinity).lastTest).toMatchObject({ isUnknown: true });
 });

@@ -1,5 +1,6 @@
 /** The memory of a guest belongs to a point of its disks, which stays for as long as the memory does. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
@@ -72,6 +73,6 @@ test("memory is taken only of a site that the vault trusts with it", async () =>
   const memory = await bench.connectForMemory("bremen");
   expect(await memory.ask(helloOf("mail", diskBytes, { disks }), "refused")).toMatchObject({
     code: "NotAllowed",
-    message: expect.stringContaining("set sites.bremen.memory"),
+    message: textWith("sites.bremen.memory"),
   });
 });

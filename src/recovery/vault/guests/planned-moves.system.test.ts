@@ -5,6 +5,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-assignment.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
@@ -135,7 +136,7 @@ function writeAtVault(directory: string, offset: number): void {
 test("a guest starts at the vault from its last point, and one that is called off goes on at its site", async () => {
   const move = { tag: "move", guest: name, by: "ann", reason: "repair" } as const;
   const ofPrimary = await connect();
-  await expect(ask(move)).rejects.toThrow(/no recovery point yet/);
+  await expect(ask(move)).rejects.toThrow(failureWith("NotAllowed/NoPoint"));
   await sendPoint(ofPrimary, 0, "first");
 
   // The move is asked for just while the standby takes over the sending of points.
@@ -150,7 +151,7 @@ test("a guest starts at the vault from its last point, and one that is called of
   const { elsewhere: former } = await Promise.race([courier.expect("site"), calledOff as Promise<never>]);
   expect(former).toMatchObject({ by: "ann", reason: "repair", isPlanned: true });
   leaving.abort();
-  await expect(calledOff).rejects.toThrow(/called off; the guest goes on at its site/);
+  await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Cancelled"));
   expect(await courier.expect("site")).toMatchObject({ elsewhere: null });
 
   const moved = ask(move);
@@ -161,7 +162,7 @@ test("a guest starts at the vault from its last point, and one that is called of
   expect(await courier.expect("superseded")).toMatchObject({ isPlanned: true, reason: "repair" });
   const { directory } = await moved;
   expect(present(bench.vault, "the vault").guests[0]?.record.start?.run).toMatchObject({ directory, point: 4 });
-  await expect(ask(move)).rejects.toThrow(/runs here already/);
+  await expect(ask(move)).rejects.toThrow(failureWith("NotAllowed/AlreadyStarted"));
 });
 
 test("it returns by what has changed, and the report tells both", async () => {
@@ -184,7 +185,7 @@ test("it returns by what has changed, and the report tells both", async () => {
   writeFileSync(join(runDirectory, "root.raw"), site);
 
   const back = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
-  await expect(ask(back)).rejects.toThrow(/no host of hamburg asks for shop\/web/);
+  await expect(ask(back)).rejects.toThrow(failureWith("NotAllowed/NoHost", "hamburg", "shop/web"));
   await askSite();
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
   const { directory } = await ask(stop);
@@ -221,7 +222,9 @@ test("what a guest that runs has written goes ahead, and the rest follows when i
   expect(present(bench.vault, "the vault").guests[0]?.record.start?.run?.isWanted).toBe(true);
   expect((await bringBack(first)).equals(disk)).toBe(true);
   await returned;
-  expect(said.join()).toMatch(/sent while it runs on.*to point \d+.*switched off here.*to point \d+/);
+  // Lines with figures of the transfer come at intervals.
+  const steps = said.filter((line) => !line.includes("MiB"));
+  expect(steps.join("; ")).toEqual(textWith("shop/web", "hamburg", varying(/\d+/g)));
 });
 
 test("after a loss of power both sides' hashes tell what has changed, and a repeated command goes on", async () => {
@@ -254,7 +257,7 @@ test("after a loss of power both sides' hashes tell what has changed, and a repe
   expect((await bringBack({ number: point.number - 1, id: "ahead" })).equals(disk)).toBe(true);
   const { readBytes } = await again;
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
-  expect(said.join()).toContain(`brings its disks to point ${point.number}`);
+  expect(said).toContainEqual(textWith("hamburg", String(point.number), varying(/\d+/)));
 });
 
 test("a guest is not given back if a return begins while it shuts down", async () => {
@@ -264,7 +267,7 @@ test("a guest is not given back if a return begins while it shuts down", async (
   const stopped = starts.stop(guest, { by: "ann", isForced: true, patienceMs: 0, givesBack: true });
   const returning = { number: 1, id: "first", by: "bob", since: new Date().toISOString(), isAhead: true };
   await guest.change((record) => ({ ...record, start: record.start && { ...record.start, returning } }));
-  await expect(stopped).rejects.toThrow(/finish that with return/);
+  await expect(stopped).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
   await guest.change((record) => ({ ...record, start: null }));
 });
 
@@ -277,10 +280,10 @@ test("a site that may hold half of a return is not given the guest back, also af
   const calledOff = ask({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
   calledOff.catch(() => undefined);
   await awaitReturnPoint();
-  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
   await ask(start);
-  await expect(calledOff).rejects.toThrow(/started shop\/web here again/);
-  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(/finish that with return/);
+  await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Restarted", "shop/web"));
+  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
 });
 
 test("what a stopped guest wrote here is in what is exported, and in what a cluster recovers", async () => {

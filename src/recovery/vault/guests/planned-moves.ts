@@ -52,8 +52,8 @@ const TELL_MS = 10_000;
 /** An operator reads no progress, and asks again when its connection is gone. */
 const UNWATCHED = { onProgress: (): void => undefined, signal: new AbortController().signal };
 
-const refuse = (says: string): never => {
-  throw new VaultRefusal("NotAllowed", says);
+const refuse = (subcode: string, says: string): never => {
+  throw new VaultRefusal("NotAllowed", says).withSubcode(subcode);
 };
 const secondsSince = (ms: number): number => Math.round((Date.now() - ms) / 100) / 10;
 
@@ -180,7 +180,10 @@ export class PlannedMoves {
     while (!isAsked()) {
       if (Date.now() >= deadlineMs) {
         const says = `no host of ${site} asks for ${guest.name}`;
-        refuse(`${says}: see that an agent runs there with this guest and reaches the vault, and repeat the command`);
+        refuse(
+          "NoHost",
+          `${says}: see that an agent runs there with this guest and reaches the vault, and repeat the command`,
+        );
       }
       await sleep(LOOK_MS);
       this.#end.signal.throwIfAborted();
@@ -227,7 +230,7 @@ export class PlannedMoves {
     }
     const { returning, run } = start;
     if (returning?.number !== point) {
-      return refuse(`${guest.name} does not return to point ${point}: somebody has started it here again`);
+      return refuse("Restarted", `${guest.name} does not return to point ${point}: somebody has started it here again`);
     }
     if (returning.isAhead === true) {
       this.#arrived.add(returning.id);
@@ -251,22 +254,24 @@ export class PlannedMoves {
     if (start !== null) {
       const isHere = this.#starts.stateOf(guest) !== undefined;
       refuse(
+        "AlreadyStarted",
         isHere
           ? `${guest.name} runs here already`
           : `${guest.name} was started by ${start.by} at ${start.at}: use start`,
       );
     }
     if (this.#moving.has(guest)) {
-      refuse(`${guest.name} is being moved already`);
+      refuse("MoveInProgress", `${guest.name} is being moved already`);
     }
     if (!guest.isConnected) {
       const silence = writeAge(Date.now() - guest.heardAtMs);
       refuse(
+        "SiteSilent",
         `the site of ${guest.name} has been silent for ${silence}: mend the line, or use start if the site is lost`,
       );
     }
     if (guest.points.length === 0) {
-      refuse(`${guest.name} has no recovery point yet: wait for the first one`);
+      refuse("NoPoint", `${guest.name} has no recovery point yet: wait for the first one`);
     }
   }
 
@@ -291,6 +296,7 @@ export class PlannedMoves {
     const point = await awaitLastPoint(last, signal);
     if (point === undefined) {
       return refuse(
+        signal.aborted ? "Cancelled" : "TimedOut",
         signal.aborted
           ? "the move was called off; the guest goes on at its site"
           : `its last point has not come within ${writeAge(MOVE_MS_MAX)}: the guest goes on at its site, whose hosts say why`,
@@ -309,7 +315,7 @@ export class PlannedMoves {
     const since = new Date().toISOString();
     const { run, returning: ahead } = guest.record.start ?? {};
     if (run === undefined || run === null) {
-      return refuse(`${guest.name} was given back meanwhile`);
+      return refuse("AlreadyReturned", `${guest.name} was given back meanwhile`);
     }
     onProgress("a recovery point is made of what it has written here");
     const { point: base, disks, cuts = [] } = run;
@@ -332,7 +338,7 @@ export class PlannedMoves {
         return;
       }
       if (start.returning?.id !== returning.id) {
-        refuse(`somebody has started ${name} here again: it does not return`);
+        refuse("Restarted", `somebody has started ${name} here again: it does not return`);
       }
       if (Date.now() - toldAtMs >= TELL_MS) {
         toldAtMs = Date.now();
@@ -370,11 +376,11 @@ const sinceSource = (guest: VaultGuest, { at }: StoredPoint): number =>
 function assertReturnable(guest: VaultGuest): void {
   const { start, site } = guest.record;
   if (start === null) {
-    return refuse(`${guest.name} is at its site, ${site}`);
+    return refuse("NotStarted", `${guest.name} is at its site, ${site}`);
   }
   if (start.run === null) {
     const says = `${guest.name} was started in a cluster by ${start.by}, and what it writes there is not here`;
-    refuse(`${says}: send it back from there, with kubectl twinrun recovery return`);
+    refuse("StartedInCluster", `${says}: send it back from there, with kubectl twinrun recovery return`);
   }
 }
 

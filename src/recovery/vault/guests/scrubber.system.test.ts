@@ -2,6 +2,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
@@ -44,7 +45,7 @@ test("[vault-scrub] points are verified by schedule, and a whole copy follows da
   await guest.change((record) => ({ ...record, firstHeardAt: at, verified: { at, badPoints: [] } }));
   await vault.checks.verifyDue();
   expect(vault.metrics.write()).toContain('twinrun_vault_guest_damaged_points{site="hamburg",guest="shop/web"} 1');
-  expect(await courier.expect("refused")).toMatchObject({ message: expect.stringContaining("whole copy") });
+  expect(await courier.expect("refused")).toMatchObject({ message: textWith() });
 
   // Neither a broken line nor a restart makes the vault build on the damaged point again.
   (await connect(null)).close();

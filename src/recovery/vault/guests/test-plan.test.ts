@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOutcome } from "./test-plan.ts";
 
 const at = (text: string): number => new Date(text).getTime(); // Local time.
@@ -37,11 +38,7 @@ describe("since when a guest does not start is found", () => {
         points.map((number) => ({ number, at: `t${number}` })),
         outcomes,
       ),
-    ).toBe(
-      newestGood === 0
-        ? "no point was found that starts, back to point 1 of t1"
-        : `point ${newestGood} of t${newestGood} still starts, point ${newestGood + 1} of t${newestGood + 1} does not`,
-    );
+    ).toEqual(newestGood === 0 ? textWith("t1") : textWith(`t${newestGood}`, `t${newestGood + 1}`));
     return tried;
   };
 

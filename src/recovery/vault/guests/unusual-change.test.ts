@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type ChangeRecord, explainUnusualChange, findUnusualChange, noteChange } from "./unusual-change.ts";
 
 const MINUTE_MS = 60_000;
@@ -26,9 +27,7 @@ test("[ransomware-detected] a guest that begins to encrypt its disks stands out,
     at: "noon",
     keptAt: new Date(number * MINUTE_MS).toISOString(),
   }));
-  expect(explainUnusualChange({ sinceMs: 120 * MINUTE_MS, seenAtMs: 0 }, points)).toMatch(
-    /before that is 120 of noon$/,
-  );
+  expect(explainUnusualChange({ sinceMs: 120 * MINUTE_MS, seenAtMs: 0 }, points)).toEqual(textWith("120", "noon"));
 });
 
 test("nothing is reported of a guest that always writes so, also after hours without a line", () => {

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { failureWith, textWith } from "../../../../test/fixtures/messages.ts";
 import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
@@ -82,15 +83,15 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     await ask({ tag: "verify", guest: null }); // It notes the hashes.
     await damage(join(bench.directory, "points/hamburg/web/store/layers/0001-0000000001.qcow2"), data);
     const [verified] = await ask({ tag: "verify", guest: null });
-    expect(writeVerifiedPoints(present(verified, "a guest"))).toMatch(
-      /damaged:\n {2}point 1: .*; the S3 store has a copy of it: twinrun vault restore shop\/web --point 1 --to DIRECTORY$/,
+    expect(writeVerifiedPoints(present(verified, "a guest"))).toEqual(
+      textWith("damaged", "1", "S3", "twinrun vault restore shop/web --point 1 --to DIRECTORY"),
     );
 
     await bench.stop();
     await bench.start({ sites, copies: describeCopies({ bucket: "nowhere" }) });
     const told = await askUntil({ tag: "status" }, ({ problems }) => problems.length > 1);
-    expect(told.problems[0]).toMatch(/^points of shop\/web are damaged: 1;/);
-    expect(writeStatus(told, Date.now(), plainPaint).at(-1)).toMatch(/^points are not copied: the access key may not /);
+    expect(told.problems[0]).toEqual(textWith("shop/web", "1"));
+    expect(writeStatus(told, Date.now(), plainPaint).at(-1)).toEqual(textWith());
     await bench.stop();
 
     // The vault is gone. What is left is the store, and a file that says where it is.
@@ -112,11 +113,11 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     expect(printed.join("")).toMatch(/^SITE +GUEST +POINT .*\nhamburg +shop\/web +1 .* 1\n$/);
     const target = join(bench.directory, "restored");
     await run(`restore shop/web --to ${target}`);
-    expect(said.at(-1)).toMatch(/restored\/root.raw is disk root of shop\/web as it was at /);
+    expect(said.at(-1)).toEqual(textWith("restored/root.raw", "root", "shop/web"));
     const image = await readFile(join(target, "root.raw"));
     expect(image.equals(Buffer.concat([Buffer.alloc(65_536), data, Buffer.alloc(3 * MIB - 65_536)]))).toBe(true);
-    await expect(run(`restore shop/web --to ${target}`)).rejects.toThrow(/root.raw is there already: remove it, or/);
-    await expect(run("copies shop/db")).rejects.toThrow("the store has no guest shop/db");
+    await expect(run(`restore shop/web --to ${target}`)).rejects.toThrow(failureWith("Local", "root.raw"));
+    await expect(run("copies shop/db")).rejects.toThrow(failureWith("NotFound", "shop/db"));
   }, 300_000);
 });
 

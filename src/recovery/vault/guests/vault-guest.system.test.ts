@@ -2,6 +2,7 @@
 import { afterEach, beforeAll, afterAll, expect, jest, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, plainMachine, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
@@ -86,7 +87,7 @@ test("what a return that was broken off has written is in no point of a guest th
     await guest.store.use((store) => store.write(0, MIB, randomBytes(4096)));
     throw new VaultStoreFailure("StoreFull", "no room for the rest");
   });
-  await expect(guest.keepRun({ base: 1, files: [] })).rejects.toThrow("no room");
+  await expect(guest.keepRun({ base: 1, files: [] })).rejects.toThrow(failureWith("StoreFull", "no room"));
 
   const after = await greet(hello);
   await keep(after, "two");

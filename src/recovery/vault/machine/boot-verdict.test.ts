@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { type BootSigns, judgeBoot, readConsole, type StartProofWish } from "./boot-verdict.ts";
 
 const calm: BootSigns = {
@@ -13,46 +14,46 @@ type Case = {
   readonly when: string;
   readonly signs: Partial<BootSigns>;
   readonly proof?: StartProofWish;
-  readonly says: string | undefined;
+  readonly says: Names | undefined;
 };
 
 describe("a guest's start is judged", () => {
   test.each<Case>([
     { when: "it boots", signs: {}, says: undefined },
-    { when: "its agent answers", signs: { hasAgentAnswered: true }, says: "Passed: the guest agent answers" },
-    { when: "it asks who logs in", signs: { console: "Debian 12\n\nweb login: " }, says: "Passed: a login prompt" },
+    { when: "its agent answers", signs: { hasAgentAnswered: true }, says: "Passed" },
+    { when: "it asks who logs in", signs: { console: "Debian 12\n\nweb login: " }, says: "Passed" },
     { when: "somebody logged in once", signs: { console: "Last login: Tue\nstarting" }, says: undefined },
-    { when: "its port answers", signs: { portAnswer: "open" }, proof: { port: 80 }, says: "Passed: port 80 answers" },
+    { when: "its port answers", signs: { portAnswer: "open" }, proof: { port: 80 }, says: ["Passed", "80"] },
     {
       when: "only one of two proofs is there",
       signs: { portAnswer: "open", hasAgentAnswered: true },
       proof: { port: 80, text: "ready" },
       says: undefined,
     },
-    { when: "it panics", signs: { hasPanicked: true }, says: "Failed: the guest's kernel has panicked" },
-    { when: "there is no system", signs: { console: "No bootable device." }, says: "Failed: the serial console says" },
-    { when: "it starts for ever", signs: { resetsCount: 5 }, says: "Failed: the guest starts anew again and again" },
+    { when: "it panics", signs: { hasPanicked: true }, says: "Failed" },
+    { when: "there is no system", signs: { console: "No bootable device." }, says: "Failed" },
+    { when: "it starts for ever", signs: { resetsCount: 5 }, says: "Failed" },
     {
       when: "nothing shows",
       signs: { overAfterSeconds: 300 },
-      says: "Unknown: the guest has run for 300 s, and nothing",
+      says: ["Unknown", "300 s"],
     },
     {
       when: "its port stays shut",
       signs: { overAfterSeconds: 300, portAnswer: "refused", hasAgentAnswered: true },
       proof: { port: 80 },
-      says: "Failed: after 300 s port 80 refuses connections",
+      says: ["Failed", "300 s", "80"],
     },
     {
       when: "it never says where it is",
       signs: { overAfterSeconds: 300, portAnswer: "nowhere" },
       proof: { port: 80 },
-      says: "Unknown: the guest has run for 300 s and never said its IPv4 address",
+      says: ["Unknown", "300 s", "IPv4"],
     },
   ])("$when", ({ signs, proof, says }) => {
     const verdict = judgeBoot({ ...calm, ...signs }, proof);
     expect(verdict === undefined ? undefined : `${verdict.result}: ${verdict.message}`).toEqual(
-      says === undefined ? undefined : expect.stringContaining(says),
+      says === undefined ? undefined : textWith(says),
     );
   });
 });

@@ -8,6 +8,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
 import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { accelerator } from "../../../../test/lab/accelerator.ts";
@@ -130,12 +131,12 @@ describe("a guest that was started", () => {
 
   test("does not run when nobody could be told, or when its machine cannot be built", async () => {
     const refuse = (): Promise<void> => Promise.reject(new Error("the disk is full"));
-    await expect(GuestRun.start(optionsOf(), refuse)).rejects.toThrow("the disk is full");
+    await expect(GuestRun.start(optionsOf(), refuse)).rejects.toThrow(failureWith("Error", "the disk is full"));
     expect(await isQemuThere(join(directory, "run"))).toBe(false);
     const { prepare, ...others } = optionsOf();
     const wrong = async () => ({ ...(await prepare()), args: ["-nothing"] });
     await expect(GuestRun.start({ ...others, prepare: wrong }, refuse)).rejects.toThrow(
-      /QEMU ended with status 1 .*nothing/s,
+      failureWith("QemuNotStarted", "1", "-nothing", varying(/qemu-system.*/s)),
     );
   });
 });

@@ -1,5 +1,6 @@
 /** What a source says of a machine becomes that machine here, and nothing more than a machine. */
 import { describe, expect, test } from "@jest/globals";
+import { failureWith, type Names } from "../../../../test/fixtures/messages.ts";
 import { describeMachine } from "../../courier/machine-description.ts";
 import { listSavedArguments, type SavedPlan } from "./saved-arguments.ts";
 
@@ -57,26 +58,28 @@ test("the same devices stand on the vault's own disks, networks and console, and
 
 describe("[recovery-cold-boot] a guest boots, and it is known why", () => {
   const without = (name: string): readonly string[] => command.filter((word) => word !== name);
-  test.each<[string, readonly string[], RegExp]>([
-    ["an accelerator that is not here", [...without("-accel"), "-enable-kvm"], /with KVM, .* uses emulation/],
+  test.each<[string, readonly string[], Names]>([
+    ["an accelerator that is not here", [...without("-accel"), "-enable-kvm"], "KVM"],
     ["an argument that nobody knows", [...command, "-readconfig", "more"], /-readconfig/],
     ["devices that are nowhere named", without("-nodefaults"), /without -nodefaults/],
-    ["hardware of the host", [...command, "-device", "vfio-pci,host=01:00.0"], /the device vfio-pci/],
-    ["a disk that is in no point", [...command, "-device", "virtio-blk-pci,drive=other"], /its drive other/],
+    ["hardware of the host", [...command, "-device", "vfio-pci,host=01:00.0"], "vfio-pci"],
+    ["a disk that is in no point", [...command, "-device", "virtio-blk-pci,drive=other"], "other"],
   ])("%s", (_, words, why) => {
-    expect(() => listSavedArguments(describeOf(words), plan)).toThrow(why);
+    expect(() => listSavedArguments(describeOf(words), plan)).toThrow(failureWith("MemoryMisfit", why));
   });
 
   test("the processor of another host, where the guest was given all of it", () => {
     const words = command.map((word) => ({ tcg: "kvm", qemu64: "host" })[word] ?? word);
-    expect(() => listSavedArguments(describeOf(words), { ...plan, accelerator: "kvm" })).toThrow(/another one/);
+    expect(() => listSavedArguments(describeOf(words), { ...plan, accelerator: "kvm" })).toThrow(
+      failureWith("MemoryMisfit/HostCpu"),
+    );
   });
 
   test("values that a source has made up", () => {
     const saved = describeOf(command);
     const devices = [{ name: "device", value: "virtio-net-pci,romfile=/etc/shadow" }];
     expect(() => listSavedArguments({ ...saved, arguments: [...saved.arguments, ...devices] }, plan)).toThrow(
-      /which a vault does not take/,
+      failureWith("MemoryMisfit/ForbiddenOption"),
     );
   });
 });

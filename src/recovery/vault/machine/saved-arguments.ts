@@ -71,7 +71,9 @@ function assertFits({ accelerator, processor, unknown, arguments: given }: Saved
     throw new MemoryMisfit(`it ran with ${names[accelerator]}, and this computer uses ${names[plan.accelerator]}`);
   }
   if (processor !== null && processor !== plan.processor) {
-    throw new MemoryMisfit("it was given all that the processor of its host can do, and this computer has another one");
+    throw new MemoryMisfit(
+      "it was given all that the processor of its host can do, and this computer has another one",
+    ).withSubcode("HostCpu");
   }
   if (!given.some((argument) => argument.name === "nodefaults")) {
     throw new MemoryMisfit("its QEMU was started without -nodefaults, so nobody knows all of its devices");
@@ -246,7 +248,9 @@ function check(values: QemuValues): QemuValues {
   const kept = Object.entries(values).filter(([key]) => !DROPPED.has(key));
   const wrong = kept.find(([key, value]) => !NAME.test(key) || !VALUE.test(value));
   if (wrong !== undefined) {
-    throw new MemoryMisfit(`its QEMU was started with ${wrong.join("=").slice(0, 128)}, which a vault does not take`);
+    throw new MemoryMisfit(
+      `its QEMU was started with ${wrong.join("=").slice(0, 128)}, which a vault does not take`,
+    ).withSubcode("ForbiddenOption");
   }
   return Object.fromEntries(kept);
 }

@@ -13,6 +13,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
 import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
 import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
 import { plainMachine } from "../../../../test/fixtures/recovery/vault-peer.ts";
@@ -259,39 +260,33 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     const [disk] = copy.manifest.disks;
     const wrong = { ...present(disk, "a disk"), layers: disk?.layers.map((each) => ({ ...each, sha256: "0" })) ?? [] };
     const damaged = { ...copy, manifest: { ...copy.manifest, disks: [wrong] } };
-    await expect(restore(damaged)).rejects.toThrow(/is not what the vault has written: its hash differs/);
+    await expect(restore(damaged)).rejects.toThrow(failureWith("Damaged", varying(/\d{8}T\d{6}-\w+/g)));
   }, 300_000);
 
   test.each([
-    ["has no Object Lock", { bucket: "plain" }, /^the bucket plain has no Object Lock: make one/],
-    ["is missing", { bucket: "nowhere" }, /^there is no bucket nowhere at http:.*: make one with Object Lock/],
-  ])(
-    "a bucket that %s is refused with the remedy",
-    async (_, changes, says) => {
-      writeFileSync(join(directory, "admin-id"), "admin");
-      writeFileSync(join(directory, "admin-secret"), "admin-secret");
-      const admin = {
-        accessKeyIdPath: join(directory, "admin-id"),
-        secretAccessKeyPath: join(directory, "admin-secret"),
-      };
-      const objects = await ObjectStore.open(server.configOf({ ...admin, ...changes }));
-      await expect(objects.check()).rejects.toThrow(says);
-      objects.close();
-    },
-    60_000,
-  );
+    ["has no Object Lock", { bucket: "plain" }, ["plain", "Object Lock"]],
+    ["is missing", { bucket: "nowhere" }, ["nowhere", "Object Lock"]],
+  ])("a bucket that %s is refused with the remedy", async (_, changes, says) => {
+    writeFileSync(join(directory, "admin-id"), "admin");
+    writeFileSync(join(directory, "admin-secret"), "admin-secret");
+    const admin = {
+      accessKeyIdPath: join(directory, "admin-id"),
+      secretAccessKeyPath: join(directory, "admin-secret"),
+    };
+    const objects = await ObjectStore.open(server.configOf({ ...admin, ...changes }));
+    await expect(objects.check()).rejects.toThrow(failureWith("Bucket", says));
+    objects.close();
+  });
 
   test("an access key that may not write there, or is wrong, is refused with the remedy", async () => {
     const withoutRights = await ObjectStore.open(server.configOf({ bucket: "plain" }));
-    await expect(withoutRights.check()).rejects.toThrow(
-      /^the access key may not read the lock of the bucket in plain:/,
-    );
+    await expect(withoutRights.check()).rejects.toThrow(failureWith("Rights", "plain"));
     withoutRights.close();
     const unknown = await ObjectStore.open(server.configOf({ secretAccessKeyPath: join(directory, "id") }));
-    await expect(unknown.check()).rejects.toThrow(/does not accept the access key: look at accessKeyIdPath/);
+    await expect(unknown.check()).rejects.toThrow(failureWith("Rights", "accessKeyIdPath"));
     unknown.close();
     const good = await openObjects();
     await good.check();
     good.close();
-  }, 60_000);
+  });
 });

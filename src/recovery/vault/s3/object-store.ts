@@ -97,7 +97,10 @@ export class ObjectStore {
     const { GetObjectLockConfigurationCommand: GetLock, AbortMultipartUploadCommand: Abort } = this.#library;
     const lock = await this.#ask("read the lock of the bucket", () => this.#client.send(new GetLock(this.#bucket)));
     if (lock.ObjectLockConfiguration?.ObjectLockEnabled !== "Enabled") {
-      throw new CopyFailure("Bucket", `the bucket ${this.#config.bucket} has no Object Lock: make another one with it`);
+      throw new CopyFailure(
+        "Bucket",
+        `the bucket ${this.#config.bucket} has no Object Lock: make another one with it`,
+      ).withSubcode("NoObjectLock");
     }
     const UploadId = await this.#begin(CHECK_KEY, Date.now() + CREDENTIALS_MS);
     await this.#ask("give up uploads", () =>

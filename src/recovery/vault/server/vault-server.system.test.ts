@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { createHash, randomBytes } from "node:crypto";
 import { zstdCompressSync, zstdDecompressSync } from "node:zlib";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
 import { encodeBlocks, encodeZeros, type VaultFrame } from "../../core/wire/vault-wire.ts";
 import { VaultControl } from "../vault-control.ts";
@@ -102,7 +103,7 @@ test("what a courier sends becomes points, and each can be read as it was, also 
   const call = { onProgress: (line: string) => void said.push(line), signal: new AbortController().signal };
   const { result } = await control.carryOut({ tag: "verify", guest: "shop/web" }, call);
   expect(result).toMatchObject([{ guest: "shop/web", badPoints: [] }]);
-  expect(said.at(-1)).toMatch(/^shop\/web: 2 of 2 points, .* GiB read$/);
+  expect(said.at(-1)).toEqual(textWith("shop/web", "2", "GiB"));
   again.close();
   reader.close();
 });
@@ -206,34 +207,34 @@ describe("one site", () => {
     expect(await admin.ask(helloOf("mine", diskBytes), "refused")).toMatchObject({ code: "NotAllowed" });
   });
 
-  test.each<[string, string, Hello, string, string]>([
-    ["is not named in the configuration", "stranger", helloOf("x", diskBytes), "NotAllowed", "name it under sites"],
+  test.each<[string, string, Hello, string, Names]>([
+    ["is not named in the configuration", "stranger", helloOf("x", diskBytes), "NotAllowed", "sites"],
     ["names a guest like a path", "hamburg", helloOf("../web", diskBytes), "BadRequest", "guest.uid"],
     [
       "gives a uid another name",
       "hamburg",
       helloOf("private", diskBytes, { guest: { ...helloOf("private", 1).guest, name: "shop/pay" } }),
       "BadRequest",
-      "a uid is never used anew",
+      [],
     ],
-    ["has a disk that no layer can hold", "hamburg", helloOf("private", 2 ** 52), "BadRequest", "bytes together"],
+    ["has a disk that no layer can hold", "hamburg", helloOf("private", 2 ** 52), "BadRequest", []],
     [
       "wants its points never to be late",
       "hamburg",
       helloOf("private", diskBytes, { objectiveSeconds: 2 ** 40 }),
       "BadRequest",
-      "objectiveSeconds must be",
+      "objectiveSeconds",
     ],
-    ["has no disk", "hamburg", helloOf("y", diskBytes, { disks: [] }), "BadRequest", "disks must have at least one"],
+    ["has no disk", "hamburg", helloOf("y", diskBytes, { disks: [] }), "BadRequest", "disks"],
   ])("is told what is wrong when it %s", async (...[, site, hello, code, says]) => {
     const courier = await bench.connect("site", site);
-    expect(await courier.ask(hello, "refused")).toMatchObject({ code, message: expect.stringContaining(says) });
+    expect(await courier.ask(hello, "refused")).toMatchObject({ code, message: textWith(says) });
   });
 
   test("is not given more hashes at a time than fit into a frame", async () => {
     const courier = await greet("hamburg", helloOf("private", diskBytes));
     const refused = await courier.ask({ tag: "hashesWanted", disk: 0, firstGranule: 0, count: 2 ** 30 }, "refused");
-    expect(refused.message).toContain("hashes at a time");
+    expect(refused.message).toEqual(textWith());
   });
 
   test("has no more guests and no more room than it is given", async () => {

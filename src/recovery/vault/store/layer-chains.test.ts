@@ -1,5 +1,6 @@
 /** Layers are written as in "1:3<2", which is layer 3 of disk 1 over layer 2. */
 import { describe, expect, test } from "@jest/globals";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { arrangeLayers, planMerge } from "./layer-chains.ts";
 import { layerFile } from "./layer-file.ts";
 
@@ -85,7 +86,7 @@ describe("after a kill the layers are found as", () => {
   test("a layer that is missing is named, with what to do", () => {
     const layers = layersOf("1:2<1", "1:3<2");
     expect(() => arrangeLayers({ layers, points: pointsOf(["1:2"]), currentChains: [1] })).toThrow(
-      /layers\/0001-0000000001.qcow2 is missing.*put it back/,
+      failureWith("StoreUnreadable", "layers/0001-0000000001.qcow2"),
     );
   });
 });

@@ -1,3 +1,4 @@
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
 import { describe, expect, test } from "@jest/globals";
 import { Random } from "../../../lib/random.ts";
@@ -155,9 +156,9 @@ describe("the schedule of retention", () => {
 test("a schedule that cannot be met is refused, with the field", () => {
   expect(() => {
     checkRetention({ ...DEFAULT_RETENTION, dailyMs: 30 * DAY_MS });
-  }).toThrow(/84 points.*layersMax is 64/);
+  }).toThrow(failureWith("StoreOptions", "84", "layersMax", "64"));
   expect(() => {
     checkRetention({ ...DEFAULT_RETENTION, recentMax: Number.NaN });
-  }).toThrow(/recentMax is NaN/);
+  }).toThrow(failureWith("StoreOptions", "recentMax", "NaN"));
   checkRetention(DEFAULT_RETENTION);
 });

@@ -398,7 +398,11 @@ export function throwFirst(disks: readonly OpenDisk[]): void {
 
 function sayRefusal(file: string, description: string, cause: Error): VaultStoreFailure {
   if (/password|key-secret|secret/i.test(description)) {
-    return new VaultStoreFailure("StoreKey", "the key file is not the one that this store was made with", cause);
+    return new VaultStoreFailure(
+      "StoreKey",
+      "the key file is not the one that this store was made with",
+      cause,
+    ).withSubcode("WrongKey");
   }
   if (/failed to get .*lock/i.test(description)) {
     const remedy = "stop the vault or the guest that uses it";

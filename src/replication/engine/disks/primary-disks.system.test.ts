@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { GRANULE_BYTES } from "./dirty-map.ts";
 import { type DiskCopies, type DiskStream, hashGranule, PrimaryDisks } from "./primary-disks.ts";
 
@@ -140,6 +141,6 @@ test("a disk that cannot be read says which one it is, and what to do", async ()
   await disks.close();
   const stream = new Stream(Buffer.alloc(diskLength));
   disks.beginSession(stream, "full");
-  await expect(disks.copyLacking(stream)).rejects.toThrow(/^disk disk: reading .* failed: .*; the standby cannot/);
+  await expect(disks.copyLacking(stream)).rejects.toThrow(failureWith("DiskReadFailed"));
   await expect(disks.compare(0, 0, Buffer.alloc(8 * 16, 1))).rejects.toMatchObject({ detail: { disk: "disk" } });
 });

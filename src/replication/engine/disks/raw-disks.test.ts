@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { type Machine, type MachineDisk } from "../../../platform/qemu/machine.ts";
 import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { makeDisksRaw, type RawDisks } from "./raw-disks.ts";
@@ -74,10 +75,10 @@ test.each([
     refused: "",
     says: "ENOENT",
   },
-  { when: "the guest runs", runState: "running", disk: {}, refused: "", says: "its guest runs already" },
+  { when: "the guest runs", runState: "running", disk: {}, refused: "", says: [] },
 ] as const)("what stands in the way is told, and nothing stays behind: $when", async (row) => {
   const { isChanged, failed } = await makeRaw(row.disk, row.runState, row.refused);
   expect(isChanged).toBe(false);
-  expect(failed).toEqual([expect.stringMatching(`^disk root lives in the pod and was not made raw: .*${row.says}`)]);
+  expect(failed).toEqual([textWith("root", row.says, varying(/(?<=MiB\D+)\d+/))]);
   expect(existsSync(join(root, "disk.qcow2.twinrun"))).toBe(false);
 });

@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
 import { applyHole } from "../../../platform/memory/sparse-file.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
@@ -64,7 +65,7 @@ test("a disk that fails says so once, by its name, and nothing is written after 
   disk.zero(0, 4096);
   disk.write(4096, Buffer.alloc(4096, 9));
   await expect(disk.settle()).rejects.toMatchObject({ detail: { code: "StandbyDiskFailed", disk: "disk0" } });
-  await expect(disk.sync()).rejects.toThrow(/^disk disk0: writing .*disk.raw failed: EIO.*; free or replace/);
+  await expect(disk.sync()).rejects.toThrow(failureWith("StandbyDiskFailed", "disk0", "disk.raw", "EIO"));
   expect(failures).toHaveLength(1);
   await disk.close();
   expect(readFileSync(file).every((byte) => byte === 7)).toBe(true);
@@ -78,7 +79,7 @@ test("a request that does not come back is a failure as well", async () => {
   disk.checkStall(monotonicMs() + 4_000);
   expect(failures).toEqual([]);
   disk.checkStall(monotonicMs() + 6_000);
-  expect(failures).toEqual([expect.stringContaining("no answer within 5000 ms")]);
+  expect(failures).toEqual([textWith("5000 ms")]);
   await disk.close();
 });
 
@@ -101,9 +102,9 @@ test("a disk that is slower than the links has not failed: it may take its time 
   disk.checkStall(monotonicMs() + 25_000);
   expect(failures).toEqual([]);
   disk.checkStall(monotonicMs() + 31_000);
-  expect(failures).toEqual([expect.stringContaining("no answer within 30000 ms")]);
+  expect(failures).toEqual([textWith("30000 ms")]);
   syncs[0]?.();
-  await expect(synced).rejects.toThrow(/no answer/);
+  await expect(synced).rejects.toThrow(failureWith("StandbyDiskFailed"));
   await disk.close();
 });
 
@@ -161,8 +162,8 @@ test("what a disk did not take while it hung is written when it answers again, i
   disk.write(0, Buffer.from("third"));
   const settled = disk.settle();
   disk.checkStall(monotonicMs() + 6_000);
-  await expect(settled).rejects.toThrow(/no answer/);
-  await expect(disk.retry()).rejects.toThrow(/no answer/);
+  await expect(settled).rejects.toThrow(failureWith("StandbyDiskFailed"));
+  await expect(disk.retry()).rejects.toThrow(failureWith("StandbyDiskFailed"));
   hang.resolve(undefined);
   await answered.promise;
   await disk.retry();
@@ -243,7 +244,7 @@ test("a volume that was full and has room again holds everything that the kernel
     const disk = await StandbyDisk.open({ id: "disk0", path: device }, applyHole);
     disk.write(0, Buffer.alloc(BYTES, "w"));
     await disk.settle();
-    await expect(disk.sync()).rejects.toThrow(/free or replace/);
+    await expect(disk.sync()).rejects.toThrow(failureWith("StandbyDiskFailed", varying(/\/dev\/loop[^;]*/)));
     execFileSync("mount", ["-o", "remount,size=64m", pool]);
     await disk.retryUsed();
     await disk.sync();

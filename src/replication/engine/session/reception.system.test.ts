@@ -2,6 +2,7 @@ import { expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { type PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
@@ -263,5 +264,5 @@ test("an epoch without an end is refused before it takes all of the node's memor
   for (let sent = 0; sent <= 16; sent += 1) {
     reception.take(frame); // 64 MiB each, the same ones here.
   }
-  expect(said).toEqual([expect.stringMatching(/changes more than 1024 MiB between two checkpoints.*reduce the guest/)]);
+  expect(said).toEqual([textWith("1024 MiB")]);
 });

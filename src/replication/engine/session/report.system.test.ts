@@ -1,5 +1,6 @@
 /** What a person is told of a guest that nobody runs, or that nobody may go on with. */
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type EngineReport } from "../../core/assignment.ts";
 import { type QuorumRecord } from "../../core/quorum-record.ts";
 import { startSide } from "../../core/side.ts";
@@ -100,13 +101,9 @@ test.each([
   expect(conditionOf("InSync", inSync, { state, strain })).toMatchObject({
     status,
     reason: "NotConverging",
-    message: expect.stringMatching(
-      /^it changes 500 MiB\/s of its memory, the standby takes 110 MiB\/s, .* by 50 % at most: reduce/,
-    ),
+    message: textWith("500 MiB/s", "110 MiB/s", "50 %"),
   });
 });
-
-const awayMessage = /the guest belongs to host-a, which cannot be reached; .* bring host-a back$/;
 
 describe("a standby whose primary is away", () => {
   test("is in sync as long as the record says so", () => {
@@ -117,20 +114,20 @@ describe("a standby whose primary is away", () => {
   test("is not once that one has gone on alone, and says who is to come back", () => {
     expect(conditionOf("InSync", { state: holding })).toMatchObject({
       status: "False",
-      message: expect.stringMatching(awayMessage),
+      message: textWith("host-a"),
     });
   });
 
   test("says so as well when it has nothing yet", () => {
     expect(conditionOf("InSync", { state: waiting })).toMatchObject({
       status: "False",
-      message: expect.stringMatching(awayMessage),
+      message: textWith("host-a"),
     });
   });
 
   test("says nothing of it while a link is up", () => {
     const links = [{ name: "one", alive: true } as EngineReport["links"][number]];
-    expect(conditionOf("InSync", { state: waiting }, { links })).toMatchObject({ message: "this side is waiting" });
+    expect(conditionOf("InSync", { state: waiting }, { links })).toMatchObject({ message: textWith() });
     const change: Partial<Side> = { state: { ...holding, link: "one" } };
     expect(conditionOf("InSync", change, { links })).toMatchObject({ status: "True" });
   });

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type EngineMessage } from "../../core/assignment.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { FaultReporter } from "../guest/fault-reporter.ts";
@@ -96,7 +97,7 @@ test("what differed is a fault of the other node, and over when it was mended", 
   await settle();
   const fault = { component: "memory", code: "StandbyDiffers", node: "node-b" };
   expect(told).toEqual([
-    { tag: "fault", ...fault, message: "2 pages of memory were not what the guest had at checkpoint 7" },
+    { tag: "fault", ...fault, message: textWith("2", "7") },
     { tag: "repaired", ...fault },
   ]);
   watch.hear("second", false);
@@ -133,7 +134,7 @@ describe("one that does not come to its end", () => {
     await settle();
     expect(watch.report).toMatchObject({
       last: { asked: "first" },
-      refusal: { asked: "second", message: "it ended at 40 %: the standby was lost" },
+      refusal: { asked: "second", message: textWith("40 %") },
     });
     watch.look(momentOf(replication, { every: "1ms" }));
     expect(ends.length).toBe(2);
@@ -157,11 +158,11 @@ describe("one that does not come to its end", () => {
 
   test.each([
     { state: "protected", revision: 1, says: undefined },
-    { state: "syncing", revision: 1, says: /no standby in sync .*syncing.*once the guest is protected/ },
-    { state: "protected", revision: 0, says: /node-b is of an older release.*upgrade/ },
-    { state: "protected", revision: undefined, says: /node-b is of an older release/ },
-  ])("$state, revision $revision: $says", ({ state, revision, says }) => {
+    { state: "syncing", revision: 1, says: "syncing" },
+    { state: "protected", revision: 0, says: "node-b" },
+    { state: "protected", revision: undefined, says: "node-b" },
+  ])("$state, revision $revision", ({ state, revision, says }) => {
     const obstacle = sayObstacle({ state, revision }, "node-b");
-    expect(obstacle).toEqual(says === undefined ? undefined : expect.stringMatching(says));
+    expect(obstacle).toEqual(says === undefined ? undefined : textWith(says));
   });
 });

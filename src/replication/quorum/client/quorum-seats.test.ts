@@ -1,5 +1,6 @@
 /** The way to two quorums, over stores that are slow, silent, lossy and asked twice: what it says has to be what one quorum would. */
 import { describe, expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { Random } from "../../../lib/random.ts";
 import {
   decideQuorumRequest,
@@ -192,7 +193,7 @@ describe("two quorums", () => {
   test("nothing is moved to where nobody answers", async () => {
     const { place, a } = await begin();
     place.stores.alternate.isUp = false;
-    expect(await a.seats.move(GUEST, "alternate")).toContain("would leave the guest without any");
+    expect(await a.seats.move(GUEST, "alternate")).toEqual(textWith());
     expect(place.stores.preferred.record?.movedTo).toBeUndefined();
   });
 

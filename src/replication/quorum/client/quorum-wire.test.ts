@@ -1,5 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { aRecord, aRequest } from "../../../../test/fixtures/quorum/records.ts";
 import {
   encodeQuorumMessage,
@@ -75,6 +76,6 @@ describe("messages", () => {
   test("a message longer than allowed is refused by its length alone", () => {
     const head = Buffer.alloc(4);
     head.writeUInt32BE(16 * 1024 + 1);
-    expect(() => new QuorumMessageDecoder().push(head)).toThrow("at most 16384");
+    expect(() => new QuorumMessageDecoder().push(head)).toThrow(failureWith("MessageTooLong", "16384"));
   });
 });

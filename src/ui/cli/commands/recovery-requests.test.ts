@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith, textWith } from "../../../../test/fixtures/messages.ts";
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { judgeTakeover, judgeTestRun } from "../../core/new-recovery.ts";
@@ -42,7 +43,9 @@ describe("the ProtectedVM", () => {
   });
 
   test("of a point that is none is refused with the field's name", () => {
-    expect(() => draft("test web --at yesterday")).toThrow(/spec[.]recoverFrom[.]at: must be Latest, a time/);
+    expect(() => draft("test web --at yesterday")).toThrow(
+      failureWith("InputInvalid", "spec.recoverFrom.at", "Latest"),
+    );
   });
 });
 
@@ -77,7 +80,7 @@ describe("the user is told", () => {
     const conditions = [condition("Ready", "False", "waiting for disk system")];
     expect(judgeTestRun(show({ recovery, conditions }))).toEqual({
       tag: "waiting",
-      says: "waiting for disk system (disks 25%)",
+      says: textWith("system", "25%"),
     });
   });
 
@@ -85,7 +88,7 @@ describe("the user is told", () => {
     const conditions = [condition("Stalled", "True", "there is no vault")];
     expect(judgeTakeover(show({ conditions }))).toEqual({
       tag: "refused",
-      says: "it waits for you (Because): there is no vault",
+      says: textWith("Because", "there is no vault"),
     });
     expect(judgeTakeover(undefined)).toMatchObject({ tag: "refused" });
   });
@@ -93,17 +96,17 @@ describe("the user is told", () => {
   test.each([
     ["Passed", "done", "passed: shop/web, point 17"],
     ["Failed", "refused", "failed: shop/web, point 17"],
-    ["Unproven", "refused", "not proven: shop/web, point 17"],
+    ["Unproven", "refused", ["shop/web", "17"]],
   ] as const)("how a test ended: %s", (result, tag, says) => {
     const judged = judgeTestRun(show({ recovery: { ...recovery, test: { result, message: "it", at: recovery.at } } }));
-    expect(judged).toEqual({ tag, says: expect.stringContaining(says) });
+    expect(judged).toEqual({ tag, says: textWith(says) });
   });
 
   test("where the guest runs", () => {
     const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
     expect(judgeTakeover(show({ recovery, primary }))).toMatchObject({
       tag: "done",
-      says: expect.stringContaining("shop/web runs on node-a, from point 17"),
+      says: textWith("shop/web", "node-a", "17"),
     });
   });
 });

@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, jest, test } from "
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { buildSampleCluster, changeSample } from "../../../../test/console/sample-clusters.ts";
 import { PlayedApiServer, type PlayedObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
@@ -112,12 +113,12 @@ test("the smoke test passes step by step, and deletes its VM", async () => {
 });
 
 test.each([
-  [{ reboots: true }, /^failure Read: the VM lost data/],
+  [{ reboots: true }, "failure Read"],
   [{ differingBytes: 4096 }, /^failure Verify: DIFFERED/],
 ])("the smoke test fails with %j, and deletes its VM", async (fault, message) => {
   fakeCluster(fault);
   const { status, steps } = await doctor(SMOKE_TEST);
-  expect(steps).toContainEqual(expect.stringMatching(message));
+  expect(steps).toContainEqual(textWith(message, varying(/(smoke-test-)?\b[\da-f]{8}\b/g)));
   expect([status, findVm()]).toEqual([1, undefined]);
 });
 
@@ -129,7 +130,7 @@ test("without a serial console the failover is tested, and the guest's data is u
 
 test("a VM that never becomes protected is deleted after the timeout", async () => {
   const { status, steps } = await doctor(`${SMOKE_TEST} --timeout 200ms`);
-  expect(steps[0]).toMatch(/^failure Protect: not done after/);
+  expect(steps[0]).toEqual(textWith("failure Protect", "--timeout", varying(/\d+m?s( \(.*\))?/)));
   expect([status, findVm()]).toEqual([1, undefined]);
 });
 
@@ -143,7 +144,7 @@ test("after a failure the launchers' logs are shown before they are deleted", as
   };
   api.put(pod);
   operate(() => ({ status: { guest: "smoke", conditions: [buildCondition("Stalled", "True", "NodesMissing", "")] } }));
-  expect((await doctor(SMOKE_TEST)).errors).toContain("log of empty/launcher, container compute:");
+  expect((await doctor(SMOKE_TEST)).errors).toMatch(/empty\/launcher.*compute/);
 });
 
 test("Ctrl-C deletes the VM, even while it is being created", async () => {
@@ -201,7 +202,7 @@ test("a volume without node affinity gets a warning", async () => {
     );
   }
   expect((await doctor("web")).findings.filter(({ check }) => check === "VolumeLocality")).toMatchObject([
-    { level: "warning", message: expect.stringContaining("shop/ceph has no node affinity") },
+    { level: "warning", message: textWith("shop/ceph") },
     { level: "ok", message: expect.stringContaining("shop/local") },
   ]);
 });

@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import { type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { parseWatchdogConfig, type WatchdogConfig } from "../../../monitoring/api/watchdog-config.ts";
 import { startWatch, type WatchState } from "../../../monitoring/watchdog/core/watch-state.ts";
 import { plainPaint } from "../../../lib/colors.ts";
@@ -102,14 +103,15 @@ test("shows what is open with its remedy, as the watchdog in the pod tells it", 
   };
   writeWatchFile(stateDirectory, { version: 1, state, notices: [] });
   const shown = await type("incidents");
-  expect(shown).toMatch(/node\/node-a +critical +6\ds +All 5 guests run on[.] node-a is lost/);
-  expect(shown).toContain("to do: see to it");
+  expect(shown).toEqual(
+    textWith(/node\/node-a +critical +\d\w+ +All 5 guests run on[.] node-a is lost/, "see to it", varying(/\d\w+ +/)),
+  );
   expect(JSON.parse(await type("incidents -o json"))).toMatchObject({ open: [{ incident: "node/node-a" }], over: [] });
 });
 
 test("ack and notify test are verbs that the watchdog takes", async () => {
-  await expect(type("incidents ack node/node-a --for 30m")).rejects.toThrow("only an Alertmanager can be asked to");
-  expect(await type("notify test")).toContain("does not take it (it answers 503)");
+  await expect(type("incidents ack node/node-a --for 30m")).rejects.toThrow(failureWith("NotTaken"));
+  expect(await type("notify test")).toEqual(textWith("503"));
 });
 
 test("says how to get a watchdog where there is none", async () => {

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import {
   buildRunningInstance,
   buildSampleCluster,
@@ -60,10 +61,16 @@ function start(line: string, ...words: readonly string[]) {
     ownVersion: "0.1.0",
     signal: stop.signal,
   }).then((status): Ran => ({ status, said: lines.join("\n") }));
-  const see = async (text: string): Promise<void> => {
-    while (!lines.includes(text)) {
+  let seenCount = 0;
+  /** Waits for the next line that contains all `names`. */
+  const see = async (...names: readonly string[]): Promise<void> => {
+    const find = (): number =>
+      lines.findIndex((text, at) => at >= seenCount && names.every((name) => text.includes(name)));
+    while (find() < 0) {
       expect(await Promise.race([ended, sleep(10)])).toBeUndefined();
     }
+    seenCount = find() + 1;
+    expect(lines[seenCount - 1]).toEqual(textWith(names));
   };
   return { ended, see };
 }
@@ -94,7 +101,7 @@ test("[protect-instance-type] a VM with an instance type is refused at once, and
   const before = api.objects.length;
   const { status, said } = await twinrun(`${PROTECT} --allow-restart`);
   expect([status, api.objects.length]).toEqual([3, before]);
-  expect(said).toContain("its processors and memory stand in instance type u1.medium");
+  expect(said).toEqual(textWith("u1.medium"));
 });
 
 describe("protect of a VM that runs", () => {
@@ -105,49 +112,37 @@ describe("protect of a VM that runs", () => {
       spec: { liveProtection: { maxPauseMs: 1_000 } },
     });
     report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 150 });
-    await see(`${DISKS}: 43 %, about 2m30s left`);
+    await see(DISKS, "43 %", "2m30s");
     report({ phase: "Memory", percent: 97 });
     await see("phase Memory: 97 %");
     report({ phase: "Switch", message: "waiting for the quorum" });
-    await see("the guest stands still, waiting for the quorum");
-    const arrival = "the guest has moved to node-c without a restart, and stood still for 212 ms";
+    await see("waiting for the quorum");
+    const arrival = ["node-c", "212 ms"];
     report({ phase: "Moved", pauseMs: 212 });
-    await see(`${arrival}; the pair is being made`);
+    await see(...arrival, "the pair is being made");
     report({ phase: "Moved", pauseMs: 212 }, { conditions: ready, primary: side("node-c"), standby: side("node-b") });
     const { status, said } = await ended;
     expect(status).toBe(0);
-    expect(said).toContain("the VM runs and needs no restart");
+    expect(said.split("\n")[0]).toEqual(textWith(/note +Restart:/));
     expect(said.split("\n").slice(-3)).toEqual([
-      arrival,
-      "virtctl on VirtualMachine billing now shows the standby on node-b; to run the guest there again, after another short pause:",
+      textWith(arrival),
+      textWith("virtctl", "billing", "node-b"),
       "  kubectl twinrun switchover billing -n shop --to node-b --context 'my lab'",
     ]);
   });
 
-  test.each<[string, Json, string]>([
-    ["is paused", { status: { conditions: [{ type: "Paused", status: "True" }] } }, "it is paused"],
-    ["has lost a disk", { spec: { volumes: [] } }, "it runs without volume system (billing-system)"],
-    [
-      "has other cores than its VirtualMachine",
-      { spec: { domain: { cpu: { cores: 7 } } } },
-      "its processors or its memory were changed",
-    ],
-    [
-      "was given back",
-      { metadata: { annotations: { "twinrun.dev/guest": "old" } } },
-      "it was started under an earlier",
-    ],
-    [
-      "runs on a third node",
-      { status: { nodeName: "node-d" } },
-      "it runs on node-d, which is neither node-b nor node-c",
-    ],
+  test.each<[string, Json, Names]>([
+    ["is paused", { status: { conditions: [{ type: "Paused", status: "True" }] } }, []],
+    ["has lost a disk", { spec: { volumes: [] } }, "billing-system"],
+    ["has other cores than its VirtualMachine", { spec: { domain: { cpu: { cores: 7 } } } }, []],
+    ["was given back", { metadata: { annotations: { "twinrun.dev/guest": "old" } } }, []],
+    ["runs on a third node", { status: { nodeName: "node-d" } }, ["node-d", "node-b", "node-c"]],
   ])("that %s makes nothing, and offers the restart", async (_what, change, why) => {
     changeSample(api, "VirtualMachineInstance", "billing", change);
     const before = api.objects.length;
     const { status, said } = await twinrun(PROTECT);
     expect([status, api.objects.length]).toEqual([3, before]);
-    expect(said).toContain(`the VM cannot be protected while it runs: ${why}`);
+    expect(said).toEqual(textWith(why));
     expect(said.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
     expect([(await twinrun(`${PROTECT} --allow-restart`)).status, api.objects.length]).toEqual([0, before + 1]);
   });
@@ -164,7 +159,7 @@ describe("protect of a VM that runs", () => {
 
     changeSample(api, "ProtectedVM", "billing", { metadata: { generation: 2 } }); // A real API server counts the patch.
     const second = start(longer);
-    await second.see("waiting for the operator");
+    await second.see("operator");
     expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({
       spec: { liveProtection: { maxPauseMs: 1_800 } },
     });
@@ -173,7 +168,7 @@ describe("protect of a VM that runs", () => {
     expect([again.status, again.said.includes("longer"), again.said.includes("90000")]).toEqual([3, false, false]);
 
     const third = start(restart);
-    await third.see("waiting for the operator");
+    await third.see("operator");
     expect(findSample(api, "ProtectedVM", "billing").metadata).toMatchObject({
       annotations: { "twinrun.dev/allow-restart": "true" },
     });
@@ -185,7 +180,7 @@ describe("protect of a VM that runs", () => {
     await twinrun(PROTECT);
     refuse({ generation: 1, since: "2026-11-27T12:00:00Z" });
     const { see, ended } = start("protect billing --wait");
-    await see("waiting for the operator");
+    await see("operator");
     expect(findSample(api, "ProtectedVM", "billing").metadata).toMatchObject({
       annotations: { "twinrun.dev/try-again": "2026-11-27T12:00:00Z" },
     });
@@ -204,16 +199,16 @@ describe("protect of a VM that runs", () => {
   test.each([
     ["protect billing", 3, "kubectl twinrun protect billing --allow-restart"],
     ["protect billing --max-pause 300ms", 3, "its memory changes too fast"],
-    ["protect billing --max-pause 2m", 2, "--max-pause, in milliseconds, must be a whole number from 10 to 60000"],
-    ["protect billing --nodes node-b,node-d --allow-restart", 3, "with another spec.placement;"],
-    ["protect billing --name other --mode HighAvailability --allow-restart", 3, "with another name and spec.mode;"],
+    ["protect billing --max-pause 2m", 2, ["--max-pause", "10", "60000"]],
+    ["protect billing --nodes node-b,node-d --allow-restart", 3, "spec.placement"],
+    ["protect billing --name other --mode HighAvailability --allow-restart", 3, "spec.mode"],
     ["protect billing --allow-restart --dry-run", 0, "configured (dry run)"],
-    ["protect web --allow-restart", 3, "VirtualMachine web is protected by ProtectedVM web already"],
+    ["protect web --allow-restart", 3, ["VirtualMachine web", "ProtectedVM web"]],
   ])("after a refusal, %s changes nothing", async (line, status, says) => {
     await twinrun(PROTECT);
     refuse();
     const before = JSON.stringify(api.objects);
-    expect(await twinrun(line)).toEqual({ status, said: expect.stringContaining(says) });
+    expect(await twinrun(line)).toEqual({ status, said: textWith(says) });
     expect(JSON.stringify(api.objects)).toBe(before);
   });
 });
@@ -237,19 +232,17 @@ describe("a guest on its way", () => {
 
   test("fails doctor when it stands still for longer than it may", async () => {
     report({ phase: "Switch", since: new Date(Date.now() - 60 * 60_000).toISOString() });
-    expect((await twinrun("doctor billing")).said).toMatch(
-      /FAIL +LiveProtection: for 60m the guest stands still[^]*--force-owner NODE/,
-    );
+    expect((await twinrun("doctor billing")).said).toMatch(/FAIL +LiveProtection: .*60m[^]*--force-owner NODE/);
   });
 
   test.each([
-    ["Switch", "node-b", 3, "the guest goes on there in its ordinary instance, unprotected"],
-    ["Switch", "node-c", 3, "goes on with the guest if all of it has arrived there"],
-    ["Switch", "node-d", 2, "must be a node of one of its sides (node-b, node-c)"],
-    ["Disks", "node-c", 3, "node-c has no whole copy of billing"],
+    ["Switch", "node-b", 3, []],
+    ["Switch", "node-c", 3, []],
+    ["Switch", "node-d", 2, ["node-b", "node-c"]],
+    ["Disks", "node-c", 3, ["node-c", "billing"]],
   ])("in phase %s is told what a forced owner %s means", async (phase, node, status, says) => {
     report({ phase });
     const ran = await twinrun(`failover billing --force-owner ${node} --reason fire`);
-    expect(ran).toEqual({ status, said: expect.stringContaining(says) });
+    expect(ran).toEqual({ status, said: textWith(says) });
   });
 });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { parseCommandLine } from "./command-line.ts";
 import { parseDraft } from "../commands/protection-draft.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
@@ -34,21 +35,21 @@ describe("a command line that is right", () => {
 
 describe("a command line that is wrong names the part and what would be right", () => {
   test.each([
-    { line: "statsu", says: "there is no command statsu; did you mean status?" },
-    { line: "frobnicate", says: "commands are status, describe, protect" },
-    { line: "status --wacth", says: "there is no flag --wacth; did you mean --watch?" },
-    { line: "status --yes", says: "status takes no --yes; it belongs to unprotect, failover" },
-    { line: "describe", says: "describe needs NAME, as in: kubectl twinrun describe web -n shop" },
-    { line: "describe a b", says: "describe takes NAME, and not also: b" },
-    { line: "version a", says: "version takes no argument, and not also: a" },
+    { line: "statsu", says: ["statsu", "status"] },
+    { line: "frobnicate", says: "status, describe, protect" },
+    { line: "status --wacth", says: ["--wacth", "--watch"] },
+    { line: "status --yes", says: ["status", "--yes", "unprotect, failover"] },
+    { line: "describe", says: ["NAME", "kubectl twinrun describe web -n shop"] },
+    { line: "describe a b", says: "NAME" },
+    { line: "version a", says: [] },
     { line: "status -o html", says: "--output of status must be table or wide or json or yaml or name, not html" },
-    { line: "switchover web --timeout soon", says: "--timeout must be a duration such as 500ms, 30s or 5m, not soon" },
-    { line: "logs --tail all", says: "--tail must be a whole number, not all" },
-    { line: "status --namespace=", says: "--namespace must not be empty" },
+    { line: "switchover web --timeout soon", says: ["--timeout", "500ms", "30s", "5m", "soon"] },
+    { line: "logs --tail all", says: ["--tail", "all"] },
+    { line: "status --namespace=", says: "--namespace" },
     { line: "status -n", says: "argument missing" },
   ])("$line", ({ line, says }) => {
     expect(() => parse(line)).toThrow(CliFailure);
-    expect(() => parse(line)).toThrow(says);
+    expect(() => parse(line)).toThrow(failureWith("UsageWrong", says));
   });
 });
 
@@ -76,18 +77,21 @@ describe("the ProtectedVM of a command line", () => {
   test.each([
     {
       line: "protect web --nodes node-a",
-      says: '--nodes must name two different nodes, as in --nodes node-a,node-b; found "node-a"',
+      says: ["UsageWrong", "--nodes", "--nodes node-a,node-b", '"node-a"'],
     },
-    { line: "protect web --nodes a,a", says: "--nodes must name two different nodes" },
-    { line: "protect web --nodes a,b --selector x=y", says: "--nodes and --selector do not go together" },
-    { line: "protect web --selector rack", says: '--selector must be KEY=VALUE,..., and "rack" is no such pair' },
+    { line: "protect web --nodes a,a", says: ["UsageWrong", "--nodes"] },
+    { line: "protect web --nodes a,b --selector x=y", says: ["UsageWrong", "--nodes", "--selector"] },
+    { line: "protect web --selector rack", says: ["UsageWrong", "--selector", "KEY=VALUE", '"rack"'] },
     {
       line: "protect web --nodes a,b --detection-timeout 1ms",
-      says: "spec.failover.detectionTimeoutMs: must be a whole number from 50",
+      says: ["InputInvalid", "spec.failover.detectionTimeoutMs", "50"],
     },
-    { line: "protect web --nodes a,b --mode ha", says: "spec.mode: must be FaultTolerant or HighAvailability" },
-    { line: "protect Web --nodes a,b", says: "metadata.name: must be the name of an object" },
+    {
+      line: "protect web --nodes a,b --mode ha",
+      says: ["InputInvalid", "spec.mode", "FaultTolerant", "HighAvailability"],
+    },
+    { line: "protect Web --nodes a,b", says: ["InputInvalid", "metadata.name"] },
   ])("$line", ({ line, says }) => {
-    expect(() => draft(line)).toThrow(says);
+    expect(() => draft(line)).toThrow(failureWith(says));
   });
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildClusterFacts, calmKubeVirt } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { known } from "../../../lib/known.ts";
 import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
@@ -62,7 +63,7 @@ test.each([
   ["KubeVirtConfig kubevirt-hyperconverged", owned("KubeVirtConfig")],
 ])("what %s would take back is to be changed there", (owner, metadata) => {
   const advice = adviseChange(build(metadata), gate);
-  expect(advice).toMatch(new RegExp(`^${owner} owns KubeVirt .*"Sidecar"`));
+  expect(advice).toEqual(textWith(owner, '"Sidecar"'));
   expect(advice).not.toContain("kubectl");
 });
 

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { buildClusterFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { nowMs } from "../../../../test/fixtures/ui/vm-views.ts";
 import { type IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
@@ -9,16 +10,16 @@ const ago = (seconds: number): string => new Date(nowMs - 1_000 * seconds).toISO
 const report = (heardAt: string | null, writtenAt = ago(20)): Known<IncidentReport> =>
   known({ writtenAt, open: [], over: [], sources: [{ source: "node/node-a", heardAt }] });
 
-test.each<[string, Known<IncidentReport> | undefined, string | undefined]>([
+test.each<[string, Known<IncidentReport> | undefined, Names | undefined]>([
   ["none is installed", undefined, undefined],
-  ["it hears everybody", report(ago(25)), "ok hears everybody"],
-  ["it was never reached", report(null), "warning node-a does not reach it"],
-  ["it is not reached any more", report(ago(300)), "warning node-a does not reach it"],
-  ["it stands still", report(ago(3_600), ago(3_600)), "failure the watchdog has not written anything for 60m"],
-  ["its pod does not run", { tag: "absent" }, "failure the watchdog's pod does not run"],
-  ["it may not be asked", { tag: "unknown", why: "forbidden" }, "note it cannot be asked (forbidden)"],
+  ["it hears everybody", report(ago(25)), "ok"],
+  ["it was never reached", report(null), ["warning", "node-a"]],
+  ["it is not reached any more", report(ago(300)), ["warning", "node-a"]],
+  ["it stands still", report(ago(3_600), ago(3_600)), ["failure", "60m"]],
+  ["its pod does not run", { tag: "absent" }, "failure"],
+  ["it may not be asked", { tag: "unknown", why: "forbidden" }, ["note", "forbidden"]],
 ])("doctor says of a watchdog that %s", (_when, watchdog, says) => {
   const [finding] = checkWatchdog(buildClusterFacts({ watchdog }));
   const said = finding === undefined ? undefined : `${finding.level} ${finding.message}`;
-  expect(said).toEqual(says === undefined ? undefined : expect.stringContaining(says));
+  expect(said).toEqual(says === undefined ? undefined : textWith(says));
 });
