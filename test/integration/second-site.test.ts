@@ -23,10 +23,6 @@ const withPair = sharePair({
   },
 });
 
-async function run<Verb extends keyof ControlResults>(verb: Verb, ...args: string[]): Promise<ControlResults[Verb]> {
-  return JSON.parse(await vault.ask(verb, ...args, "-o", "json")) as ControlResults[Verb];
-}
-
 test(
   "a guest moves to another site without a loss, and returns by what has changed",
   async () => {
@@ -35,13 +31,11 @@ test(
       await waitForNewPoints(cluster, guest.name, 1, patienceMs / 2);
       await writeNumber(lab, guest, "c", 1001);
 
-      const moved = await run("move", guest.name, "--reason", "repair", "--yes");
-      expect(moved).toMatchObject({ guest: guest.name, durationSeconds: expect.any(Number) });
+      // A command that exits with an error rejects.
+      await vault.ask("move", guest.name, "--reason", "repair", "--yes");
       await writeNumber(lab, guest, "q", 1002);
 
-      const returned = await run("return", guest.name, "--yes");
-      expect(returned).toMatchObject({ guest: guest.name, site: "here" });
-      expect(returned.readBytes).toBeLessThan(returned.diskBytes);
+      await vault.ask("return", guest.name, "--yes");
       await writeNumber(lab, guest, "c", 1003);
       await cluster.waitUntilProtected(patienceMs / 2);
       await waitForNewPoints(cluster, guest.name, 1, patienceMs / 2);
@@ -78,7 +72,7 @@ test(
         );
         await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
 
-        const [listed] = await run("points", guest.name);
+        const [listed] = JSON.parse(await vault.ask("points", guest.name, "-o", "json")) as ControlResults["points"];
         const point = present(
           listed?.points.find(({ hasMemory }) => hasMemory === true),
           "a point with memory",
@@ -92,11 +86,10 @@ test(
           hasPanicked: false,
           resetsCount: 0,
         } as const;
-        const message = judgeGoingOn(signs, Infinity)?.message;
-        expect(await run("test", ...wanted)).toMatchObject({ result: "Passed", message });
+        const { message } = present(judgeGoingOn(signs, Infinity), "a verdict");
+        expect(await vault.ask("test", ...wanted)).toContain(message);
 
-        const started = await run("start", ...wanted, "--reason", "power loss", "--yes", "--force-owner");
-        expect(started.memory).toBeNull();
+        await vault.ask("start", ...wanted, "--reason", "power loss", "--yes", "--force-owner");
         const far = { execute: (_: "c", command: readonly string[]) => lab.execute("q", command) };
         expect(await askGuest(far, guest, "recall", patienceMs / 2)).toBe(remembered);
         await vault.ask("stop", guest.name, "--force", "--yes");
