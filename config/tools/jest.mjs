@@ -8,6 +8,7 @@ export default {
   rootDir: "../..",
   testEnvironment: "<rootDir>/config/tools/environment.mjs",
   globalTeardown: "<rootDir>/config/tools/teardown.mjs",
+  testSequencer: "<rootDir>/config/tools/sequencer.mjs",
   extensionsToTreatAsEsm: [".ts"],
   transform: { "[.]ts$": "<rootDir>/config/tools/strip-types.mjs" },
   testMatch: ["<rootDir>/src/**/*.test.ts", "<rootDir>/test/**/*.test.ts"],
