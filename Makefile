@@ -104,7 +104,7 @@ generate: modules ## Write crds/, config/kustomize and the copies of the version
 	@$(NODEJS) test/chart/generated-values.ts
 	@$(NODEJS) test/chart/kustomize.ts
 
-golden: for-system for-s3 for-prometheus for-api pages ## Rewrite snapshots and golden files after a change of wording; TEST=PATH for a part
+golden: for-system for-s3 for-prometheus for-api pages ## Rewrite snapshots and golden files; TEST=PATH for a part
 	@UPDATE=1 $(JEST) --updateSnapshot $(or $(TEST),$$(grep -rlE --include='*.test.ts' \
 	  'fixtures/messages[.]ts|golden-text[.]ts|MatchSnapshot|env."UPDATE"' src test))
 
