@@ -11,6 +11,7 @@ import { Agent } from "node:https";
 import { Readable } from "node:stream";
 import { type CopiesConfig } from "../../api/vault-config.ts";
 import { present } from "../../../lib/assert.ts";
+import { createProxyAgent } from "../../../platform/net/proxy-agent.ts";
 import { type Throttle } from "../../../platform/telemetry/throttle.ts";
 import { CopyFailure, explainStoreError } from "./copy-failure.ts";
 import { runSideBySide } from "./concurrent-map.ts";
@@ -74,6 +75,8 @@ export class ObjectStore {
     });
     const { caPath, endpoint, region, pathStyle } = config;
     const ca = caPath === undefined ? undefined : await readLocal(caPath, "copies.caPath");
+    const options = { keepAlive: true, ...(ca === undefined ? {} : { ca }) };
+    const proxied = await createProxyAgent(new URL(endpoint), { ...options, timeout: SILENCE_MS });
     const client = new library.S3Client({
       endpoint,
       region,
@@ -86,7 +89,8 @@ export class ObjectStore {
       requestHandler: {
         connectionTimeout: CONNECT_MS,
         socketTimeout: SILENCE_MS,
-        httpsAgent: new Agent({ keepAlive: true, ...(ca === undefined ? {} : { ca }) }),
+        httpAgent: proxied ?? options,
+        httpsAgent: proxied ?? new Agent(options),
       },
     });
     return new ObjectStore(library, client, { config, throttle });
