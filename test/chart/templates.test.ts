@@ -90,7 +90,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       global: { imageRegistry: "registry.example:5000/mirror/" },
       imagePullSecrets: ["registry.example.com"],
       image: { repository: "Registry.example/twinrun", pullPolicy: "" },
-      operator: { resources: { limits: { memory: 5e8 }, requests: { cpu: ".5", memory: "1Gi" } } },
+      operator: { resources: { limits: { memory: 5e9 }, requests: { cpu: ".5", memory: "1Gi" } } },
       agent: {
         resources: { requests: { cpu: 0.5, memory: "5e8" } },
         tolerations: [{ key: "dedicated", operator: "", effect: "" }],

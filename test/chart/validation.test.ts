@@ -72,7 +72,9 @@ describeWith(["helm"], import.meta.filename)("values", () => {
   ])("Helm and the program refuse %s: %j", (field, value) => {
     expectRefusal(field, value);
     const objects = renderWith(field, value, unvalidated);
-    expect(() => runParsers(objects)).toThrow(Failure);
+    expect(() => {
+      runParsers(objects);
+    }).toThrow(Failure);
   });
 
   test.each<ValueCase>([
@@ -86,7 +88,9 @@ describeWith(["helm"], import.meta.filename)("values", () => {
     ["image.pullPolicy", ""],
     ["namespaceOverride", "123"],
   ])("Helm and the program accept %s: %j", (field, value) => {
-    expect(() => runParsers(renderWith(field, value))).not.toThrow();
+    expect(() => {
+      runParsers(renderWith(field, value));
+    }).not.toThrow();
   });
 
   test.each<ValueCase>([

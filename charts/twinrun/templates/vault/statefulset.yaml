@@ -35,7 +35,8 @@ data:
     {{- end }}
     {{- if $vault.copies }}
     copies:
-      {{- $keys := dict "accessKeyIdPath" "/etc/twinrun/copies/accessKeyId" "secretAccessKeyPath" "/etc/twinrun/copies/secretAccessKey" }}
+      {{- $keys := dict "accessKeyIdPath" "/etc/twinrun/copies/accessKeyId"
+        "secretAccessKeyPath" "/etc/twinrun/copies/secretAccessKey" }}
       {{- mergeOverwrite $keys $vault.copies | toYaml | nindent 6 }}
     {{- end }}
     logLevel: {{ $vault.logLevel }}
