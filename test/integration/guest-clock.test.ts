@@ -1,4 +1,4 @@
-/** A protected guest's clock goes on at the pace of its host's, and through the loss of its host. `make bench` measures how closely. */
+/** A protected guest's clock keeps its host's pace, also through the loss of that host. `make bench` measures how closely. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";

@@ -76,7 +76,7 @@ test(
         const { cluster, guest, primary, standby } = story;
         await readHuman(story, primary, "device_del disk2-device");
         await waitForFault(story, primary);
-        // If QEMU's event comes first, the standby takes over and the guest lets the disk go there; if a checkpoint fails first, it stays.
+        // If QEMU's event comes first, the standby takes over and the disk goes there; if a checkpoint fails first, it stays.
         await cluster.waitForProblem(standby, guest.name, refusal, patienceMs);
         await expectDevices(story, "vda vdb eth0 1");
       },
