@@ -22,7 +22,7 @@ const notOnCluster = [...notInProduct, ...webPages];
 const withoutLab = [
   "src/**/*",
   "test/*",
-  "test/{demo,fuzz,golden,model,monitoring,release,runner,scenario,sim,soak,traces}/**/*",
+  "test/{demo,fixtures,fuzz,golden,model,monitoring,release,runner,scenario,sim,soak,traces}/**/*",
 ];
 const systemFiles = withoutLab.map((pattern) => `${pattern}.system`);
 
@@ -81,7 +81,7 @@ const inCi: readonly Shard[] = [
   {
     name: "system",
     setup: ["for-system", "for-s3", "for-prometheus"],
-    ignores: [...kvmMachine, ...webPages, ...clusterTests],
+    ignores: [...kvmMachine, ...clusterTests],
     steps: [
       { name: "simulation", script: ["test/sim/main.ts", "--seeds", "10000"], inBackground: true },
       { name: "units with programs", files: systemFiles, except: essentialFiles },
@@ -89,7 +89,7 @@ const inCi: readonly Shard[] = [
   },
   {
     name: "hosts",
-    setup: ["for-contract", "for-system", "for-debian-guest"],
+    setup: ["for-contract", "for-system"],
     ignores: notOnHosts,
     steps: [
       { name: "model", script: ["test/model/main.ts"], inBackground: true },

@@ -12,8 +12,10 @@ const neverInputs = [recordsFolder, "test/shards.ts"];
 export function hashInputs(shard: Shard, root = checkout): string {
   const own = new Set(shard.steps.flatMap((step) => listStepFiles(step, root)));
   const ignored = [...neverInputs, ...shard.ignores];
-  const isInput = (path: string): boolean =>
-    path.endsWith(".test.ts") ? own.has(path) : !ignored.some((prefix) => path.startsWith(prefix));
+  const isInput = (path: string): boolean => {
+    const testFile = path.replace(/__snapshots__\/(.+)[.]snap$/, "$1");
+    return testFile.endsWith(".test.ts") ? own.has(testFile) : !ignored.some((prefix) => path.startsWith(prefix));
+  };
   const listed = execFileSync("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], { cwd: root });
   const hash = createHash("sha256").update(JSON.stringify(shard.steps));
   for (const path of listed.toString().split("\0").filter(isInput).sort()) {

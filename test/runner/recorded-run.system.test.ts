@@ -48,6 +48,7 @@ test.each([
   ["web/b.ts", ["web"]],
   ["engine/a.ts", ["engine", "web"]],
   ["engine/a.test.ts", ["engine"]],
+  ["engine/__snapshots__/a.test.ts.snap", ["engine"]],
   ["engine/new.test.ts", ["engine"]],
   ["unknown/new.ts", ["engine", "web"]],
   [`${recordsFolder}web.json`, ["web"]],
