@@ -69,7 +69,8 @@ const { sharedCluster } = globalThis as { readonly sharedCluster?: SharedCluster
 
 /**
  * Like {@link startPlatform} with the busybox guest, but `stop` leaves the cluster running for the next test file, unless this one
- * fails. The file may leave VMs, volumes, node labels and powered-off nodes behind. It has to restore links and Twinrun's own objects.
+ * fails. The file may leave VMs, volumes, node labels and powered-off nodes behind.
+ * It has to restore links and Twinrun's own objects.
  */
 export async function sharePlatform(options: SharedOptions): Promise<Platform> {
   const lab = await present(sharedCluster, "Jest's test environment").acquire(options);
