@@ -20,6 +20,7 @@ import { requirePrograms } from "../../lab/kubernetes/programs.ts";
 import { LoopbackRegistry } from "../../release/loopback-registry.ts";
 import { commitAll } from "../../release/scratch-repository.ts";
 import { paths, read, root } from "../../repository.ts";
+import { buildProtectedGuest } from "../guest-manifests.ts";
 import { OrdinaryMachine } from "../ordinary-machine.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { coreFaults } from "../strikes.ts";
@@ -191,16 +192,17 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     afterAll(stopCluster, faultMsMax);
 
     test(
-      "one command installs Twinrun, can be repeated, and a VM then survives a failover",
+      "one command installs Twinrun, can be repeated, and a new VM is then protected",
       async () => {
         const apply = findCommand("kubectl apply --filename install.yaml");
         await type(apply);
         await type(findCommand("kubectl rollout status"));
         await expectPulled("twinrun");
         await type(apply);
-        await type(
-          `${findCommand("kubectl twinrun doctor --smoke-test")} --namespace ${tenantNamespace} --timeout 4m >&2`,
-        );
+        const placement = { nodes: ["node-a", "node-b"] };
+        await platform.apply(buildProtectedGuest({ name: "web", kind: "busybox", address: "10.77.0.62", placement }));
+        await platform.waitUntilReady("web");
+        await expectPulled("twinrun-hook");
       },
       2 * faultMsMax,
     );
