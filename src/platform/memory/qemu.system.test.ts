@@ -159,7 +159,7 @@ test("a copy kept by scans equals the guest's memory, also as QEMU itself writes
     pid: qemu.pid ?? -1,
     blocks: planRamBlocks(await listBlocks(), shim.mappings),
     shim,
-    method: "auto",
+    method: "userfaultfd",
   });
   const everything = new PageRuns();
   const runs = new PageRuns();
@@ -168,7 +168,7 @@ test("a copy kept by scans equals the guest's memory, also as QEMU itself writes
   const full = Buffer.alloc(copy.length);
   const pages = Buffer.alloc(copy.length);
   memory.startTracking(); // While it runs: what is written from here on has to show.
-  expect(memory.method).toBe("dirtyLog");
+  expect(memory.method).toBe("userfaultfd");
   memory.read(everything, copy);
   let busy = 0;
   for (let round = 0; round < 30 && busy < 5; round++) {
