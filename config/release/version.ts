@@ -14,6 +14,7 @@ const imageOrArchive = "twinrun(?:-hook|-vault)?[:-]";
 
 /** For each glob of files with copies, a pattern for the text before them. */
 const PREFIXES = {
+  "package-lock.json": String.raw`"name": "twinrun",\s+"version": "`,
   "charts/twinrun/Chart.yaml": `^version: |^appVersion: |${imageOrArchive}`,
   "config/samples/*.yaml": imageOrArchive,
   "{README,charts/twinrun/README,docs/!(release-notes)}.md": `charts/twinrun --version |${imageOrArchive}`,

@@ -16,5 +16,6 @@ test("workflows only call make targets that exist", () => {
     ...jobs.flatMap((job) => job.with?.target ?? []),
   ];
   expect(targets).toEqual(expect.arrayContaining(["lint", "test", "shard", "release"]));
-  expectNone(targets.filter((target) => !read("Makefile").text.includes(`\n${target}:`)));
+  const makefile = read("Makefile").text.replaceAll("\\\n", "");
+  expectNone(targets.filter((target) => !new RegExp(`^${target}:|^SETUPS :=.* ${target}( |$)`, "m").test(makefile)));
 });
