@@ -18,11 +18,12 @@ jobs:
       # buildah and Helm both read Docker's credentials.
       - uses: docker/login-action@v3
         with:
-          registry: ghcr.io
-          username: ${{ github.actor }}
-          password: ${{ github.token }}
-      - run: make release REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" TAG="$GITHUB_REF_NAME"
+          registry: ${{ vars.REGISTRY_HOST }}
+          username: ${{ vars.REGISTRY_USER || github.actor }}
+          password: ${{ secrets.REGISTRY_PASSWORD || github.token }}
+      - run: make release REGISTRY="$REGISTRY_HOST/${GITHUB_REPOSITORY_OWNER,,}" TAG="$GITHUB_REF_NAME"
         env:
+          REGISTRY_HOST: ${{ vars.REGISTRY_HOST }}
           BASE_IMAGE: ${{ vars.BASE_IMAGE }}
           RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
       - uses: actions/upload-artifact@v4
