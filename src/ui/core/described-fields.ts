@@ -136,7 +136,7 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
 
 const listTrackingFields = ({ tracker, tracking }: ShownSide): readonly DescribedField[] => [
   ["Tracking", tracking?.method ?? tracker],
-  ["Passed over", tracking?.passedOver?.join("; ")],
+  ["Passed over", tracking?.passedOver?.length === 0 ? undefined : tracking?.passedOver?.join("; ")],
 ];
 
 function writeSideMigration({ liveProtection: report }: ShownSide): string | undefined {
