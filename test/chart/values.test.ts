@@ -107,7 +107,8 @@ describeWith(["helm"], import.meta.filename)("the chart", () => {
     const parent = mkdtempSync(join(tmpdir(), "twinrun-parent-"));
     const render = (values: Json): unknown => {
       const { stdout, stderr } = runHelmWithValues(values, "template", "twinrun", parent);
-      expect(stderr).toBe("");
+      // Helm 3.19.0 warns about any null in a dependency's values, and applies it.
+      expect(stderr.replace(/^coalesce[.]go.*resources[.]limits.*\n/, "")).toBe("");
       return parseObjects(stdout);
     };
     try {
