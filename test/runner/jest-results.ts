@@ -48,13 +48,11 @@ export function parseJestResults(summary: unknown, files: readonly string[]): Fi
 }
 
 function parseFile(file: string, reported: z.output<typeof fileSchema>): FileResult {
-  const tests = reported.assertionResults.map(
-    ({ fullName, status, failureMessages }): TestResult => ({
-      name: fullName,
-      status: status === "passed" || status === "failed" ? status : "skipped",
-      message: (failureMessages ?? []).join("\n"),
-    }),
-  );
+  const tests = reported.assertionResults.map(({ fullName, status, failureMessages }): TestResult => ({
+    name: fullName,
+    status: status === "passed" || status === "failed" ? status : "skipped",
+    message: (failureMessages ?? []).join("\n"),
+  }));
   // The file did not load, its worker died, or an afterAll hook failed.
   if (reported.status === "failed" && !tests.some(({ status }) => status === "failed")) {
     tests.push(...resultOfCheck(file, 0, reported.message).tests);

@@ -81,7 +81,9 @@ class PlayedNodes {
 }
 
 if (!hasAlertmanager()) {
-  process.stderr.write("SKIPPED in watchdog.system.test.ts: there is no prometheus-alertmanager (make for-prometheus)\n");
+  process.stderr.write(
+    "SKIPPED in watchdog.system.test.ts: there is no prometheus-alertmanager (make for-prometheus)\n",
+  );
 }
 
 (hasAlertmanager() ? describe : describe.skip)("with a real Alertmanager", () => {
