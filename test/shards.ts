@@ -29,10 +29,9 @@ const systemFiles = withoutLab.map((pattern) => `${pattern}.system`);
 export const unitTests: JestStep = { name: "unit", files: withoutLab, except: systemFiles, env: { TWINRUN_UNIT: "1" } };
 
 const essentialFiles = [
-  "src/replication/engine/session/replication.system",
   "test/sim/sim.system",
   "test/contract/qemu-checkpoint",
-  "test/integration/standby-memory",
+  "test/integration/{held-output,standby-memory}",
   "test/kubernetes/{custom-resources,operator}",
   "test/chart/templates",
 ];
