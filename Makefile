@@ -54,10 +54,10 @@ help: ## Print this list
 demo: $(or $(NEEDS_$(CHAPTER)),for-demo) ## Show how a guest survives a power loss (3 min); CHAPTER=hosts, maintenance, ...
 	@$(QUIET) test/demo/chapters/$(CHAPTER).ts
 
-test: modules ## Test that a VM survives the loss of its node, from units to a cluster (10 min, as root)
+test: modules ## Test that a VM survives the loss of its node, from units to a cluster (8 min, as root)
 	@$(RUNNER) run test
 
-unit: for-unit ## Run the tests that need only Node (3 min, no root); TEST=PATH for any one file or folder
+unit: for-unit ## Run the tests that need only Node (2 min, no root); TEST=PATH for any one file or folder
 	@$(if $(TEST),$(JEST) $(TEST),$(NODEJS) test/runner/unit.ts)
 
 ##@ All other tests, in shards of under 30 minutes
@@ -80,7 +80,7 @@ shards: ## Print the names of the shards as JSON, for a job matrix
 
 ##@ Check a change
 
-lint: modules ## Check types, lint rules, imports, formatting and shell scripts (1 min)
+lint: modules ## Check types, lint rules, imports, formatting and shell scripts (3 min)
 	@failed=; \
 	$(NODEJS) node_modules/eslint/bin/eslint.js -c config/tools/eslint.mjs src test config/release & rules=$$!; \
 	$(NODEJS) node_modules/typescript/bin/tsc -p . || failed=yes; \
