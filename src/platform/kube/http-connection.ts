@@ -9,13 +9,12 @@
  * is what finds a half-open watch.
  */
 import { createHash } from "node:crypto";
-import { Agent as HttpAgent } from "node:http";
-import { Agent as HttpsAgent } from "node:https";
+import type { Agent as HttpAgent } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { SocksProxyAgent } from "socks-proxy-agent";
 import type { AccessSource } from "./access.ts";
 import { Exchange, type HttpRequest, nameRequest } from "./http-exchange.ts";
 import { badAnswer, hasKubeCode, KubeFailure } from "./kube-failure.ts";
+import { createAgent } from "../net/proxy-agent.ts";
 import { findProxy, parseProxy } from "../net/proxy.ts";
 import { type Access } from "./server-access.ts";
 
@@ -46,8 +45,7 @@ export class HttpConnection {
   async readTransport(): Promise<{ readonly access: Access; readonly agent: HttpAgent }> {
     const access = await this.#source.read();
     const proxy = access.proxyUrl === undefined ? findProxy(access.server, process.env) : parseProxy(access.proxyUrl);
-    const socks = proxy?.protocol.startsWith("socks") === true ? await import("socks-proxy-agent") : undefined;
-    const agent = this.#agentFor(access, proxy, socks?.SocksProxyAgent);
+    const agent = await this.#agentFor(access, proxy);
     // Shared sessions do not go through proxies.
     return { access: proxy === undefined ? access : { ...access, sessions: undefined }, agent };
   }
@@ -123,34 +121,19 @@ export class HttpConnection {
     }
   }
 
-  #agentFor({ server, tls }: Access, proxy: URL | undefined, Socks: typeof SocksProxyAgent | undefined): HttpAgent {
+  async #agentFor({ server, tls }: Access, proxy: URL | undefined): Promise<HttpAgent> {
     const fingerprint = createHash("sha256")
       .update(JSON.stringify([server.href, tls.servername, tls.rejectUnauthorized, proxy?.href]))
       .update(["", tls.ca ?? "", tls.cert ?? "", tls.key ?? ""].join("\n"))
       .digest("base64");
     if (this.#transport?.fingerprint !== fingerprint) {
-      // Requests on the old agent end by themselves; its idle connections time out.
-      const agent = createAgent({ server, tls }, proxy, Socks);
-      this.#transport = { agent, fingerprint };
+      const options = { keepAlive: true, timeout: idleSocketMs, maxFreeSockets: 16, ...tls };
+      const agent = await createAgent(server, proxy, options);
+      // A concurrent request may have been first. Requests on a replaced agent end by themselves; its idle connections time out.
+      this.#transport = this.#transport?.fingerprint === fingerprint ? this.#transport : { agent, fingerprint };
     }
     return this.#transport.agent;
   }
-}
-
-/** `Socks` is there where the proxy speaks SOCKS, which Node does not. */
-function createAgent(
-  { server, tls }: Pick<Access, "server" | "tls">,
-  proxy: URL | undefined,
-  Socks: typeof SocksProxyAgent | undefined,
-): HttpAgent {
-  const common = { keepAlive: true, timeout: idleSocketMs, maxFreeSockets: 16 };
-  if (proxy !== undefined && Socks !== undefined) {
-    // The proxy looks up names, as with Go: the server's may be known only behind it.
-    return new Socks(proxy.href.replace(/^socks5?:/, "socks5h:"), { ...common, ...tls });
-  }
-  const options =
-    proxy === undefined ? common : { ...common, proxyEnv: { HTTPS_PROXY: proxy.href, HTTP_PROXY: proxy.href } };
-  return server.protocol === "https:" ? new HttpsAgent({ ...options, ...tls }) : new HttpAgent(options);
 }
 
 /** How long to wait before the same request is sent again; undefined when it must not or need not be. */

@@ -1,21 +1,30 @@
-/** Requests to third-party services follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Twinrun's own connections never do. */
+/** HTTP agents that connect directly or through a proxy. */
 import { Agent as HttpAgent } from "node:http";
 import { type AgentOptions, Agent as HttpsAgent } from "node:https";
 import { findProxy } from "./proxy.ts";
 
-/** Undefined if the server is reached directly. */
-export async function createProxyAgent(
-  server: URL,
-  options: Pick<AgentOptions, "ca" | "keepAlive"> & { readonly timeout: number },
-): Promise<HttpAgent | undefined> {
-  const proxy = findProxy(server, process.env);
-  if (proxy === undefined) {
-    return undefined;
-  }
-  if (proxy.protocol.startsWith("socks")) {
+type Options = Pick<
+  AgentOptions,
+  "ca" | "cert" | "key" | "servername" | "rejectUnauthorized" | "keepAlive" | "maxFreeSockets"
+> & { readonly timeout: number };
+
+/** An agent opens no connection before its first request. */
+export async function createAgent(server: URL, proxy: URL | undefined, options: Options): Promise<HttpAgent> {
+  if (proxy?.protocol.startsWith("socks") === true) {
     const { SocksProxyAgent } = await import("socks-proxy-agent");
+    // The proxy resolves names, as with Go: the server's name may be known only behind it.
     return new SocksProxyAgent(proxy.href.replace(/^socks5?:/, "socks5h:"), options);
   }
-  const proxied = { ...options, proxyEnv: { HTTPS_PROXY: proxy.href, HTTP_PROXY: proxy.href } };
-  return server.protocol === "https:" ? new HttpsAgent(proxied) : new HttpAgent(proxied);
+  const all =
+    proxy === undefined ? options : { ...options, proxyEnv: { HTTPS_PROXY: proxy.href, HTTP_PROXY: proxy.href } };
+  return server.protocol === "https:" ? new HttpsAgent(all) : new HttpAgent(all);
+}
+
+/**
+ * Requests to third-party services follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Twinrun's own connections never do.
+ * Undefined if the server is reached directly.
+ */
+export async function createProxyAgent(server: URL, options: Options): Promise<HttpAgent | undefined> {
+  const proxy = findProxy(server, process.env);
+  return proxy === undefined ? undefined : createAgent(server, proxy, options);
 }
