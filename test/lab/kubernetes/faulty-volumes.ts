@@ -120,7 +120,8 @@ export class FaultyVolumes {
     // Through this machine's memory: past it, kernels (6.18) write blocks of a file system to the wrong places through FUSE.
     const loop = runCommand(["losetup", "--find", "--show", "--direct-io=off", disk.path]).trim();
     try {
-      await this.#nodeOf(node).execute(["mount", "-t", "ext4", loop, path]);
+      // With the default, dioread_nolock, newly allocated blocks whose writeback failed stay unreadable after the disk recovers.
+      await this.#nodeOf(node).execute(["mount", "-t", "ext4", "-o", "dioread_lock", loop, path]);
     } finally {
       // It goes when nobody has it mounted any more.
       runCommand(["losetup", "--detach", loop]);
