@@ -84,11 +84,6 @@ export type BlockJob = {
   readonly error?: string;
 };
 /** A job of any kind, not only a block job. */
-export type JobInfo = {
-  readonly id: string;
-  readonly status: string;
-  readonly error?: string;
-};
 export type MigrationInfo = {
   readonly status?:
     | "none"
@@ -193,15 +188,10 @@ export type QmpCommands = {
     readonly "auto-dismiss"?: boolean;
     readonly "auto-finalize"?: boolean;
   }>;
-  readonly "block-commit": Command<{
-    readonly "job-id": string;
+  readonly "change-backing-file": Command<{
     readonly device: string;
-    readonly "top-node": string;
-    readonly "base-node": string;
-    /** What the layer above the top names as its backing file afterwards. */
+    readonly "image-node-name": string;
     readonly "backing-file": string;
-    readonly "auto-finalize": boolean;
-    readonly "auto-dismiss": boolean;
   }>;
   readonly "block-export-add": Command<{
     readonly id: string;
@@ -217,8 +207,6 @@ export type QmpCommands = {
     readonly addr: { readonly type: "unix"; readonly data: { readonly path: string } };
     readonly "max-connections": number;
   }>;
-  readonly "query-jobs": Command<None, readonly JobInfo[]>;
-  readonly "job-finalize": Command<{ readonly id: string }>;
   readonly transaction: Command<{
     readonly actions: readonly {
       readonly type: "blockdev-snapshot";
@@ -228,7 +216,6 @@ export type QmpCommands = {
   readonly "block-job-cancel": Command<{ readonly device: string; readonly force?: boolean }>;
   readonly "block-job-set-speed": Command<{ readonly device: string; readonly speed: number }>;
   readonly "job-complete": Command<{ readonly id: string }>;
-  readonly "job-dismiss": Command<{ readonly id: string }>;
   readonly block_resize: Command<{ readonly "node-name": string; readonly size: number }>;
   readonly yank: Command<{ readonly instances: readonly YankInstance[] }>;
   readonly "block-dirty-bitmap-add": Command<{

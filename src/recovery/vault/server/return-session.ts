@@ -14,7 +14,7 @@ import {
   type ToVault,
   type VaultFrameParts,
 } from "../../core/wire/vault-wire.ts";
-import { joinParts } from "../store/changed-parts.ts";
+import { joinParts } from "../store/disk-parts.ts";
 import { type PointReader } from "../store/guest-store.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 

@@ -2,24 +2,28 @@
  * Merges the points that retention does not keep, in the background, and leaves alone those that are being read.
  *
  * A reader's point needs all layers from its own down, so nothing up to it is merged meanwhile. For the same reason a
- * new reader cancels the merge under way, which may take hours; it is done again later.
+ * new reader cancels the merge under way, which may take hours; it resumes later.
+ *
+ * The length of a chain is bounded in two ways: a long merge pauses for the merges of newer points, and new points wait when merges
+ * fall behind all the same.
  */
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { joinChecksums, removeChecksums } from "./checksums.ts";
 import { isFile } from "./durable-files.ts";
 import { EarlyHashing } from "./early-hashing.ts";
 import { type FreeSpace } from "./free-space.ts";
 import { type LayerDrop, type LayerMerge } from "./layer-chains.ts";
-import { measureMerge } from "./merge-space.ts";
+import { parseLayerFile } from "./layer-file.ts";
 import { type PointFiles } from "./point-files.ts";
 import { moveLayers, type PointManifest } from "./point-manifest.ts";
 import { listExpired, listSettled, type Retention } from "./retention.ts";
 import { type PassStep } from "./storage-daemon.ts";
 import { type StoreLayers } from "./store-layers.ts";
 
-/** How often a cancel is repeated, because a merge that is just starting misses the first one. */
-const ASK_AGAIN_MS = 100;
+/** A merge pauses for those of newer points when this many have arrived. */
+const YIELD_AFTER_POINTS = 8;
+/** New points wait while retention has not been applied to this many. */
+const BACKLOG_POINTS_MAX = 32;
 
 export type HousekeepingParts = {
   readonly directory: string;
@@ -44,9 +48,16 @@ export class Housekeeping {
   #isOver = false;
   /** The merge under way leaves points up to this one as they are; 0 if that is not known. */
   #untouchedNumber = 0;
+  /** The newest point to which retention has been applied. */
+  #retainedNumber: number;
+  #wakePoint: (() => void) | undefined;
+  #isYielding = false;
+  /** Why merges of this pass failed, by their base. One damaged layer must not stop all other merges. */
+  readonly #failures = new Map<string, unknown>();
 
   constructor(parts: HousekeepingParts) {
     this.#parts = parts;
+    this.#retainedNumber = parts.points.all.at(-1)?.number ?? 0;
     this.#hashing = new EarlyHashing({
       ...parts,
       hold: (point) => {
@@ -84,6 +95,7 @@ export class Housekeeping {
       })
       .finally(() => {
         this.#running = undefined;
+        this.#wakePoint?.();
       });
     await this.#running;
   }
@@ -110,6 +122,16 @@ export class Housekeeping {
     };
   }
 
+  /** Resolves when merges have caught up enough for another point. One caller at a time. */
+  async admitPoint(): Promise<void> {
+    while (this.#backlog >= BACKLOG_POINTS_MAX && this.#running !== undefined) {
+      this.#parts.log.warn({ points: this.#backlog }, "a new point waits for merges; the vault's volume is too slow");
+      await new Promise<void>((resolve) => {
+        this.#wakePoint = resolve;
+      });
+    }
+  }
+
   async end(): Promise<void> {
     this.#isOver = true;
     await this.#interrupt();
@@ -119,10 +141,13 @@ export class Housekeeping {
   async #interrupt(): Promise<void> {
     this.#interrupts += 1;
     for (let running = this.#running; running !== undefined; running = this.#running) {
-      await this.#parts.layers.cancelMerge();
-      await firstWithin(ASK_AGAIN_MS, [running.catch(() => undefined)]);
+      await running.catch(() => undefined);
     }
     this.#interrupts -= 1;
+  }
+
+  get #backlog(): number {
+    return (this.#parts.points.all.at(-1)?.number ?? 0) - this.#retainedNumber;
   }
 
   get #mayGoOn(): boolean {
@@ -139,13 +164,27 @@ export class Housekeeping {
   }
 
   async #tidy(fullAtMs: number | undefined): Promise<void> {
-    const { points, retention, isNeeded, log } = this.#parts;
+    const { points, retention } = this.#parts;
     const isFull = fullAtMs !== undefined;
     if (isFull) {
       await this.#hashing.stop(); // It holds a point that may have to go now.
     }
     await this.#forgetOverlays();
+    this.#failures.clear();
+    await this.#applyRetention(fullAtMs);
+    if (!isFull && this.#mayGoOn) {
+      await this.#hashing.startNext(listSettled(points.all, retention));
+    }
+    if (this.#failures.size > 0) {
+      throw this.#failures.values().next().value;
+    }
+  }
+
+  async #applyRetention(fullAtMs: number | undefined): Promise<void> {
+    const { points, retention, isNeeded, log } = this.#parts;
+    const isFull = fullAtMs !== undefined;
     await this.#mergeAll();
+    const newestNumber = points.all.at(-1)?.number ?? 0;
     const nowMs = fullAtMs ?? points.all.at(-1)?.ranMs ?? 0;
     const all = points.all.map((point) => (isNeeded(point.id) ? { ...point, lockedForMs: Infinity } : point));
     const tooLarge: number[] = [];
@@ -155,8 +194,9 @@ export class Housekeeping {
     if (tooLarge.length > 0) {
       log.warn({ points: tooLarge }, "the volume has too little room to merge points that are not needed any more");
     }
-    if (!isFull && this.#mayGoOn) {
-      await this.#hashing.startNext(listSettled(points.all, retention));
+    if (this.#mayGoOn) {
+      this.#retainedNumber = Math.max(this.#retainedNumber, newestNumber);
+      this.#wakePoint?.();
     }
   }
 
@@ -227,22 +267,48 @@ export class Housekeeping {
 
   async #findFitting(): Promise<LayerMerge | LayerDrop | undefined> {
     for (const plan of this.#plan(() => false)) {
-      if (plan.tag === "drop" || (await this.#fits(plan))) {
+      if (plan.tag === "drop" || (!this.#failures.has(plan.base) && (await this.#fits(plan)))) {
         return plan;
       }
     }
     return undefined;
   }
 
+  async #onMergeProgress({ above }: LayerMerge): Promise<void> {
+    if (!this.#mayGoOn) {
+      throw new Error("the merge was cancelled");
+    }
+    if (this.#backlog < YIELD_AFTER_POINTS || this.#isYielding) {
+      return;
+    }
+    // Holding this point keeps the other merges away from all layers of the paused one. Names of layers sort by their age.
+    const isAbove = (layer: string): boolean =>
+      parseLayerFile(layer)?.chain === parseLayerFile(above)?.chain && layer >= above;
+    const floor = this.#parts.points.all.find(({ disks }) => disks.some(({ layer }) => isAbove(layer)));
+    if (floor !== undefined) {
+      this.#isYielding = true;
+      this.#count(floor.number, 1);
+      await this.#applyRetention(undefined).finally(() => {
+        this.#count(floor.number, -1);
+        this.#isYielding = false;
+      });
+    }
+  }
+
   async #merge(plan: LayerMerge): Promise<void> {
-    const { layers, points, passStep } = this.#parts;
-    const layerBelow = plan.below ?? "";
-    this.#untouchedNumber =
-      points.all.find(({ disks }) => disks.some(({ layer }) => layer === layerBelow))?.number ?? 0;
+    const { layers, points, room, passStep } = this.#parts;
+    const before = this.#untouchedNumber;
+    if (!this.#isYielding) {
+      this.#untouchedNumber =
+        points.all.find(({ disks }) => disks.some(({ layer }) => layer === plan.below))?.number ?? 0;
+    }
     try {
-      await layers.merge(plan);
+      await layers.merge(plan, { room, onProgress: () => this.#onMergeProgress(plan) });
+    } catch (error) {
+      this.#failures.set(plan.base, error);
+      return;
     } finally {
-      this.#untouchedNumber = 0;
+      this.#untouchedNumber = before;
     }
     const moved = new Map([[plan.top, plan.base]]);
     for (const { number, disks } of points.all) {
@@ -271,9 +337,8 @@ export class Housekeeping {
   /** Whether there is room for a merge, which copies what the merged layers hold before they are removed. */
   async #fits(plan: LayerMerge): Promise<boolean> {
     const { layers, room } = this.#parts;
-    const { freeBytes, reserveBytes } = await room.measure();
-    const roomBytes = freeBytes + reserveBytes;
-    return (await layers.storedBytes(plan.merged)) <= roomBytes || (await measureMerge(layers, plan)) <= roomBytes;
+    const { mergeBytes } = await room.measure();
+    return (await layers.storedBytes(plan.merged)) <= mergeBytes || (await layers.measureMerge(plan)) <= mergeBytes;
   }
 
   /** The youngest point that somebody reads; 0: none. */

@@ -1,36 +1,70 @@
-/** How much a store may still write to its volume, which others may fill as well. */
+/**
+ * How much a store may still write to its volume, which others may fill as well.
+ *
+ * New points and S3 copies leave two reserves free. Merges may use the first. The second, half as large, is only for VMs that are
+ * started at the vault: a full vault must still be able to recover them.
+ */
 import { statfs } from "node:fs/promises";
+import { VaultStoreFailure } from "./vault-store-failure.ts";
+
+export type MeasuredSpace = {
+  /** The space for new points; negative once a reserve is touched. */
+  readonly freeBytes: number;
+  /** Both reserves together. */
+  readonly reserveBytes: number;
+  /** The space for merges. */
+  readonly mergeBytes: number;
+};
 
 const RESERVE_BYTES_MAX = 2 * 1024 ** 3;
 const RESERVE_SHARE = 20;
 const LOOK_AGAIN_BYTES = 16 * 1024 * 1024;
+/** So small a merge may use any free space. It is the only way in which a full volume gains some. */
+const SMALL_MERGE_BYTES = 1024 * 1024;
 
 export class FreeSpace {
+  // All stores of a vault share one volume. Counted for each alone, many of them together would overrun the reserves.
+  static #uncheckedBytes = LOOK_AGAIN_BYTES;
+  static #claimedBytes = 0;
   readonly #directory: string;
-  readonly #reserveBytes: number | undefined;
-  #uncheckedBytes = LOOK_AGAIN_BYTES;
+  readonly #mergeReserveBytes: number | undefined;
 
-  constructor(directory: string, reserveBytes: number | undefined) {
+  constructor(directory: string, mergeReserveBytes: number | undefined) {
     this.#directory = directory;
-    this.#reserveBytes = reserveBytes;
+    this.#mergeReserveBytes = mergeReserveBytes;
   }
 
   /** Counts `bytes` as written. Returns false when it is time to measure the free space again. */
   take(bytes: number): boolean {
-    this.#uncheckedBytes += bytes;
-    return this.#uncheckedBytes < LOOK_AGAIN_BYTES;
+    FreeSpace.#uncheckedBytes += bytes;
+    return FreeSpace.#uncheckedBytes < LOOK_AGAIN_BYTES;
   }
 
-  /**
-   * `freeBytes` is the room for new points, and negative once the reserve is touched. `reserveBytes` is kept free for
-   * merging.
-   */
-  async measure(): Promise<{ readonly freeBytes: number; readonly reserveBytes: number }> {
+  async measure(): Promise<MeasuredSpace> {
     const { bavail, blocks, bsize } = await statfs(this.#directory);
-    const reserveBytes =
-      this.#reserveBytes ?? Math.min(RESERVE_BYTES_MAX, Math.floor((blocks * bsize) / RESERVE_SHARE));
-    this.#uncheckedBytes = 0;
-    return { freeBytes: bavail * bsize - reserveBytes, reserveBytes };
+    const availableBytes = bavail * bsize;
+    const forMerges =
+      this.#mergeReserveBytes ?? Math.min(RESERVE_BYTES_MAX, Math.floor((blocks * bsize) / RESERVE_SHARE));
+    const forStarts = Math.floor(forMerges / 2);
+    const freeBytes = availableBytes - forMerges - forStarts;
+    FreeSpace.#uncheckedBytes = Math.max(0, LOOK_AGAIN_BYTES - freeBytes);
+    const mergeBytes = Math.max(availableBytes - forStarts, Math.min(availableBytes, SMALL_MERGE_BYTES));
+    return { freeBytes, reserveBytes: forMerges + forStarts, mergeBytes };
+  }
+
+  /** Runs a step of a merge that takes up to `bytes`. Throws StoreFull if it does not fit beside the steps of other merges. */
+  async claim(bytes: number, step: () => Promise<unknown>): Promise<void> {
+    const { mergeBytes } = await this.measure();
+    if (bytes > 0 && bytes + FreeSpace.#claimedBytes > mergeBytes) {
+      const remedy = "enlarge the volume, or keep points for a shorter time";
+      throw new VaultStoreFailure("StoreFull", `the volume of ${this.#directory} has no space for a merge; ${remedy}`);
+    }
+    FreeSpace.#claimedBytes += bytes;
+    try {
+      await step();
+    } finally {
+      FreeSpace.#claimedBytes -= bytes;
+    }
   }
 }
 

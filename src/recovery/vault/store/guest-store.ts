@@ -18,21 +18,30 @@ import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { copyParts, joinParts, listChangedParts } from "./changed-parts.ts";
+import { type DiskPart, joinParts } from "./disk-parts.ts";
+import { listChangedParts } from "./changed-parts.ts";
 import { openChecksums } from "./checksums.ts";
 import { FreeSpace, growthPerDay } from "./free-space.ts";
 import { isFile } from "./durable-files.ts";
 import { Housekeeping } from "./compaction.ts";
 import { type StoredPoint, type NewPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
-import { type DiskPart, NBD_REQUEST_BYTES_MAX, NbdFailure } from "./nbd-client.ts";
+import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
+import { NBD_REQUEST_BYTES_MAX, NbdFailure } from "./nbd-client.ts";
 import { checkRange, hashDiskGranules, type OpenDisk, splitZeros } from "./open-disk.ts";
 import { PointFiles, readPointManifests } from "./point-files.ts";
 import { moveLayers, type PointManifest, type StoreRecord, toKeptPoint } from "./point-manifest.ts";
 import { checkRetention, decideTier, type Retention } from "./retention.ts";
 import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
 import { type PassStep, StorageDaemon } from "./storage-daemon.ts";
-import { findLayers, type LayerExport, StoreLayers, throwFirst, type WriteHold } from "./store-layers.ts";
+import {
+  findLayers,
+  type LayerExport,
+  StoreLayers,
+  throwFirst,
+  VOLATILE_BYTES_MAX,
+  type WriteHold,
+} from "./store-layers.ts";
 import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
 import { verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -47,7 +56,7 @@ export type StoreOptions = {
   readonly keyFile?: string | undefined;
   /**
    * The room that is left free for merging; new points are refused rather than use it. By default it is a twentieth of
-   * the volume, 2 GiB at most.
+   * the volume, 2 GiB at most. Half as much again is left for starts.
    */
   readonly reserveBytes?: number | undefined;
   readonly time?: StoreTime | undefined;
@@ -58,7 +67,7 @@ export type StoreOptions = {
 };
 
 export type StoreRoom = {
-  /** The room for new points, without the reserve that merging needs. */
+  /** The room for new points, without the reserves for merges and starts. */
   readonly freeBytes: number;
   /** What this guest's points take. */
   readonly usedBytes: number;
@@ -112,6 +121,8 @@ export class GuestStore {
   readonly #housekeeping: Housekeeping;
   /** Why nothing more is taken until {@link begin}. */
   #refusal: VaultStoreFailure | undefined;
+  /** Bytes written since the sizes of the open layers were checked. */
+  #unsizedBytes = 0;
   #lastChange: Promise<unknown> = Promise.resolve();
   #closed: Promise<void> | undefined;
 
@@ -200,8 +211,13 @@ export class GuestStore {
   async write(disk: number, offset: number, data: Buffer): Promise<void> {
     const open = this.#openDisk(disk);
     open.write(offset, data);
-    if (!this.#room.take(data.length)) {
+    if (!this.#room.take(data.length + TABLE_SLICE_BYTES)) {
       await this.#checkRoom();
+    }
+    this.#unsizedBytes += data.length;
+    if (this.#unsizedBytes >= VOLATILE_BYTES_MAX / 8) {
+      this.#unsizedBytes = 0;
+      await this.#inTurn(() => this.#layers.secureLargeLayers());
     }
     await open.writes.room();
   }
@@ -404,7 +420,7 @@ export class GuestStore {
       parts.push(...(await client.listAllocated(all).finally(end)));
     }
     const { client, end } = await this.#layers.exportOverlays(paths, below);
-    return copyParts(client, disk, joinParts(parts)).finally(end);
+    return disk.copy(client, joinParts(parts)).finally(end);
   }
 
   /** Merges what retention does not keep; called by itself after keep(), beside writes. */
@@ -450,14 +466,16 @@ export class GuestStore {
   }
 
   async #close(): Promise<void> {
+    await this.#housekeeping.end(); // First, because a point may be waiting for merges.
     await this.#lastChange;
     await Promise.all(this.#layers.disks.map(({ writes }) => writes.barrier()));
     this.#refusal ??= new VaultStoreFailure("StoreBroken", "the store is closed; open it again");
-    await this.#housekeeping.end();
+    await this.#housekeeping.end(); // That point has started another pass.
     await this.#layers.close();
   }
 
   async #keep(point: NewPoint, hold: WriteHold): Promise<StoredPoint> {
+    await this.#housekeeping.admitPoint();
     await this.#checkRoom();
     const number = this.#layers.nextNumber;
     const disks = await this.#layers.cut(hold);
@@ -526,7 +544,7 @@ export class GuestStore {
       const locked = this.points.flatMap(({ lockedUntil }) => lockedUntil ?? []).sort()[0];
       this.#refusal = new VaultStoreFailure(
         "StoreFull",
-        `the volume of ${this.#directory} has no room but the ${reserveBytes} bytes that merging needs, and what is kept is ` +
+        `the volume of ${this.#directory} has no room but the ${reserveBytes} bytes reserved for merges and starts, and what is kept is ` +
           `${locked === undefined ? "needed" : `locked, the first point until ${locked}`}; enlarge the volume, or keep points for a shorter time`,
       );
       throw this.#refusal;

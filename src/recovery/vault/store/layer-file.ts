@@ -1,7 +1,7 @@
 /**
  * The qcow2 files that hold the points of a disk, each over the one that it names as its backing file.
  *
- * A new layer is a copy of an empty one, with its own size and backing file written into the header
+ * A new layer is a sparse copy of an empty one, with its own size and backing file written into the header
  * (https://www.qemu.org/docs/master/interop/qcow2.html). That takes a millisecond where `qemu-img create` takes fifty, and an
  * encrypted one would take seconds, because LUKS measures the processor first. So all layers of a store have one LUKS master
  * key.
@@ -10,9 +10,10 @@
  * which a loss of power leaves as they were or as they are to be.
  */
 import { execFile } from "node:child_process";
-import { copyFile, open, rename } from "node:fs/promises";
+import { open, readFile, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { type DiskPart, joinParts, splitParts } from "./disk-parts.ts";
 import { syncPath } from "./durable-files.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
@@ -26,6 +27,9 @@ const LAYER_NAME = /(\d{4,})-(\d{10})[.]qcow2/;
 const MAGIC = 0x514649fb;
 const HEADER_BYTES = 32;
 const BACKING_LENGTH_MAX = 1023;
+const FEATURES_AT = 79;
+const CORRUPT_FEATURE = 1 << 1;
+const EMPTY_BLOCK = Buffer.alloc(4096);
 const EMPTY_FILE = "empty.qcow2";
 /** The smallest size of the empty layer. Its table of clusters takes 64 KiB to cover disks of this size. */
 const EMPTY_BYTES_MIN = 2 ** 41;
@@ -80,6 +84,39 @@ export async function readLayerHeader(path: string): Promise<LayerHeader | undef
   }
 }
 
+/**
+ * A layer that QEMU writes without syncs may be inconsistent after a crash. It carries qcow2's "corrupt" bit meanwhile, so QEMU
+ * refuses to open it for writing again, and every release of the vault discards it. Set the mark after QEMU has opened the layer.
+ */
+export async function markVolatile(path: string, isVolatile: boolean): Promise<void> {
+  const file = await open(path, "r+");
+  try {
+    if (!isVolatile) {
+      await file.datasync();
+    }
+    const { buffer } = await file.read(Buffer.alloc(1), 0, 1, FEATURES_AT);
+    const features = (buffer.readUInt8(0) & ~CORRUPT_FEATURE) | (isVolatile ? CORRUPT_FEATURE : 0);
+    await file.write(Buffer.of(features), 0, 1, FEATURES_AT);
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
+}
+
+/** A file without its blocks of zeros. */
+type SparseFile = {
+  readonly bytes: number;
+  readonly runs: readonly { readonly offset: number; readonly data: Buffer }[];
+};
+
+async function readSparse(path: string): Promise<SparseFile> {
+  const all = await readFile(path);
+  const cut = ({ offset, bytes }: DiskPart): Buffer => all.subarray(offset, offset + bytes);
+  const blocks = [...splitParts({ offset: 0, bytes: all.length }, EMPTY_BLOCK.length)];
+  const filled = joinParts(blocks.filter((block) => !cut(block).equals(EMPTY_BLOCK)));
+  return { bytes: all.length, runs: filled.map((run) => ({ offset: run.offset, data: Buffer.from(cut(run)) })) };
+}
+
 export type EmptyLayer = {
   readonly bytes: number;
   /** The backing name from {@link nameBacking}; null for the first layer of a disk. */
@@ -91,6 +128,7 @@ export class LayerMaker {
   readonly #directory: string;
   readonly #keyFile: string | undefined;
   #emptyBytes = 0;
+  #empty: SparseFile | undefined;
 
   constructor(directory: string, keyFile: string | undefined) {
     this.#directory = directory;
@@ -100,13 +138,20 @@ export class LayerMaker {
   /** Makes an empty layer at `path`, overwriting any file that is there. */
   async make(path: string, { bytes, backing }: EmptyLayer): Promise<void> {
     await this.#provideEmpty(bytes);
-    await copyFile(join(this.#directory, EMPTY_FILE), path);
+    const empty = (this.#empty ??= await readSparse(join(this.#directory, EMPTY_FILE)));
     const name = Buffer.from(backing ?? "", "utf8");
     if (name.length > BACKING_LENGTH_MAX) {
       throw new VaultStoreFailure("StoreOptions", `the path of the store is too long for an image over it: ${backing}`);
     }
-    const file = await open(path, "r+");
+    const file = await open(path, "w+", 0o644);
     try {
+      await file.truncate(empty.bytes);
+      // The header comes last, so that a file that was only begun is not taken for a layer.
+      for (const { offset, data } of empty.runs.toReversed()) {
+        for (let done = 0; done < data.length;) {
+          done += (await file.write(data, done, data.length - done, offset + done)).bytesWritten;
+        }
+      }
       const head = Buffer.alloc(HEADER_BYTES);
       await file.read(head, 0, HEADER_BYTES, 0);
       await file.write(name, 0, name.length, Number(head.readBigUInt64BE(8)));
@@ -150,6 +195,7 @@ export class LayerMaker {
     await rename(`${path}.new`, path);
     await syncPath(this.#directory);
     this.#emptyBytes = emptyBytes;
+    this.#empty = undefined;
   }
 }
 

@@ -7,7 +7,10 @@
  * at a time and leaves the others in the socket.
  */
 import { connect as connectSocket, type Socket } from "node:net";
+import { present } from "../../../lib/assert.ts";
 import { Failure } from "../../../lib/failure.ts";
+import { type ChainMap } from "./chain-map.ts";
+import { type DiskPart, splitParts } from "./disk-parts.ts";
 import { type RequestGate } from "./request-gate.ts";
 
 export type NbdFailureDetail = { readonly code: "NbdFailed"; readonly errno: number };
@@ -18,40 +21,30 @@ export class NbdFailure extends Failure<NbdFailureDetail> {
   }
 }
 
-export type DiskPart = { readonly offset: number; readonly bytes: number };
-
-/** What a connection can list: which layers hold a part, or which parts are holes. */
-export type NbdView = "layers" | "holes";
-
 /** The size limit of one read or write. */
 export const NBD_REQUEST_BYTES_MAX = 32 * 1024 * 1024;
 
 const GREETING_BYTES = 18;
 const IHAVEOPT = Buffer.from("IHAVEOPT", "latin1");
 const CLIENT_FLAGS = 1 | 2; // FIXED_NEWSTYLE, NO_ZEROES
-const OPTION = { go: 7, structuredReply: 8, setMetaContext: 10 } as const;
+const OPTION = { go: 7, structuredReply: 8 } as const;
 const OPTION_REPLY = { ack: 1, info: 3 } as const;
 const OPTION_ERRORS = 0x80000000;
-const REQUEST = { read: 0, write: 1, disconnect: 2, flush: 3, writeZeroes: 6, blockStatus: 7 } as const;
+const REQUEST = { read: 0, write: 1, disconnect: 2, flush: 3, writeZeroes: 6 } as const;
 const REQUEST_MAGIC = 0x25609513;
 const SIMPLE_REPLY_MAGIC = 0x67446698;
 const STRUCTURED_REPLY_MAGIC = 0x668e33ef;
-const CHUNK = { data: 1, hole: 2, status: 5 } as const;
+const CHUNK = { data: 1, hole: 2 } as const;
 const CHUNK_ERRORS = 0x8000;
 const DONE_FLAG = 1;
 /** The size limit of requests without data; the protocol allows 4 GiB. */
 const RANGE_BYTES_MAX = 1024 * 1024 * 1024;
-const CONTEXTS: Readonly<Record<NbdView, string>> = { layers: "qemu:allocation-depth", holes: "base:allocation" };
-const OWN_DEPTH = 1;
+/** Only larger reads consult the map first: small ones are mostly of data. */
+const UNMAPPED_BYTES_MAX = 1024 * 1024;
 
 /** Bytes that come next, and what is expected after them. */
 type Part = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => Part };
-/**
- * In the view of layers, `status` counts them from the export's own one, which is 1; 0 where none holds anything. In the view of
- * holes it is 0 for data.
- */
-type Extent = DiskPart & { readonly status: number };
-type Answer = { data?: Buffer; extents?: readonly Extent[]; errno?: number; problem?: string };
+type Answer = { data?: Buffer; errno?: number; problem?: string };
 type Pending = DiskPart & {
   readonly answer: Answer;
   readonly resolve: (answer: Answer) => void;
@@ -60,6 +53,7 @@ type Pending = DiskPart & {
 
 export class NbdClient {
   readonly #gate: RequestGate;
+  readonly #map: ChainMap | undefined;
   #socket: Socket;
   #part: Part;
   #filled = 0;
@@ -70,13 +64,14 @@ export class NbdClient {
   #isGathering = false;
   #opened: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
 
-  private constructor(socket: Socket, name: string, view: NbdView, gate: RequestGate) {
+  private constructor(socket: Socket, name: string, gate: RequestGate, map: ChainMap | undefined) {
+    this.#map = map;
     this.#gate = gate;
     this.#socket = socket;
     this.#part = {
       buffer: Buffer.alloc(GREETING_BYTES),
       then: () => {
-        this.#socket.write(encodeOptions(name, view));
+        this.#socket.write(encodeOptions(name));
         return this.#optionReply();
       },
     };
@@ -91,9 +86,9 @@ export class NbdClient {
     });
   }
 
-  /** Every request passes `gate`. */
-  static async connect(path: string, name: string, view: NbdView, gate: RequestGate): Promise<NbdClient> {
-    const client = new NbdClient(connectSocket({ path }), name, view, gate);
+  /** Every request passes `gate`. An export that is only written needs no `map`. */
+  static async connect(path: string, name: string, gate: RequestGate, map?: ChainMap): Promise<NbdClient> {
+    const client = new NbdClient(connectSocket({ path }), name, gate, map);
     await new Promise<void>((resolve, reject) => {
       client.#opened = { resolve, reject };
     });
@@ -105,8 +100,14 @@ export class NbdClient {
     return this.#bytes;
   }
 
+  /** Where the export's layers hold something. */
+  get map(): ChainMap {
+    return present(this.#map, "an export that is listed has a map");
+  }
+
   /** The data must not change before the answer. */
   async write(offset: number, data: Buffer): Promise<void> {
+    this.#map?.noteWrite({ offset, bytes: data.length });
     await this.#ask(REQUEST.write, { offset, bytes: data.length }, data);
   }
 
@@ -118,44 +119,25 @@ export class NbdClient {
 
   /** Resolves with "zeros" if the whole part is a hole. */
   async read(offset: number, bytes: number): Promise<Buffer | "zeros"> {
+    if (
+      bytes > UNMAPPED_BYTES_MAX &&
+      (await this.#map?.listData({ offset, bytes }))?.length === 0 &&
+      this.#end === undefined
+    ) {
+      return "zeros";
+    }
     const { data } = await this.#ask(REQUEST.read, { offset, bytes });
     return data ?? "zeros";
   }
 
-  /** When it has resolved, everything that was answered before is on the disk. */
+  /** When it has resolved, everything that was answered before is in the file, and synced unless the layer is volatile. */
   async flush(): Promise<void> {
     await this.#ask(REQUEST.flush, { offset: 0, bytes: 0 });
   }
 
-  /**
-   * What the uppermost `layersCount` layers hold, in order; the first of them is the export's own. The export must have been made
-   * with `allocation-depth`.
-   */
-  listAllocated(part: DiskPart, layersCount = OWN_DEPTH): Promise<readonly DiskPart[]> {
-    return this.#listParts(part, (depth) => depth >= OWN_DEPTH && depth <= layersCount);
-  }
-
-  /** The parts that read as zeros without any data behind them, in order. The connection must have the view `holes`. */
-  listHoles(part: DiskPart): Promise<readonly DiskPart[]> {
-    return this.#listParts(part, (flags) => flags !== 0);
-  }
-
-  async #listParts({ offset, bytes }: DiskPart, isWanted: (status: number) => boolean): Promise<readonly DiskPart[]> {
-    const lists: (readonly DiskPart[])[] = [];
-    const end = offset + bytes;
-    for (let at = offset; at < end;) {
-      const { extents = [] } = await this.#ask(REQUEST.blockStatus, {
-        offset: at,
-        bytes: Math.min(end - at, RANGE_BYTES_MAX),
-      });
-      const last = extents.at(-1);
-      if (last === undefined) {
-        throw new NbdFailure(0, "the storage daemon does not say what a layer holds");
-      }
-      lists.push(extents.filter(({ status }) => isWanted(status)));
-      at = last.offset + last.bytes;
-    }
-    return lists.flat();
+  /** What the uppermost `layersCount` layers hold, in order; the first of them is the export's own. */
+  listAllocated(part: DiskPart, layersCount = 1): Promise<readonly DiskPart[]> {
+    return this.map.listAllocated(part, layersCount);
   }
 
   close(): void {
@@ -280,9 +262,7 @@ export class NbdClient {
     return {
       buffer: Buffer.alloc(length),
       then: (payload) => {
-        if (head.type === CHUNK.status) {
-          pending.answer.extents = decodeExtents(payload, pending);
-        } else if (head.type >= CHUNK_ERRORS) {
+        if (head.type >= CHUNK_ERRORS) {
           pending.answer.errno = payload.readUInt32BE(0);
           pending.answer.problem = payload.toString("utf8", 6, 6 + payload.readUInt16BE(4));
         }
@@ -320,12 +300,6 @@ export class NbdClient {
   }
 }
 
-export function* splitParts({ offset, bytes }: DiskPart, bytesMax: number): Generator<DiskPart> {
-  for (let at = 0; at < bytes; at += bytesMax) {
-    yield { offset: offset + at, bytes: Math.min(bytesMax, bytes - at) };
-  }
-}
-
 function encodeRequest(type: number, handle: number, { offset, bytes }: DiskPart): Buffer {
   const head = Buffer.alloc(28);
   head.writeUInt32BE(REQUEST_MAGIC, 0);
@@ -336,15 +310,12 @@ function encodeRequest(type: number, handle: number, { offset, bytes }: DiskPart
   return head;
 }
 
-function encodeOptions(name: string, view: NbdView): Buffer {
+function encodeOptions(name: string): Buffer {
   const flags = Buffer.alloc(4);
   flags.writeUInt32BE(CLIENT_FLAGS);
-  const count = Buffer.alloc(4);
-  count.writeUInt32BE(1);
   return Buffer.concat([
     flags,
     encodeOption(OPTION.structuredReply, []),
-    encodeOption(OPTION.setMetaContext, [encodeText(name), count, encodeText(CONTEXTS[view])]),
     encodeOption(OPTION.go, [encodeText(name), Buffer.alloc(2)]),
   ]);
 }
@@ -362,16 +333,4 @@ function encodeText(text: string): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32BE(bytes.length);
   return Buffer.concat([length, bytes]);
-}
-
-/** A list of [u32 bytes, u32 status] behind the number of the context. */
-function decodeExtents(payload: Buffer, { offset }: DiskPart): readonly Extent[] {
-  const extents: Extent[] = [];
-  let at = offset;
-  for (let place = 4; place < payload.length; place += 8) {
-    const bytes = payload.readUInt32BE(place);
-    extents.push({ offset: at, bytes, status: payload.readUInt32BE(place + 4) });
-    at += bytes;
-  }
-  return extents;
 }

@@ -1,6 +1,8 @@
-/** A disk of the guest as a courier writes it: the open layer over all that was kept before. */
+/** A disk of the guest as a courier or a merge writes it: one writable layer over all below it. */
 import { createHash } from "node:crypto";
-import { type DiskPart, type NbdClient, NBD_REQUEST_BYTES_MAX, splitParts } from "./nbd-client.ts";
+import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
+import { CLUSTER_BYTES, SLICE_SPAN_BYTES } from "./layer-tables.ts";
+import { type NbdClient, NBD_REQUEST_BYTES_MAX } from "./nbd-client.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { HASH_BYTES, SECTOR_BYTES } from "../../core/wire/vault-wire.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -14,6 +16,8 @@ const REQUEST_BYTES = 512;
 /** A layer notes zeros in its tables, with 16 bytes for 64 KiB. */
 const ZEROS_PER_TABLE_BYTE = 4096;
 const ZEROS_AT_A_TIME = 2 ** 32;
+/** QEMU syncs for each changed slice that its table cache evicts. One flush when half of the cache has changed replaces them all. */
+const CHANGED_SLICES_MAX = 128;
 
 export class OpenDisk {
   readonly id: string;
@@ -21,6 +25,7 @@ export class OpenDisk {
   readonly chain: number;
   readonly writes = new OrderedWrites();
   readonly client: NbdClient;
+  readonly #changedSlices = new Set<number>();
 
   constructor({ id, chain }: { readonly id: string; readonly chain: number }, client: NbdClient) {
     this.id = id;
@@ -34,7 +39,7 @@ export class OpenDisk {
     for (const part of splitParts({ offset, bytes: data.length }, NBD_REQUEST_BYTES_MAX)) {
       const from = part.offset - offset;
       const own = data.subarray(from, from + part.bytes);
-      this.writes.add({ ...part, bufferedBytes: part.bytes, run: () => this.client.write(part.offset, own) });
+      this.writes.add({ ...part, bufferedBytes: part.bytes, run: () => this.#write(part, own) });
     }
   }
 
@@ -42,7 +47,49 @@ export class OpenDisk {
     checkRange(this, offset, bytes);
     // Their tables count as well, so that zeros get no further ahead of the check for room than data does.
     const bufferedBytes = REQUEST_BYTES + Math.floor(bytes / ZEROS_PER_TABLE_BYTE);
-    this.writes.add({ offset, bytes, bufferedBytes, run: () => this.client.zero(offset, bytes) });
+    this.writes.add({ offset, bytes, bufferedBytes, run: () => this.#zero({ offset, bytes }) });
+  }
+
+  /** Copies these parts of another disk, and returns their total size in bytes. Holes are not read. */
+  async copy(from: NbdClient, parts: readonly DiskPart[], onProgress?: () => Promise<void>): Promise<number> {
+    const [first, last] = [parts[0], parts.at(-1)];
+    if (first === undefined || last === undefined) {
+      return 0;
+    }
+    const span = { offset: first.offset, bytes: last.offset + last.bytes - first.offset };
+    const zeros = subtractParts(parts, await from.map.listData(span));
+    const awaitRoom = async (): Promise<void> => {
+      await this.writes.room();
+      this.throwFailure();
+      await onProgress?.();
+    };
+    for (const { offset, bytes } of zeros.flatMap((part) => [...splitZeros(part)])) {
+      this.zero(offset, bytes);
+      await awaitRoom();
+    }
+    for (const { offset, bytes } of subtractParts(parts, zeros).flatMap((part) => [...splitParts(part, READ_BYTES)])) {
+      const data = await from.read(offset, bytes);
+      if (data === "zeros") {
+        this.zero(offset, bytes);
+      } else {
+        this.write(offset, data);
+      }
+      await awaitRoom();
+    }
+    return parts.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** Flushes all earlier writes. Throws if one of them failed. */
+  async flush(): Promise<void> {
+    (await this.writes.barrier())();
+    this.throwFailure();
+    await this.client.flush();
+  }
+
+  throwFailure(): void {
+    if (this.writes.failure !== undefined) {
+      throw this.writes.failure as Error;
+    }
   }
 
   /** Hashes granules after all earlier writes have ended. */
@@ -51,9 +98,32 @@ export class OpenDisk {
     goOn();
     return hashDiskGranules(this, this.client, firstGranule, count);
   }
+
+  async #write(part: DiskPart, data: Buffer): Promise<void> {
+    await this.client.write(part.offset, data);
+    await this.#noteChanged(part);
+  }
+
+  /** Records zeros only over data, so a trim of free space stores nothing. QEMU frees only clusters that are zeroed whole. */
+  async #zero(range: DiskPart): Promise<void> {
+    for (const part of clipParts(await this.client.map.listData(range), range, CLUSTER_BYTES)) {
+      await this.client.zero(part.offset, part.bytes);
+      await this.#noteChanged(part);
+    }
+  }
+
+  async #noteChanged(part: DiskPart): Promise<void> {
+    for (const slice of listUnits(part, SLICE_SPAN_BYTES)) {
+      this.#changedSlices.add(slice);
+    }
+    if (this.#changedSlices.size >= CHANGED_SLICES_MAX) {
+      this.#changedSlices.clear();
+      await this.client.flush();
+    }
+  }
 }
 
-/** Zeros take room as well, 256 MiB for a TiB. They are written in parts, so that the room can be checked in between. */
+/** Zeros over data take room, 256 MiB for a TiB. They are written in parts, so that the room can be checked in between. */
 export function* splitZeros(zeros: DiskPart): Generator<DiskPart & { readonly tableBytes: number }> {
   for (const part of splitParts(zeros, ZEROS_AT_A_TIME)) {
     yield { ...part, tableBytes: Math.ceil(part.bytes / ZEROS_PER_TABLE_BYTE) };
@@ -75,14 +145,17 @@ export async function hashDiskGranules(
 
 /** Returns 16 bytes of hash for each granule. The last granule may be shorter than the others. */
 export async function hashParts(client: NbdClient, offset: number, bytes: number): Promise<Buffer> {
-  const hashes: Buffer[] = [];
-  for (const part of splitParts({ offset, bytes }, READ_BYTES)) {
+  const hashes = Buffer.alloc(Math.ceil(bytes / HASHED_BYTES) * HASH_BYTES);
+  const range = { offset, bytes };
+  const filled = bytes > READ_BYTES ? clipParts(await client.map.listData(range), range, HASHED_BYTES) : [range];
+  for (const part of filled.flatMap((each) => [...splitParts(each, READ_BYTES)])) {
     const data = await client.read(part.offset, part.bytes);
-    for (let at = 0; at < part.bytes; at += HASHED_BYTES) {
-      hashes.push(data === "zeros" ? ZERO_HASH : hashGranule(data.subarray(at, at + HASHED_BYTES)));
+    for (let at = 0; data !== "zeros" && at < part.bytes; at += HASHED_BYTES) {
+      const granule = (part.offset + at - offset) / HASHED_BYTES;
+      hashGranule(data.subarray(at, at + HASHED_BYTES)).copy(hashes, granule * HASH_BYTES);
     }
   }
-  return Buffer.concat(hashes);
+  return hashes;
 }
 
 export function checkRange(disk: { readonly id: string; readonly bytes: number }, offset: number, bytes: number): void {

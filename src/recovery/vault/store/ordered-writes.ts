@@ -3,7 +3,7 @@
  *
  * After a write that failed the later ones are dropped, until `forget`.
  */
-import { type DiskPart } from "./nbd-client.ts";
+import { type DiskPart } from "./disk-parts.ts";
 
 export type OrderedWrite = DiskPart & {
   /** How much memory it holds until it is done. */

@@ -1,40 +1,35 @@
 /**
- * The qemu-storage-daemon of one store: it opens layers, exports them by NBD, cuts and merges.
+ * The qemu-storage-daemon of one store: it opens layers, exports them by NBD, and rearranges them.
  *
  * A layer FILE.qcow2 is a node `layer-FILE`. Paths are relative to the store's folder, in which the daemon runs.
  *
- * Why a merge stops before its end: `block-commit` writes the base's name into the layer above, and only afterwards what it
- * still has in memory of the base's own tables. Killed in between it damages every newer point (QEMU 7.2 and 10.0), so the base
- * is flushed first: by opening it anew with the options that it has, because a flush through an export is refused where the
- * disk has grown since.
- *
- * Why a merge is started at a filter above that layer: a job blocks the node that it is started at, and a cut has to be
- * possible meanwhile.
- *
- * Why requests wait while a merge rearranges the layers: QEMU 7.2 now and then fails a write that meets the end of a merge.
+ * Requests wait while layers are rearranged, because QEMU 7.2 sometimes fails a write that meets such a change.
  */
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { type QmpClient, type QmpEvent } from "../../../platform/qemu/qmp-client.ts";
+import { type ChainMap } from "./chain-map.ts";
 import { PATIENT, socketPath, startDaemon, type StartedDaemon } from "./daemon-start.ts";
 import { syncPath } from "./durable-files.ts";
 import { type LayerMerge } from "./layer-chains.ts";
 import { KEY_ID, nameBacking } from "./layer-file.ts";
-import { NbdClient, type NbdView } from "./nbd-client.ts";
+import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
+import { NbdClient } from "./nbd-client.ts";
 import { RequestGate } from "./request-gate.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 const NBD_SOCKET = "nbd.sock";
 const THROTTLE_GROUP = "no-limit";
-const MERGE = "merge";
+const FILTER = "relink";
 /**
  * By default QEMU caches up to 32 MiB of each layer's tables, and the daemon does not give that back. One MiB covers 4 GiB of a
- * disk, which is plenty for couriers, merges and readers: they go through a disk in its order. The entries are whole tables,
- * because each changed entry that leaves the cache may cost a flush.
+ * disk, which is plenty for couriers, merges and readers: they go through a disk in its order.
  */
-const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "l2-cache-entry-size": 64 * 1024 } as const;
+const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "l2-cache-entry-size": TABLE_SLICE_BYTES } as const;
+/** In a layer, this stores zeros in the tables alone. In its file, it makes holes of the unused slices of a table. */
+const SPARSE = { discard: "unmap", "detect-zeroes": "unmap" } as const;
 
 /** The steps of a cut and a merge, in order. A kill after any of them must leave all points whole. */
 export type StoreStep =
@@ -52,6 +47,8 @@ export type PassStep = (step: StoreStep) => Promise<void>;
 export type LayerOpening = {
   readonly backing: string | null;
   readonly isWritable: boolean;
+  /** QEMU never syncs the file; see `markVolatile` in layer-file.ts. */
+  readonly isVolatile?: boolean | undefined;
   /** The path of a file that is not one of the store's own layers. */
   readonly path?: string | undefined;
 };
@@ -99,15 +96,11 @@ export class StorageDaemon {
   }
 
   async openLayer(file: string, opening: LayerOpening): Promise<void> {
-    const filename = opening.path ?? `layers/${file}`;
-    await this.#qmp.execute(
-      "blockdev-add",
-      {
-        ...this.#describe(file, opening),
-        file: { "node-name": fileNodeOf(file), driver: "file", filename, discard: "unmap" },
-      },
-      PATIENT,
-    );
+    await this.#qmp.execute("blockdev-add", this.#describe(file, opening), PATIENT);
+  }
+
+  async reopenLayer(file: string, opening: LayerOpening): Promise<void> {
+    await this.#gate.whileClosed(() => this.#reopen(file, opening));
   }
 
   async closeLayer(file: string): Promise<void> {
@@ -118,15 +111,24 @@ export class StorageDaemon {
     await this.#qmp.execute("block_resize", { "node-name": nodeOf(file), size: bytes }, PATIENT);
   }
 
+  /** QEMU refuses to resize a backing file, so the layer above is detached meanwhile. Its header does not change. */
+  async resizeBacking(file: string, above: string, bytes: number): Promise<void> {
+    await this.#gate.whileClosed(async () => {
+      await this.#reopen(above, { backing: null, isWritable: false });
+      await this.resizeLayer(file, bytes).finally(() =>
+        this.orAbort(() => this.#reopen(above, { backing: file, isWritable: false })),
+      );
+    });
+  }
+
   /** An export of the open layer stays that of the open layer, whichever that is. */
-  async exportLayer(file: string, name: string, isWritable: boolean, view: NbdView = "layers"): Promise<NbdClient> {
-    const options = { writable: isWritable, "allocation-depth": true };
+  async exportLayer(file: string, name: string, isWritable: boolean, map?: ChainMap): Promise<NbdClient> {
     await this.#qmp.execute(
       "block-export-add",
-      { id: name, type: "nbd", "node-name": nodeOf(file), name, ...options },
+      { id: name, type: "nbd", "node-name": nodeOf(file), name, writable: isWritable },
       PATIENT,
     );
-    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name, view, this.#gate);
+    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name, this.#gate, map);
   }
 
   /** Resolves when the layer is free again. */
@@ -146,67 +148,39 @@ export class StorageDaemon {
     await this.#qmp.execute("transaction", { actions }, PATIENT);
   }
 
-  /** Merges layers; when it has resolved, nothing needs the merged ones any more. Only one merge may run at a time. */
-  async merge({ base, below, merged, top, above }: LayerMerge, passStep: PassStep): Promise<void> {
-    await this.#qmp.execute(
-      "blockdev-add",
-      {
-        "node-name": MERGE,
-        driver: "throttle",
-        "throttle-group": THROTTLE_GROUP,
-        file: nodeOf(above),
-        "read-only": true,
-      },
-      PATIENT,
-    );
-    try {
-      const job = {
-        "job-id": MERGE,
-        device: MERGE,
-        "top-node": nodeOf(top),
-        "base-node": nodeOf(base),
-        "backing-file": nameBacking(base, this.#isEncrypted),
-        "auto-finalize": false,
-        "auto-dismiss": false,
-      } as const;
-      await this.#gate.whileClosed(() => this.#qmp.execute("block-commit", job, PATIENT));
-      await this.#finishMerge(base, below, passStep);
-    } finally {
-      await this.#qmp.execute("blockdev-del", { "node-name": MERGE }, PATIENT);
-    }
-    await syncPath(join(this.#directory, "layers", above));
-    await passStep("layerRenamed");
-    for (const file of merged.toReversed()) {
-      await this.closeLayer(file);
-    }
-  }
-
-  /** Makes the merge under way, if any, fail and leave its layers as they were. One that is about to end completes. */
-  async cancelMerge(): Promise<void> {
-    const cancel = async (): Promise<void> => {
-      await this.#qmp.execute("block-job-cancel", { device: MERGE, force: true }, PATIENT);
-      await this.#awaitJob(["concluded"]);
-    };
-    await this.#gate.whileClosed(cancel).catch(() => undefined);
-  }
-
-  async #finishMerge(base: string, below: string | null, passStep: PassStep): Promise<void> {
-    try {
-      await this.#awaitJob(["pending"]);
-      const options = { ...this.#describe(base, { backing: below, isWritable: true }), file: fileNodeOf(base) };
-      await this.#gate.whileClosed(() => this.#qmp.execute("blockdev-reopen", { options: [options] }, PATIENT));
-      await syncPath(join(this.#directory, "layers", base));
-      await passStep("layersMerged");
+  /** Makes `base` the backing file of `above`, and closes the layers between them. `base` must be synced. */
+  async relink({ base, merged, above }: LayerMerge, passStep: PassStep): Promise<void> {
+    await this.orAbort(async () => {
       await this.#gate.whileClosed(async () => {
-        await this.#qmp.execute("job-finalize", { id: MERGE }, PATIENT);
-        await this.#awaitJob(["concluded"]);
+        await this.#reopen(above, { backing: base, isWritable: false });
+        // The command needs the top of a chain, which a cut may replace at any time. A filter is a top that stays.
+        const filter = { driver: "throttle", "throttle-group": THROTTLE_GROUP, file: nodeOf(above), "read-only": true };
+        await this.#qmp.execute("blockdev-add", { "node-name": FILTER, ...filter }, PATIENT);
+        const change = { "image-node-name": nodeOf(above), "backing-file": nameBacking(base, this.#isEncrypted) };
+        await this.#qmp.execute("change-backing-file", { device: FILTER, ...change }, PATIENT);
+        await this.#qmp.execute("blockdev-del", { "node-name": FILTER }, PATIENT);
       });
-    } finally {
-      await this.#dismissMerge();
+      await syncPath(join(this.#directory, "layers", above));
+      await passStep("layerRenamed");
+      for (const file of merged.toReversed()) {
+        await this.closeLayer(file);
+      }
+    });
+  }
+
+  /** For a change that cannot be undone halfway: a failure kills the daemon, and the store recovers as after a crash. */
+  async orAbort(change: () => Promise<void>): Promise<void> {
+    try {
+      await change();
+    } catch (error) {
+      this.#process.kill("SIGKILL");
+      await this.#qmp.closed;
+      const problem = `the store failed: ${String(error)}; check its volume, then open the store again`;
+      throw new VaultStoreFailure("StoreBroken", problem, error);
     }
   }
 
-  /** Writes what it still has in memory, and ends. A merge under way is given up, and nothing is lost by that. */
+  /** Writes what it still has in memory, and ends. */
   async stop(): Promise<void> {
     if (this.#qmp.isOpen) {
       await this.#qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may be gone before it answers.
@@ -218,46 +192,26 @@ export class StorageDaemon {
     await this.#folder.close();
   }
 
+  async #reopen(file: string, opening: LayerOpening): Promise<void> {
+    await this.#qmp.execute("blockdev-reopen", { options: [this.#describe(file, opening)] }, PATIENT);
+  }
+
   #describe(
     file: string,
-    { backing, isWritable }: LayerOpening,
+    { backing, isWritable, isVolatile = false, path = `layers/${file}` }: LayerOpening,
   ): { readonly "node-name": string; readonly driver: string } {
     const options = {
       "node-name": nodeOf(file),
       driver: "qcow2",
       backing: backing === null ? null : nodeOf(backing),
       "read-only": !isWritable,
-      discard: "unmap",
+      cache: { "no-flush": isVolatile },
+      file: { "node-name": fileNodeOf(file), driver: "file", filename: path, ...SPARSE },
+      ...SPARSE,
       ...LAYER_CACHE,
       ...(this.#isEncrypted ? { encrypt: { format: "luks", "key-secret": KEY_ID } } : {}),
     };
     return options;
-  }
-
-  /** Throws why the job failed, if it did. */
-  async #awaitJob(statuses: readonly string[]): Promise<void> {
-    for (;;) {
-      const changed = this.#awaitEvent(({ event, data }) => event === "JOB_STATUS_CHANGE" && data["id"] === MERGE);
-      const job = (await this.#qmp.execute("query-jobs", {}, PATIENT)).find(({ id }) => id === MERGE);
-      if (job === undefined || job.error !== undefined) {
-        throw new VaultStoreFailure("StoreBroken", `layers were not merged: ${job?.error ?? "the job is gone"}`);
-      }
-      if (statuses.includes(job.status)) {
-        return;
-      }
-      await changed;
-    }
-  }
-
-  async #dismissMerge(): Promise<void> {
-    const job = (await this.#qmp.execute("query-jobs", {}, PATIENT)).find(({ id }) => id === MERGE);
-    if (job !== undefined && job.status !== "concluded") {
-      await this.cancelMerge();
-      await this.#awaitJob(["concluded"]).catch(() => undefined);
-    }
-    if (job !== undefined) {
-      await this.#qmp.execute("job-dismiss", { id: MERGE }, PATIENT);
-    }
   }
 
   /** Also resolves when the daemon ends; the next command then says so. */

@@ -1,21 +1,34 @@
 /** The layers of all disks of a guest, as the storage daemon has them open. */
 import { readdir, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { present } from "../../../lib/assert.ts";
+import { assert, present } from "../../../lib/assert.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
+import { ChainMap, TableCache } from "./chain-map.ts";
 import { ignoreMissing, removeDurably, syncPath } from "./durable-files.ts";
 import { type ArrangedLayers, arrangeLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
-import { layerFile, LayerMaker, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
-import { type NbdClient, type NbdView } from "./nbd-client.ts";
+import { layerFile, LayerMaker, markVolatile, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
+import { LayerMerger, type MergeControl } from "./layer-merger.ts";
+import { type NbdClient } from "./nbd-client.ts";
 import { OpenDisk } from "./open-disk.ts";
 import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
 import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 const STAT_BLOCK_BYTES = 512;
+/**
+ * An open layer is volatile until it has this size: QEMU does not sync it, which saves three syncs for each new table. It holds no
+ * point, so a crash only makes the courier send its data again. A larger layer, such as a first copy, is worth resuming.
+ */
+export const VOLATILE_BYTES_MAX = 256 * 1024 * 1024;
 
-type Row = { readonly chain: number; sealed: readonly string[]; open: string | undefined };
+type Row = {
+  readonly chain: number;
+  sealed: readonly string[];
+  open: string | undefined;
+  /** Of the whole chain, including the open layer. */
+  readonly map: ChainMap;
+};
 export type LayerExport = { readonly client: NbdClient; readonly end: () => Promise<void> };
 export type WriteHold = { readonly reached: Promise<unknown>; readonly release: () => void };
 export type LayersOptions = {
@@ -53,6 +66,9 @@ export class StoreLayers {
   readonly #options: LayersOptions;
   readonly #daemon: StorageDaemon;
   readonly #maker: LayerMaker;
+  readonly #tables: TableCache;
+  readonly #merger: LayerMerger;
+  readonly #volatile = new Set<string>();
   readonly #rows = new Map<number, Row>();
   #disks: readonly OpenDisk[] = [];
   /** The number of the next point. Open layers are named by this number or an earlier one. */
@@ -63,6 +79,13 @@ export class StoreLayers {
     this.#options = options;
     this.#daemon = daemon;
     this.#maker = new LayerMaker(options.directory, options.keyFile);
+    this.#tables = new TableCache(join(options.directory, "layers"));
+    this.#merger = new LayerMerger({
+      daemon,
+      tables: this.#tables,
+      mapOf: (layer) => this.#mapOf(layer),
+      readDiskBytes: async (layer) => present(await readLayerHeader(this.#pathOf(layer)), "a layer's header").bytes,
+    });
   }
 
   get disks(): readonly OpenDisk[] {
@@ -84,7 +107,7 @@ export class StoreLayers {
       await Promise.all(
         sealed.map((file, index) => this.#openLayer(file, { backing: sealed[index - 1] ?? null, isWritable: false })),
       );
-      this.#rows.set(chain, { chain, sealed, open });
+      this.#addRow(chain, sealed, open);
     }
     this.#disks = await inOrder(disks, (disk) => this.#openDisk(disk));
   }
@@ -118,7 +141,7 @@ export class StoreLayers {
     try {
       for (const [index, { open, next }] of cuts.entries()) {
         await this.#makeLayer(next, present(disks[index], "a cut for each disk").bytes, open);
-        await this.#openLayer(next, { backing: null, isWritable: true });
+        await this.#openVolatile(next, null);
       }
       await this.#options.passStep("layersMade");
       await hold.reached;
@@ -129,11 +152,17 @@ export class StoreLayers {
       await this.#takeBack(cuts.map(({ next }) => next));
       throw error;
     }
+    const sealed = cuts.map(({ open }) => open);
+    await this.#makeDurable(sealed);
+    await this.#tables.invalidate(sealed, () => {
+      for (const { row, open, next } of cuts) {
+        row.sealed = [...row.sealed, open];
+        row.open = next;
+        row.map.reset();
+      }
+      return Promise.resolve();
+    });
     hold.release();
-    for (const { row, open, next } of cuts) {
-      row.sealed = [...row.sealed, open];
-      row.open = next;
-    }
     this.#nextNumber += 1;
     await syncPath(join(this.#options.directory, "layers"));
     await this.#options.passStep("cut");
@@ -142,6 +171,16 @@ export class StoreLayers {
       bytes,
       layer: present(cuts[index], "a cut for each disk").open,
     }));
+  }
+
+  /** Makes the open layers that have outgrown {@link VOLATILE_BYTES_MAX} survive a crash from now on. */
+  async secureLargeLayers(): Promise<void> {
+    for (const { open, sealed } of this.#rows.values()) {
+      if (open !== undefined && this.#volatile.has(open) && (await this.storedBytes([open])) >= VOLATILE_BYTES_MAX) {
+        await this.#daemon.reopenLayer(open, { backing: sealed.at(-1) ?? null, isWritable: true });
+        await this.#makeDurable([open]);
+      }
+    }
   }
 
   /** Changes the open disks to `disks`. Unchanged disks stay open. */
@@ -189,8 +228,10 @@ export class StoreLayers {
   }
 
   /** Afterwards `base` has the point of `top`, and the merged layers are still there as files. */
-  async merge(plan: LayerMerge): Promise<void> {
-    await this.#daemon.merge(plan, this.#options.passStep);
+  async merge(plan: LayerMerge, control: MergeControl): Promise<void> {
+    await this.#merger.fillBase(plan, control);
+    await this.#options.passStep("layersMerged");
+    await this.#daemon.relink(plan, this.#options.passStep);
     this.#forget(plan.merged);
   }
 
@@ -206,15 +247,14 @@ export class StoreLayers {
     await this.#removeFiles(files);
   }
 
-  cancelMerge(): Promise<void> {
-    return this.#daemon.cancelMerge();
+  /** How much space the merge takes before it frees any. */
+  measureMerge(plan: LayerMerge): Promise<number> {
+    return this.#merger.measure(plan);
   }
 
   /** Exports the layer, with all below it, for reading. */
-  async export(layer: string, view?: NbdView): Promise<LayerExport> {
-    const name = `read-${this.#nextExport++}`;
-    const client = await this.#daemon.exportLayer(layer, name, false, view);
-    return { client, end: () => this.#daemon.endExport(name, client) };
+  export(layer: string): Promise<LayerExport> {
+    return this.#export(layer, this.#mapOf(layer));
   }
 
   /** Exports files that lie over a layer, given the lowest first, for reading. Nobody may write to them meanwhile. */
@@ -224,6 +264,7 @@ export class StoreLayers {
       for (const file of opened.splice(0).reverse()) {
         await this.#daemon.closeLayer(file);
       }
+      await this.#tables.invalidate(paths);
     };
     try {
       for (const path of paths) {
@@ -231,7 +272,7 @@ export class StoreLayers {
         await this.#openLayer(file, { path, backing: opened.at(-1) ?? layer, isWritable: false });
         opened.push(file);
       }
-      const { client, end } = await this.export(opened.at(-1) ?? layer);
+      const { client, end } = await this.#export(opened.at(-1) ?? layer, this.#mapOf(layer, paths));
       return { client, end: () => end().then(close) };
     } catch (error) {
       await close();
@@ -272,7 +313,50 @@ export class StoreLayers {
   }
 
   async close(): Promise<void> {
+    try {
+      await Promise.all(this.#disks.map(({ client }) => client.flush()));
+      await this.#makeDurable(this.#disks.flatMap(({ chain }) => this.#row(chain).open ?? []));
+    } catch (error) {
+      this.#options.log.warn({ error }, "an unfinished point was not saved; its data will be sent again");
+    }
     await this.#daemon.stop();
+  }
+
+  async #export(file: string, map: ChainMap): Promise<LayerExport> {
+    const name = `read-${this.#nextExport++}`;
+    const client = await this.#daemon.exportLayer(file, name, false, map);
+    return { client, end: () => this.#daemon.endExport(name, client) };
+  }
+
+  #mapOf(layer: string, overlays: readonly string[] = []): ChainMap {
+    const row = this.#row(parseLayerFile(layer)?.chain ?? 0);
+    return new ChainMap(this.#tables, () => {
+      assert(row.sealed.includes(layer), "a layer that is being read is not merged");
+      return [...row.sealed.slice(0, row.sealed.indexOf(layer) + 1), ...overlays];
+    });
+  }
+
+  #addRow(chain: number, sealed: readonly string[], open: string | undefined): Row {
+    const map = new ChainMap(this.#tables, () => row.sealed.concat(row.open ?? []));
+    const row: Row = { chain, sealed, open, map };
+    this.#rows.set(chain, row);
+    return row;
+  }
+
+  #pathOf = (file: string): string => join(this.#options.directory, "layers", file);
+
+  async #openVolatile(file: string, backing: string | null): Promise<void> {
+    await this.#openLayer(file, { backing, isWritable: true, isVolatile: true });
+    await markVolatile(this.#pathOf(file), true);
+    this.#volatile.add(file);
+  }
+
+  /** A failed sync is not retried: the kernel reports lost writes only once. */
+  async #makeDurable(files: readonly string[]): Promise<void> {
+    await this.#daemon.orAbort(async () => {
+      const volatile = files.filter((file) => this.#volatile.delete(file));
+      await Promise.all(volatile.map((file) => markVolatile(this.#pathOf(file), false)));
+    });
   }
 
   get #isEncrypted(): boolean {
@@ -286,37 +370,41 @@ export class StoreLayers {
   #nextFile = (chain: number): string => layerFile(chain, this.#nextNumber + 1);
 
   async #openDisk(disk: CurrentDisk): Promise<OpenDisk> {
-    const row = this.#rows.get(disk.chain) ?? { chain: disk.chain, sealed: [], open: undefined };
-    this.#rows.set(disk.chain, row);
+    const row = this.#rows.get(disk.chain) ?? this.#addRow(disk.chain, [], undefined);
     const backing = row.sealed.at(-1) ?? null;
     const isOpen = row.open !== undefined && (await this.#tryOpen(row.open, backing, disk));
     if (row.open === undefined || !isOpen) {
       row.open = layerFile(disk.chain, this.#nextNumber);
       await this.#makeLayer(row.open, disk.bytes, backing);
-      await this.#openLayer(row.open, { backing, isWritable: true });
+      await this.#openVolatile(row.open, backing);
+      row.map.reset();
     }
     return this.#exportDisk(disk, row.open);
   }
 
   /**
-   * Returns false if a kill or a loss of power has damaged the open layer. It holds no point, and its data is sent again.
+   * Returns false if a kill or a loss of power has left the open layer volatile or damaged. It holds no point.
    *
    * A layer larger than its disk was caught while it was made or enlarged. It is not shrunk, because QEMU would write tables for
    * all that it cuts off: 512 MiB of them for the 2 TiB that a new layer begins with.
    */
   async #tryOpen(file: string, backing: string | null, disk: CurrentDisk): Promise<boolean> {
-    const header = await readLayerHeader(join(this.#options.directory, "layers", file));
+    const header = await readLayerHeader(this.#pathOf(file));
     if ((header?.bytes ?? 0) > disk.bytes) {
       this.#options.log.warn({ layer: file }, "an unfinished point is larger than its disk and is thrown away");
       await this.#removeFiles([file]);
       return false;
     }
     try {
-      await this.#openLayer(file, { backing, isWritable: true });
+      const isLarge = (await this.storedBytes([file])) >= VOLATILE_BYTES_MAX;
+      await (isLarge ? this.#openLayer(file, { backing, isWritable: true }) : this.#openVolatile(file, backing));
       return true;
     } catch (error) {
       if (error instanceof VaultStoreFailure && error.detail.code === "StoreUnreadable") {
-        this.#options.log.warn({ error, layer: file }, "an unfinished point is damaged and is thrown away");
+        this.#options.log.warn(
+          { layer: file },
+          "an unfinished point did not survive a crash; its data will be sent again",
+        );
         return false;
       }
       throw error;
@@ -324,11 +412,14 @@ export class StoreLayers {
   }
 
   async #exportDisk(disk: CurrentDisk, open: string): Promise<OpenDisk> {
-    const header = await readLayerHeader(join(this.#options.directory, "layers", open));
+    const header = await readLayerHeader(this.#pathOf(open));
     if (header?.bytes !== disk.bytes) {
-      await this.#daemon.resizeLayer(open, disk.bytes);
+      await this.#tables.invalidate([open], () => this.#daemon.resizeLayer(open, disk.bytes));
     }
-    return new OpenDisk(disk, await this.#daemon.exportLayer(open, exportName(disk.chain), true));
+    return new OpenDisk(
+      disk,
+      await this.#daemon.exportLayer(open, exportName(disk.chain), true, this.#row(disk.chain).map),
+    );
   }
 
   async #dropOpen(chain: number): Promise<void> {
@@ -344,7 +435,7 @@ export class StoreLayers {
 
   async #makeLayer(file: string, bytes: number, below: string | null): Promise<void> {
     const backing = below === null ? null : nameBacking(below, this.#isEncrypted);
-    await this.#maker.make(join(this.#options.directory, "layers", file), { bytes, backing });
+    await this.#maker.make(this.#pathOf(file), { bytes, backing });
   }
 
   async #openLayer(file: string, opening: LayerOpening): Promise<void> {
@@ -374,7 +465,9 @@ export class StoreLayers {
   }
 
   async #removeFiles(files: readonly string[]): Promise<void> {
-    await removeDurably(files.map((file) => join(this.#options.directory, "layers", file)));
+    files.forEach((file) => this.#volatile.delete(file));
+    await this.#tables.invalidate(files);
+    await removeDurably(files.map(this.#pathOf));
   }
 }
 
@@ -389,10 +482,8 @@ async function inOrder<From, To>(list: readonly From[], make: (each: From) => Pr
 }
 
 export function throwFirst(disks: readonly OpenDisk[]): void {
-  for (const { writes } of disks) {
-    if (writes.failure !== undefined) {
-      throw writes.failure as Error;
-    }
+  for (const disk of disks) {
+    disk.throwFailure();
   }
 }
 
