@@ -400,7 +400,7 @@ spec:
                                 minLength: 1
                                 maxLength: 5
                                 pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
-                                description: When the hours begin, such as 08:00, by the clock of the node.
+                                description: When the hours begin, such as 08:00, in timeZone.
                               to:
                                 type: string
                                 minLength: 1
@@ -426,6 +426,11 @@ spec:
                           message: must hold mibPerSecond, hours or both
                       description: "What all guests of a node together may send to the vault. Default: as much as the line
                         carries."
+                    timeZone:
+                      description: The time zone of bandwidth.hours, from the DRPolicy.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
                     consistency:
                       description: "Application: one point an hour shows frozen file systems, as the DRPolicy says.
                         Default: Crash."

@@ -238,11 +238,14 @@ vault:
   # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
   # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/recovery/api/vault-config.ts has all fields.
   sites: {}
-  # How long points are kept: all of them, then one an hour, then one a day. recentMax, the hours and the days may add up to 64:
-  # a month of daily points is { recentMax: 10, daily: 30d }.
+  # How long points are kept: all of them, then one an hour, day, week and month, up to 512 points in total. For a year of history
+  # set { daily: 30d, weekly: 91d, monthly: 365d }.
   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d }
-  # So long nobody can have hourly and daily points deleted, not even with stolen credentials of a site.
-  lockedFor: 10d
+  # For this long nobody can have a daily point deleted, even with a site's stolen credentials or a shorter retention.daily. The lock
+  # of an hourly point ends with retention.hourly at the latest. Default: as long as retention.daily, up to 10d.
+  lockedFor: ""
+  # The IANA time zone of tests.at, verify.at, and of weekly and monthly points, such as Europe/Berlin. Default: UTC.
+  timeZone: ""
   # The vault can boot guests from their newest points by itself, every so many days; 0: never. Then its pod needs memory for the
   # largest guest, and /dev/kvm (resources.limits, devices.kubevirt.io/kvm: 1). A ProtectedVM with recoverFrom tests without that.
   tests: { everyDays: 0, at: "03:00", patienceSeconds: 300 }

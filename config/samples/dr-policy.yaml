@@ -20,6 +20,7 @@ spec:
     mibPerSecond: 10
     hours:
       - { from: "08:00", to: "18:00", mibPerSecond: 2 }
+  timeZone: Europe/Berlin
   # Every 15 minutes a point from which a guest goes on instead of booting.
   memory: { everyMinutes: 15 }
   # Asks the vault to boot a point of each guest every day.

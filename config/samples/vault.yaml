@@ -12,3 +12,4 @@ sites:
       shop/web: { proof: { port: 5432 } }
 network: { bridge: br0 }
 tests: { everyDays: 7, at: "03:00" }
+timeZone: Europe/Berlin

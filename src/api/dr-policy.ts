@@ -16,6 +16,8 @@ import {
   recoveryTests,
   whenSuperseded,
 } from "./recovery-schemas.ts";
+import { withRule } from "./structural.ts";
+import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
 
 const PORT = String.raw`([1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])`;
 const vaultEndpoint = text(261, "HOST:PORT").regex(
@@ -33,6 +35,16 @@ const target = struct({
   ),
 }).describe("The vault that keeps the recovery points.");
 
+const timeZone = withRule(
+  text(64, "a time zone").regex(TIME_ZONE_PATTERN, TIME_ZONE_HINT),
+  {
+    // getHours fails for an unknown zone. Local and Factory are names that only Go knows.
+    rule: "!(self in ['Local', 'Factory']) && timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0",
+    message: `must be ${TIME_ZONE_HINT}`,
+  },
+  isTimeZone,
+);
+
 const spec = struct({
   target,
   recoveryPointObjectiveSeconds: recoveryObjectiveSeconds
@@ -49,6 +61,11 @@ const spec = struct({
         "ProtectedVM says why. Crash: no point is made so.",
     ),
   bandwidth: recoveryBandwidth.optional(),
+  timeZone: timeZone
+    .optional()
+    .describe(
+      "The IANA time zone of bandwidth.hours, such as Europe/Berlin. Default: that of the agent's pod, usually UTC.",
+    ),
   memory: recoveryMemory.optional(),
   tests: recoveryTests.optional(),
   whenSuperseded: whenSuperseded

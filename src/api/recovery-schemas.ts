@@ -27,7 +27,7 @@ const timeOfDay = text(5, "HH:MM").regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, "a t
 
 const hours = withRule(
   struct({
-    from: timeOfDay.describe("When the hours begin, such as 08:00, by the clock of the node."),
+    from: timeOfDay.describe("When the hours begin, such as 08:00, in timeZone."),
     to: timeOfDay.describe("When they end. If this is earlier than from, they last past midnight."),
     mibPerSecond: rate.describe("The limit in these hours, in MiB per second."),
   }),
@@ -81,6 +81,7 @@ export const pairRecovery = struct({
   vault: struct({ host: text(253), port: wholeNumber(1, 65_535) }).describe("Where the vault listens."),
   objectiveSeconds: recoveryObjectiveSeconds.describe("How old the newest recovery point may become, in seconds."),
   bandwidth: recoveryBandwidth.optional(),
+  timeZone: text(64).optional().describe("The time zone of bandwidth.hours, from the DRPolicy."),
   consistency: consistency
     .optional()
     .describe("Application: one point an hour shows frozen file systems, as the DRPolicy says. Default: Crash."),

@@ -10,6 +10,7 @@ import { assertAlone, openControlServer } from "../recovery/vault/control-server
 import { VaultControl } from "../recovery/vault/vault-control.ts";
 import { VaultServer } from "../recovery/vault/server/vault-server.ts";
 import { Vault } from "../recovery/vault/vault.ts";
+import { explainLockExtension, planRetention } from "../recovery/api/retention-policy.ts";
 
 export async function serveVault(configPath: string): Promise<void> {
   const file = ConfigFile.open(configPath);
@@ -32,7 +33,11 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
   const figures =
     config.metrics && (await openFiguresEndpoint(config.metrics, credentials, () => vault.metrics.write()));
   const health = HealthFiles.open(config.runDirectory, () => Promise.resolve(true));
-  file.follow(log, (next) => void takeUp(next, vault, server));
+  warnOfLockExtension(config, log);
+  file.follow(log, (next) => {
+    warnOfLockExtension(next, log);
+    void takeUp(next, vault, server);
+  });
   let isStopping = false;
   const stop = async (signal: string): Promise<void> => {
     if (isStopping) {
@@ -60,13 +65,20 @@ async function takeUp(config: VaultConfig, vault: Vault, server: VaultServer): P
   const isOther = (choose: (config: VaultConfig) => unknown): boolean =>
     JSON.stringify(choose(config)) !== JSON.stringify(choose(vault.config));
   const hasOtherPeers = isOther(({ sites, operators }) => [Object.keys(sites), operators]);
-  const hasOtherRetention = isOther(({ retention, lockedFor }) => [retention, lockedFor]);
+  const hasOtherRetention = isOther(planRetention);
   vault.config = config;
   if (hasOtherPeers || hasOtherRetention) {
     await server.disconnect();
   }
   if (hasOtherRetention) {
     await vault.closeStores();
+  }
+}
+
+function warnOfLockExtension(config: VaultConfig, log: ProcessLog): void {
+  const warning = explainLockExtension(config);
+  if (warning !== undefined) {
+    log.warn({}, warning);
   }
 }
 

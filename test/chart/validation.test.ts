@@ -41,8 +41,10 @@ describeWith(["helm"], import.meta.filename)("values", () => {
   });
 
   test.each<ValueCase>([
-    ["vault.retention", { daily: "10d1s" }],
-    ["vault.retention", { hourly: "25h" }],
+    ["vault.retention", { daily: "458d1s" }],
+    ["vault.retention", { hourly: "408h", weekly: "364d", monthly: "365d" }],
+    ["vault.retention.monthly", "12m"],
+    ["vault.timeZone", "Europe/Hamburg"],
     ["vault.copies.mode", "COMPLIANCE"],
     ["vault.copies.endpoint", "s3.example.org"],
     ["vault.copies.bucket", null],
@@ -78,7 +80,9 @@ describeWith(["helm"], import.meta.filename)("values", () => {
   });
 
   test.each<ValueCase>([
-    ["vault.retention", { recentMax: 10, daily: "30d" }],
+    ["vault.retention", { daily: "458d" }],
+    ["vault", { retention: { daily: "30d", weekly: "365d", monthly: "365d" }, timeZone: "America/New_York" }],
+    ["vault", { lockedFor: "3650d", timeZone: "Etc/UTC" }],
     ["vault.copies", { every: "1m", wholeEvery: "1h4m", lockedFor: "60s", region: "RegionOne" }],
     ["vault.copies", { every: "158m", accessKeyIdPath: "/etc/twinrun/copies/AWS_ACCESS_KEY_ID" }],
     ["vault.sites.far", { gibMax: 1e9, guests: { "shop/web": { proof: { port: 80, address: "10.0.0.1" } } } }],

@@ -160,7 +160,8 @@ vault:
     recentMax: 30
     hourly: 24h
     daily: 10d
-  lockedFor: 10d
+  lockedFor: ""
+  timeZone: ""
   tests:
     everyDays: 0
     at: "03:00"

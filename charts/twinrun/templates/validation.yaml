@@ -90,11 +90,23 @@ test/chart/validation.test.ts compares these rules with the programs' parsers.
 
 {{- /* Vault */}}
 {{- if .Values.vault.enabled }}
-  {{- with .Values.vault.retention }}
-    {{- $hours := divf (include "twinrun.seconds" .hourly) 3600 | ceil | int }}
-    {{- $days := divf (include "twinrun.seconds" .daily) 86400 | ceil | int }}
-    {{- if gt (add .recentMax $hours $days) 64 }}
-      {{- fail (printf "vault.retention keeps %v recent, %d hourly and %d daily points, and the limit is 64 in all: lower recentMax, hourly or daily" .recentMax $hours $days) }}
+  {{- $retention := .Values.vault.retention }}
+  {{- $points := $retention.recentMax }}
+  {{- range $period, $step := dict "hourly" 3600 "daily" 86400 "weekly" 604800 "monthly" 2592000 }}
+    {{- $count := divf (include "twinrun.seconds" (get $retention $period | default "0d")) $step }}
+    {{- if and (has $period (list "weekly" "monthly")) (gt $count 0.0) (lt $count 1.0) }}
+      {{- fail (printf "vault.retention.%s must be 0d or at least %dd; the unit m means minutes" $period (div $step 86400)) }}
+    {{- end }}
+    {{- $points = add $points (ceil $count | int) }}
+  {{- end }}
+  {{- if gt $points 512 }}
+    {{- fail (printf "vault.retention keeps %d points of a VM, and the limit is 512: shorten hourly or daily, and use weekly or monthly for older points" $points) }}
+  {{- end }}
+  {{- with .Values.vault.timeZone }}
+    {{- /* dateInZone falls back to UTC for an unknown zone, and for every zone on a computer without a time zone database. */}}
+    {{- $isUnknown := and (eq (dateInZone "MST" 0 .) "UTC") (ne (dateInZone "MST" 0 "Europe/Berlin") "UTC") }}
+    {{- if or (has . (list "Local" "Factory")) (and $isUnknown (not (regexMatch "^(Etc/)?(UTC|UCT|Universal|Zulu)$" .))) }}
+      {{- fail (printf "vault.timeZone is %s: name an IANA time zone such as Europe/Berlin" .) }}
     {{- end }}
   {{- end }}
   {{- include "twinrun.validateProof" (list "vault.tests" .Values.vault.tests) }}

@@ -30,6 +30,7 @@
  *         bandwidth:                            # of all guests of this host that send to this vault; left out: no limit
  *           mibPerSecond: 10
  *           hours: [{ from: "08:00", to: "18:00", mibPerSecond: 2 }]
+ *         timeZone: Europe/Berlin               # of these hours; left out: that of the host
  *         memory: { everyMinutes: 15 }          # points from which the guest goes on instead of booting; left out: none
  *         whenSuperseded: Stop                  # or Alert: the guest runs on here while another site runs it, too
  *         uid: web                              # default: the guest's name; another word for another guest of the same name
@@ -42,6 +43,7 @@ import { parseHostPort } from "../../lib/host-port.ts";
 import { parseInput } from "../../api/checked-input.ts";
 import { checkpointContract, decideDetectionMs, detectionTimeoutMs } from "../../api/fault-tolerance.ts";
 import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
+import { isTimeZone, TIME_ZONE_HINT } from "../../lib/time-zone.ts";
 
 const name = (what: string): z.ZodString =>
   z
@@ -132,6 +134,7 @@ const recovery = object("an object with vault, tls and directory", {
       .max(24, "a list of at most 24 hours with their limits")
       .optional(),
   }).optional(),
+  timeZone: z.string(TIME_ZONE_HINT).refine(isTimeZone, `must be ${TIME_ZONE_HINT}`).optional(),
   consistency: z.enum(["Crash", "Application"], "Crash or Application").optional(),
   group: name("the name of a group").optional(),
   memory: object("an object such as { everyMinutes: 15 }", {

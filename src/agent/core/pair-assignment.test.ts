@@ -114,6 +114,7 @@ test("an agent gets the whole order for recovery points, with the files that its
     tests,
     group,
     bandwidth,
+    timeZone: "Europe/Berlin",
     guest,
     tls: {
       certPath: "/etc/twinrun/recovery/far-away_tls.crt",

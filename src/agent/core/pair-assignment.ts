@@ -124,7 +124,16 @@ function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory:
     (entry) => `${RECOVERY_CREDENTIALS_DIRECTORY}/${nameCredential(policy, entry)}`,
   ) as [string, string, string];
   const tls = { certPath, keyPath, caPath };
-  const wishes = { objectiveSeconds, consistency, group, bandwidth, memory, tests: recovery.tests, whenSuperseded };
+  const wishes = {
+    objectiveSeconds,
+    consistency,
+    group,
+    bandwidth,
+    memory,
+    tests: recovery.tests,
+    timeZone: recovery.timeZone,
+    whenSuperseded,
+  };
   return { policy, vault, tls, guest, ...wishes, directory };
 }
 

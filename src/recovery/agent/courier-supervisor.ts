@@ -354,8 +354,7 @@ export class CourierSupervisor {
     const couriers = [...this.#guests].flatMap(([guest, { order, courier }]) =>
       courier === undefined ? [] : [{ guest, order, isSending: courier.isSending }],
     );
-    const now = new Date();
-    const shares = planCourierShares(couriers, now.getHours() * 60 + now.getMinutes());
+    const shares = planCourierShares(couriers, Date.now());
     for (const { guest } of couriers) {
       this.#guests.get(guest)?.courier?.setShare(shares.get(guest));
     }

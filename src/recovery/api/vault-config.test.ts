@@ -1,8 +1,9 @@
 import { describe, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { parse } from "yaml";
-import { failureWith } from "../../../test/fixtures/messages.ts";
+import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { parseCopiesReaderConfig, parseVaultConfig } from "./vault-config.ts";
+import { explainLockExtension } from "./retention-policy.ts";
 
 const sample = parse(readFileSync("config/samples/vault.yaml", "utf8")) as Readonly<Record<string, unknown>>;
 const read = (changes: object): unknown => parseVaultConfig({ ...sample, ...changes }, "vault.yaml");
@@ -35,6 +36,10 @@ test("copies are read from a file that has nothing else, and from that of a vaul
 describe("a mistake is named with its field and what has to stand there", () => {
   test.each([
     [{ lockedFor: 10 }, "lockedFor"],
+    [{ retention: { hourly: "365d" } }, ["retention", "512"]],
+    [{ retention: { monthly: "12m" } }, ["retention.monthly", "30d"]],
+    [{ timeZone: "Europe/Hamburg" }, ["timeZone", "IANA"]],
+    [{ timeZone: "+01:00" }, ["timeZone", "IANA"]],
     [{ lokedFor: "10d" }, "lokedFor"],
     [{ sites: { Hamburg: {} } }, "sites"],
     [{ sites: { hamburg: { guests: { web: { proof: {} } } } } }, ["guests.web.proof", "port", "text"]],
@@ -49,4 +54,12 @@ describe("a mistake is named with its field and what has to stand there", () => 
   ])("%j", (changes, says) => {
     expect(() => read(changes)).toThrow(failureWith("InputInvalid", says));
   });
+});
+
+test("a lock that extends the retention is accepted with a warning", () => {
+  const explain = (lockedFor: string): unknown =>
+    explainLockExtension(parseVaultConfig({ ...sample, lockedFor }, "vault.yaml"));
+  expect(explain("10d")).toBeUndefined();
+  expect(explain("30d")).toEqual(textWith("lockedFor", "retention.daily"));
+  expect(explain("3650d")).toEqual(textWith("monthly", "512"));
 });

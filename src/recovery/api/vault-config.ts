@@ -20,8 +20,9 @@
  *           networks: [{ bridge: br1 }]        # one for each of its NICs, in place of `network`
  *           isWatched: false                   # left out: true; false: nobody minds that its points get old
  *   operators: [admin]                         # certificates that may read all guests and start them elsewhere
- *   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d }      # these are the defaults
- *   lockedFor: 10d                             # hourly and daily points are merged no earlier
+ *   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d, weekly: 0d, monthly: 0d }      # these are the defaults
+ *   lockedFor: 10d                             # daily points are locked, and so kept, this long; left out: as `daily`, up to 10d
+ *   timeZone: Europe/Berlin                    # of `tests.at`, `verify.at`, weeks and months; left out: that of this computer
  *   encryptionKeyPath: /etc/twinrun/points.key # left out: points are not encrypted
  *   copies:                                    # of points, in an S3 store with Object Lock; left out: none
  *     endpoint: https://s3.example.org
@@ -55,6 +56,8 @@
 import { z } from "zod";
 import { parseDuration } from "../../lib/duration.ts";
 import { parseInput } from "../../api/checked-input.ts";
+import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../../lib/time-zone.ts";
+import { countRetainedPoints, defaultLockMs, PERIOD_MS, RETAINED_POINTS_MAX } from "./retention-policy.ts";
 
 const path = (what: string): z.ZodString => {
   const says = `${what}, an absolute path`;
@@ -128,17 +131,23 @@ const site = object("an object such as { guestsMax: 100 }", {
 
 const hasPeerNames = (named: object): boolean => Object.keys(named).every((name) => PEER_NAME.test(name));
 
-/** Each kept point is a layer of its own, and reading through more layers than this gets slow. */
-const POINTS_MAX = 64;
-const retention = object("an object with recent, recentMax, hourly and daily", {
+const retention = object("an object with recent, recentMax, hourly, daily, weekly and monthly", {
   recent: duration("for how long every point is kept").default(30 * 60_000),
   recentMax: wholeNumber("how many of them are kept at most", 2, 62).default(30),
   hourly: duration("for how long a point an hour is kept").default(24 * 3_600_000),
   daily: duration("for how long a point a day is kept").default(10 * 86_400_000),
-}).superRefine(({ recentMax, hourly, daily }, context) => {
-  const points = recentMax + Math.ceil(hourly / 3_600_000) + Math.ceil(daily / 86_400_000);
-  if (points > POINTS_MAX) {
-    const message = `asks for ${points} points of a guest, and ${POINTS_MAX} are possible: keep hourly or daily ones for less time`;
+  weekly: duration("for how long a point a week is kept").default(0),
+  monthly: duration("for how long a point a month is kept").default(0),
+}).superRefine((schedule, context) => {
+  for (const period of ["weekly", "monthly"] as const) {
+    if (schedule[period] > 0 && schedule[period] < PERIOD_MS[period]) {
+      const message = `must be 0d or at least ${PERIOD_MS[period] / PERIOD_MS.daily}d; the unit m means minutes`;
+      context.addIssue({ code: "custom", path: [period], message });
+    }
+  }
+  const points = countRetainedPoints(schedule);
+  if (points > RETAINED_POINTS_MAX) {
+    const message = `keeps ${points} points of a VM, and the limit is ${RETAINED_POINTS_MAX}: shorten hourly or daily, and use weekly or monthly for older points`;
     context.addIssue({ code: "custom", message });
   }
 });
@@ -211,7 +220,12 @@ export const vaultConfig = object("an object", {
     .max(100, "a list of up to 100 names")
     .default([]),
   retention: retention.prefault({}),
-  lockedFor: duration("for how long hourly and daily points are locked").default(10 * 86_400_000),
+  lockedFor: duration("for how long hourly and daily points are locked").optional(),
+  timeZone: z
+    .string(TIME_ZONE_HINT)
+    .regex(TIME_ZONE_PATTERN, { error: TIME_ZONE_HINT, abort: true })
+    .refine(isTimeZone, `must be ${TIME_ZONE_HINT}`)
+    .optional(),
   encryptionKeyPath: path("the file with the key").optional(),
   copies: copies.optional(),
   tests: tests.prefault({}),
@@ -225,7 +239,7 @@ export const vaultConfig = object("an object", {
   }).optional(),
   metrics: endpoint(9443).optional(),
   logLevel: z.enum(["debug", "info", "warn", "error", "silent"], "debug, info, warn, error or silent").default("info"),
-});
+}).transform((config) => ({ ...config, lockedFor: config.lockedFor ?? defaultLockMs(config.retention) }));
 
 /** What it takes to read copies on a computer that is no vault. */
 const copiesReader = z.object({ copies, encryptionKeyPath: path("the file with the key").optional() }, "an object");

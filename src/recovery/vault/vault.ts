@@ -28,6 +28,7 @@ import { VaultCopies } from "./guests/vault-copies.ts";
 import { VaultMetrics } from "./vault-metrics.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
 import { type VaultHost } from "./server/vault-server.ts";
+import { planRetention } from "../api/retention-policy.ts";
 
 const GIB = 1024 ** 3;
 const WARNED_DAYS = 7;
@@ -302,16 +303,9 @@ export class Vault implements VaultHost {
   }
 
   #storeOptions(): Omit<StoreOptions, "guest" | "log"> {
-    const { retention, lockedFor, encryptionKeyPath } = this.#config;
+    const { encryptionKeyPath } = this.#config;
     return {
-      retention: {
-        recentMs: retention.recent,
-        recentMax: retention.recentMax,
-        hourlyMs: retention.hourly,
-        dailyMs: retention.daily,
-        lockedForMs: lockedFor,
-        layersMax: 64,
-      },
+      retention: planRetention(this.#config),
       keyFile: encryptionKeyPath,
     };
   }

@@ -141,7 +141,7 @@ spec:
                             minLength: 1
                             maxLength: 5
                             pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
-                            description: When the hours begin, such as 08:00, by the clock of the node.
+                            description: When the hours begin, such as 08:00, in timeZone.
                           to:
                             type: string
                             minLength: 1
@@ -167,6 +167,16 @@ spec:
                       message: must hold mibPerSecond, hours or both
                   description: "What all guests of a node together may send to the vault. Default: as much as the line
                     carries."
+                timeZone:
+                  description: "The IANA time zone of bandwidth.hours, such as Europe/Berlin. Default: that of the
+                    agent's pod, usually UTC."
+                  type: string
+                  minLength: 1
+                  maxLength: 64
+                  pattern: ^[A-Z][-+\w]*(\/[A-Z][-+\w]*){0,2}$
+                  x-kubernetes-validations:
+                    - rule: "!(self in ['Local', 'Factory']) && timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0"
+                      message: must be an IANA time zone such as Europe/Berlin
                 memory:
                   type: object
                   properties:

@@ -25,7 +25,12 @@ data:
       {{- toYaml $vault.sites | nindent 6 }}
     retention:
       {{- toYaml $vault.retention | nindent 6 }}
-    lockedFor: {{ $vault.lockedFor }}
+    {{- with $vault.lockedFor }}
+    lockedFor: {{ . }}
+    {{- end }}
+    {{- with $vault.timeZone }}
+    timeZone: {{ quote . }}
+    {{- end }}
     verify:
       {{- toYaml $vault.verify | nindent 6 }}
     tests:

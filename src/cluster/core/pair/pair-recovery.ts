@@ -78,11 +78,12 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
 const mayBegin = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
   isTrue(drPolicy?.status?.conditions, "Ready") && !(isGoing(protectedVm) && previous?.recovery?.return !== undefined);
 
-type Extras = Pick<PairRecovery, "memory" | "tests">;
+type Extras = Pick<PairRecovery, "memory" | "tests" | "timeZone">;
 
-const encodeExtras = ({ memory, tests }: Extras): Extras => ({
+const encodeExtras = ({ memory, tests, timeZone }: Extras): Extras => ({
   ...(memory === undefined ? {} : { memory }),
   ...(tests === undefined ? {} : { tests }),
+  ...(timeZone === undefined ? {} : { timeZone }),
 });
 
 function encodeGroup({ metadata, spec }: Observed["protectedVm"]): Pick<PairRecovery, "group"> {

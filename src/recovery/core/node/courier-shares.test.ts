@@ -43,3 +43,14 @@ test("those that send divide the limit of their policy, and who begins next know
   const shares = planCourierShares([...couriers, courier("e", true, "free")], 0);
   expect(Object.fromEntries(shares)).toEqual({ a: 6 * MIB, b: 6 * MIB, c: 4 * MIB, d: 12 * MIB, e: undefined });
 });
+
+test.each([
+  ["2026-03-07T15:59Z", 10],
+  ["2026-03-07T16:00Z", 2],
+  ["2026-03-08T14:59Z", 10],
+  ["2026-03-08T15:00Z", 2],
+  ["2026-03-09T01:00Z", 10],
+])("hours follow the policy's time zone across a DST change: at %s the limit is %d MiB/s", (time, limit) => {
+  const order = { policy: "far", bandwidth: office, timeZone: "America/Los_Angeles" };
+  expect(planCourierShares([{ guest: "a", isSending: true, order }], Date.parse(time)).get("a")).toBe(limit * MIB);
+});

@@ -88,7 +88,8 @@ export class GuestTests {
     const due = listGuests().find(({ record, points, history }) => {
       const lastTestMs = history.lastTest === undefined ? undefined : Date.parse(history.lastTest.at);
       const before = { lastTestMs, firstHeardMs: Date.parse(record.firstHeardAt) };
-      return points.length > 0 && isTestDue(grantTestWish(config().tests, record.testEveryDays), before, Date.now());
+      const schedule = grantTestWish({ ...config().tests, timeZone: config().timeZone }, record.testEveryDays);
+      return points.length > 0 && isTestDue(schedule, before, Date.now());
     });
     const [newest] = due?.points ?? [];
     if (this.#isScheduled || due === undefined || newest === undefined) {

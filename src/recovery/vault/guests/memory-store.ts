@@ -45,7 +45,11 @@ export class MemoryStore implements PointSink {
     const chooseOptions = (): StoreOptions => {
       const { retention, ...others } = storeOptions();
       const recentMax = Math.min(POINTS_MAX, retention.recentMax);
-      return { ...others, disks: this.#disks, retention: { ...retention, recentMax, hourlyMs: 0, dailyMs: 0 } };
+      return {
+        ...others,
+        disks: this.#disks,
+        retention: { ...retention, recentMax, hourlyMs: 0, dailyMs: 0, weeklyMs: 0, monthlyMs: 0 },
+      };
     };
     this.store = new OpenStore(memoryStoreOf(directory), points, chooseOptions, log);
   }

@@ -50,10 +50,10 @@ export class GuestChecks {
   }
 
   #isDue(guest: VaultGuest): boolean {
-    const { verify } = this.#config();
+    const { verify, timeZone } = this.#config();
     const { verified, firstHeardAt } = guest.record;
     const isDueAfter = (lastTestMs: number | undefined, everyDays: number): boolean =>
-      isTestDue({ ...verify, everyDays }, { lastTestMs, firstHeardMs: Date.parse(firstHeardAt) }, Date.now());
+      isTestDue({ ...verify, everyDays, timeZone }, { lastTestMs, firstHeardMs: Date.parse(firstHeardAt) }, Date.now());
     return (
       guest.points.length > 0 &&
       isDueAfter(verified && Date.parse(verified.at), verify.everyDays) &&

@@ -78,3 +78,30 @@ test.each([
 ])("a vault that tests every %s days and is asked for every %s tests every %s", (everyDays, wished, granted) => {
   expect(grantTestWish({ everyDays, at: "03:00" }, wished).everyDays).toBe(granted);
 });
+
+test.each([
+  ["America/New_York", "02:00", 1, "2026-03-07T07:00", ["03-08T07:00", "03-09T06:00"]],
+  ["America/New_York", "01:30", 1, "2026-10-31T05:30", ["11-01T05:30", "11-02T06:30"]],
+  ["America/New_York", "03:00", 2, "2026-10-30T07:00", ["11-01T08:00", "11-03T08:00"]],
+  ["America/Santiago", "00:00", 1, "2026-09-05T04:00", ["09-06T04:00", "09-07T03:00"]],
+  ["Australia/Lord_Howe", "02:00", 1, "2026-10-02T15:30", ["10-03T15:30", "10-04T15:00"]],
+])(
+  "in %s a test at %s every %d days runs once across a DST change",
+  (timeZone, time, everyDays, ...[last, expected]) => {
+    const firstHeardMs = at(`${last}Z`);
+    const runs = [firstHeardMs];
+    for (let nowMs = firstHeardMs; nowMs < firstHeardMs + 2.5 * everyDays * 86_400_000; nowMs += 1_800_000) {
+      if (isTestDue({ everyDays, at: time, timeZone }, { lastTestMs: runs.at(-1), firstHeardMs }, nowMs)) {
+        runs.push(nowMs);
+      }
+    }
+    expect(runs.slice(1).map((ms) => new Date(ms).toISOString().slice(5, 16))).toEqual(expected);
+  },
+);
+
+test("a time from the future does not delay a test, and a little skew does not repeat one", () => {
+  const [nowMs, aheadMs] = [at("2026-05-04T12:00"), at("2027-05-04T12:00")];
+  expect(isTestDue(weekly, { lastTestMs: aheadMs, firstHeardMs: 0 }, nowMs)).toBe(true);
+  expect(isTestDue(weekly, { lastTestMs: undefined, firstHeardMs: aheadMs }, nowMs)).toBe(true);
+  expect(isTestDue(weekly, { lastTestMs: nowMs + 5_000, firstHeardMs: aheadMs }, nowMs)).toBe(false);
+});

@@ -1,28 +1,28 @@
 /** When which guest is tested, and which point next after one that does not start. Pure. */
+import { isFromFuture } from "../../../lib/elapsed.ts";
+import { parseMinuteOfDay, toInstantMs, toLocalMs } from "../../../lib/time-zone.ts";
 
-export type TestSchedule = { readonly everyDays: number; readonly at: string };
+export type TestSchedule = { readonly everyDays: number; readonly at: string; readonly timeZone?: string | undefined };
 
 const DAY_MS = 86_400_000;
 
 export type TestedBefore = { readonly lastTestMs: number | undefined; readonly firstHeardMs: number };
 
 /**
- * Whether it is the guest's turn: a turn begins at the time of the day that the schedule names, local time. Guests are tested one
+ * Whether it is the guest's turn: a turn begins at the time of the day that the schedule names, in its zone. Guests are tested one
  * after the other, so a test may begin hours later.
  */
 export function isTestDue(
-  { everyDays, at }: TestSchedule,
+  { everyDays, at, timeZone }: TestSchedule,
   { lastTestMs, firstHeardMs }: TestedBefore,
   nowMs: number,
 ): boolean {
-  const [hours = 0, minutes = 0] = at.split(":").map(Number);
-  const turn = new Date(nowMs);
-  turn.setHours(hours, minutes, 0, 0);
-  if (turn.getTime() > nowMs) {
-    turn.setDate(turn.getDate() - 1);
-  }
-  const beforeMs = lastTestMs === undefined ? turn.getTime() : turn.getTime() - (everyDays - 1) * DAY_MS;
-  return everyDays > 0 && (lastTestMs ?? firstHeardMs) < beforeMs;
+  const turnOn = (day: number): number => toInstantMs(day * DAY_MS + parseMinuteOfDay(at) * 60_000, timeZone);
+  const today = Math.floor(toLocalMs(nowMs, timeZone) / DAY_MS);
+  const latestDay = [today, today - 1].find((day) => turnOn(day) <= nowMs) ?? today - 2;
+  const beforeMs = turnOn(lastTestMs === undefined ? latestDay : latestDay - (everyDays - 1));
+  const sinceMs = lastTestMs ?? firstHeardMs;
+  return everyDays > 0 && (sinceMs < beforeMs || isFromFuture(sinceMs, nowMs));
 }
 
 /** A source may ask for more tests than the vault plans, but neither for fewer nor for any where the vault makes none. */

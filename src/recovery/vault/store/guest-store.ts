@@ -481,12 +481,12 @@ export class GuestStore {
     const disks = await this.#layers.cut(hold);
     const all = this.#points.all;
     const ran = readRunTime(this.#time, all.at(-1));
+    const times = { at: new Date(point.atMs).toISOString(), keptAt: new Date(this.#time.wallMs()).toISOString() };
     const manifest: PointManifest = {
       version: 1,
       number,
       id: point.id,
-      at: new Date(point.atMs).toISOString(),
-      keptAt: new Date(this.#time.wallMs()).toISOString(),
+      ...times,
       epoch: point.epoch,
       kind: point.kind,
       ...(point.group === undefined ? {} : { group: point.group }),
@@ -494,7 +494,7 @@ export class GuestStore {
       disks,
       storedBytes: await this.#layers.storedBytes(),
       ...ran,
-      ...decideTier(all, { ...point, ...ran, at: new Date(point.atMs).toISOString() }, this.#options.retention),
+      ...decideTier(all, { ...point, ...ran, ...times }, this.#options.retention),
       overlays: [],
     };
     await this.#points.add(manifest).catch((error: unknown) => {

@@ -8,24 +8,18 @@
  * the next one of them. The guests of a group keep hourly and daily points of the same instants.
  *
  * Time is what the vault's computer has run, and not what a clock says: one that is set wrong costs no point, and a vault that
- * was off for a month has lost none. Nor does a point grow old while no newer one comes, unless the volume is full.
+ * was off for a month has lost none. Nor does a pause erase the history: unless the volume is full, a point expires only when
+ * it is too old and enough newer points of its period have replaced it.
+ *
+ * Weekly and monthly points are the first daily points of calendar weeks and months. They are derived and have no stored tier,
+ * because 0.1.0 refuses a manifest with an unknown one.
  */
 import { type PointGroup, type PointKind } from "../../../replication/core/journal/recovery-order.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
+import { toLocalMs } from "../../../lib/time-zone.ts";
+import { PERIOD_MS, type Retention, RETENTION_PERIODS, type RetentionPeriod } from "../../api/retention-policy.ts";
 
-export type Retention = {
-  /** Every point younger than this is kept, up to `recentMax` of them, evenly spread. */
-  readonly recentMs: number;
-  readonly recentMax: number;
-  /** One point an hour is kept for this long. */
-  readonly hourlyMs: number;
-  /** One point a day is kept for this long. */
-  readonly dailyMs: number;
-  /** Hourly and daily points are locked against merging for this long, or for `hourlyMs` or `dailyMs` if shorter. */
-  readonly lockedForMs: number;
-  /** The most layers of a disk, because reading gets slow with more. A schedule that asks for more is refused. */
-  readonly layersMax: number;
-};
+export type { Retention };
 
 /** A `passing` point lies between two points of the other tiers. */
 export type PointTier = "daily" | "hourly" | "spaced" | "passing";
@@ -36,6 +30,8 @@ export type AgedPoint = {
   readonly group?: PointGroup | undefined;
   /** The instant that the point shows, by the source's clock; ISO 8601. */
   readonly at: string;
+  /** When it was stored, by the vault's clock; ISO 8601. */
+  readonly keptAt?: string;
   /** How long the vault's computer had run when it was kept, since the store was made. */
   readonly ranMs: number;
   readonly tier: PointTier;
@@ -48,7 +44,10 @@ const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 /** How early a frozen point may count as due: it may take more or less time to arrive than the one an hour before. */
 const EARLY_MS = 5 * MINUTE_MS;
-const STEP_MS = { daily: DAY_MS, hourly: HOUR_MS } as const;
+/** A gap of this many hours or days between two consecutive points is a pause. */
+const PAUSE_STEPS = 2;
+/** A daily point without a neighbor within this share of a week or month represents one, whatever the calendar says. */
+const ALONE_STEPS = 0.75;
 /** How long the choice of an hourly or daily point waits for a frozen one, or one of the whole group. */
 const WAIT_FOR_BETTER_MS = { daily: HOUR_MS, hourly: 20 * MINUTE_MS } as const;
 /** After so many hours or days a group's next point is due by the vault's run time. The quarter is for points that travel long. */
@@ -58,18 +57,24 @@ const OVERDUE_STEPS = 1.25;
  * slow down reading.
  */
 const PASSING_MAX = 16;
+const DURATION_FIELDS = { hourly: "hourlyMs", daily: "dailyMs", weekly: "weeklyMs", monthly: "monthlyMs" } as const;
+
+const durationOf = (period: RetentionPeriod, retention: Retention): number => retention[DURATION_FIELDS[period]] ?? 0;
+const countOf = (period: RetentionPeriod, retention: Retention): number =>
+  Math.ceil(durationOf(period, retention) / PERIOD_MS[period]);
+const isLasting = ({ tier }: AgedPoint): boolean => tier === "daily" || tier === "hourly";
 
 /** Throws a {@link VaultStoreFailure} that names the field. */
 export function checkRetention(retention: Retention): void {
   for (const [field, value] of Object.entries(retention)) {
-    if (!Number.isSafeInteger(value) || value < 0) {
+    if (typeof value === "number" && (!Number.isSafeInteger(value) || value < 0)) {
       throw badOption(`retention.${field} is ${value}; give a whole number that is not negative`);
     }
   }
   if (retention.recentMax < 2) {
     throw badOption(`retention.recentMax is ${retention.recentMax}; give 2 or more`);
   }
-  const points = retention.recentMax + Math.ceil(retention.hourlyMs / HOUR_MS) + Math.ceil(retention.dailyMs / DAY_MS);
+  const points = RETENTION_PERIODS.reduce((sum, period) => sum + countOf(period, retention), retention.recentMax);
   if (points > retention.layersMax) {
     throw badOption(
       `retention asks for ${points} points, and retention.layersMax is ${retention.layersMax}; keep hourly or daily points for a shorter time`,
@@ -85,10 +90,12 @@ export function decideTier(
 ): Pick<AgedPoint, "tier" | "lockedForMs"> {
   const { dailyMs, hourlyMs, lockedForMs } = retention;
   const daily = points.findLast(({ tier }) => tier === "daily");
-  const hourly = points.findLast(({ tier }) => tier === "daily" || tier === "hourly");
+  const hourly = points.findLast(isLasting);
   const isFirstFrozen = point.kind === "Application" && hourly?.kind === "Crash";
   if (dailyMs > 0 && isDue("daily", point, daily, hourly)) {
-    return { tier: "daily", lockedForMs: Math.min(dailyMs, lockedForMs) };
+    const begun = (["weekly", "monthly"] as const).filter((period) => beginsPeriod(period, point, daily, retention));
+    const keptForMs = Math.max(hourlyMs, dailyMs, ...begun.map((period) => durationOf(period, retention)));
+    return { tier: "daily", lockedForMs: Math.min(keptForMs, lockedForMs) };
   }
   if (hourlyMs > 0 && (isFirstFrozen || isDue("hourly", point, hourly, hourly))) {
     return { tier: "hourly", lockedForMs: Math.min(hourlyMs, lockedForMs) };
@@ -99,7 +106,8 @@ export function decideTier(
 }
 
 type Step = "daily" | "hourly";
-type MadePoint = Pick<AgedPoint, "ranMs" | "kind" | "group" | "at">;
+type MadePoint = Pick<AgedPoint, "ranMs" | "kind" | "group" | "at" | "keptAt">;
+type CalendarPeriod = Exclude<RetentionPeriod, Step>;
 
 const sinceMs = ({ ranMs }: MadePoint, before: MadePoint | undefined): number => ranMs - (before?.ranMs ?? -Infinity);
 
@@ -109,20 +117,95 @@ function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model:
   const waitMs = isWorse ? WAIT_FOR_BETTER_MS[step] : 0;
   if (point.group === undefined || last === undefined) {
     const earlyMs = point.kind === "Application" && !isWorse ? EARLY_MS : 0;
-    return sinceMs(point, last) >= STEP_MS[step] + waitMs - earlyMs;
+    return sinceMs(point, last) >= PERIOD_MS[step] + waitMs - earlyMs;
   }
   // All guests of a group have to keep the same instants, so they go by the one clock that they share, their source's.
   // That clock alone makes nothing due: half a step must also have passed in the vault's run time.
   // Nor does it hold anything up for long, when it stands still or was ahead at the last point.
-  const passedSteps = sinceMs(point, last) / STEP_MS[step];
-  const isOverdue = passedSteps >= OVERDUE_STEPS + waitMs / STEP_MS[step];
-  const countSteps = (at: string, lessMs: number): number => Math.floor((Date.parse(at) - lessMs) / STEP_MS[step]);
+  const passedSteps = sinceMs(point, last) / PERIOD_MS[step];
+  const isOverdue = passedSteps >= OVERDUE_STEPS + waitMs / PERIOD_MS[step];
+  const countSteps = (at: string, lessMs: number): number => Math.floor((Date.parse(at) - lessMs) / PERIOD_MS[step]);
   return isOverdue || (countSteps(point.at, waitMs) > countSteps(last.at, 0) && passedSteps >= 1 / 2);
 }
 
 /** The hourly and daily points are to be as good as the last one: frozen, and of one instant with others. */
 const worthOf = (point: MadePoint | undefined): number =>
   (point?.kind === "Application" ? 2 : 0) + (point?.group === undefined ? 0 : 1);
+
+/** Whether a daily point is the first of its week or month; `previous` is the daily point before it. */
+function beginsPeriod(
+  period: CalendarPeriod,
+  point: MadePoint,
+  previous: MadePoint | undefined,
+  { timeZone }: Retention,
+): boolean {
+  return previous === undefined || calendarIndex(period, point, timeZone) !== calendarIndex(period, previous, timeZone);
+}
+
+function calendarIndex(period: CalendarPeriod, { at, keptAt = at }: MadePoint, timeZone: string | undefined): number {
+  // The VMs of a group share only the source's time. It counts if the vault's clock confirms it.
+  const isPlausible = Math.abs(Date.parse(at) - Date.parse(keptAt)) < DAY_MS;
+  const local = new Date(toLocalMs(Date.parse(isPlausible ? at : keptAt), timeZone));
+  const firstMondayMs = 4 * DAY_MS;
+  return period === "weekly"
+    ? Math.floor((local.getTime() - firstMondayMs) / PERIOD_MS.weekly)
+    : local.getUTCFullYear() * 12 + local.getUTCMonth();
+}
+
+/** A point that represents its hour, day, week or month, and the run time from which its age counts. */
+type Representative = { readonly point: AgedPoint; readonly fromMs: number };
+
+function listRepresentatives(
+  period: RetentionPeriod,
+  points: readonly AgedPoint[],
+  retention: Retention,
+): readonly Representative[] {
+  if (period === "weekly" || period === "monthly") {
+    const daily = points.filter(({ tier }) => tier === "daily");
+    // A change of the time zone may move two monthly points into one month, which must not expire the second.
+    const isAlone = (point: AgedPoint, index: number): boolean =>
+      Math.min(sinceMs(point, daily[index - 1]), sinceMs(daily[index + 1] ?? point, point)) >=
+      ALONE_STEPS * PERIOD_MS[period];
+    return daily
+      .filter((point, index) => isAlone(point, index) || beginsPeriod(period, point, daily[index - 1], retention))
+      .map((point) => ({ point, fromMs: point.ranMs }));
+  }
+  const found: Representative[] = [];
+  points.forEach((point, index) => {
+    const next = points[index + 1];
+    // The last point before a pause is the best one of the whole pause, so it is as young as the pause's end.
+    if (next?.number === point.number + 1 && sinceMs(next, point) >= PAUSE_STEPS * PERIOD_MS[period]) {
+      found.push({ point, fromMs: next.ranMs });
+    } else if (point.tier === "daily" || point.tier === period) {
+      found.push({ point, fromMs: point.ranMs });
+    }
+  });
+  return found;
+}
+
+/** The points that the hourly, daily, weekly and monthly schedules keep. */
+function findScheduled(
+  points: readonly AgedPoint[],
+  retention: Retention,
+  nowMs: number,
+  isFull: boolean,
+): ReadonlySet<AgedPoint> {
+  const select = (period: RetentionPeriod, countedFromNumber = 0): readonly AgedPoint[] => {
+    const durationMs = durationOf(period, retention);
+    const all = durationMs === 0 ? [] : listRepresentatives(period, points, retention);
+    const firstCounted = isFull ? all.length : all.length - countOf(period, retention);
+    return all
+      .filter(
+        ({ point, fromMs }, index) =>
+          nowMs - fromMs < durationMs || (index >= firstCounted && point.number >= countedFromNumber),
+      )
+      .map(({ point }) => point);
+  };
+  const daily = select("daily");
+  // With one point a day, 24 hourly points would otherwise outlast 10 daily ones.
+  const hourly = select("hourly", retention.dailyMs > retention.hourlyMs ? daily[0]?.number : 0);
+  return new Set([...hourly, ...daily, ...select("weekly"), ...select("monthly")]);
+}
 
 /**
  * Rows of points that are to go: each row is merged into the next younger point, which stays and is never the youngest.
@@ -137,14 +220,8 @@ export function listExpired(
   { nowMs, inUseNumber, isFull }: { readonly nowMs: number; readonly inUseNumber: number; readonly isFull: boolean },
 ): readonly (readonly number[])[] {
   const older = points.slice(0, -1);
-  const isKept = ({ ranMs, tier, lockedForMs }: AgedPoint): boolean => {
-    const ageMs = nowMs - ranMs;
-    return (
-      ageMs < lockedForMs ||
-      (tier === "daily" && ageMs < retention.dailyMs) ||
-      ((tier === "daily" || tier === "hourly") && ageMs < retention.hourlyMs)
-    );
-  };
+  const scheduled = findScheduled(points, retention, nowMs, isFull);
+  const isKept = (point: AgedPoint): boolean => nowMs - point.ranMs < point.lockedForMs || scheduled.has(point);
   const isRecent = ({ ranMs }: AgedPoint): boolean => nowMs - ranMs < retention.recentMs;
   const spare = older.filter((point) => isRecent(point) && !isKept(point));
   const tooMany = points.filter(isRecent).length - retention.recentMax;
@@ -172,7 +249,6 @@ export function listSettled<Point extends AgedPoint>(
   points: readonly Point[],
   { recentMs }: Retention,
 ): readonly Point[] {
-  const isLasting = ({ tier }: AgedPoint): boolean => tier === "daily" || tier === "hourly";
   const nowMs = points.at(-1)?.ranMs ?? 0;
   return points.filter(
     (point, index) => isLasting(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLasting)),

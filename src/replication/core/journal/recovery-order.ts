@@ -24,6 +24,8 @@ export type RecoveryOrder = {
   readonly whenSuperseded?: "Stop" | "Alert" | undefined;
   /** What all couriers of a node together may send; undefined: as much as the line carries. */
   readonly bandwidth?: RecoveryBandwidth | undefined;
+  /** The IANA time zone of the bandwidth's hours; undefined: that of the agent. */
+  readonly timeZone?: string | undefined;
   /** Points from which the guest goes on instead of booting, as long as a standby has its memory; undefined: none. */
   readonly memory?: { readonly everyMinutes: number } | undefined;
   /** How often the vault is asked to test a point; undefined: as its own schedule says. */
@@ -59,7 +61,7 @@ export type RecoveredMachine = {
 export type RecoveryBandwidth = {
   /** The limit outside of `hours`; undefined means no limit. */
   readonly mibPerSecond?: number | undefined;
-  /** Local time of the node, HH:MM; the first one that fits counts. One that ends before it begins goes past midnight. */
+  /** Local time, HH:MM; the first one that fits counts. One that ends before it begins goes past midnight. */
   readonly hours?: readonly { readonly from: string; readonly to: string; readonly mibPerSecond: number }[] | undefined;
 };
 
