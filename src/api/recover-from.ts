@@ -8,6 +8,7 @@
 import { counter, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
 import { returnStatus } from "./recovery-return.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
+import { parseDateTime } from "../lib/past-time.ts";
 
 /**
  * On a ProtectedVM: the name of the person who asks for a takeover or a return, for the vault's records; the API server refuses
@@ -16,9 +17,13 @@ import { withRule, withTransitionRule } from "./structural.ts";
 export const RECOVERY_ASKED_BY_ANNOTATION = "twinrun.dev/recovery-asked-by";
 
 /** Latest, the number of a point, or a time. */
-export const AT_PATTERN = /^(Latest|[1-9]\d{0,8}|\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d([.]\d{1,9})?)?(Z|[-+]\d\d:\d\d))$/;
+const AT_PATTERN = /^(Latest|[1-9]\d{0,8}|\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d([.]\d{1,9})?)?(Z|[-+]\d\d:\d\d))$/;
 export const AT_SAYS =
   'Latest, a time such as "2026-01-31T08:30:00Z", or the number of a point as a text, such as "17"';
+
+/** The pattern alone accepts days that do not exist. The schema stays that lenient, so that stored objects remain valid. */
+export const isValidAt = (at: string): boolean =>
+  AT_PATTERN.test(at) && (!at.includes(":") || parseDateTime(at) !== undefined);
 
 const request = struct({
   guest: text(253, "the name of a guest, such as shop/web")

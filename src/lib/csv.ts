@@ -1,4 +1,5 @@
 /** Tables for spreadsheets (RFC 4180). */
+import { stripControls } from "./table.ts";
 
 type Cell = string | number | boolean | undefined;
 export type CsvRow = Readonly<Record<string, Cell>>;
@@ -7,7 +8,8 @@ export type CsvRow = Readonly<Record<string, Cell>>;
 const FORMULA = /^[=+\-@\t\r]/;
 
 export function writeCell(cell: Cell = ""): string {
-  const text = typeof cell === "string" && FORMULA.test(cell) ? `'${cell}` : String(cell);
+  const clean = stripControls(String(cell));
+  const text = typeof cell === "string" && FORMULA.test(clean) ? `'${clean}` : clean;
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 

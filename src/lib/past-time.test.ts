@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { parsePastTime, writeLocalTime } from "./past-time.ts";
+import { listUpTo, parsePastTime, writeLocalTime } from "./past-time.ts";
 
 const now = new Date("2026-03-02T10:30:00").getTime(); // Local time.
 
@@ -19,4 +19,17 @@ test("a zone counts", () => {
 
 test.each(["", "yesterday", "25:00", "14", "2026-03-02 10:31", "2026-02-31"])("%j is no moment of the past", (text) => {
   expect(parsePastTime(text, now)).toBeUndefined();
+});
+
+test.each(["2025-11-31 12:00", "2025-02-29T12:00:00Z", "2025-04-31T00:30+02:00"])(
+  "the day of %s does not exist",
+  (text) => {
+    expect(parsePastTime(text, now)).toBeUndefined();
+  },
+);
+
+test("every listed time selects its own item: within one second, after a clock was set back, and while it is ahead", () => {
+  const items = [-9_600, -2_100, -2_600, -5_600, 60_400].map((ms) => ({ at: new Date(now + ms).toISOString() }));
+  const selected = items.flatMap(({ at }) => listUpTo(items, parsePastTime(writeLocalTime(at, items), now) ?? NaN));
+  expect(selected).toEqual(items);
 });

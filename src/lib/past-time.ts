@@ -1,41 +1,88 @@
 /** Moments in the past as people write and read them. */
 import { parseDuration } from "./duration.ts";
 
+type Timed = { readonly at: string };
+
+const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
+const DATE_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)([.]\d+)?)?(Z|[-+]\d\d:\d\d)?$/;
+
 /**
- * Milliseconds since 1970 of `14:05` (the last time that it was so), `2026-01-31 14:05`, `2026-01-31T08:30:00Z` or `10m` (so long
- * ago); undefined when it is none of these, or still to come. Without a zone it is local time.
+ * Milliseconds since 1970 of `14:05` (the last time that it was so), `10m` (so long ago), or what {@link parseDateTime} accepts;
+ * undefined for anything else, and for the future.
  */
 export function parsePastTime(text: string, nowMs: number): number | undefined {
   const agoMs = /^[0-9]+$/.test(text) ? undefined : parseDuration(text);
   if (agoMs !== undefined) {
     return nowMs - agoMs;
   }
-  const [, hours, minutes, seconds = "0"] = /^([0-9]{1,2}):([0-9]{2})(?::([0-9]{2}))?$/.exec(text) ?? [];
-  if (hours !== undefined && minutes !== undefined) {
-    return findLast([Number(hours), Number(minutes), Number(seconds)], nowMs);
+  if (/^\d\d?:/.test(text)) {
+    const time = text.replace(/^\d:/, "0$&");
+    const day = new Date(nowMs);
+    if (time.slice(0, 8) > writeWallClock(nowMs).slice(11)) {
+      day.setDate(day.getDate() - 1);
+    }
+    return parseDateTime(`${writeWallClock(day.getTime()).slice(0, 10)} ${time}`);
   }
-  const isDate =
-    /^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]+)?)?(Z|[-+][0-9]{2}:[0-9]{2})?$/.test(text);
-  const ms = isDate ? Date.parse(text.replace(" ", "T")) : NaN;
-  return ms <= nowMs ? ms : undefined;
+  // Listed times have seconds, and come from the clock of another computer, which may be ahead.
+  const toleranceMs = /[T ]\d\d:\d\d:\d\d/.test(text) ? DAY_MS : 0;
+  const ms = parseDateTime(text);
+  return ms !== undefined && ms <= nowMs + toleranceMs ? ms : undefined;
 }
 
-function findLast([hours, minutes, seconds]: readonly [number, number, number], nowMs: number): number | undefined {
-  if (hours > 23 || minutes > 59 || seconds > 59) {
+/**
+ * Parses `2026-01-31 14:05` (local time) or `2026-01-31T08:30:07Z`. Whole seconds include their last millisecond, because lists omit
+ * the fraction. Undefined for a day that does not exist, and for a local time that daylight saving time skips or repeats.
+ */
+export function parseDateTime(text: string): number | undefined {
+  const [, day, minute, second, fraction, zone] = DATE_TIME.exec(text) ?? [];
+  const ms = Date.parse(text.replace(" ", "T"));
+  if (day === undefined || minute === undefined || Number.isNaN(ms)) {
     return undefined;
   }
-  const time = new Date(nowMs);
-  time.setHours(hours, minutes, seconds, 0);
-  if (time.getTime() > nowMs) {
-    time.setDate(time.getDate() - 1);
-  }
-  return time.getTime();
+  const exists =
+    zone === undefined
+      ? writeWallClock(ms).startsWith(`${day} ${minute}`) && !isRepeated(ms)
+      : new Date(`${day}T00:00Z`).toISOString().startsWith(day);
+  const restMs = second !== undefined && fraction === undefined ? 999 : 0;
+  return exists ? ms + restMs : undefined;
 }
 
-/** `2026-01-31 14:05:00`, local time. */
-export function writeLocalTime(time: string | number): string {
+/**
+ * The items that a time can select: those up to that time, in the given order. A time as it is listed selects only its own item,
+ * even if a clock was set back and newer items have earlier times.
+ */
+export function listUpTo<Item extends Timed>(items: readonly Item[], atMs: number): readonly Item[] {
+  const earlier = items.filter(({ at }) => Date.parse(at) <= atMs);
+  const [listed] = earlier
+    .filter(({ at }) => secondOf(at) === secondOf(atMs))
+    .sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
+  return listed === undefined ? earlier : [listed];
+}
+
+/**
+ * `2026-01-31 14:05:00`, local time. The UTC offset follows if daylight saving time repeats that hour, and the milliseconds if
+ * several of `listed` share the second.
+ */
+export function writeLocalTime(time: string | number, listed: readonly Timed[] = []): string {
   const date = new Date(time);
-  const two = (value: number): string => String(value).padStart(2, "0");
+  const isShared = listed.filter(({ at }) => secondOf(at) === secondOf(time)).length > 1;
+  const fraction = isShared ? date.toISOString().slice(-5, -1) : "";
+  const minutes = Math.abs(date.getTimezoneOffset());
+  const zone = `${date.getTimezoneOffset() > 0 ? "-" : "+"}${two(Math.floor(minutes / 60))}:${two(minutes % 60)}`;
+  return `${writeWallClock(date.getTime())}${fraction}${isRepeated(date.getTime()) ? zone : ""}`;
+}
+
+const secondOf = (time: string | number): number => Math.floor(new Date(time).getTime() / 1_000);
+const two = (value: number): string => String(value).padStart(2, "0");
+
+function writeWallClock(ms: number): string {
+  const date = new Date(ms);
   const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
   return `${day} ${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
+}
+
+function isRepeated(ms: number): boolean {
+  const shiftMs = (new Date(ms + DAY_MS).getTimezoneOffset() - new Date(ms - DAY_MS).getTimezoneOffset()) * MINUTE_MS;
+  return shiftMs > 0 && [ms - shiftMs, ms + shiftMs].some((other) => writeWallClock(other) === writeWallClock(ms));
 }

@@ -68,3 +68,6 @@ function writeLine(cells: readonly Cell[], widths: readonly number[], paint: Pai
 export function oneLine(text: string): string {
   return text.replaceAll(/\s*[\r\n]+\s*/g, " ").replaceAll(/[\u0000-\u001f\u007f-\u009f]/g, "");
 }
+
+/** Like {@link oneLine}, but tabs and line breaks stay. */
+export const stripControls = (text: string): string => text.replaceAll(/(?![\t\n]|\r\n)\p{Cc}/gu, "");

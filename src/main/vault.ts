@@ -4,11 +4,12 @@
  *
  * Ends cleanly on SIGTERM and SIGINT; guests that were started here run on. A changed configuration is taken up while it runs.
  * Exit status 2: the flags or the configuration are wrong; 3: refused or not confirmed; 5: no vault answers; 1: anything else,
- * and where a test was not passed, a point is damaged or one is late.
+ * and where a test was not passed, points are damaged, late or refused, or copies fail.
  */
 import { InputFailure } from "../api/checked-input.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
+import { oneLine } from "../lib/table.ts";
 import { decidePaint } from "../lib/colors.ts";
 import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
 import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
@@ -51,6 +52,6 @@ try {
   }
 } catch (error) {
   const usage = error instanceof FlagFailure ? "\n`twinrun vault help` has all verbs and flags" : "";
-  process.stderr.write(`${messageOf(error)}${usage}\n`);
+  process.stderr.write(`${error instanceof InputFailure ? error.message : oneLine(messageOf(error))}${usage}\n`);
   process.exitCode = statusOf(error);
 }

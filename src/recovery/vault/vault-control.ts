@@ -3,13 +3,15 @@
  * remedy.
  */
 import { statfs } from "node:fs/promises";
+import { basename } from "node:path";
+import { writeSize } from "../../lib/size.ts";
 import { type VaultFrameParts } from "../core/wire/vault-wire.ts";
 import { judgeFreshness } from "./guests/age-watch.ts";
 import {
   type ControlRequest,
   type ControlResults,
   type VaultGuestStatus,
-  type PointSelector,
+  type ListedRun,
   type ReportRow,
   type VerifiedGuest,
 } from "./cli/control-messages.ts";
@@ -18,7 +20,9 @@ import { type GuestRunRecord } from "./guests/guest-record.ts";
 import { socketsOf } from "./guests/guest-starts.ts";
 import { objectiveSecondsOf } from "./guests/machine-plan.ts";
 import { dayOf, sumDays } from "./guests/objective-days.ts";
-import { streamPart } from "./guests/point-stream.ts";
+import { openDiskExport } from "./guests/disk-export.ts";
+import { findRun, listRuns } from "./guests/guest-runs.ts";
+import { describeDamage, namesPoint, selectPoint } from "./guests/point-selection.ts";
 import { type StoredPoint, summaryOf } from "./store/stored-point.ts";
 import { type Vault } from "./vault.ts";
 import { chooseGroupInstant } from "./guests/group-choice.ts";
@@ -55,11 +59,17 @@ export class VaultControl {
         return { result: this.#select(request.guest).map((guest) => this.#describePoints(guest)) };
       case "test": {
         const guest = this.#find(request.guest);
-        const point = choosePoint(guest, request.point);
+        const point = selectPoint(guest, request.point, call.onProgress);
         return { result: await this.#vault.tests.test(guest, point, call.onProgress, call.signal) };
       }
       case "start":
-        return { result: await this.#start(request) };
+        return { result: await this.#start(request, call) };
+      case "startPlan":
+        return { result: await this.#planStart(request, call) };
+      case "runs":
+        return { result: await describeRuns(this.#select(request.guest)) };
+      case "removeRun":
+        return { result: await this.#removeRun(request) };
       case "stop":
         return { result: await this.#stop(request) };
       case "move":
@@ -73,7 +83,7 @@ export class VaultControl {
       case "report":
         return { result: this.#report(request.sinceMs) };
       case "export":
-        return this.#export(request);
+        return this.#export(request, call);
     }
   }
 
@@ -81,6 +91,7 @@ export class VaultControl {
     const { config, guests, problems, starts, copies } = this.#vault;
     const { bavail, bsize } = await statfs(config.directory);
     const nowMs = Date.now();
+    const refusals = this.#vault.refusals.list();
     const describe = (guest: VaultGuest): VaultGuestStatus => {
       const { site, start, sourceAheadMs, guest: described } = guest.record;
       const objectiveSeconds = objectiveSecondsOf(config, guest);
@@ -88,6 +99,8 @@ export class VaultControl {
         site,
         guest: guest.name,
         uid: described.uid,
+        label: guest.label,
+        refusal: refusals.find((each) => each.site === site && each.uid === described.uid)?.message,
         objectiveSeconds,
         sourceAheadMs,
         start,
@@ -104,11 +117,21 @@ export class VaultControl {
     };
     const growthBytesPerDay = guests.reduce((sum, guest) => sum + (guest.growthBytesPerDay ?? 0), 0);
     const ofCopies = copies.problem === undefined ? [] : [`points are not copied: ${copies.problem}`];
+    const errors = [
+      ...problems,
+      ...guests.flatMap(listDamage),
+      ...refusals.map(({ site, name, message }) => `points of ${site}:${name} are refused: ${message}`),
+      ...ofCopies,
+    ];
+    const oldRuns = (await describeRuns(guests)).filter(({ isCurrent }) => !isCurrent).map(describeOldRun);
+    const described = guests.map(describe);
     return {
-      guests: guests.map(describe),
+      guests: described,
       freeBytes: bavail * bsize,
       growthBytesPerDay,
-      problems: [...problems, ...guests.flatMap(listWarnings), ...ofCopies],
+      problems: [...errors, ...guests.flatMap(({ unusualChange }) => unusualChange ?? []), ...oldRuns],
+      isFailing:
+        errors.length > 0 || described.some(({ copy }) => copy !== null && (copy.isLate || copy.problem !== null)),
     };
   }
 
@@ -117,10 +140,11 @@ export class VaultControl {
     const points = guest.points.map((point) => ({
       ...summaryOf(point),
       disks: point.disks,
+      damage: point.damage,
       ...(guest.memory.find(point.id) === undefined ? {} : { hasMemory: true }),
       copiedAt: copies.get(point.number)?.copiedAt ?? null,
     }));
-    return { site: guest.record.site, guest: guest.name, points };
+    return { site: guest.record.site, guest: guest.name, label: guest.label, points };
   }
 
   #findCopy(guest: VaultGuest, point: number): VerifiedGuest["badPoints"][number]["copy"] {
@@ -129,21 +153,46 @@ export class VaultControl {
     return found === undefined ? null : { number: found.number, at: found.at };
   }
 
-  #chooseGroup({ name, point }: Request<"group">): ControlResults["group"] {
+  #chooseGroup({ name, point, isStart = false }: Request<"group">): ControlResults["group"] {
     const guests = this.#vault.guests.map((guest) => ({
       name: guest.name,
       uid: guest.record.guest.uid,
       site: guest.record.site,
       points: guest.points,
+      runAt: isStart ? guest.record.start?.run?.pointAt : undefined,
     }));
-    return chooseGroupInstant(guests, name, point.atMs);
+    return chooseGroupInstant(guests, name, point.atMs, point.allowsDamage);
   }
 
-  async #start({ guest: name, point, by, reason, isForced }: Request<"start">): Promise<ControlResults["start"]> {
+  async #planStart(request: Request<"startPlan">, { onProgress }: ControlCall): Promise<ControlResults["startPlan"]> {
+    const guest = this.#find(request.guest);
+    const current = guest.record.start?.run ?? undefined;
+    const continues = current !== undefined && ["any", current.pointAt].includes(request.continuesAt ?? "");
+    const from = continues ? current : await chooseSource(guest, request, onProgress);
+    const leftRun = current === undefined || from === current ? undefined : basename(current.directory);
+    return "directory" in from
+      ? { guest: guest.name, point: from.point, pointAt: from.pointAt, run: basename(from.directory), leftRun }
+      : { guest: guest.name, point: from.number, pointAt: from.at, leftRun };
+  }
+
+  async #removeRun({ guest: name, run, by }: Request<"removeRun">): Promise<ControlResults["removeRun"]> {
     const guest = this.#find(name);
-    const isChosen = point.number !== undefined || point.atMs !== undefined;
-    const wanted = isChosen ? choosePoint(guest, point) : undefined;
-    const run = await this.#vault.starts.start(guest, { point: wanted, by, reason, isForced });
+    const { record } = await findRun(guest, run);
+    await this.#vault.starts.removeRun(guest, record);
+    guest.log.warn({ by, run }, "a run was removed");
+    return { directory: record.directory };
+  }
+
+  async #start(request: Request<"start">, { onProgress }: ControlCall): Promise<ControlResults["start"]> {
+    const { guest: name, by, reason, isForced } = request;
+    const guest = this.#find(name);
+    const from = await chooseSource(guest, request, onProgress);
+    // The only copy of the guest's work lies on that point, so a run continues in spite of damage.
+    const base = "directory" in from ? guest.points.find(({ number }) => number === from.point) : undefined;
+    if (base?.damage !== undefined) {
+      onProgress(`warning: ${describeDamage(guest.name, base)}`);
+    }
+    const run = await this.#vault.starts.start(guest, { from, by, reason, isForced, onProgress });
     return { ...this.#describeStart(guest, run), memory: run.memory };
   }
 
@@ -184,31 +233,10 @@ export class VaultControl {
     return verified;
   }
 
-  async #export({ guest: name, point: wish, disk: wanted }: Request<"export">): Promise<ControlOutcome> {
-    const guest = this.#find(name);
-    if (wish.number === undefined && wish.atMs === undefined) {
-      await this.#vault.starts.keepStopped(guest);
-    }
-    const point = choosePoint(guest, wish);
-    const ids = point.disks.map(({ id }) => id).join(", ");
-    const index = wanted === null ? 0 : point.disks.findIndex(({ id }) => id === wanted);
-    const disk = point.disks[index];
-    if (disk === undefined || (wanted === null && point.disks.length > 1)) {
-      throw new VaultRefusal("NotFound", `name one of the disks of ${guest.name} with --disk: ${ids}`);
-    }
-    const { store, giveBack } = await guest.store.borrow();
-    try {
-      const reader = await store.openPoint(point.number);
-      const end = async (): Promise<void> => {
-        await reader.close();
-        giveBack();
-      };
-      const frames = streamPart(reader, index, { offset: 0, bytes: disk.bytes });
-      return { result: { guest: guest.name, pointAt: point.at, disk }, stream: { frames, end } };
-    } catch (error) {
-      giveBack(error);
-      throw error;
-    }
+  async #export(request: Request<"export">, { onProgress }: ControlCall): Promise<ControlOutcome> {
+    const guest = this.#find(request.guest);
+    const { at, disk, ...stream } = await openDiskExport(guest, this.#vault.starts, { ...request, onProgress });
+    return { result: { guest: guest.name, pointAt: at, disk }, stream };
   }
 
   #report(sinceMs: number): readonly ReportRow[] {
@@ -221,11 +249,13 @@ export class VaultControl {
     return name === null ? this.#vault.guests : [this.#find(name)];
   }
 
-  /** Finds a guest by its name, by `SITE:NAME` where several sites have one of that name, or by its uid. */
+  /** Finds a guest by its name, its uid or `NAME@UID`, each with or without `SITE:` before it. */
   #find(wanted: string): VaultGuest {
     const { guests } = this.#vault;
     const found = guests.filter(({ name, record }) =>
-      [name, `${record.site}:${name}`, record.guest.uid].includes(wanted),
+      [name, record.guest.uid, `${name}@${record.guest.uid}`].some((each) =>
+        [each, `${record.site}:${each}`].includes(wanted),
+      ),
     );
     const [guest] = found;
     if (guest === undefined) {
@@ -236,35 +266,48 @@ export class VaultControl {
       );
     }
     if (found.length > 1) {
-      const names = found.map(({ name, record }) => `${record.site}:${name} (${record.guest.uid})`).join(", ");
+      const names = found.map(({ name, record }) => `${record.site}:${name}@${record.guest.uid}`).join(", ");
       throw new VaultRefusal("BadRequest", `several guests are called ${wanted}: say ${names}`);
     }
     return guest;
   }
 }
 
-function listWarnings({ name, damagedPoints, unusualChange }: VaultGuest): readonly string[] {
-  const damage = `points of ${name} are damaged: ${damagedPoints.join(", ")}; \`twinrun vault verify ${name}\` says more`;
-  return [...(damagedPoints.length === 0 ? [] : [damage]), ...(unusualChange === undefined ? [] : [unusualChange])];
+function listDamage({ label, damagedPoints, record }: VaultGuest): readonly string[] {
+  const point = record.start?.run?.point ?? 0;
+  const ofRun = damagedPoints.includes(point) ? `; it was started here from point ${point}` : "";
+  const damage = `points of ${label} are damaged: ${damagedPoints.join(", ")}${ofRun}; \`twinrun vault verify ${label}\` says more`;
+  return damagedPoints.length === 0 ? [] : [damage];
 }
 
-function choosePoint({ name, points }: VaultGuest, { number, atMs }: PointSelector): StoredPoint {
-  const oldest = points.at(-1);
-  if (oldest === undefined) {
-    throw new VaultRefusal("NotFound", `${name} has no recovery point yet`);
+async function chooseSource(
+  guest: VaultGuest,
+  { point, run }: Request<"start" | "startPlan">,
+  warn: (line: string) => void,
+): Promise<StoredPoint | GuestRunRecord> {
+  if (run !== undefined) {
+    return (await findRun(guest, run)).record;
   }
-  const point = points.find((each) =>
-    number === undefined ? Date.parse(each.at) <= (atMs ?? Infinity) : each.number === number,
-  );
-  if (point === undefined) {
-    const what =
-      number === undefined
-        ? `of that time or before; the oldest is of ${oldest.at}`
-        : `${number}; \`twinrun vault points ${name}\` lists all`;
-    throw new VaultRefusal("NotFound", `${name} has no point ${what}`);
-  }
-  return point;
+  return (namesPoint(point) ? undefined : guest.record.start?.run) ?? selectPoint(guest, point, warn);
 }
+
+async function describeRuns(guests: readonly VaultGuest[]): Promise<readonly ListedRun[]> {
+  const lists = guests.map(async (guest) =>
+    (await listRuns(guest)).map(({ record: { point, pointAt, directory }, ...run }) => ({
+      site: guest.record.site,
+      guest: guest.label,
+      ...run,
+      point,
+      pointAt,
+      directory,
+    })),
+  );
+  return (await Promise.all(lists)).flat();
+}
+
+const describeOldRun = ({ site, guest, name, point, usedBytes }: ListedRun): string =>
+  `an earlier run of ${guest} takes ${writeSize(usedBytes)} and holds point ${point}; ` +
+  `to delete it: twinrun vault remove-run ${site}:${guest} --run ${name}`;
 
 type Span = { readonly sinceMs: number; readonly nowMs: number };
 

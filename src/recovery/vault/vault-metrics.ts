@@ -107,7 +107,7 @@ function gaugesOf(
 ): (name: string, help: string) => (guest: VaultGuest, value: number) => void {
   return (name, help) => {
     const family = registry.gauge({ name, help, labelNames: ["site", "guest"] });
-    return ({ record, name: guest }, value) => {
+    return ({ record, label: guest }, value) => {
       family.set(value, { site: record.site, guest });
     };
   };
@@ -116,7 +116,7 @@ function gaugesOf(
 function writeWarnings(guests: readonly VaultGuest[]): string {
   const registry = new MetricsRegistry();
   const gauge = gaugesOf(registry);
-  const damaged = gauge("twinrun_vault_guest_damaged_points", "Kept points that the last verification found damaged.");
+  const damaged = gauge("twinrun_vault_guest_damaged_points", "Kept points that are known to be damaged.");
   const unusual = gauge(
     "twinrun_vault_guest_unusual_change",
     "1 for a day after the guest wrote far more incompressible data than usual.",

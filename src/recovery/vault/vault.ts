@@ -29,6 +29,7 @@ import { VaultMetrics } from "./vault-metrics.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
 import { type VaultHost } from "./server/vault-server.ts";
 import { planRetention } from "../api/retention-policy.ts";
+import { type RefusedSender, RefusedSenders } from "./guests/refused-senders.ts";
 
 const GIB = 1024 ** 3;
 const WARNED_DAYS = 7;
@@ -42,6 +43,7 @@ export class Vault implements VaultHost {
   readonly copies: VaultCopies;
   readonly moves: PlannedMoves;
   readonly metrics: VaultMetrics;
+  readonly refusals = new RefusedSenders(({ site, uid }) => this.#guests.get(`${site}/${uid}`));
   readonly #log: Log;
   readonly #ages: AgeWatch;
   readonly #returns = new ClusterReturns();
@@ -131,12 +133,16 @@ export class Vault implements VaultHost {
       }
       return known;
     }
-    this.#assertNew(site, uid, limits.guestsMax);
-    const creating = VaultGuest.create(this.#optionsOf(key), site, hello);
+    this.#assertBelowLimit(site, limits.guestsMax);
+    // On plain hosts the uid is the guest's name, so sites can share one.
+    const isTaken = [this.#guests, this.#creating, this.#unreadable].some((map) =>
+      [...map.keys()].some((other) => other !== key && other.endsWith(`/${uid}`)),
+    );
+    const creating = VaultGuest.create(this.#optionsOf(key), site, hello, isTaken ? `${site}:${uid}` : undefined);
     this.#creating.set(key, creating);
     try {
       const guest = await creating;
-      this.#guests.set(key, guest);
+      this.#add(key, guest);
       guest.log.info({ uid }, "a new guest");
       return guest;
     } finally {
@@ -192,8 +198,11 @@ export class Vault implements VaultHost {
     this.metrics.receivedBytes.add(bytes, { site: record.site });
   }
 
-  noteRefused({ detail }: VaultRefusal): void {
-    this.metrics.refusals.add(1, { code: detail.code });
+  noteRefused(refusal: VaultRefusal, sender?: RefusedSender): void {
+    this.metrics.refusals.add(1, { code: refusal.detail.code });
+    if (sender !== undefined) {
+      this.refusals.add(sender, refusal);
+    }
   }
 
   readerOf({ service, name }: PeerIdentity): ReaderHost {
@@ -213,6 +222,8 @@ export class Vault implements VaultHost {
     return {
       listGuests: () =>
         this.guests.filter(({ record }) => isOperator || (record.site === name && name in this.#config.sites)),
+      uidOf: ({ record }) => (isOperator ? record.operatorUid : undefined) ?? record.guest.uid,
+      allowsDamage: ({ record }) => !isOperator && record.start?.returnsDamaged === true,
       mayRead: ({ record: { start } }, point) =>
         isOperator || (start?.returning !== undefined && (point === undefined || point === start.returning.number)),
       findReturning: (uid) => (isOperator ? undefined : this.findReturning(name, uid)?.guest),
@@ -267,7 +278,7 @@ export class Vault implements VaultHost {
     }
     const kept = await this.starts.keepStopped(guest);
     const generation = await guest.supersede({ by, reason, run: null });
-    if (kept !== undefined) {
+    if (kept !== undefined && guest.points[0]?.damage === undefined) {
       await rm(kept.directory, { recursive: true, force: true });
     }
     const at = new Date().toISOString();
@@ -276,11 +287,18 @@ export class Vault implements VaultHost {
     return generation;
   }
 
-  #assertNew(site: string, uid: string, guestsMax: number): void {
-    const all = [...this.#guests.values()].map(({ record }) => record);
-    if (all.some(({ guest }) => guest.uid === uid)) {
-      throw new VaultRefusal("NotAllowed", `another site has a guest with the uid ${uid}`);
+  #add(key: string, guest: VaultGuest): void {
+    guest.namesakes = [...this.#guests.values()].filter(
+      ({ name, record }) => name === guest.name && record.site === guest.record.site,
+    );
+    for (const other of guest.namesakes) {
+      other.namesakes = [...other.namesakes, guest];
     }
+    this.#guests.set(key, guest);
+  }
+
+  #assertBelowLimit(site: string, guestsMax: number): void {
+    const all = [...this.#guests.values()].map(({ record }) => record);
     const coming = [...this.#creating.keys()].filter((key) => key.startsWith(`${site}/`));
     if (all.filter((record) => record.site === site).length + coming.length >= guestsMax) {
       const says = `site ${site} has ${guestsMax} guests here, and may have no more: raise sites.${site}.guestsMax in the vault's configuration`;
@@ -290,7 +308,7 @@ export class Vault implements VaultHost {
 
   async #load(key: string): Promise<void> {
     try {
-      this.#guests.set(key, await VaultGuest.load(this.#optionsOf(key)));
+      this.#add(key, await VaultGuest.load(this.#optionsOf(key)));
     } catch (error) {
       const says = `the guest in ${join(this.#config.directory, key)} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
       this.#unreadable.set(key, says);

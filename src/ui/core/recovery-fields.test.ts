@@ -40,6 +40,7 @@ test.each<[Partial<RecoveryFields>, object]>([
 test.each<[Partial<RecoveryFields>, string]>([
   [{ guest: "web" }, "guest"],
   [{ at: "yesterday" }, "at"],
+  [{ at: "2025-11-31T12:00:00Z" }, "at"],
   [{ reason: "" }, "reason"],
   [{ place: "nodes", second: "node-a" }, "second"],
   [{ place: "labels", labels: "rack" }, "labels"],

@@ -1,5 +1,5 @@
 /** The form that brings a guest of another site here. */
-import { AT_PATTERN, AT_SAYS } from "../../api/recover-from.ts";
+import { AT_SAYS, isValidAt } from "../../api/recover-from.ts";
 import { type FieldErrors, validateName } from "./form-fields.ts";
 import { type NewProtectedVm } from "./new-protection.ts";
 import { encodeRecovery, nameRecovered, type RecoveryDeed } from "./new-recovery.ts";
@@ -56,7 +56,7 @@ export function findRecoveryTroubles(fields: RecoveryFields): FieldErrors {
   return {
     ...findProtectionTroubles(pickProtection(fields)),
     guest: isGuest ? undefined : "must be NAMESPACE/NAME, such as shop/web",
-    at: verb === "move" || AT_PATTERN.test(at) ? undefined : `must be ${AT_SAYS}`,
+    at: verb === "move" || isValidAt(at) ? undefined : `must be ${AT_SAYS}`,
     reason: hasReason ? undefined : `must say why the guest is to run here, in ${REASON_LENGTH_MAX} characters at most`,
     namespace: validateName(fields.namespace),
     name: validateName(fields.name),

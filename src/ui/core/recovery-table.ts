@@ -12,11 +12,14 @@ import { type Column } from "../../lib/table.ts";
 import { describeKind } from "../../replication/core/journal/recovery-order.ts";
 import { writeRecoveryPoint } from "./recovery-text.ts";
 import { writeSize } from "../../lib/size.ts";
+import { isDamageNotice } from "../../recovery/core/wire/damage-notice.ts";
 
 type Test = ListedPoint["test"];
 
-const writeTest = (test: Test, nowMs: number): string =>
-  test === undefined ? "<none>" : `${test.passed ? "passed" : "FAILED"} ${writeAgeOf(test.at, nowMs)} ago`;
+function writeTest(test: Test, nowMs: number): string {
+  const failure = isDamageNotice(test) ? "DAMAGED, found" : "FAILED";
+  return test === undefined ? "<none>" : `${test.passed ? "passed" : failure} ${writeAgeOf(test.at, nowMs)} ago`;
+}
 
 export const listPointColumns = (nowMs: number): readonly Column<ListedPoint>[] => [
   { head: "POINT", cell: ({ number }) => String(number) },

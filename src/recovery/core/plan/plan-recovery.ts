@@ -31,7 +31,7 @@ import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { ruleOf } from "../../../cluster/core/pair/placement-input.ts";
 import { type Filling, planFilling, planFillerRemoval } from "./fill-volume.ts";
-import { chooseGuest, choosePoint } from "./point-choice.ts";
+import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
 import { buildMachine, type MadeMachine } from "./recovered-machine.ts";
 import {
   encodeOrigin,
@@ -176,7 +176,7 @@ function planPoint({ observed, identity, request }: Subject, answer: VaultAnswer
   }
   const generation = isTakeover ? started?.generation : undefined;
   const recovery = encodeChoice(identity, request, { ...found, generation });
-  const message = `${request.guest} comes back from recovery point ${recovery.point} of ${recovery.at}`;
+  const message = `${request.guest} comes back from recovery point ${recovery.point} of ${recovery.at}${describeNewerDamage(found.kept, found.point)}`;
   return {
     actions: isMove(request) ? [] : planForgetAsker(observed),
     findings: { recovery, waitsFor: "its volumes", settlesInMs: SOON_MS },

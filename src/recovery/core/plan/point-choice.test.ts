@@ -2,6 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { chooseGuest, choosePoint } from "./point-choice.ts";
 import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { encodeDamageNotice } from "../wire/damage-notice.ts";
 
 const point = (number: number, at: string, passed?: boolean): KeptGuest["points"][number] => ({
   number,
@@ -85,4 +86,19 @@ describe("the point", () => {
     expect(message([point(1, old, false)])).toMatchObject({ message: textWith() });
     expect(message([])).toMatchObject({ message: textWith() });
   });
+});
+
+test.each([
+  ["2025-12-01T09:00:07Z", 2],
+  ["2025-12-01T09:00:07.399Z", 1],
+  ["2025-11-31T12:00:00Z", undefined],
+  ["Latest", 2],
+  ["2025-12-03T00:00Z", 2],
+  ["2025-12-02T09:00:07Z", undefined],
+  ["3", undefined],
+])("at %s selects point %s, where point 3 is damaged", (at, number) => {
+  const damaged = { ...point(3, "2025-12-02T09:00:07.400Z"), test: encodeDamageNotice(old, "disk root") };
+  const points = [damaged, point(2, "2025-12-01T09:00:07.400Z"), point(1, "2025-11-30T09:00:07.400Z")];
+  const choice = choosePoint(kept("1", "north", points), at);
+  expect(choice.tag === "found" ? choice.value.number : undefined).toBe(number);
 });

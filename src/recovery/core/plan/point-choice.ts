@@ -1,5 +1,8 @@
 /** Which guest and which recovery point a ProtectedVM means, of those that the vault has. */
 import { type PointSummary, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { isValidAt } from "../../../api/recover-from.ts";
+import { listUpTo, parseDateTime } from "../../../lib/past-time.ts";
+import { isDamageNotice } from "../wire/damage-notice.ts";
 
 export type VaultChoice<Value> =
   { readonly tag: "found"; readonly value: Value } | { readonly tag: "missing"; readonly message: string };
@@ -39,9 +42,18 @@ export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoi
     return missing(`the vault has no whole recovery point of ${guest.name} yet: wait for the first one`);
   }
   const all = [newest, ...others];
-  const point = findPoint(all, at);
+  if (!isValidAt(at)) {
+    return missing(`spec.recoverFrom.at is "${at}", a day or time that does not exist: correct it`);
+  }
+  const candidates = listCandidates(all, at);
+  const point = candidates.find(({ test }) => !isDamageNotice(test));
   if (point !== undefined) {
     return { tag: "found", value: point };
+  }
+  if (candidates[0] !== undefined) {
+    return missing(
+      `recovery point ${candidates[0].number} of ${guest.name} is damaged: name an intact one in spec.recoverFrom.at`,
+    );
   }
   const oldest = all.at(-1) ?? newest;
   const range = `points ${oldest.number} of ${oldest.at} to ${newest.number} of ${newest.at}`;
@@ -52,12 +64,19 @@ export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoi
   );
 }
 
-/** `points`: the youngest first. */
-function findPoint(points: readonly PointSummary[], at: string): PointSummary | undefined {
+/** Text for the event of a recovery from `chosen`; empty unless newer points are damaged. */
+export function describeNewerDamage({ points }: KeptGuest, chosen: PointSummary): string {
+  const damaged = points.filter(({ number, test }) => number > chosen.number && isDamageNotice(test));
+  return damaged.length === 0 ? "" : `; newer points are damaged: ${damaged.map(({ number }) => number).join(", ")}`;
+}
+
+/** `points`: the youngest first. Damaged ones are included. */
+function listCandidates(points: readonly PointSummary[], at: string): readonly PointSummary[] {
   if (at === "Latest") {
-    return points.find(({ test }) => test === undefined || test.passed || test.isUnknown === true);
+    return points.filter(
+      ({ test }) => test === undefined || test.passed || test.isUnknown === true || isDamageNotice(test),
+    );
   }
-  return /^[0-9]+$/.test(at)
-    ? points.find(({ number }) => number === Number(at))
-    : points.find((point) => Date.parse(point.at) <= Date.parse(at));
+  const atMs = parseDateTime(at);
+  return atMs === undefined ? points.filter(({ number }) => number === Number(at)) : listUpTo(points, atMs);
 }

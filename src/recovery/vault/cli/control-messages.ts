@@ -15,29 +15,29 @@ import type { PlannedMove, TestEvent } from "../guests/guest-history.ts";
 import type { GuestStart } from "../guests/guest-record.ts";
 import type { ObjectiveDay } from "../guests/objective-days.ts";
 import type { ReturnedGuest } from "../guests/planned-moves.ts";
-import type { StoredDisk } from "../store/stored-point.ts";
+import type { StoredDisk, StoredPoint } from "../store/stored-point.ts";
 import type { GuestCopyState } from "../guests/vault-copies.ts";
+import type { StoredRun } from "../guests/guest-runs.ts";
+import type { PointSelector } from "../guests/point-selection.ts";
 
 export const CONTROL_SOCKET = "vault.sock";
 
-/** With neither field the newest point is meant. */
-export type PointSelector = {
-  readonly number?: number | undefined;
-  /** Chooses the newest point at or before this time; milliseconds since 1970. */
-  readonly atMs?: number | undefined;
-};
-
 type Named = { readonly guest: string };
+/** A run by its name, or else a point. If neither is named, the guest's current run is meant if it has one. */
+type Source = Named & { readonly point: PointSelector; readonly run?: string | undefined };
 
 export type ControlRequest =
   | { readonly tag: "status" }
   | { readonly tag: "points"; readonly guest: string | null }
   /** Which guests have points of one instant. */
-  | { readonly tag: "group"; readonly name: string; readonly point: PointSelector }
+  | { readonly tag: "group"; readonly name: string; readonly point: PointSelector; readonly isStart?: boolean }
   | (Named & { readonly tag: "test"; readonly point: PointSelector })
-  | (Named & {
+  /** What a start would do. With `continuesAt`, a current run continues if it lies on a point of that time, or on "any". */
+  | (Source & { readonly tag: "startPlan"; readonly continuesAt?: string | undefined })
+  | { readonly tag: "runs"; readonly guest: string | null }
+  | (Named & { readonly tag: "removeRun"; readonly run: string; readonly by: string })
+  | (Source & {
       readonly tag: "start";
-      readonly point: PointSelector;
       readonly by: string;
       readonly reason: string;
       readonly isForced: boolean;
@@ -52,18 +52,23 @@ export type ControlRequest =
   | (Named & { readonly tag: "move"; readonly by: string; readonly reason: string })
   | (Named & {
       readonly tag: "return";
+      readonly allowsDamage?: boolean | undefined;
       readonly by: string;
       readonly isForced: boolean;
       readonly patienceMs: number;
     })
   | { readonly tag: "verify"; readonly guest: string | null }
   | { readonly tag: "report"; readonly sinceMs: number }
-  | (Named & { readonly tag: "export"; readonly point: PointSelector; readonly disk: string | null });
+  | (Source & { readonly tag: "export"; readonly disk: string | null });
 
 export type VaultGuestStatus = {
   readonly site: string;
   readonly guest: string;
   readonly uid: string;
+  /** `NAME@UID` if a newer guest of the site has the same name. */
+  readonly label?: string | undefined;
+  /** Why the vault refuses its points. */
+  readonly refusal?: string | undefined;
   readonly freshness: Freshness;
   readonly ageSeconds: number;
   readonly objectiveSeconds: number;
@@ -83,10 +88,12 @@ export type VaultGuestStatus = {
 export type GuestPoints = {
   readonly site: string;
   readonly guest: string;
+  readonly label?: string | undefined;
   readonly points: readonly (PointSummary & {
     readonly disks: readonly StoredDisk[];
     /** When it was copied into the S3 store; null: it was not. */
     readonly copiedAt: string | null;
+    readonly damage?: StoredPoint["damage"];
   })[];
 };
 
@@ -118,7 +125,26 @@ export type VerifiedGuest = {
   }[];
 };
 
+export type ListedRun = Omit<StoredRun, "record"> & {
+  readonly site: string;
+  readonly guest: string;
+  readonly point: number;
+  readonly pointAt: string;
+  readonly directory: string;
+};
+
 export type ControlResults = {
+  readonly startPlan: {
+    readonly guest: string;
+    readonly point: number;
+    readonly pointAt: string;
+    /** The run that continues; absent if a new one begins. */
+    readonly run?: string | undefined;
+    /** The current run, if the start replaces it. */
+    readonly leftRun?: string | undefined;
+  };
+  readonly runs: readonly ListedRun[];
+  readonly removeRun: { readonly directory: string };
   readonly group: GroupInstant;
   readonly status: {
     readonly guests: readonly VaultGuestStatus[];
@@ -126,6 +152,8 @@ export type ControlResults = {
     /** The daily growth of all guests whose points were kept for long enough to measure it. */
     readonly growthBytesPerDay: number;
     readonly problems: readonly string[];
+    /** Whether points are damaged, refused or unreadable, or copies fail. */
+    readonly isFailing?: boolean | undefined;
   };
   readonly points: readonly GuestPoints[];
   readonly test: TestEvent;

@@ -2,7 +2,7 @@
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type CopiesReaderConfig } from "../../api/vault-config.ts";
-import { writeLocalTime } from "../../../lib/past-time.ts";
+import { listUpTo, writeLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
 import { CopyFailure } from "../s3/copy-failure.ts";
 import { findGuests, type FoundCopy, type GuestCopies, restoreDisk } from "../s3/copy-reader.ts";
@@ -77,8 +77,12 @@ function find(guests: readonly GuestCopies[], wanted: string): GuestCopies {
 }
 
 function choose({ guest, point }: AskingCommand<CopyVerb>, copies: readonly FoundCopy[]): FoundCopy {
+  const [timed] = listUpTo(
+    copies.map(({ manifest }) => manifest),
+    point.atMs ?? Infinity,
+  );
   const copy = copies.find(({ manifest }) =>
-    point.number === undefined ? Date.parse(manifest.at) <= (point.atMs ?? Infinity) : manifest.number === point.number,
+    point.number === undefined ? manifest === timed : manifest.number === point.number,
   );
   if (copy === undefined) {
     throw new CopyFailure(

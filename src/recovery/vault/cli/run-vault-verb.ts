@@ -3,7 +3,7 @@ import { open, rename, rm, writeFile } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { createInterface } from "node:readline/promises";
 import { writeAge } from "../../../lib/age.ts";
-import { Failure } from "../../../lib/failure.ts";
+import { Failure, messageOf } from "../../../lib/failure.ts";
 import { type Paint } from "../../../lib/colors.ts";
 import { writeLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
@@ -17,6 +17,8 @@ import {
   writePoints,
   writeReportCsv,
   writeReportTable,
+  writeRunTable,
+  writeStartPlan,
   writeStatus,
   writeTest,
   writeVerifiedPoints,
@@ -44,7 +46,7 @@ export function openVerbTerminal(paint: Paint): VerbTerminal {
     paint,
     canAsk: stdin.isTTY,
     print: (text) => void stdout.write(text),
-    say: (line) => void stderr.write(`${line}\n`),
+    say: (line) => void stderr.write(`${oneLine(line)}\n`),
     ask: async (question) => {
       const lines = createInterface({ input: stdin, output: stderr });
       try {
@@ -65,21 +67,21 @@ const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
   status: async (verb) => {
     const result = await ask(verb, { tag: "status" });
     show(verb, result, () => writeStatus(result, Date.now(), verb.terminal.paint));
-    return result.guests.some(({ freshness }) => freshness === "Late") ? 1 : 0;
+    return result.isFailing === true || result.guests.some(({ freshness }) => freshness === "Late") ? 1 : 0;
   },
   points: async (verb) => {
     const { guest, point, switches } = verb.command;
     if (switches.has("group")) {
       const result = await ask(verb, { tag: "group", name: guest, point });
-      show(verb, result, () => [`${result.at}  ${result.guests.map(({ name }) => name).join(", ")}`]);
+      show(verb, result, () => [oneLine(`${result.at}  ${result.guests.map(({ name }) => name).join(", ")}`)]);
       return 0;
     }
     const result = await ask(verb, { tag: "points", guest: guest === "" ? null : guest });
     show(verb, result, () => writePoints(result, Date.now(), verb.terminal.paint));
     return 0;
   },
-  test: (verb) =>
-    forEachGuest(verb, async ({ guest, point }) => {
+  test: async (verb) =>
+    forEachGuest(verb, await listChosen(verb), async ({ guest, point }) => {
       const result = await ask(verb, { tag: "test", guest, point });
       show(verb, result, () => writeTest(result));
       return result.result === "Passed" ? 0 : 1;
@@ -88,6 +90,19 @@ const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
   stop: runStop,
   move: runMove,
   return: runReturn,
+  runs: async (verb) => {
+    const { guest } = verb.command;
+    const result = await ask(verb, { tag: "runs", guest: guest === "" ? null : guest });
+    show(verb, result, () => writeRunTable(result));
+    return 0;
+  },
+  "remove-run": async (verb) => {
+    const { guest, run = "" } = verb.command;
+    await confirm(verb, [`What ${guest} wrote in run ${run} will be deleted. This may be the only copy.`]);
+    const result = await ask(verb, { tag: "removeRun", guest, run, by: nameCaller() });
+    show(verb, result, () => [`${result.directory} was deleted`]);
+    return 0;
+  },
   verify: async (verb) => {
     const { guest } = verb.command;
     const result = await ask(verb, { tag: "verify", guest: guest === "" ? null : guest });
@@ -107,21 +122,40 @@ const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
   },
 };
 
-type Chosen = Pick<Command, "guest" | "point">;
+type Chosen = Pick<Command, "guest" | "point" | "run"> & { readonly continuesAt?: string };
 
-/** Runs `run` for the named guest or, with --group, for each guest of the group in turn. Returns the worst status. */
-async function forEachGuest(verb: Verb, run: (chosen: Chosen) => Promise<number>): Promise<number> {
-  const { guest, point, switches } = verb.command;
+/** The named guest or, with --group, all guests of the group. */
+async function listChosen(verb: Verb): Promise<readonly Chosen[]> {
+  const { tag, guest, point, run, switches } = verb.command;
   if (!switches.has("group")) {
-    return run({ guest, point });
+    return [{ guest, point, run }];
   }
-  const { at, guests } = await ask(verb, { tag: "group", name: guest, point });
+  const { at, guests, skippedCount } = await ask(verb, { tag: "group", name: guest, point, isStart: tag === "start" });
+  if (skippedCount > 0) {
+    verb.terminal.say(`warning: newer points of ${guest} are damaged, and are skipped`);
+  }
   verb.terminal.say(`all guests of ${guest} have a point of ${at}: ${guests.map(({ name }) => name).join(", ")}`);
+  return guests.map(({ site, name, uid }) => ({
+    guest: `${site}:${name}@${uid}`,
+    point: { ...point, atMs: Date.parse(at) },
+    // Repeating the command, with or without --at, must not roll the group back.
+    continuesAt: point.atMs === undefined ? "any" : at,
+  }));
+}
+
+/** Returns the worst status. In a group, an error of one guest does not stop the others. */
+async function forEachGuest(
+  verb: Verb,
+  all: readonly Chosen[],
+  run: (chosen: Chosen) => Promise<number>,
+): Promise<number> {
   const statuses: number[] = [];
-  for (const { name, uid } of guests) {
-    const status = await run({ guest: uid, point: { atMs: Date.parse(at) } }).catch((error: unknown) => {
-      // The others go on all the same, and this one can be tried again with the same time.
-      verb.terminal.say(`${name}: ${error instanceof Error ? error.message : String(error)}`);
+  for (const chosen of all) {
+    const status = await run(chosen).catch((error: unknown) => {
+      if (!verb.command.switches.has("group")) {
+        throw error;
+      }
+      verb.terminal.say(`${chosen.guest}: ${messageOf(error)}`);
       return 1;
     });
     statuses.push(status);
@@ -131,15 +165,26 @@ async function forEachGuest(verb: Verb, run: (chosen: Chosen) => Promise<number>
 
 async function runStart(verb: Verb): Promise<number> {
   const { guest: name, reason, switches } = verb.command;
+  const planned: Chosen[] = [];
+  for (const chosen of await listChosen(verb)) {
+    const plan = await ask(verb, { tag: "startPlan", ...chosen });
+    writeStartPlan(plan).forEach(verb.terminal.say);
+    planned.push({
+      guest: chosen.guest,
+      point: { number: plan.point, allowsDamage: chosen.point.allowsDamage },
+      run: plan.run,
+    });
+  }
   await confirm(verb, [
     `${switches.has("group") ? `All guests of ${name}` : name} will run on this computer, and what they write stays here.`,
     "Its source stands still as soon as it hears of that. Where it cannot hear of it, both may run: make sure that it does not.",
   ]);
   const isForced = switches.has("force-owner");
-  return forEachGuest(verb, async ({ guest, point }) => {
-    const started = await ask(verb, { tag: "start", guest, point, by: nameCaller(), reason, isForced });
+  return forEachGuest(verb, planned, async (chosen) => {
+    const started = await ask(verb, { tag: "start", ...chosen, by: nameCaller(), reason, isForced });
+    const since = chosen.run === undefined ? "" : ", with what it has written here since";
     show(verb, started, () => [
-      `${started.guest} runs here, from the point of ${writeLocalTime(started.pointAt)}`,
+      `${oneLine(started.guest)} runs here, from the point of ${writeLocalTime(started.pointAt)}${since}`,
       ...(started.memory === undefined ? [] : [describeMemory(started.memory)]),
       `its disks and the log of its console are in ${started.directory}`,
       `its console is at ${started.sockets}/console.sock, its display (VNC) at ${started.sockets}/vnc.sock`,
@@ -160,9 +205,9 @@ async function runStop(verb: Verb): Promise<number> {
   ]);
   const request = { tag: "stop", guest, by: nameCaller(), isForced, givesBack, patienceMs: STOP_MS } as const;
   const { guest: name, directory } = await ask(verb, request);
-  const kept =
-    directory === null ? [] : [`its disks stay in ${directory}, and it goes on from there when it is started again`];
-  show(verb, { guest: name, directory }, () => [`${name} does not run here`, ...kept]);
+  const next = givesBack ? "`twinrun vault remove-run` deletes them" : "it goes on from there when it is started again";
+  const kept = directory === null ? [] : [`its disks stay in ${directory}, and ${next}`];
+  show(verb, { guest: name, directory }, () => [`${oneLine(name)} does not run here`, ...kept]);
   return 0;
 }
 
@@ -173,7 +218,7 @@ async function runMove(verb: Verb): Promise<number> {
   ]);
   const moved = await ask(verb, { tag: "move", guest, by: nameCaller(), reason });
   show(verb, moved, () => [
-    `${moved.guest} runs here ${writeAge(moved.durationSeconds * 1_000)} after it stood still at its site, and lacks nothing`,
+    `${oneLine(moved.guest)} runs here ${writeAge(moved.durationSeconds * 1_000)} after it stood still at its site, and lacks nothing`,
     `its disks and the log of its console are in ${moved.directory}`,
     `its console is at ${moved.sockets}/console.sock, its display (VNC) at ${moved.sockets}/vnc.sock`,
   ]);
@@ -187,9 +232,9 @@ async function runReturn(verb: Verb): Promise<number> {
     `${guest} will be ${isForced ? "switched off" : "shut down"} on this computer, and start at its site with all that it has written.`,
   ]);
   const request = { tag: "return", guest, by: nameCaller(), isForced, patienceMs: STOP_MS } as const;
-  const returned = await ask(verb, request);
+  const returned = await ask(verb, { ...request, allowsDamage: switches.has("allow-damaged") });
   show(verb, returned, () => [
-    `${returned.guest} is back at ${returned.site} ${writeAge(returned.durationSeconds * 1_000)} after it ended here`,
+    `${oneLine(returned.guest)} is back at ${returned.site} ${writeAge(returned.durationSeconds * 1_000)} after it ended here`,
     `${writeSize(returned.readBytes)} crossed the line for disks of ${writeSize(returned.diskBytes)}`,
   ]);
   return 0;
@@ -197,8 +242,8 @@ async function runReturn(verb: Verb): Promise<number> {
 
 /** The file stays empty until the disk is whole beside it, so that an export that was killed cannot pass for a disk. */
 async function runExport(verb: Verb): Promise<number> {
-  const { guest, point, disk: wanted, to } = verb.command;
-  const answer = await call(verb, { tag: "export", guest, point, disk: wanted });
+  const { guest, point, run, disk: wanted, to } = verb.command;
+  const answer = await call(verb, { tag: "export", guest, point, run, disk: wanted });
   const { disk, pointAt } = answer.result;
   const part = `${to}.${process.pid}.part`;
   await writeFile(to, "", { flag: "wx", mode: 0o600 }).catch((error: unknown) => {
@@ -251,9 +296,16 @@ export function show(
   result: unknown,
   write: () => readonly string[],
 ): void {
-  const lines = command.output === "json" ? [JSON.stringify(result, undefined, 4)] : write();
+  const lines = command.output === "json" ? [writeJson(result)] : write();
   terminal.print(`${lines.join("\n")}\n`);
 }
+
+/** JSON.stringify leaves the C1 control characters as they are, and terminals interpret them. */
+const writeJson = (value: unknown): string =>
+  JSON.stringify(value, undefined, 4).replaceAll(
+    /[\u007f-\u009f]/g,
+    (sign) => `\\u00${sign.charCodeAt(0).toString(16)}`,
+  );
 
 async function confirm({ command, terminal }: Verb, explains: readonly string[]): Promise<void> {
   explains.forEach(terminal.say);

@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { parseDuration } from "../../../lib/duration.ts";
 import { FlagFailure } from "../../../lib/flag-failure.ts";
 import { parsePastTime } from "../../../lib/past-time.ts";
-import { type PointSelector } from "./control-messages.ts";
+import type { PointSelector } from "../guests/point-selection.ts";
 
 export const VAULT_USAGE = `usage: twinrun vault --config FILE        keep the recovery points that sites send
 
@@ -15,6 +15,8 @@ Ask the vault that runs on this computer:
   twinrun vault stop GUEST                 shut down a guest that runs here
   twinrun vault move GUEST --reason TEXT   bring a guest here that runs at its site, without any loss
   twinrun vault return GUEST               send a guest that ran here back to its site, by what has changed
+  twinrun vault runs [GUEST]               list runs: what guests wrote after each start here
+  twinrun vault remove-run GUEST --run RUN delete an earlier run, such as that of a drill
   twinrun vault verify [GUEST]             read all points and say which are damaged
   twinrun vault export GUEST --to FILE     write a disk of a point as a raw image
   twinrun vault report                     age of points, tests and starts of each guest
@@ -26,14 +28,16 @@ Ask the S3 store that a vault copies points into; no vault need be there:
   --config FILE      the vault's configuration, default /etc/twinrun/vault.yaml
   --at TIME          the newest point up to then: 14:05, "2026-01-31 14:05" or 10m (so long ago); default the newest one
   --point N          the point with this number
+  --run RUN          for start and export: this run in place of the current one
+  --allow-damaged    for test, start, export and return: use a point although it is damaged
   --group            for points, test and start: GUEST is the name of a group, and its guests' points are of one instant
   --disk ID          for export and restore: which disk, where a guest has several
-  --yes              for start, stop, move and return: do not ask
+  --yes              for start, stop, move, return and remove-run: do not ask
   --force-owner      for start: also where the source may still run the guest
   --force            for stop and return: take the guest's power away
   --give-back        for stop: the source may run the guest again
   --since DURATION   for report: default 90d
-  -o FORMAT          for status, points, copies and report: json; for report also csv`;
+  -o FORMAT          for status, points, runs, copies and report: json; for report also csv`;
 
 const TEXT = { type: "string" } as const;
 const SWITCH = { type: "boolean" } as const;
@@ -42,6 +46,7 @@ const OPTIONS = {
   at: TEXT,
   point: TEXT,
   disk: TEXT,
+  run: TEXT,
   reason: TEXT,
   to: TEXT,
   since: TEXT,
@@ -51,6 +56,7 @@ const OPTIONS = {
   "force-owner": SWITCH,
   group: SWITCH,
   "give-back": SWITCH,
+  "allow-damaged": SWITCH,
 } as const;
 type Flag = keyof typeof OPTIONS;
 
@@ -59,16 +65,16 @@ type VerbRule = {
   readonly namesMax: 0 | 1;
   readonly flags: readonly Flag[];
   /** A flag that the verb requires. */
-  readonly needs?: { readonly flag: "reason" | "to"; readonly what: string };
+  readonly needs?: { readonly flag: "reason" | "to" | "run"; readonly what: string };
 };
 const VERBS = {
   status: { namesMin: 0, namesMax: 0, flags: ["output"] },
   points: { namesMin: 0, namesMax: 1, flags: ["output", "at", "group"] },
-  test: { namesMin: 1, namesMax: 1, flags: ["at", "point", "group"] },
+  test: { namesMin: 1, namesMax: 1, flags: ["at", "point", "group", "allow-damaged"] },
   start: {
     namesMin: 1,
     namesMax: 1,
-    flags: ["at", "point", "reason", "yes", "force-owner", "group"],
+    flags: ["at", "point", "reason", "yes", "force-owner", "group", "run", "allow-damaged"],
     needs: { flag: "reason", what: "TEXT, which is kept for the report" },
   },
   stop: { namesMin: 1, namesMax: 1, flags: ["yes", "force", "give-back"] },
@@ -78,12 +84,19 @@ const VERBS = {
     flags: ["reason", "yes"],
     needs: { flag: "reason", what: "TEXT, which is kept for the report" },
   },
-  return: { namesMin: 1, namesMax: 1, flags: ["yes", "force"] },
+  return: { namesMin: 1, namesMax: 1, flags: ["yes", "force", "allow-damaged"] },
+  runs: { namesMin: 0, namesMax: 1, flags: ["output"] },
+  "remove-run": {
+    namesMin: 1,
+    namesMax: 1,
+    flags: ["run", "yes"],
+    needs: { flag: "run", what: "RUN, as `twinrun vault runs` lists it" },
+  },
   verify: { namesMin: 0, namesMax: 1, flags: [] },
   export: {
     namesMin: 1,
     namesMax: 1,
-    flags: ["at", "point", "disk", "to"],
+    flags: ["at", "point", "disk", "to", "run", "allow-damaged"],
     needs: { flag: "to", what: "FILE" },
   },
   report: { namesMin: 0, namesMax: 0, flags: ["since", "output"] },
@@ -109,6 +122,7 @@ export type AskingCommand<Tag extends Verb> = {
   /** The guest's name, or "" if none was given. */
   readonly guest: string;
   readonly point: PointSelector;
+  readonly run?: string | undefined;
   readonly disk: string | null;
   readonly reason: string;
   readonly to: string;
@@ -141,6 +155,7 @@ export function parseVaultCommand(args: readonly string[], nowMs: number): Vault
   const asked = {
     configPath: config,
     guest: names.join(""),
+    run: values.run,
     disk,
     reason,
     to,
@@ -210,14 +225,20 @@ function assertNames(verb: Verb, names: readonly string[]): void {
 function parsePoint(verb: Verb, values: Values, nowMs: number): PointSelector {
   assertPointFlags(verb, values);
   const { at, point } = values;
+  if (values.run !== undefined && [at, point, values.group].some((value) => value !== undefined)) {
+    throw new FlagFailure("--run selects the disks of one guest: leave out --at, --point and --group");
+  }
   const atMs = at === undefined ? undefined : parsePastTime(at, nowMs);
   if (at !== undefined && atMs === undefined) {
-    throw new FlagFailure(`--at must be a moment of the past such as 14:05, "2026-01-31 14:05" or 10m, not ${at}`);
+    throw new FlagFailure(
+      `--at must be a moment of the past such as 14:05, "2026-01-31 14:05" or 10m, not ${at}; ` +
+        "the day must exist, and a time that daylight saving time repeats needs its UTC offset, such as +01:00",
+    );
   }
   if (point !== undefined && !/^[0-9]{1,15}$/.test(point)) {
     throw new FlagFailure(`--point must be the number of a point, not ${point}`);
   }
-  return { atMs, number: point === undefined ? undefined : Number(point) };
+  return { atMs, number: point === undefined ? undefined : Number(point), allowsDamage: values["allow-damaged"] };
 }
 
 function assertPointFlags(verb: Verb, { at, point, group = false }: Values): void {

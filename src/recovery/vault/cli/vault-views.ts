@@ -6,7 +6,7 @@ import { writeLocalTime } from "../../../lib/past-time.ts";
 import { writeSize } from "../../../lib/size.ts";
 import { type Column, oneLine, writeTable } from "../../../lib/table.ts";
 import { describeKind } from "../../../replication/core/journal/recovery-order.ts";
-import type { ControlResults, VaultGuestStatus, ReportRow, VerifiedGuest } from "./control-messages.ts";
+import type { ControlResults, ListedRun, VaultGuestStatus, ReportRow, VerifiedGuest } from "./control-messages.ts";
 import type { CopyManifest } from "../s3/copy-manifest.ts";
 import type { TestEvent } from "../guests/guest-history.ts";
 
@@ -48,7 +48,7 @@ export function writeStatus(
 ): readonly string[] {
   const columns: readonly Column<VaultGuestStatus>[] = [
     { head: "SITE", cell: ({ site }) => site },
-    { head: "GUEST", cell: ({ guest }) => guest },
+    { head: "GUEST", cell: ({ guest, label = guest }) => label },
     {
       head: "NEWEST POINT",
       cell: ({ ageSeconds, pointsCount }) => (pointsCount === 0 ? "none yet" : `${seconds(ageSeconds)} ago`),
@@ -59,8 +59,10 @@ export function writeStatus(
     { head: "SIZE", cell: ({ usedBytes }) => writeSize(usedBytes) },
     {
       head: "SOURCE",
-      cell: ({ isConnected, heardAt, sourceAheadMs }) =>
-        `${isConnected ? "connected" : `silent for ${writeAge(nowMs - Date.parse(heardAt))}`}${writeSkew(sourceAheadMs)}`,
+      cell: ({ isConnected, heardAt, sourceAheadMs, refusal }) => {
+        const state = isConnected ? "connected" : `silent for ${writeAge(nowMs - Date.parse(heardAt))}`;
+        return `${refusal === undefined ? state : "refused"}${writeSkew(sourceAheadMs)}`;
+      },
     },
     {
       head: "LAST TEST",
@@ -92,7 +94,11 @@ const listCopyProblems = (guests: readonly VaultGuestStatus[]): readonly string[
     copy === null || copy.problem === null ? [] : [oneLine(`points of ${guest} are not copied: ${copy.problem}`)],
   );
 
-type PointRow = { readonly guest: string; readonly point: ControlResults["points"][number]["points"][number] };
+type PointRow = {
+  readonly guest: string;
+  readonly time: string;
+  readonly point: ControlResults["points"][number]["points"][number];
+};
 
 const copiedColumn: Column<PointRow> = {
   head: "COPIED",
@@ -100,11 +106,13 @@ const copiedColumn: Column<PointRow> = {
 };
 
 export function writePoints(guests: ControlResults["points"], nowMs: number, paint: Paint): readonly string[] {
-  const rows = guests.flatMap(({ guest, points }) => points.map((point) => ({ guest, point })));
+  const rows = guests.flatMap(({ guest, label = guest, points }) =>
+    points.map((point) => ({ guest: label, point, time: writeLocalTime(point.at, points) })),
+  );
   const columns: readonly Column<PointRow>[] = [
     { head: "GUEST", cell: ({ guest }) => guest },
     { head: "POINT", cell: ({ point }) => String(point.number) },
-    { head: "AT", cell: ({ point }) => writeLocalTime(point.at) },
+    { head: "AT", cell: ({ time }) => time },
     { head: "AGE", cell: ({ point }) => writeAge(nowMs - Date.parse(point.at)) },
     { head: "KIND", cell: ({ point }) => describeKind(point.kind, point.hasMemory) },
     { head: "GROUP", cell: ({ point }) => point.group?.name ?? "-" },
@@ -116,21 +124,54 @@ export function writePoints(guests: ControlResults["points"], nowMs: number, pai
     ...(rows.some(({ point }) => point.copiedAt !== null) ? [copiedColumn] : []),
     {
       head: "TEST",
-      cell: ({ point: { test } }) =>
-        test === undefined ? "-" : `${test.passed ? "passed" : "not passed"}: ${test.message}`,
+      cell: ({ point: { test, damage } }) => {
+        const tested = test === undefined ? "-" : `${test.passed ? "passed" : "not passed"}: ${test.message}`;
+        return damage === undefined ? tested : `damaged: ${damage.problem}`;
+      },
       paint: ({ point: { test } }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
     },
   ];
   return rows.length === 0 ? ["there is no recovery point yet"] : writeTable(columns, rows, { paint });
 }
 
+export function writeRunTable(runs: readonly ListedRun[]): readonly string[] {
+  const columns: readonly Column<ListedRun>[] = [
+    { head: "SITE", cell: ({ site }) => site },
+    { head: "GUEST", cell: ({ guest }) => guest },
+    { head: "RUN", cell: ({ name }) => name },
+    { head: "STATE", cell: ({ isCurrent }) => (isCurrent ? "current" : "earlier") },
+    { head: "POINT", cell: ({ point }) => String(point) },
+    { head: "LAST WRITE", cell: ({ writtenAt }) => writeLocalTime(writtenAt) },
+    { head: "SIZE", cell: ({ usedBytes }) => writeSize(usedBytes) },
+  ];
+  return runs.length === 0 ? ["there are no runs"] : writeTable(columns, runs);
+}
+
+export function writeStartPlan({
+  guest,
+  point,
+  pointAt,
+  run,
+  leftRun,
+}: ControlResults["startPlan"]): readonly string[] {
+  const base = `point ${point} of ${writeLocalTime(pointAt)}`;
+  const start =
+    run === undefined ? `${guest} starts from ${base}.` : `${guest} continues run ${run}, which began at ${base}.`;
+  return leftRun === undefined
+    ? [start]
+    : [
+        start,
+        `It will lack what it wrote here in run ${leftRun}. That run stays available to start and export with --run.`,
+      ];
+}
+
 type CopyRow = CopyManifest & { readonly pointsCount?: number };
 
-const copyColumns = (nowMs: number): readonly Column<CopyRow>[] => [
+const copyColumns = (nowMs: number, listed: readonly CopyRow[] = []): readonly Column<CopyRow>[] => [
   { head: "SITE", cell: ({ site }) => site },
   { head: "GUEST", cell: ({ guest }) => guest.name },
   { head: "POINT", cell: ({ number }) => String(number) },
-  { head: "AT", cell: ({ at }) => writeLocalTime(at) },
+  { head: "AT", cell: ({ at }) => writeLocalTime(at, listed) },
   { head: "AGE", cell: ({ at }) => writeAge(nowMs - Date.parse(at)) },
   { head: "LOCKED UNTIL", cell: ({ lockedUntil }) => writeLocalTime(lockedUntil) },
 ];
@@ -147,7 +188,7 @@ export function writeCopiedGuests(rows: readonly CopyRow[], nowMs: number): read
 export const writeCopiedPoints = (points: readonly CopyManifest[], nowMs: number): readonly string[] =>
   writeTable(
     [
-      ...copyColumns(nowMs),
+      ...copyColumns(nowMs, points),
       { head: "KIND", cell: ({ kind }) => kind },
       {
         head: "DISKS",
@@ -164,14 +205,14 @@ export function writeVerifiedPoints({ guest, readBytes, badPoints }: VerifiedGue
       copy === null
         ? ""
         : `; the S3 store has ${what}: twinrun vault restore ${guest} --point ${copy.number} --to DIRECTORY`;
-    return `\n  point ${number}: ${oneLine(problem)}${says}`;
+    return `\n  point ${number}: ${oneLine(problem + says)}`;
   });
-  return `${guest}: ${writeSize(readBytes)} read, ${bad.length === 0 ? "all points are good" : `damaged:${bad.join("")}`}`;
+  return `${oneLine(guest)}: ${writeSize(readBytes)} read, ${bad.length === 0 ? "all points are good" : `damaged:${bad.join("")}`}`;
 }
 
 export const writeTest = ({ result, message, durationSeconds, evidence, pointAt }: TestEvent): readonly string[] => [
   `${result.toLowerCase()} after ${durationSeconds} s, from the point of ${writeLocalTime(pointAt)}: ${oneLine(message)}`,
-  `the console's last lines and a screenshot are in ${evidence}`,
+  `the console's last lines and a screenshot are in ${oneLine(evidence)}`,
 ];
 
 export function writeReportTable(rows: readonly ReportRow[], paint: Paint): readonly string[] {

@@ -133,12 +133,14 @@ export class ClusterReturns {
   }
 
   async #takeStep(guest: VaultGuest, open: ClusterReturn): Promise<void> {
-    const offered = guest.record.start?.returning;
+    const offered = findIntactOffer(guest);
     // A site that is not there gets no point offered, so that it can still be given the guest back as it was.
     if (!isSiteAsking(guest) || (offered !== undefined && open.arrivedPoint !== offered.number)) {
       return;
     }
-    const newer = guest.points.filter(({ number }) => number > (offered?.number ?? open.afterPoint));
+    const newer = guest.points.filter(
+      ({ number, damage }) => damage === undefined && number > (offered?.number ?? open.afterPoint),
+    );
     const isMuchLeft = newer.reduce((sum, { bytes }) => sum + bytes, 0) > LEFT_BYTES_MAX;
     if (offered === undefined || (isMuchLeft && open.roundsCount < ROUNDS_MAX)) {
       return offerAhead(guest, open, newer[0]);
@@ -218,6 +220,9 @@ export class ClusterReturns {
     if (phase === "Sending" || phase === "Stopping") {
       return undefined;
     }
+    if (phase === "Finishing" && findIntactOffer(guest) === undefined) {
+      return "the guest's last point is damaged on the vault's disk: call the return off, and start it again";
+    }
     if (this.#isResting(own)) {
       return (
         `the guest's last point has not come, so it runs on for ${writeAge(MOVE_MS_MAX)} before it is stopped again: ` +
@@ -248,6 +253,12 @@ const NEVER_BEGUN = {
 function isOvertaken(record: GuestRecord, uid: string): boolean {
   const own = findClusterReturn(record, uid);
   return own !== undefined && own.end === undefined && findOpenReturn(record) !== own;
+}
+
+/** The site cannot read a damaged point, so the next intact one is offered in its place. */
+function findIntactOffer({ record, damagedPoints }: VaultGuest): GuestReturn | undefined {
+  const offered = record.start?.returning;
+  return offered !== undefined && damagedPoints.includes(offered.number) ? undefined : offered;
 }
 
 const isSiteAsking = ({ takesBackAtMs }: VaultGuest): boolean => Date.now() - takesBackAtMs <= TAKES_BACK_MS;

@@ -1,43 +1,79 @@
 /** Which points of a group's guests belong together: pure. */
 import { type StoredPoint } from "../store/stored-point.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { listUpTo } from "../../../lib/past-time.ts";
 
-type NamedGuest = { readonly name: string; readonly uid: string };
+type NamedGuest = { readonly name: string; readonly uid: string; readonly site: string };
 type GroupGuest = NamedGuest & {
-  readonly site: string;
-  readonly points: readonly Pick<StoredPoint, "at" | "group">[];
+  readonly points: readonly Pick<StoredPoint, "at" | "group" | "damage">[];
+  /** For a start: the time of the point on which the guest's current run lies. */
+  readonly runAt?: string | undefined;
 };
 
-export type GroupInstant = { readonly at: string; readonly guests: readonly NamedGuest[] };
+export type GroupInstant = {
+  readonly at: string;
+  readonly guests: readonly NamedGuest[];
+  /** How many newer instants were skipped because a point of theirs is damaged. */
+  readonly skippedCount: number;
+};
 
 /**
- * The newest instant, up to `atMs`, of which all guests of the group have a point. Throws a {@link VaultRefusal} when there is none.
+ * The newest instant, up to `atMs`, of which all guests of the group have an intact point. Without a time, an instant from which a
+ * guest was already started comes first. Throws a {@link VaultRefusal} when there is none.
  */
-export function chooseGroupInstant(guests: readonly GroupGuest[], name: string, atMs = Infinity): GroupInstant {
+export function chooseGroupInstant(
+  guests: readonly GroupGuest[],
+  name: string,
+  atMs = Infinity,
+  allowsDamage = false,
+): GroupInstant {
   const found = listInstants(guests, name).filter(({ at }) => Date.parse(at) <= atMs);
   const whole = found.filter((instant) => instant.guests.length === instant.size);
-  const [newest] = whole.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at));
-  if (newest === undefined) {
-    const says =
-      found.length > 0
-        ? `no instant is kept of all guests of ${name}: take them one by one`
-        : `there is no group ${name} with points of that time; ${sayGroups(guests)}`;
-    throw new VaultRefusal("NotFound", says);
+  const sorted = listUpTo(
+    whole.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at)),
+    atMs,
+  );
+  const started = atMs === Infinity ? sorted.find(({ isStarted }) => isStarted) : undefined;
+  const chosen = started ?? sorted.find(({ isDamaged, isStarted }) => allowsDamage || isStarted || !isDamaged);
+  if (chosen !== undefined) {
+    return { at: chosen.at, guests: chosen.guests, skippedCount: chosen === started ? 0 : sorted.indexOf(chosen) };
   }
-  return { at: newest.at, guests: newest.guests };
+  if (sorted.length > 0) {
+    const says = `the points of ${name} of that time are damaged: choose another time, or add --allow-damaged`;
+    throw new VaultRefusal("NotFound", says).withSubcode("PointDamaged");
+  }
+  const says =
+    found.length > 0
+      ? `no instant is kept of all guests of ${name}: take them one by one`
+      : `there is no group ${name} with points of that time; ${sayGroups(guests)}`;
+  throw new VaultRefusal("NotFound", says);
 }
 
-type KeptInstant = { readonly at: string; readonly size: number; readonly guests: NamedGuest[] };
+type KeptInstant = {
+  readonly at: string;
+  readonly size: number;
+  readonly guests: NamedGuest[];
+  isDamaged: boolean;
+  isStarted: boolean;
+};
 
 function listInstants(all: readonly GroupGuest[], wanted: string): readonly KeptInstant[] {
   const found = new Map<string, KeptInstant>();
-  for (const { name, uid, site, points } of all) {
-    for (const { at, group } of points.filter((point) => point.group?.name === wanted)) {
+  for (const { name, uid, site, points, runAt } of all) {
+    for (const { at, group, damage } of points.filter(
+      ({ group }) => group !== undefined && [group.name, `${site}:${group.name}`].includes(wanted),
+    )) {
       const key = `${at} ${site}`; // Another site may have a group of the same name.
-      const instant = found.get(key) ?? { at, size: group?.size ?? 0, guests: [] };
-      instant.guests.push({ name, uid });
+      const instant = found.get(key) ?? { at, size: group?.size ?? 0, guests: [], isDamaged: false, isStarted: false };
+      instant.guests.push({ name, uid, site });
+      instant.isDamaged ||= damage !== undefined;
+      instant.isStarted ||= at === runAt;
       found.set(key, instant);
     }
+  }
+  const sites = new Set([...found.values()].flatMap(({ guests }) => guests.map(({ site }) => `${site}:${wanted}`)));
+  if (sites.size > 1) {
+    throw new VaultRefusal("BadRequest", `several sites have a group ${wanted}: use ${[...sites].join(" or ")}`);
   }
   return [...found.values()];
 }

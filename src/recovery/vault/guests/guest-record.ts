@@ -15,6 +15,7 @@ import { writeDurably } from "../store/durable-files.ts";
 import { type DiskFile } from "../store/guest-store.ts";
 import { type StoredDisk } from "../store/stored-point.ts";
 import { type ChangeRecord } from "./unusual-change.ts";
+import { type ChainDamage } from "../store/verification.ts";
 
 /** The guest runs where the vault is, or wherever its points were read: its source is superseded. */
 export type GuestStart = {
@@ -31,6 +32,15 @@ export type GuestStart = {
   readonly returning?: GuestReturn | undefined;
   /** A return was called off by another start, so the disks at the guest's site may hold a part of a point. */
   readonly wasReturning?: boolean | undefined;
+  /** The user has agreed that the guest returns with damaged data. */
+  readonly returnsDamaged?: boolean | undefined;
+};
+
+export type DamageMark = ChainDamage & {
+  /** When it was found; ISO 8601. */
+  readonly at: string;
+  /** The data came from a damaged point of another chain, so no hash of this chain shows it. */
+  readonly isCopied?: boolean | undefined;
 };
 
 /** The point to which the guest's own site brings its disks when the guest returns. */
@@ -112,6 +122,9 @@ export type GuestRecord = {
   readonly testEveryDays?: number | undefined;
   /** When the points were last verified, and the numbers of the damaged ones. */
   readonly verified?: { readonly at: string; readonly badPoints: readonly number[] } | undefined;
+  readonly damage?: readonly DamageMark[] | undefined;
+  /** Replaces the uid for operators, who see all sites. Set if another site had a guest with this uid first. */
+  readonly operatorUid?: string | undefined;
   /** The next courier is to send whole disks into new chains of layers. */
   readonly needsWholeCopy?: boolean | undefined;
   readonly changes?: ChangeRecord | undefined;

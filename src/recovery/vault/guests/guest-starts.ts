@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestNetwork, type VaultConfig } from "../../api/vault-config.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { type GuestRecord, type GuestRunRecord, hasBegunReturn } from "./guest-record.ts";
@@ -15,10 +16,13 @@ import { listMachineArguments } from "../machine/machine-arguments.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { runDirectoryOf } from "./guest-runs.ts";
+import { checkPoint } from "./point-check.ts";
 
 export type StartRequest = {
-  /** The point to start from. If undefined, the disks of the last run here are used, or else the newest point. */
-  readonly point: StoredPoint | undefined;
+  /** The point on which a new run begins, or the run that continues. */
+  readonly from: StoredPoint | GuestRunRecord;
+  readonly onProgress?: ((line: string) => void) | undefined;
   readonly by: string;
   readonly reason: string;
   /** Start even if the source may still run the guest. */
@@ -43,12 +47,16 @@ type PlannedRun = Pick<ResumeOptions, "plan" | "launch"> & { readonly networks: 
 
 /** A source that was heard from within this time may still run the guest. */
 const SOURCE_LIVES_MS = 60_000;
+/** How long a start waits for the check of its point. Reading large disks takes hours, which a recovery cannot wait for. */
+const CHECK_WAIT_MS = 5_000;
 const CONSOLE_FILE = "console.log";
 
 export class GuestStarts {
   readonly #config: () => VaultConfig;
   readonly #runs = new Map<VaultGuest, GuestRun>();
-  readonly #starting = new Set<VaultGuest>();
+  /** The directories of the runs that are being exported, once for each export. */
+  readonly #exported: string[] = [];
+  readonly #checks = new Map<VaultGuest, { readonly end: AbortController; readonly done: Promise<void> }>();
   readonly #log: Log;
 
   constructor(config: () => VaultConfig, log: Log) {
@@ -75,13 +83,15 @@ export class GuestStarts {
   /** Starts the guest here. Throws a {@link VaultRefusal} that names the remedy; the source may then go on. */
   async start(guest: VaultGuest, request: StartRequest): Promise<StartedRun> {
     this.#assertStartable(guest, request);
-    this.#starting.add(guest);
+    guest.isChangingRun = true;
     let run: GuestRunRecord | undefined;
     try {
-      const chosen = await this.#chooseDisks(guest, request.point);
+      const { from } = request;
+      const chosen = "directory" in from ? await this.#reopenRun(guest, from) : await this.#createRun(guest, from);
       run = chosen;
       const { by, reason, isPlanned } = request;
-      const gone = await this.#goOn(guest, chosen);
+      await this.#check(guest, chosen, request);
+      const gone = "directory" in from ? undefined : await this.#goOn(guest, chosen);
       const noteStart = async (): Promise<void> => {
         const generation = await guest.supersede({ by, reason, run: chosen, isPlanned });
         if (isPlanned !== true) {
@@ -97,15 +107,86 @@ export class GuestStarts {
       this.#runs.set(guest, started);
       return { ...chosen, memory: gone?.whyNot };
     } catch (error) {
-      if (run !== undefined && guest.record.start?.run?.directory === run.directory) {
-        await this.#noteOff(guest);
-      } else if (run !== undefined) {
-        // The guest never ran on these overlays, and they keep their point from being merged.
-        await rm(run.directory, { recursive: true, force: true });
+      if (run !== undefined) {
+        await this.#undoStart(guest, run, request);
       }
       throw error;
     } finally {
-      this.#starting.delete(guest);
+      guest.isChangingRun = false;
+    }
+  }
+
+  async #undoStart(guest: VaultGuest, run: GuestRunRecord, { from }: StartRequest): Promise<void> {
+    await this.#endCheck(guest);
+    if (guest.record.start?.run?.directory === run.directory) {
+      await this.#noteOff(guest);
+    } else if (!("directory" in from)) {
+      // The guest never ran on these overlays, and they keep their point from expiring.
+      await rm(run.directory, { recursive: true, force: true });
+    }
+  }
+
+  /** Damage that is found after {@link CHECK_WAIT_MS} shows in `status`, and the guest keeps running. */
+  async #check(guest: VaultGuest, { point }: GuestRunRecord, { isPlanned, onProgress }: StartRequest): Promise<void> {
+    await this.#endCheck(guest);
+    // A move has checked its disks before the guest stopped, and the user was warned of known damage.
+    if (isPlanned === true || guest.damagedPoints.includes(point)) {
+      return;
+    }
+    const end = new AbortController();
+    const checked = checkPoint(guest, point, end.signal);
+    const done = checked.catch((error: unknown) => {
+      if (!end.signal.aborted) {
+        guest.log.error({ error, point }, "the check of the started point failed");
+      }
+    });
+    this.#checks.set(guest, { end, done });
+    if (!(await Promise.race([checked.then(() => true), sleep(CHECK_WAIT_MS, false, { ref: false })]))) {
+      onProgress?.(
+        `point ${point} is still being checked while ${guest.name} starts; \`twinrun vault status\` reports any damage`,
+      );
+    }
+  }
+
+  async #endCheck(guest: VaultGuest): Promise<void> {
+    const check = this.#checks.get(guest);
+    this.#checks.delete(guest);
+    check?.end.abort();
+    await check?.done;
+  }
+
+  /** Prevents the start and the removal of a run until the returned function is called. Throws if it may be written to. */
+  lockForReading(guest: VaultGuest, { directory }: GuestRunRecord): () => void {
+    if (guest.isChangingRun || (this.#runs.has(guest) && guest.record.start?.run?.directory === directory)) {
+      throw new VaultRefusal(
+        "NotAllowed",
+        `${guest.name} is running here, or another command is using its runs: stop it, or wait`,
+      );
+    }
+    this.#exported.push(directory);
+    return () => {
+      this.#exported.splice(this.#exported.indexOf(directory), 1);
+    };
+  }
+
+  /** Deletes an earlier run, so that its point can expire. */
+  async removeRun(guest: VaultGuest, run: GuestRunRecord): Promise<void> {
+    this.#assertNotExported(run);
+    if (guest.isChangingRun || guest.record.start?.run?.directory === run.directory) {
+      const says = `${guest.name} still uses this run: return the guest, or end the run with stop --give-back`;
+      throw new VaultRefusal("NotAllowed", says).withSubcode("CurrentRun");
+    }
+    guest.isChangingRun = true;
+    try {
+      await rm(run.directory, { recursive: true, force: true });
+    } finally {
+      guest.isChangingRun = false;
+    }
+  }
+
+  #assertNotExported({ directory }: GuestRunRecord): void {
+    if (this.#exported.includes(directory)) {
+      throw new VaultRefusal("NotAllowed", `${directory} is being exported: wait for the export to finish`);
     }
   }
 
@@ -142,28 +223,28 @@ export class GuestStarts {
       return run;
     }
     this.#assertStartable(guest, { isForced: true });
-    this.#starting.add(guest); // A guest that ran meanwhile would change the files that are read.
+    guest.isChangingRun = true; // A guest that ran meanwhile would change the files that are read.
     try {
       const { point: base, disks, cuts = [] } = run;
       const { id } = await guest.keepRun({ base, files: [...cuts, disks] });
       await guest.change((record) => changeRun(record, (known) => ({ ...known, keptAs: id })));
       return run;
     } finally {
-      this.#starting.delete(guest);
+      guest.isChangingRun = false;
     }
   }
 
-  /** Builds the guest's machine from its newest point, and takes it down before it runs. Throws why it cannot be built. */
-  async rehearse(guest: VaultGuest): Promise<void> {
+  /** Builds the guest's machine from a point, and takes it down before it runs. Throws why it cannot be built. */
+  async rehearse(guest: VaultGuest, point: StoredPoint): Promise<void> {
     this.#assertStartable(guest, { isForced: true });
-    this.#starting.add(guest);
+    guest.isChangingRun = true;
     try {
-      const run = await this.#chooseDisks(guest, guest.points[0]);
+      const run = await this.#createRun(guest, point);
       await GuestRun.rehearse(this.#optionsOf(guest, run)).finally(() =>
         rm(run.directory, { recursive: true, force: true }),
       );
     } finally {
-      this.#starting.delete(guest);
+      guest.isChangingRun = false;
     }
   }
 
@@ -197,6 +278,7 @@ export class GuestStarts {
 
   /** Detaches from the guests, which keep running. */
   async close(): Promise<void> {
+    await Promise.all([...this.#checks.keys()].map((guest) => this.#endCheck(guest)));
     await Promise.all([...this.#runs.values()].map((run) => run.detach()));
   }
 
@@ -205,7 +287,7 @@ export class GuestStarts {
     const refuse = (says: string): never => {
       throw new VaultRefusal("NotAllowed", says);
     };
-    if (this.#runs.has(guest) || this.#starting.has(guest)) {
+    if (this.#runs.has(guest) || guest.isChangingRun) {
       refuse(`${guest.name} runs here already: stop it first`);
     }
     if (isForced) {
@@ -225,26 +307,23 @@ export class GuestStarts {
     }
   }
 
-  async #chooseDisks(guest: VaultGuest, wanted: StoredPoint | undefined): Promise<GuestRunRecord> {
-    const before = guest.record.start?.run;
-    if (wanted === undefined && before !== undefined && before !== null) {
-      return { ...before, isWanted: true, keptAs: undefined };
-    }
-    const point = wanted ?? guest.points[0];
-    if (point === undefined) {
-      throw new VaultRefusal("NotFound", `${guest.name} has no recovery point yet`);
-    }
-    const directory = join(guest.directory, "runs", new Date().toISOString().replaceAll(/[:.]/g, "-"));
+  async #reopenRun(guest: VaultGuest, run: GuestRunRecord): Promise<GuestRunRecord> {
+    this.#assertNotExported(run);
+    await guest.store.use((store) => store.prepareOverlays(run.point));
+    return { ...run, isWanted: true, keptAs: undefined };
+  }
+
+  async #createRun(guest: VaultGuest, point: StoredPoint): Promise<GuestRunRecord> {
+    const directory = runDirectoryOf(guest.directory, new Date().toISOString().replaceAll(/[:.]/g, "-"));
     const overlays = await guest.store.use((store) => store.makeOverlays(point.number, directory));
     const disks = overlays.map(({ id, path }) => ({ id, path }));
     return { point: point.number, pointAt: point.at, directory, disks, isWanted: true };
   }
 
-  /** Undefined where there is nothing to go on from: the point has no memory, or the guest has run on its disks already. */
+  /** Undefined if the point has no memory. */
   async #goOn(guest: VaultGuest, run: GuestRunRecord): Promise<ResumeResult | undefined> {
     const point = guest.points.find(({ number }) => number === run.point);
-    const hasRun = guest.record.start?.run?.directory === run.directory;
-    if (hasRun || point === undefined || guest.memory.find(point.id) === undefined) {
+    if (point === undefined || guest.memory.find(point.id) === undefined) {
       return undefined;
     }
     const { plan, networks, launch } = await this.#planRun(guest, run);

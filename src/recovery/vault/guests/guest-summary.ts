@@ -28,11 +28,12 @@ export function describeKeptGuest({ record, points }: Guest, pointsMax: number, 
   };
 }
 
-/** The newest point, the one of a return and the locked ones come first, so that no flood of later points hides them. */
+/** The newest point, that of a return, the newest intact one and the locked ones come first, so that no flood hides them. */
 function choosePoints({ record, points }: Guest, pointsMax: number): readonly StoredPoint[] {
   const offered = points.filter(({ number }) => number === record.start?.returning?.number);
   const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
-  const chosen = [...new Set([...points.slice(0, 1), ...offered, ...locked, ...points])].slice(0, pointsMax);
+  const intact = points.filter(({ damage }) => damage === undefined).slice(0, 1);
+  const chosen = [...new Set([...points.slice(0, 1), ...offered, ...intact, ...locked, ...points])].slice(0, pointsMax);
   return chosen.toSorted((one, other) => other.number - one.number);
 }
 

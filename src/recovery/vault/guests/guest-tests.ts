@@ -89,16 +89,16 @@ export class GuestTests {
       const lastTestMs = history.lastTest === undefined ? undefined : Date.parse(history.lastTest.at);
       const before = { lastTestMs, firstHeardMs: Date.parse(record.firstHeardAt) };
       const schedule = grantTestWish({ ...config().tests, timeZone: config().timeZone }, record.testEveryDays);
-      return points.length > 0 && isTestDue(schedule, before, Date.now());
+      return points.some(isIntact) && isTestDue(schedule, before, Date.now());
     });
-    const [newest] = due?.points ?? [];
+    const newest = due?.points.find(isIntact);
     if (this.#isScheduled || due === undefined || newest === undefined) {
       return;
     }
     this.#isScheduled = true;
     try {
       await this.test(due, newest, () => undefined);
-      const withMemory = due.points.find(({ id }) => due.memory.find(id) !== undefined);
+      const withMemory = due.points.filter(isIntact).find(({ id }) => due.memory.find(id) !== undefined);
       if (withMemory !== undefined && withMemory.number !== newest.number) {
         await this.test(due, withMemory, () => undefined);
       }
@@ -125,7 +125,9 @@ export class GuestTests {
     onProgress: OnProgress,
     signal: AbortSignal,
   ): Promise<TestEvent> {
-    const points = guest.points.filter(({ number }) => number <= newest.number);
+    const points = guest.points.filter(
+      (point) => point.number === newest.number || (point.number < newest.number && isIntact(point)),
+    );
     const outcomes = new Map<number, TestOutcome>(
       points.flatMap(({ number, test }) => (test?.passed === true ? [[number, "Passed"] as const] : [])),
     );
@@ -255,5 +257,7 @@ const addMemory = (report: BootReport, whyNot: string): BootReport => ({
   ...report,
   message: `${report.message}; it boots, and does not go on from its memory: ${whyNot}`,
 });
+
+const isIntact = ({ damage }: StoredPoint): boolean => damage === undefined;
 
 const homeOf = ({ directory }: VaultGuest): string => join(directory, "test");

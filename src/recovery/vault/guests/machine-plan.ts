@@ -31,8 +31,18 @@ const FIRMWARE = [
   { code: "/usr/share/edk2/x64/OVMF_CODE.4m.fd", variables: "/usr/share/edk2/x64/OVMF_VARS.4m.fd" },
 ] as const;
 
-export const configOf = ({ sites }: VaultConfig, { record, name }: VaultGuest): RecoveredGuestConfig | undefined =>
-  sites[record.site]?.guests[name];
+/** An entry for `NAME@UID` replaces the one for the name. */
+export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGuestConfig | undefined {
+  const { record, name, namesakes } = guest;
+  const guests = sites[record.site]?.guests ?? {};
+  const named = guests[name];
+  // `isWatched: false` for a guest that is gone must not hide its successor.
+  const isSuccessor = namesakes.length > 0 && namesakes.every(({ heardAtMs }) => heardAtMs <= guest.heardAtMs);
+  return (
+    guests[`${name}@${record.guest.uid}`] ??
+    (named !== undefined && isSuccessor ? { ...named, isWatched: true } : named)
+  );
+}
 
 /** Capped by the configuration, because a compromised site could announce an objective that is never missed. */
 export const objectiveSecondsOf = ({ sites }: VaultConfig, { record }: VaultGuest): number =>

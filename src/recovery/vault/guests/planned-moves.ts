@@ -18,6 +18,9 @@ import { type GuestStarts } from "./guest-starts.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { present } from "../../../lib/assert.ts";
+import { checkPoint } from "./point-check.ts";
+import { assertIntact } from "./point-selection.ts";
 
 export type MoveRequest = {
   readonly by: string;
@@ -30,6 +33,7 @@ export type ReturnRequest = Omit<MoveRequest, "reason"> & {
   /** Takes the guest's power away. */
   readonly isForced: boolean;
   readonly patienceMs: number;
+  readonly allowsDamage?: boolean | undefined;
 };
 
 export type MovedGuest = { readonly run: GuestRunRecord; readonly bytes: number; readonly durationSeconds: number };
@@ -48,6 +52,8 @@ export const TAKES_BACK_MS = 60_000;
 const COURIER_CHANGE_MS = 15_000;
 const LOOK_MS = 500;
 const TELL_MS = 10_000;
+const MOVE_FIX = "the guest stays at its site; repeat the move when the site has sent a whole copy";
+const RETURN_FIX = "restore the layer from a backup and run verify, or repeat return with --allow-damaged";
 
 /** An operator reads no progress, and asks again when its connection is gone. */
 const UNWATCHED = { onProgress: (): void => undefined, signal: new AbortController().signal };
@@ -88,7 +94,10 @@ export class PlannedMoves {
     this.#moving.add(guest);
     try {
       request.onProgress(`${guest.name} runs on while its machine is tried here`);
-      await this.#starts.rehearse(guest);
+      const newest = present(guest.points[0], "a movable guest has a point");
+      await this.#starts.rehearse(guest, newest);
+      request.onProgress("checking the newest point against its hashes");
+      await checkPoint(guest, (guest.points[0] ?? newest).number, AbortSignal.any([request.signal, this.#end.signal]));
       return await this.#carryOut(guest, request);
     } finally {
       guest.endMove();
@@ -154,14 +163,17 @@ export class PlannedMoves {
 
   async #return(guest: VaultGuest, request: ReturnRequest): Promise<ReturnedGuest> {
     assertReturnable(guest);
+    if (request.allowsDamage === true) {
+      await guest.change((record) => ({ ...record, start: record.start && { ...record.start, returnsDamaged: true } }));
+    }
+    assertReturnIntact(guest);
     await this.#awaitHost(guest, request);
     const readBefore = guest.readBytes;
-    const { start } = guest.record;
-    if (start?.returning === undefined) {
-      await this.#sendAhead(guest, request);
-    }
+    await this.#sendAhead(guest, request);
     const known = guest.record.start?.returning;
-    const returning = known === undefined || known.isAhead === true ? await this.#endHere(guest, request) : known;
+    // The run still exists, so a point of it that was damaged since is made again.
+    const isFinal = known !== undefined && known.isAhead !== true && !guest.damagedPoints.includes(known.number);
+    const returning = isFinal ? known : await this.#endHere(guest, request);
     this.#readBefore.set(returning, readBefore);
     await this.#awaitSite(guest, returning, request);
     const diskBytes = guest.record.disks.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -192,6 +204,9 @@ export class PlannedMoves {
 
   /** Sends most of what the guest has written here while it still runs. */
   async #sendAhead(guest: VaultGuest, request: ReturnRequest): Promise<void> {
+    if (guest.record.start?.returning !== undefined) {
+      return;
+    }
     const files = await this.#starts.cut(guest).catch((error: unknown) => {
       guest.log.warn({ error }, "the guest's disks cannot be cut while it runs: all of it is sent when it has ended");
       return undefined;
@@ -273,12 +288,13 @@ export class PlannedMoves {
     if (guest.points.length === 0) {
       refuse("NoPoint", `${guest.name} has no recovery point yet: wait for the first one`);
     }
+    assertIntact(guest, guest.points[0]?.number, MOVE_FIX);
   }
 
   async #carryOut(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
     const { by, reason } = request;
     const { point } = await this.#stopAtSource(guest, request);
-    const run = await this.#starts.start(guest, { point, by, reason, isForced: true, isPlanned: true });
+    const run = await this.#starts.start(guest, { from: point, by, reason, isForced: true, isPlanned: true });
     const durationSeconds = sinceSource(guest, point);
     const moved = { point: point.number, durationSeconds, bytes: point.bytes };
     await guest.history.add({ tag: "moved", at: new Date().toISOString(), by, reason, ...moved });
@@ -302,6 +318,7 @@ export class PlannedMoves {
           : `its last point has not come within ${writeAge(MOVE_MS_MAX)}: the guest goes on at its site, whose hosts say why`,
       );
     }
+    assertIntact(guest, point.number, MOVE_FIX);
     return { point, durationSeconds: sinceSource(guest, point) };
   }
 
@@ -339,6 +356,9 @@ export class PlannedMoves {
       }
       if (start.returning?.id !== returning.id) {
         refuse("Restarted", `somebody has started ${name} here again: it does not return`);
+      }
+      if (start.returnsDamaged !== true) {
+        assertIntact(guest, returning.number, "repeat return, which makes a new point of the guest's disks");
       }
       if (Date.now() - toldAtMs >= TELL_MS) {
         toldAtMs = Date.now();
@@ -381,6 +401,13 @@ function assertReturnable(guest: VaultGuest): void {
   if (start.run === null) {
     const says = `${guest.name} was started in a cluster by ${start.by}, and what it writes there is not here`;
     refuse("StartedInCluster", `${says}: send it back from there, with kubectl twinrun recovery return`);
+  }
+}
+
+function assertReturnIntact(guest: VaultGuest): void {
+  const { start } = guest.record;
+  if (start?.returnsDamaged !== true) {
+    assertIntact(guest, start?.run?.point, RETURN_FIX);
   }
 }
 

@@ -6,6 +6,7 @@ import { type VaultConfig } from "../../api/vault-config.ts";
 import { type VerifyProgress, type VerifyResult } from "../store/verification.ts";
 import { isTestDue } from "./test-plan.ts";
 import { type VaultGuest } from "./vault-guest.ts";
+import { listLastingMarks } from "./point-damage.ts";
 
 const LOOK_EVERY_MS = 60_000;
 
@@ -65,21 +66,25 @@ export class GuestChecks {
     const { signal } = this.#over;
     signal.throwIfAborted();
     const at = new Date().toISOString();
-    const { base, result } = await guest.store.use(async (store) => ({
-      base: store.basePoint,
-      result: await store.verify((progress) => {
+    return guest.store.use(async (store) => {
+      const { damage: before = [] } = guest.record;
+      const result = await store.verify((progress) => {
         signal.throwIfAborted();
         onProgress(progress);
-      }),
-    }));
-    const badPoints = result.badPoints.map(({ number }) => number);
-    await guest.change((record) => ({ ...record, verified: { at, badPoints } }));
-    if (badPoints.length > 0) {
-      guest.log.error({ badPoints: result.badPoints }, "recovery points are damaged: check the vault's disk");
-    }
-    if (base !== undefined && badPoints.includes(base.number)) {
-      await guest.askForWholeCopy();
-    }
-    return result;
+      });
+      const lasting = listLastingMarks(before, store.points);
+      const marks = result.damage.map((damage) => ({ ...damage, at }));
+      await guest.addDamage(
+        marks,
+        store,
+        before.filter((mark) => !lasting.includes(mark)),
+      );
+      const verified = { at, badPoints: result.badPoints.map(({ number }) => number) };
+      await guest.change((record) => ({ ...record, verified }));
+      const badPoints = guest.points.flatMap(({ number, damage }) =>
+        damage === undefined ? [] : [{ number, problem: damage.problem }],
+      );
+      return { ...result, badPoints: badPoints.reverse() };
+    });
   }
 }

@@ -4,11 +4,12 @@
  */
 import { randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { findClusterReturn, findOpenReturn, findSiteBeyond, listReturnPoints } from "./cluster-return-record.ts";
 import { GuestHistory } from "./guest-history.ts";
 import {
+  type DamageMark,
   type GuestRecord,
   hasBegunReturn,
   machineAt,
@@ -24,6 +25,8 @@ import { type Whereabouts, type RecoveredMachine } from "../../../replication/co
 import { type Hello, nameSender, type PointArrival, type PointSink, type ActiveCourier } from "./point-sink.ts";
 import { explainUnusualChange, findUnusualChange, noteChange } from "./unusual-change.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { relocateRuns, runNameOf } from "./guest-runs.ts";
+import { markDamaged } from "./point-damage.ts";
 
 export type VaultGuestOptions = {
   readonly directory: string;
@@ -58,6 +61,10 @@ export class VaultGuest implements PointSink {
   takesBackAtMs = -Infinity;
   /** What its site has read of points since this program began. */
   readBytes = 0;
+  /** The site's other guests with this name: a guest that was created again has a new uid. */
+  namesakes: readonly VaultGuest[] = [];
+  /** Whether a run is being prepared, read into a point or removed. The record may not name that run yet. */
+  isChangingRun = false;
   #record: GuestRecord;
   #written: Promise<void> = Promise.resolve();
   #courier: ActiveCourier | undefined;
@@ -87,6 +94,9 @@ export class VaultGuest implements PointSink {
         this.memory.needs(id) ||
         listReturnPoints(this.#record).includes(id) ||
         this.#listPinned().some((pinned) => pinned.id === id),
+      isOverlayOpen: (path) =>
+        this.isChangingRun || runNameOf(path) === undefined || dirname(path) === this.#record.start?.run?.directory,
+      onDamage: (damage, store) => this.addDamage([{ ...damage, at: new Date().toISOString() }], store),
     });
     this.store = new OpenStore(storeOf(directory), points, options, this.log);
     this.memory = new MemoryStore({
@@ -101,7 +111,11 @@ export class VaultGuest implements PointSink {
   }
 
   static async load(options: VaultGuestOptions): Promise<VaultGuest> {
-    const record = await readGuestRecord(options.directory);
+    const stored = await readGuestRecord(options.directory);
+    const record = await relocateRuns(options.directory, stored);
+    if (record !== stored) {
+      await writeGuestRecord(options.directory, record);
+    }
     // A vault that was killed before it made the guest's first store has left a record and no points.
     const points = await GuestStore.readPoints(storeOf(options.directory)).catch(ignoreMissing);
     const memoryPoints = await GuestStore.readPoints(memoryStoreOf(options.directory)).catch(ignoreMissing);
@@ -113,13 +127,19 @@ export class VaultGuest implements PointSink {
     });
   }
 
-  static async create(options: VaultGuestOptions, site: string, hello: Hello): Promise<VaultGuest> {
+  static async create(
+    options: VaultGuestOptions,
+    site: string,
+    hello: Hello,
+    operatorUid?: string,
+  ): Promise<VaultGuest> {
     await mkdir(options.directory, { recursive: true, mode: 0o700 });
     const now = new Date().toISOString();
     const record: GuestRecord = {
       version: 1,
       site,
       ...describe(hello),
+      operatorUid,
       sender: NO_SENDER,
       generation: 0,
       firstHeardAt: now,
@@ -141,15 +161,22 @@ export class VaultGuest implements PointSink {
     return this.#record.guest.name;
   }
 
-  /** The points, the youngest first. */
-  get points(): readonly StoredPoint[] {
-    return this.store.points;
+  /** Unique within the site: the name, or `NAME@UID` once a newer guest has the same name. */
+  get label(): string {
+    const order = ({ record }: VaultGuest): string => `${record.firstHeardAt} ${record.guest.uid}`;
+    return this.namesakes.some((other) => order(other) > order(this))
+      ? `${this.name}@${this.#record.guest.uid}`
+      : this.name;
   }
 
-  /** The numbers of the points that the last verification found damaged, as far as they are still kept. */
+  /** The points, the youngest first. Those that are known to be damaged have `damage`. */
+  get points(): readonly StoredPoint[] {
+    return this.store.points.map((point) => markDamaged(this.#record, point));
+  }
+
+  /** The numbers of the points that are known to be damaged, the oldest first. */
   get damagedPoints(): readonly number[] {
-    const kept = new Set(this.points.map(({ number }) => number));
-    return (this.#record.verified?.badPoints ?? []).filter((number) => kept.has(number));
+    return this.points.flatMap(({ number, damage }) => (damage === undefined ? [] : [number])).reverse();
   }
 
   /** A sentence for people; undefined while the guest writes as usual. */
@@ -338,11 +365,32 @@ export class VaultGuest implements PointSink {
     return (this.#record.pinned ?? []).filter(({ until }) => Date.parse(until) > Date.now());
   }
 
-  /** Disconnects the courier. When it is back it finds empty disks, and fills them. */
-  async askForWholeCopy(): Promise<void> {
-    await this.change((record) => ({ ...record, needsWholeCopy: true }));
-    const says = `the newest point of ${this.name} is damaged on the vault's disk, so a whole copy follows`;
-    await this.#courier?.leave(new VaultRefusal("StorageFailed", says));
+  /**
+   * Stores marks of damage, in place of those in `replaced`. If new points would inherit the damage, the courier is disconnected.
+   * When it is back it finds empty disks, and fills them.
+   */
+  async addDamage(
+    marks: readonly DamageMark[],
+    store: GuestStore,
+    replaced: readonly DamageMark[] = [],
+  ): Promise<void> {
+    const isInherited = marks.some(
+      ({ chain, healedPoint }) => healedPoint === undefined && store.chains.includes(chain),
+    );
+    const keyOf = ({ chain, fromPoint, healedPoint }: DamageMark): string => [chain, fromPoint, healedPoint].join();
+    await this.change((record) => {
+      const kept = (record.damage ?? []).filter((mark) => !replaced.includes(mark));
+      const damage = [...kept, ...marks.filter((mark) => !kept.map(keyOf).includes(keyOf(mark)))];
+      return { ...record, damage, needsWholeCopy: isInherited ? true : record.needsWholeCopy };
+    });
+    if (marks.length > 0) {
+      this.log.error({ damage: marks }, "recovery points are damaged: check the vault's disk");
+    }
+    if (isInherited) {
+      const says = `the newest point of ${this.name} is damaged on the vault's disk, so a whole copy follows`;
+      // Not awaited: the courier's own request may be what found the damage.
+      void this.#courier?.leave(new VaultRefusal("StorageFailed", says));
+    }
   }
 
   /** Prepares the store for the disks of a courier that has connected. */
@@ -375,7 +423,22 @@ export class VaultGuest implements PointSink {
     // If this is broken off and the guest is given back, its courier must not go on with what was written here.
     await this.change((record) => ({ ...record, sender: NO_SENDER }));
     const point = { id: randomUUID(), atMs: Date.now() + this.#record.sourceAheadMs, epoch: 0, kind: "Crash" } as const;
-    return this.store.use(async (store) => this.#noteKept(store, await store.keepOverlays(written, point)));
+    return this.store.use(async (store) => {
+      const findBase = (): StoredPoint | undefined => this.points.find(({ number }) => number === written.base);
+      const base = findBase();
+      if (base !== undefined && base.damage === undefined && this.#record.needsWholeCopy === true) {
+        await this.setDisks(store, base.disks); // An intact run must not be laid over damaged layers.
+      }
+      const kept = await store.keepOverlays(written, point);
+      const damage = findBase()?.damage; // The copy may have found some.
+      if (damage !== undefined && markDamaged(this.#record, kept).damage === undefined) {
+        await this.addDamage(
+          store.chains.map((chain) => ({ ...damage, chain, fromPoint: kept.number, isCopied: true })),
+          store,
+        );
+      }
+      return this.#noteKept(store, kept);
+    });
   }
 
   async #noteKept(store: GuestStore, kept: StoredPoint, incompressibleBytes = 0): Promise<StoredPoint> {

@@ -18,6 +18,7 @@ const STORE_CODES: Readonly<Record<VaultStoreFailureDetail["code"], VaultRefusal
   StoreKey: "StorageFailed",
   StoreOptions: "BadRequest",
   NoSuchPoint: "NotFound",
+  PointDamaged: "NotFound",
   BadRange: "BadRequest",
 };
 

@@ -5,7 +5,11 @@
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { isReturnId } from "../../../api/recovery-return.ts";
-import { type Supersession, type VaultOutlook } from "../../../replication/core/journal/recovery-order.ts";
+import {
+  type PointSummary,
+  type Supersession,
+  type VaultOutlook,
+} from "../../../replication/core/journal/recovery-order.ts";
 import {
   encodeHashes,
   encodeVaultMessage,
@@ -18,7 +22,7 @@ import {
 } from "../../core/wire/vault-wire.ts";
 import { type ClusterReturn } from "../guests/guest-record.ts";
 import { type StoreHandle } from "../guests/open-store.ts";
-import { summaryOf } from "../store/stored-point.ts";
+import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
 import { splitZeros } from "../store/open-disk.ts";
 import { GUEST_DISK_BYTES_MAX } from "../store/store-record.ts";
 import { type Hello, type PointSink, type ActiveCourier } from "../guests/point-sink.ts";
@@ -97,7 +101,16 @@ export class CourierSession {
       await shelf.noteSender(hello);
       const { freeBytes } = await loan.store.room();
       const room = Math.min(freeBytes, host.roomOf(guest.record.site));
-      send(encodeVaultMessage(welcomeTo(guest, loan.store, room, host.outlookOf(guest, freeBytes))));
+      send(
+        encodeVaultMessage(
+          welcomeTo(
+            guest,
+            { points: listPoints(guest, shelf), basePoint: loan.store.basePoint },
+            room,
+            host.outlookOf(guest, freeBytes),
+          ),
+        ),
+      );
       const elsewhere = isOfMemory ? null : guest.findOtherSite(uid);
       if (elsewhere !== null) {
         send(encodeVaultMessage({ tag: "site", elsewhere }));
@@ -245,7 +258,7 @@ export class CourierSession {
     const message: FromVault = {
       tag: "pointKept",
       id,
-      points: store.points.slice(0, POINTS_MAX).map(summaryOf),
+      points: listPoints(this.guest, this.#shelf),
       freeBytes: Math.min(freeBytes, this.#host.roomOf(this.guest.record.site)),
       outlook: this.#host.outlookOf(this.guest, freeBytes),
       nowMs: Date.now(),
@@ -304,15 +317,19 @@ async function admitSender(
   return { guest, hello: translated };
 }
 
+/** Only the guest knows which points of its disks are damaged. */
+const listPoints = (guest: VaultGuest, shelf: PointSink): readonly PointSummary[] =>
+  (shelf === guest ? guest : shelf.store).points.slice(0, POINTS_MAX).map(summaryOf);
+
 function welcomeTo(
   { record }: VaultGuest,
-  { points, basePoint }: StoreHandle["store"],
+  { points, basePoint }: { readonly points: readonly PointSummary[]; readonly basePoint: StoredPoint | undefined },
   freeBytes: number,
   outlook: VaultOutlook,
 ): FromVault {
   return {
     tag: "welcome",
-    points: points.slice(0, POINTS_MAX).map(summaryOf),
+    points,
     newestPoint: basePoint?.id ?? null,
     generation: record.generation,
     freeBytes,

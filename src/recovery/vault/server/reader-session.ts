@@ -18,11 +18,16 @@ import {
   type ReturnProgress,
   type ReturnWanted,
 } from "../../../replication/core/journal/recovery-order.ts";
+import { assertIntact } from "../guests/point-selection.ts";
 
 /** What a reader may see and do. */
 export interface ReaderHost {
   /** Lists the guests of the reader's own site, or all guests for an operator. */
   listGuests(): readonly VaultGuest[];
+  /** The uid by which this reader knows the guest. */
+  uidOf(guest: VaultGuest): string;
+  /** Whether the user has agreed that this reader gets damaged data. */
+  allowsDamage(guest: VaultGuest): boolean;
   /**
    * Whether the reader may see the guest's machine and its list of points, or with `point` read that one. An operator always may; a
    * site only while the guest returns to it, and only the point that it is offered.
@@ -145,7 +150,7 @@ export class ReaderSession {
   }
 
   #find(uid: string): VaultGuest {
-    const guest = this.#host.listGuests().find(({ record }) => record.guest.uid === uid);
+    const guest = this.#host.listGuests().find((each) => this.#host.uidOf(each) === uid);
     if (guest === undefined) {
       throw new VaultRefusal("NotFound", `there is no guest with the uid ${uid}, or it is none of yours`);
     }
@@ -157,7 +162,10 @@ export class ReaderSession {
     const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
     const guests = readable.filter((guest) => name === null || guest.name === name);
     for (let pointsMax = POINTS_MAX; ; pointsMax = Math.floor(pointsMax / 2)) {
-      const list = guests.slice(0, GUESTS_MAX).map((guest) => describeKeptGuest(guest, pointsMax, name !== null));
+      const list = guests.slice(0, GUESTS_MAX).map((guest) => {
+        const kept = describeKeptGuest(guest, pointsMax, name !== null);
+        return { ...kept, guest: { ...kept.guest, uid: this.#host.uidOf(guest) } };
+      });
       if (pointsMax === 0 || Buffer.byteLength(JSON.stringify(list)) < VAULT_PAYLOAD_BYTES_MAX.message - 64) {
         return list;
       }
@@ -180,13 +188,17 @@ export class ReaderSession {
         `a site reads only the point with which a guest returns to it: ${guest.name} does not return to point ${point}`,
       );
     }
+    const allowsDamage = this.#host.allowsDamage(guest);
+    if (!allowsDamage) {
+      assertIntact(guest, point, "recover from another point");
+    }
     if (this.#open?.guest === uid && this.#open.point === point) {
       return this.#open;
     }
     await this.end();
     const { store, giveBack } = await guest.store.borrow();
     try {
-      this.#open = { guest: uid, point, reader: await store.openPoint(point), giveBack };
+      this.#open = { guest: uid, point, reader: await store.openPoint(point, { allowsDamage }), giveBack };
       return this.#open;
     } catch (error) {
       giveBack(error);

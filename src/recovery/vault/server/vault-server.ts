@@ -27,11 +27,13 @@ import { FrameQueue } from "./frame-queue.ts";
 import { type ReaderHost, ReaderSession } from "./reader-session.ts";
 import { type ActiveCourier } from "../guests/point-sink.ts";
 import { toRefusal, VaultRefusal } from "../guests/vault-refusal.ts";
+import { type RefusedSender } from "../guests/refused-senders.ts";
 
 export interface VaultHost extends CourierHost {
   /** Throws a {@link VaultRefusal} for a peer with a valid certificate that the configuration does not name. */
   readerOf(peer: FrameConnection<unknown>["peer"]): ReaderHost;
-  noteRefused(refusal: VaultRefusal): void;
+  /** With `sender` if a request of a courier of disks was refused. */
+  noteRefused(refusal: VaultRefusal, sender?: RefusedSender): void;
 }
 
 export type VaultServerOptions = {
@@ -119,6 +121,7 @@ class PeerTalk implements ActiveCourier {
   readonly #silence: NodeJS.Timeout;
   #courier: CourierSession | undefined;
   #reader: ReaderSession | undefined;
+  #sender: RefusedSender | undefined;
   #failure: unknown;
   #ending: Promise<void> | undefined;
 
@@ -176,7 +179,7 @@ class PeerTalk implements ActiveCourier {
         throw error; // A bug.
       }
       this.#failure = error;
-      this.#refuse(refusal);
+      this.#refuse(refusal, this.#sender);
     }
   }
 
@@ -205,6 +208,7 @@ class PeerTalk implements ActiveCourier {
         "only a source sends points, over a connection of its own, with the certificate of its site",
       );
     }
+    this.#sender = this.#isOfMemory ? undefined : { site: name, uid: hello.guest.uid, name: hello.guest.name };
     const send = (parts: VaultFrameParts): void => {
       this.#connection.send(parts);
     };
@@ -215,9 +219,9 @@ class PeerTalk implements ActiveCourier {
     }
   }
 
-  #refuse(refusal: VaultRefusal): void {
+  #refuse(refusal: VaultRefusal, sender?: RefusedSender): void {
     const { code } = refusal.detail;
-    this.#host.noteRefused(refusal);
+    this.#host.noteRefused(refusal, sender);
     this.#log.warn({ code, guest: this.#courier?.guest.name }, refusal.message);
     this.#sayLast(encodeVaultMessage({ tag: "refused", code, message: refusal.message.slice(0, MESSAGE_LENGTH_MAX) }));
   }

@@ -60,33 +60,23 @@ export async function writeChecksums(path: string, parts: AsyncIterable<GranuleH
 /** What the file says, as {@link writeChecksums} was given it; the parts may be cut elsewhere. */
 export async function* readChecksums(path: string): AsyncGenerator<GranuleHashes> {
   for await (const { at, slots } of readSlots(path)) {
-    for (let start = 0; start < slots.length; start += HASH_BYTES) {
-      if (start % HOLE.length === 0 && HOLE.equals(slots.subarray(start, start + HOLE.length))) {
-        start += HOLE.length - HASH_BYTES; // Most of the file of a large disk is holes.
-        continue;
-      }
-      const end = findNothing(slots, start);
-      if (end > start) {
-        const hashes = replaceHashes(slots.subarray(start, end), OF_ZEROS, NOTHING);
-        yield { firstGranule: (at + start) / HASH_BYTES, hashes };
-        start = end;
-      }
-    }
+    yield* decodeChecksums(at, slots);
   }
 }
 
-/** Whether the point is known to have changed that granule. */
-export async function hasChecksum(path: string, granule: number): Promise<boolean> {
-  if (!(await isFile(path))) {
-    return false;
-  }
-  const file = await open(path, "r");
-  try {
-    const slot = Buffer.alloc(HASH_BYTES);
-    await file.read(slot, 0, HASH_BYTES, granule * HASH_BYTES);
-    return !slot.equals(NOTHING);
-  } finally {
-    await file.close();
+/** The hashes in `slots`, which were read at the offset `at` of a file. */
+export function* decodeChecksums(at: number, slots: Buffer): Generator<GranuleHashes> {
+  for (let start = 0; start < slots.length; start += HASH_BYTES) {
+    if (start % HOLE.length === 0 && HOLE.equals(slots.subarray(start, start + HOLE.length))) {
+      start += HOLE.length - HASH_BYTES; // Most of the file of a large disk is holes.
+      continue;
+    }
+    const end = findNothing(slots, start);
+    if (end > start) {
+      const hashes = replaceHashes(slots.subarray(start, end), OF_ZEROS, NOTHING);
+      yield { firstGranule: (at + start) / HASH_BYTES, hashes };
+      start = end;
+    }
   }
 }
 

@@ -19,6 +19,7 @@ import { moveLayers, type PointManifest } from "./point-manifest.ts";
 import { listExpired, listSettled, type Retention } from "./retention.ts";
 import { type PassStep } from "./storage-daemon.ts";
 import { type StoreLayers } from "./store-layers.ts";
+import { rebaseOverlays } from "./overlay-files.ts";
 
 /** A merge pauses for those of newer points when this many have arrived. */
 const YIELD_AFTER_POINTS = 8;
@@ -33,6 +34,7 @@ export type HousekeepingParts = {
   readonly retention: Retention;
   /** Whether the point with this id stays, whatever retention says. */
   readonly isNeeded: (id: string) => boolean;
+  readonly isOverlayOpen: (path: string) => boolean;
   readonly log: Log;
   readonly passStep: PassStep;
 };
@@ -173,7 +175,9 @@ export class Housekeeping {
     this.#failures.clear();
     await this.#applyRetention(fullAtMs);
     if (!isFull && this.#mayGoOn) {
-      await this.#hashing.startNext(listSettled(points.all, retention));
+      // Older points are merged into that of an earlier run, and would lose their hashes if it had none.
+      const ofRuns = points.all.filter(({ number, overlays }) => overlays.length > 0 && number > this.#inUseNumber);
+      await this.#hashing.startNext([...listSettled(points.all, retention), ...ofRuns]);
     }
     if (this.#failures.size > 0) {
       throw this.#failures.values().next().value;
@@ -186,7 +190,9 @@ export class Housekeeping {
     await this.#mergeAll();
     const newestNumber = points.all.at(-1)?.number ?? 0;
     const nowMs = fullAtMs ?? points.all.at(-1)?.ranMs ?? 0;
-    const all = points.all.map((point) => (isNeeded(point.id) ? { ...point, lockedForMs: Infinity } : point));
+    const all = points.all.map((point) =>
+      isNeeded(point.id) || point.overlays.length > 0 ? { ...point, lockedForMs: Infinity } : point,
+    );
     const tooLarge: number[] = [];
     for (const row of listExpired(all, retention, { nowMs, inUseNumber: this.#inUseNumber, isFull })) {
       tooLarge.push(...(await this.#expire(row)));
@@ -314,6 +320,7 @@ export class Housekeeping {
     for (const { number, disks } of points.all) {
       if (disks.some(({ layer }) => layer === plan.top)) {
         await points.change(number, (point) => moveLayers(point, moved));
+        await rebaseOverlays(this.#parts.directory, points.find(number));
       }
     }
     await passStep("pointMoved");
@@ -343,7 +350,7 @@ export class Housekeeping {
 
   /** The youngest point that somebody reads; 0: none. */
   get #inUseNumber(): number {
-    const withOverlays = this.#parts.points.all.filter(({ overlays }) => overlays.length > 0);
+    const withOverlays = this.#parts.points.all.filter(({ overlays }) => overlays.some(this.#parts.isOverlayOpen));
     return Math.max(0, ...this.#holds.keys(), ...withOverlays.map(({ number }) => number));
   }
 

@@ -18,7 +18,7 @@ import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { type DiskPart, joinParts } from "./disk-parts.ts";
+import { type DiskPart, joinParts, splitParts } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
 import { openChecksums } from "./checksums.ts";
 import { FreeSpace, growthPerDay } from "./free-space.ts";
@@ -43,8 +43,19 @@ import {
   type WriteHold,
 } from "./store-layers.ts";
 import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
-import { verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
+import {
+  type ChainDamage,
+  type DiskVersion,
+  type Finding,
+  listVersions,
+  traceDamage,
+  verifyPoints,
+  type VerifyProgress,
+  type VerifyResult,
+} from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
+import { CheckedDisk } from "./checked-disk.ts";
+import { followerOf, rebaseOverlays } from "./overlay-files.ts";
 
 export type StoreOptions = {
   /** The guest's uid. A store of another guest is refused. */
@@ -62,6 +73,10 @@ export type StoreOptions = {
   readonly time?: StoreTime | undefined;
   /** Whether the point with this id stays, whatever retention says. */
   readonly isNeeded?: ((id: string) => boolean) | undefined;
+  /** Whether QEMU has this overlay open, or is about to. Nothing below such a file is merged; any other holds only its point. */
+  readonly isOverlayOpen?: ((path: string) => boolean) | undefined;
+  /** Called when a reader finds damage. The read fails when this has resolved. */
+  readonly onDamage?: ((damage: ChainDamage, store: GuestStore) => Promise<void>) | undefined;
   readonly log: Log;
   readonly passStep?: PassStep | undefined;
 };
@@ -80,7 +95,7 @@ export type StoreRoom = {
 
 export type PointReader = {
   readonly disks: readonly StoredDisk[];
-  /** Reads 32 MiB at most. Resolves with "zeros" if the whole range is a hole. */
+  /** Reads 32 MiB at most. Resolves with "zeros" if the whole range is a hole. Rejects with PointDamaged on wrong data. */
   read(disk: number, offset: number, bytes: number): Promise<Buffer | "zeros">;
   /** See {@link GuestStore.hashes}. */
   hashes(disk: number, firstGranule: number, count: number): Promise<Buffer>;
@@ -92,6 +107,13 @@ export type PointReader = {
    */
   listChangedSince(disk: number, points: readonly string[]): Promise<readonly DiskPart[] | undefined>;
   close(): Promise<void>;
+};
+
+export type ReaderOptions = {
+  /** Files over the point that are read with it, the lowest first. Nobody may write to them meanwhile. */
+  readonly overlays?: WrittenOverlays["files"] | undefined;
+  /** Data is not compared with its hashes. */
+  readonly allowsDamage?: boolean | undefined;
 };
 
 export type PointOverlay = {
@@ -134,8 +156,16 @@ export class GuestStore {
     this.#options = options;
     this.#time = options.time ?? systemTime();
     this.#room = new FreeSpace(parts.directory, options.reserveBytes);
-    const { retention, log, passStep = passNothing, isNeeded = () => false } = options;
-    this.#housekeeping = new Housekeeping({ ...parts, room: this.#room, retention, isNeeded, log, passStep });
+    const { retention, log, passStep = passNothing, isNeeded = () => false, isOverlayOpen = () => false } = options;
+    this.#housekeeping = new Housekeeping({
+      ...parts,
+      room: this.#room,
+      retention,
+      isNeeded,
+      isOverlayOpen,
+      log,
+      passStep,
+    });
   }
 
   /**
@@ -183,6 +213,11 @@ export class GuestStore {
     return newest !== undefined && this.#record.disks.every(({ chain }) => chains.includes(chain))
       ? toKeptPoint(newest)
       : undefined;
+  }
+
+  /** The chains of layers that new points extend. */
+  get chains(): readonly number[] {
+    return this.#record.disks.map(({ chain }) => chain);
   }
 
   get disks(): readonly StoredDisk[] {
@@ -284,10 +319,10 @@ export class GuestStore {
   }
 
   /** Holds the point against retention until it is closed. */
-  async openPoint(point: number): Promise<PointReader> {
+  async openPoint(point: number, options: ReaderOptions = {}): Promise<PointReader> {
     const release = await this.#housekeeping.hold(point).catch(rethrow);
     const { disks } = this.#points.find(point);
-    const exports: LayerExport[] = [];
+    const exports: DiskReader[] = [];
     const close = async (): Promise<void> => {
       for (const { end } of exports.splice(0)) {
         await end();
@@ -295,14 +330,14 @@ export class GuestStore {
       release();
     };
     try {
-      for (const { layer } of disks) {
-        exports.push(await this.#layers.export(layer));
+      for (const version of listVersions([this.#points.find(point)])) {
+        exports.push(await this.#openReader(version, options));
       }
     } catch (error) {
       await close().catch(() => undefined);
       throw toStoreFailure(error);
     }
-    const find = (index: number): LayerExport & { readonly disk: PointManifest["disks"][number] } => {
+    const find = (index: number): DiskReader & { readonly disk: PointManifest["disks"][number] } => {
       const disk = disks[index];
       const open = exports[index];
       if (disk === undefined || open === undefined) {
@@ -331,15 +366,50 @@ export class GuestStore {
         return from === undefined ? undefined : listChangedParts(this.#layers, from, disk.layer).catch(rethrow);
       },
       read: async (index, offset, bytes) => {
-        const { disk, client } = find(index);
+        const { disk, source } = find(index);
         checkRange(disk, offset, bytes);
         if (bytes > NBD_REQUEST_BYTES_MAX) {
           throw new VaultStoreFailure("BadRange", `${bytes} bytes at a time; ask for ${NBD_REQUEST_BYTES_MAX} at most`);
         }
-        return client.read(offset, bytes).catch(rethrow);
+        return source.read(offset, bytes).catch(rethrow);
       },
       close,
     };
+  }
+
+  async #openReader(version: DiskVersion, { overlays = [], allowsDamage = false }: ReaderOptions): Promise<DiskReader> {
+    const layers = this.#layers;
+    const paths = overlays.flatMap((files) => files.find(({ id }) => id === version.id)?.path ?? []);
+    const { client, end } = await (paths.length === 0
+      ? layers.export(version.layer)
+      : layers.exportOverlays(paths, version.layer));
+    const checked = new CheckedDisk({
+      directory: this.#directory,
+      layers,
+      versions: listVersions(this.#points.all).filter(
+        ({ chain, point }) => chain === version.chain && point <= version.point,
+      ),
+      client,
+      overlaysCount: paths.length,
+      onDamage: (finding) => this.#reportDamage(version.point, finding),
+    });
+    return { client, source: allowsDamage ? client : checked, end: () => checked.close().finally(end) };
+  }
+
+  async #reportDamage(point: number, finding: Finding): Promise<never> {
+    const newest = this.#points.all.at(-1)?.number ?? point;
+    const release = await this.#housekeeping.hold(newest);
+    const held = this.#points.all.filter(({ number }) => number <= newest);
+    const damage = await traceDamage(this.#layers, held, finding).finally(release);
+    await this.#options.onDamage?.(damage, this);
+    const fix = "it is now marked and skipped by default; try again, or choose another point";
+    throw new VaultStoreFailure("PointDamaged", `point ${point} is damaged (${finding.problem}): ${fix}`);
+  }
+
+  /** Call it before QEMU opens existing overlays of this point, once `isOverlayOpen` is true for them. */
+  async prepareOverlays(point: number): Promise<void> {
+    const release = await this.#housekeeping.hold(point).catch(rethrow);
+    await rebaseOverlays(this.#directory, this.#points.find(point)).catch(rethrow).finally(release);
   }
 
   /**
@@ -370,7 +440,7 @@ export class GuestStore {
 
   /** Makes new files over those of {@link makeOverlays}, for a guest that is to stop writing to the old ones. */
   async followOverlays(overlays: readonly DiskFile[]): Promise<readonly DiskFile[]> {
-    const followers = overlays.map(({ id, path }) => ({ id, path: path.replace(/[.]qcow2$/, "+.qcow2"), below: path }));
+    const followers = overlays.map(({ id, path }) => ({ id, path: followerOf(path), below: path }));
     for (const { path, below } of followers) {
       await this.#layers.makeFollower(path, below).catch(rethrow);
     }
@@ -379,13 +449,14 @@ export class GuestStore {
 
   /**
    * Makes a point of what a guest has written over an earlier one, in files that nobody writes to any more. What a courier has sent
-   * since the newest point is dropped.
+   * since the newest point is dropped, and so are the changes of disks that it has announced.
    */
   async keepOverlays(written: WrittenOverlays, point: Omit<NewPoint, "bytes">): Promise<StoredPoint> {
     const newest = this.#points.all.at(-1);
     const release = await this.#housekeeping.hold(newest?.number ?? written.base).catch(rethrow);
     try {
       await this.begin(true);
+      await this.setDisks(this.#points.find(written.base).disks);
       let bytes = 0;
       for (const disk of this.#layers.disks) {
         bytes += await this.#copyOverlays(disk, this.#findOverlays(disk, written));
@@ -398,29 +469,47 @@ export class GuestStore {
     }
   }
 
-  #findOverlays({ id, bytes }: OpenDisk, { base, files, keptAs }: WrittenOverlays): FoundOverlays {
+  #findOverlays({ id }: OpenDisk, { base, files, keptAs }: WrittenOverlays): FoundOverlays {
     const below = this.#points.find(base).disks.find((disk) => disk.id === id);
     const paths = files.flatMap((disks) => disks.find((disk) => disk.id === id)?.path ?? []);
-    if (below?.bytes !== bytes || paths.length < files.length) {
-      const says = `disk ${id} is another one by now than the guest has here; export the disks instead`;
+    if (below === undefined || paths.length < files.length) {
+      const says = `the run has no file for disk ${id}; restore its folder from a backup`;
       throw new VaultStoreFailure("StoreOptions", says);
     }
     const newest = this.#points.all.at(-1);
     const top = newest?.disks.find((disk) => disk.id === id)?.layer ?? below.layer;
-    return { paths, below: below.layer, top, isKept: keptAs !== undefined && newest?.id === keptAs };
+    return { base, paths, below: below.layer, top, isKept: keptAs !== undefined && newest?.id === keptAs };
   }
 
-  async #copyOverlays(disk: OpenDisk, { paths, below, top, isKept }: FoundOverlays): Promise<number> {
+  async #copyOverlays(disk: OpenDisk, { base, paths, below, top, isKept }: FoundOverlays): Promise<number> {
     const all = { offset: 0, bytes: disk.bytes };
     const since = isKept ? [] : await listChangedParts(this.#layers, below, top);
     const isEmpty = parseLayerFile(top)?.chain !== disk.chain;
     const parts = isEmpty || since === undefined ? [all] : [...since];
+    await this.#checkParts(base, disk.id, parts);
     for (let count = isKept ? paths.length : 1; count <= paths.length; count += 1) {
       const { client, end } = await this.#layers.exportOverlays(paths.slice(0, count), below);
       parts.push(...(await client.listAllocated(all).finally(end)));
     }
     const { client, end } = await this.#layers.exportOverlays(paths, below);
     return disk.copy(client, joinParts(parts)).finally(end);
+  }
+
+  /** Reports damage before it is copied and gets new hashes. The copy goes on, because it saves the guest's work. */
+  async #checkParts(point: number, disk: string, parts: readonly DiskPart[]): Promise<void> {
+    const reader = await this.openPoint(point);
+    const index = reader.disks.findIndex(({ id }) => id === disk);
+    try {
+      for (const { offset, bytes } of parts.flatMap((part) => [...splitParts(part, NBD_REQUEST_BYTES_MAX)])) {
+        await reader.read(index, offset, bytes);
+      }
+    } catch (error) {
+      if (!(error instanceof VaultStoreFailure && error.detail.code === "PointDamaged")) {
+        throw error;
+      }
+    } finally {
+      await reader.close();
+    }
   }
 
   /** Merges what retention does not keep; called by itself after keep(), beside writes. */
@@ -445,13 +534,12 @@ export class GuestStore {
   async verify(onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
     const newest = this.#points.all.at(-1);
     if (newest === undefined) {
-      return { readBytes: 0, badPoints: [] };
+      return { readBytes: 0, badPoints: [], damage: [] };
     }
     const release = await this.#housekeeping.hold(newest.number);
     try {
       const points = this.#points.all.filter(({ number }) => number <= newest.number);
-      const openLayer = (layer: string): Promise<LayerExport> => this.#layers.export(layer);
-      return await verifyPoints(this.#directory, points, { openLayer, onProgress });
+      return await verifyPoints(this.#directory, points, { layers: this.#layers, onProgress });
     } catch (error) {
       throw toStoreFailure(error);
     } finally {
@@ -552,8 +640,10 @@ export class GuestStore {
   }
 }
 
+type DiskReader = LayerExport & { readonly source: Pick<CheckedDisk, "read"> };
 /** Files over the layer `below`; `top` is that of the newest point, which has all but the last file if `isKept`. */
 type FoundOverlays = {
+  readonly base: number;
   readonly paths: readonly string[];
   readonly below: string;
   readonly top: string;

@@ -169,7 +169,7 @@ export function checkRange(disk: { readonly id: string; readonly bytes: number }
   }
 }
 
-function hashGranule(data: Buffer): Buffer {
+export function hashGranule(data: Buffer): Buffer {
   return data.equals(ZERO_GRANULE.subarray(0, data.length))
     ? ZERO_HASH
     : createHash("sha256").update(data).digest().subarray(0, HASH_BYTES);

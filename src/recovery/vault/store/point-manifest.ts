@@ -36,6 +36,7 @@ import { aPointGroup } from "../../core/wire/vault-decoder.ts";
 import { type StoredPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
 import { type AgedPoint, type PointTier } from "./retention.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
+import { parseLayerFile } from "./layer-file.ts";
 
 const FORMAT_VERSION = 1;
 /** The wire numbers disks with one byte. */
@@ -127,6 +128,7 @@ export function toKeptPoint(manifest: PointManifest): StoredPoint {
     bytes,
     ...(group === undefined ? {} : { group }),
     disks: manifest.disks.map((disk) => ({ id: disk.id, bytes: disk.bytes })),
+    chains: manifest.disks.map(({ layer }) => parseLayerFile(layer)?.chain ?? 0),
     ...(lockedForMs === 0 ? {} : { lockedUntil: new Date(Date.parse(keptAt) + lockedForMs).toISOString() }),
     ...(test === undefined ? {} : { test }),
   };

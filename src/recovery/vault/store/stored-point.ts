@@ -4,6 +4,7 @@ import {
   type PointKind,
   type PointSummary,
 } from "../../../replication/core/journal/recovery-order.ts";
+import { encodeDamageNotice } from "../../core/wire/damage-notice.ts";
 
 export type StoredDisk = { readonly id: string; readonly bytes: number };
 
@@ -27,12 +28,16 @@ export type StoredPoint = PointSummary & {
   readonly keptAt: string;
   /** The disks as they were at this point: a disk may have been enlarged, added or removed since. */
   readonly disks: readonly StoredDisk[];
+  /** The chain of layers of each disk. */
+  readonly chains?: readonly number[] | undefined;
+  /** Set in `VaultGuest.points` if the point is known to be damaged; a store does not set it. */
+  readonly damage?: { readonly at: string; readonly problem: string } | undefined;
 };
 
 export type PointTest = NonNullable<PointSummary["test"]>;
 
 /** The fields of a point that are sent to couriers and readers. */
-export function summaryOf({ number, at, kind, group, bytes, lockedUntil, test }: StoredPoint): PointSummary {
+export function summaryOf({ number, at, kind, group, bytes, lockedUntil, test, damage }: StoredPoint): PointSummary {
   return {
     number,
     at,
@@ -41,5 +46,6 @@ export function summaryOf({ number, at, kind, group, bytes, lockedUntil, test }:
     ...(group === undefined ? {} : { group }),
     ...(lockedUntil === undefined ? {} : { lockedUntil }),
     ...(test === undefined ? {} : { test }),
+    ...(damage === undefined ? {} : { test: encodeDamageNotice(damage.at, damage.problem) }),
   };
 }

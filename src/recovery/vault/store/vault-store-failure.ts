@@ -17,6 +17,8 @@ export type VaultStoreFailureDetail = {
     | "StoreOptions"
     /** There is no such point or disk. */
     | "NoSuchPoint"
+    /** Data of a point does not match its hashes, or cannot be read. The store itself still works. */
+    | "PointDamaged"
     /** The range lies past the end of a disk, or is not made of whole sectors. */
     | "BadRange";
 };

@@ -6,73 +6,137 @@
  */
 import { parseLayerFile } from "./layer-file.ts";
 import { type NbdClient, NbdFailure } from "./nbd-client.ts";
-import { checksumFile, type GranuleHashes, hasChecksum, readChecksums, writeChecksums } from "./checksums.ts";
+import { checksumFile, type GranuleHashes, readChecksums, writeChecksums } from "./checksums.ts";
 import { isFile, removeDurably } from "./durable-files.ts";
 import { HASHED_BYTES, hashParts } from "./open-disk.ts";
-import { type PointManifest } from "./point-manifest.ts";
+import { type PointManifest, toKeptPoint } from "./point-manifest.ts";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
-import { type LayerExport } from "./store-layers.ts";
+import { type LayerExport, type StoreLayers } from "./store-layers.ts";
+import { listChangedParts } from "./changed-parts.ts";
+import { clipParts, type DiskPart, subtractParts } from "./disk-parts.ts";
+import { type StoredPoint } from "./stored-point.ts";
 
 export type VerifyProgress = { readonly readBytes: number; readonly donePoints: number; readonly allPoints: number };
 export type VerifyResult = {
   readonly readBytes: number;
   /** The damaged points, the oldest first. */
   readonly badPoints: readonly { readonly number: number; readonly problem: string }[];
+  readonly damage: readonly ChainDamage[];
 };
 
-type Damage = { readonly point: number; readonly chain: number; readonly granule: number; readonly problem: string };
+/** Damage in the layers of one disk. It shows in all points from `fromPoint` on, until `healedPoint` has overwritten it. */
+export type ChainDamage = {
+  readonly chain: number;
+  readonly fromPoint: number;
+  readonly healedPoint?: number | undefined;
+  readonly problem: string;
+};
+
+/** A disk as one point has it. */
+export type DiskVersion = PointManifest["disks"][number] & { readonly point: number; readonly chain: number };
+export type Finding = { readonly version: DiskVersion; readonly parts: readonly DiskPart[]; readonly problem: string };
+
 type Reading = {
   readonly client: NbdClient;
   readonly bytes: number;
   /** Called with the number of bytes of each part that was read. */
   readonly count: (bytes: number) => void;
-  readonly report: (granule: number, problem: string) => void;
+  readonly report: (part: DiskPart, problem: string) => void;
 };
 
 /** How many granules are read and hashed in one go. */
 const GRANULES_AT_A_TIME = 64;
-/** A verification stops after this many damaged granules. */
-const DAMAGES_MAX = 1000;
+/** With more damaged parts than this, a whole disk counts as damaged. */
+const DAMAGED_PARTS_MAX = 1000;
+const NBD_SHUTDOWN = 108;
+
+export const listVersions = (points: readonly PointManifest[]): readonly DiskVersion[] =>
+  points.flatMap(({ number, disks }) =>
+    disks.map((disk) => ({ ...disk, point: number, chain: parseLayerFile(disk.layer)?.chain ?? 0 })),
+  );
+
+export const showsDamage = (
+  { chain, fromPoint, healedPoint = Infinity }: ChainDamage,
+  { number, chains = [] }: StoredPoint,
+): boolean => chains.includes(chain) && number >= fromPoint && number < healedPoint;
+
+export const describePart = ({ id }: { readonly id: string }, { offset, bytes }: DiskPart, what: string): string =>
+  `disk ${id}: the ${Math.ceil(bytes / 1024)} KiB at ${offset} ${what}`;
+
+/** Whether a read failed because of the layers, and not because the storage daemon ended. */
+export const isUnreadable = (error: unknown): boolean =>
+  error instanceof NbdFailure && ![0, NBD_SHUTDOWN].includes(error.detail.errno);
 
 export async function verifyPoints(
   directory: string,
   points: readonly PointManifest[],
-  {
-    openLayer,
-    onProgress,
-  }: {
-    readonly openLayer: (layer: string) => Promise<LayerExport>;
-    readonly onProgress: (progress: VerifyProgress) => void;
-  },
+  { layers, onProgress }: { readonly layers: StoreLayers; readonly onProgress: (progress: VerifyProgress) => void },
 ): Promise<VerifyResult> {
-  const damages: Damage[] = [];
+  const damage: ChainDamage[] = [];
   let readBytes = 0;
   for (const [index, point] of points.entries()) {
-    for (const { id, layer, bytes } of point.disks) {
-      const chain = parseLayerFile(layer)?.chain ?? 0;
-      const path = checksumFile(directory, chain, point.number);
-      const { client, end } = await openLayer(layer);
-      const count = (more: number): void => {
+    for (const version of listVersions([point])) {
+      const finding = await verifyDisk(directory, layers, version, (more) => {
         readBytes += more;
         onProgress({ readBytes, donePoints: index, allPoints: points.length });
-      };
-      const report = (granule: number, what: string): void => {
-        const problem = `disk ${id}: the 64 KiB at ${granule * HASHED_BYTES} ${what}`;
-        damages.push({ point: point.number, chain, granule, problem });
-      };
-      try {
-        const reading = { client, bytes, count, report };
-        await ((await isFile(path)) ? compareAll(path, reading) : hashAll(path, reading));
-      } finally {
-        await end();
-      }
-      if (damages.length > DAMAGES_MAX) {
-        return { readBytes, badPoints: await spreadDamages(directory, points, damages) };
+      });
+      if (finding !== undefined) {
+        damage.push(await traceDamage(layers, points, finding));
       }
     }
   }
   onProgress({ readBytes, donePoints: points.length, allPoints: points.length });
-  return { readBytes, badPoints: await spreadDamages(directory, points, damages) };
+  const badPoints = points.map(toKeptPoint).flatMap((point) => {
+    const found = damage.find((each) => showsDamage(each, point));
+    return found === undefined ? [] : [{ number: point.number, problem: found.problem }];
+  });
+  return { readBytes, badPoints, damage };
+}
+
+async function verifyDisk(
+  directory: string,
+  layers: StoreLayers,
+  version: DiskVersion,
+  count: Reading["count"],
+): Promise<Finding | undefined> {
+  const found: { readonly part: DiskPart; readonly what: string }[] = [];
+  const report: Reading["report"] = (part, what) => {
+    if (found.length <= DAMAGED_PARTS_MAX) {
+      found.push({ part: found.length < DAMAGED_PARTS_MAX ? part : { offset: 0, bytes: version.bytes }, what });
+    }
+  };
+  const path = checksumFile(directory, version.chain, version.point);
+  const check = (await isFile(path)) ? compareAll : hashAll;
+  const { client, end } = await layers.export(version.layer);
+  await check(path, { client, bytes: version.bytes, count, report }).finally(end);
+  const [first] = found;
+  return (
+    first && { version, parts: found.map(({ part }) => part), problem: describePart(version, first.part, first.what) }
+  );
+}
+
+/**
+ * Finds the first of `points` that has overwritten all damaged parts. Hashes cannot tell: a point that changes a piece of a damaged
+ * granule gets a hash that includes the damage.
+ */
+export async function traceDamage(
+  layers: StoreLayers,
+  points: readonly PointManifest[],
+  { version, parts, problem }: Finding,
+): Promise<ChainDamage> {
+  const { chain, point: fromPoint } = version;
+  const whole = { offset: 0, bytes: version.bytes };
+  let [left, below] = [clipParts(parts, whole), version.layer];
+  for (const { point, layer } of listVersions(points).filter(
+    (each) => each.chain === chain && each.point > fromPoint,
+  )) {
+    left = subtractParts(left, (await listChangedParts(layers, below, layer)) ?? []);
+    below = layer;
+    if (left.length === 0) {
+      return { chain, fromPoint, healedPoint: point, problem };
+    }
+  }
+  return { chain, fromPoint, problem };
 }
 
 /** Records the hashes of those disks of a point that have none. Throws if something cannot be read, or the signal is aborted. */
@@ -86,8 +150,8 @@ export async function recordHashes(
     if (await isFile(path)) {
       continue;
     }
-    const report = (granule: number, what: string): never => {
-      throw new Error(`disk ${id}: the 64 KiB at ${granule * HASHED_BYTES} ${what}`);
+    const report = (part: DiskPart, what: string): never => {
+      throw new Error(describePart({ id }, part, what));
     };
     const { client, end } = await openLayer(layer);
     const breakOff = (): void => {
@@ -111,7 +175,7 @@ async function compareAll(path: string, reading: Reading): Promise<void> {
       const first = firstGranule + at / HASH_BYTES;
       const found = await hashRange(reading, first, kept.length / HASH_BYTES);
       for (const granule of found === undefined ? [] : listDifferences(kept, found)) {
-        reading.report(first + granule, "are not what was kept");
+        reading.report({ offset: (first + granule) * HASHED_BYTES, bytes: HASHED_BYTES }, "are not what was kept");
       }
     }
   }
@@ -126,10 +190,10 @@ function listDifferences(kept: Buffer, found: Buffer): readonly number[] {
 
 /** Keeps no checksums if something could not be read, so that the next verification looks again. */
 async function hashAll(path: string, reading: Reading): Promise<void> {
-  const unread: number[] = [];
-  const report = (granule: number, problem: string): void => {
-    unread.push(granule);
-    reading.report(granule, problem);
+  const unread: DiskPart[] = [];
+  const report: Reading["report"] = (part, problem) => {
+    unread.push(part);
+    reading.report(part, problem);
   };
   await writeChecksums(path, hashAllocated({ ...reading, report }));
   if (unread.length > 0) {
@@ -160,30 +224,10 @@ async function hashRange(reading: Reading, first: number, count: number): Promis
     reading.count(bytes);
     return hashes;
   } catch (error) {
-    if (!(error instanceof NbdFailure) || error.detail.errno === 0) {
+    if (!isUnreadable(error)) {
       throw error;
     }
-    reading.report(first, "cannot be read");
+    reading.report({ offset, bytes }, "cannot be read");
     return undefined;
   }
-}
-
-/** Younger points show the same damage, up to the one that wrote over it. */
-async function spreadDamages(
-  directory: string,
-  points: readonly PointManifest[],
-  damages: readonly Damage[],
-): Promise<VerifyResult["badPoints"]> {
-  const problems = new Map<number, string>();
-  for (const { point, chain, granule, problem } of damages) {
-    for (const younger of points.slice(points.findIndex(({ number }) => number === point))) {
-      const path = checksumFile(directory, chain, younger.number);
-      const isThere = younger.disks.some(({ layer }) => parseLayerFile(layer)?.chain === chain);
-      if (!isThere || (younger.number !== point && (await hasChecksum(path, granule)))) {
-        break;
-      }
-      problems.set(younger.number, problems.get(younger.number) ?? problem);
-    }
-  }
-  return [...problems].map(([number, problem]) => ({ number, problem })).sort((a, b) => a.number - b.number);
 }

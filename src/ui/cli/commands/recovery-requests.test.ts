@@ -42,6 +42,10 @@ describe("the ProtectedVM", () => {
     });
   });
 
+  test("of a day that does not exist is refused", () => {
+    expect(() => draft("test web --at 2025-11-31T12:00:00Z")).toThrow(failureWith("UsageWrong", "--at"));
+  });
+
   test("of a point that is none is refused with the field's name", () => {
     expect(() => draft("test web --at yesterday")).toThrow(
       failureWith("InputInvalid", "spec.recoverFrom.at", "Latest"),

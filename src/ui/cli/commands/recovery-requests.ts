@@ -3,7 +3,7 @@
  */
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
-import { RECOVERY_ASKED_BY_ANNOTATION } from "../../../api/recover-from.ts";
+import { isValidAt, RECOVERY_ASKED_BY_ANNOTATION } from "../../../api/recover-from.ts";
 import { type Invocation } from "../shell/command-line.ts";
 import { confirm } from "../shell/confirm.ts";
 import { isToWait, waitForVm } from "../shell/follow.ts";
@@ -47,6 +47,10 @@ export function draftRecovery(
     }),
   };
   parseProtectedVm(object, "the ProtectedVM of this command line");
+  const at = texts.get("at");
+  if (at !== undefined && !isValidAt(at)) {
+    throw usageWrong(`--at is ${at}, a day or time that does not exist`);
+  }
   return object;
 }
 

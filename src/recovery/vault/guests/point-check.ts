@@ -1,0 +1,22 @@
+/** QEMU reads the layers of a point directly, so the vault compares them with their hashes beside it. */
+import { splitParts } from "../store/disk-parts.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+
+const READ_BYTES = 32 * 1024 * 1024;
+
+/** Reads the whole point. If it is damaged, it is marked and this rejects. */
+export function checkPoint(guest: VaultGuest, point: number, signal: AbortSignal): Promise<void> {
+  return guest.store.use(async (store) => {
+    const reader = await store.openPoint(point);
+    try {
+      for (const [disk, { bytes }] of reader.disks.entries()) {
+        for (const part of splitParts({ offset: 0, bytes }, READ_BYTES)) {
+          signal.throwIfAborted();
+          await reader.read(disk, part.offset, part.bytes);
+        }
+      }
+    } finally {
+      await reader.close();
+    }
+  });
+}

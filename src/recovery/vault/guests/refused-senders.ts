@@ -1,0 +1,43 @@
+/** Why the vault refuses the points of a guest, for `vault status`. Couriers retry within a minute, so nothing is stored. */
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type VaultGuest } from "./vault-guest.ts";
+import { type VaultRefusal } from "./vault-refusal.ts";
+
+export type RefusedSender = { readonly site: string; readonly uid: string; readonly name: string };
+type Entry = RefusedSender & {
+  readonly message: string;
+  readonly atMs: number;
+  readonly newestPoint: string | undefined;
+};
+
+const SHOWN_MS = 10 * 60_000;
+
+export class RefusedSenders {
+  readonly #find: (sender: RefusedSender) => VaultGuest | undefined;
+  readonly #entries = new Map<VaultGuest | string, Entry>();
+
+  constructor(find: (sender: RefusedSender) => VaultGuest | undefined) {
+    this.#find = find;
+  }
+
+  add(sender: RefusedSender, { detail, message }: VaultRefusal): void {
+    if (detail.code === "StaleTerm") {
+      return; // Normal after a failover.
+    }
+    const guest = this.#find(sender);
+    // All unknown guests of a site share one entry, so a site cannot fill the map.
+    this.#entries.set(guest ?? sender.site, {
+      ...sender,
+      message,
+      atMs: monotonicMs(),
+      newestPoint: guest?.points[0]?.id,
+    });
+  }
+
+  /** The recent refusals that no point has followed. */
+  list(): readonly Entry[] {
+    return [...this.#entries.values()].filter(
+      (entry) => monotonicMs() - entry.atMs < SHOWN_MS && this.#find(entry)?.points[0]?.id === entry.newestPoint,
+    );
+  }
+}

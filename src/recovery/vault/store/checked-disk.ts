@@ -1,0 +1,158 @@
+/**
+ * Compares what is read of a point's disk with the stored hashes.
+ *
+ * The hash of a granule is that of the newest point that has one. Layers above that point may have no hashes yet, so a mismatch
+ * alone proves nothing: unless they replace the whole granule, it is read again as that point shows it.
+ */
+import { open, stat } from "node:fs/promises";
+import { present } from "../../../lib/assert.ts";
+import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
+import { checksumFile, decodeChecksums } from "./checksums.ts";
+import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
+import { ignoreMissing } from "./durable-files.ts";
+import { NBD_REQUEST_BYTES_MAX, type NbdClient } from "./nbd-client.ts";
+import { HASHED_BYTES, hashGranule, hashParts } from "./open-disk.ts";
+import { type LayerExport, type StoreLayers } from "./store-layers.ts";
+import { describePart, type DiskVersion, type Finding, isUnreadable } from "./verification.ts";
+
+export type CheckedDiskParts = {
+  readonly directory: string;
+  readonly layers: StoreLayers;
+  /** The disk at each point up to the one that is read, the oldest first. None of them may be merged meanwhile. */
+  readonly versions: readonly DiskVersion[];
+  readonly client: NbdClient;
+  /** How many files `client` shows above the point. */
+  readonly overlaysCount: number;
+  readonly onDamage: (finding: Finding) => Promise<never>;
+};
+
+type Expected = { readonly hash: Buffer; readonly version: DiskVersion };
+type HashFile = { readonly version: DiskVersion; readonly path: string; readonly size: number };
+
+/** Hashes are loaded for 256 MiB of the disk at a time. */
+const WINDOW_GRANULES = 4_096;
+const ZERO_HASH = Buffer.alloc(HASH_BYTES);
+
+export class CheckedDisk {
+  readonly #parts: CheckedDiskParts;
+  readonly #top: DiskVersion;
+  readonly #exports = new Map<DiskVersion, Promise<LayerExport>>();
+  #files: Promise<readonly HashFile[]> | undefined;
+  #window: { readonly number: number; readonly hashes: Promise<ReadonlyMap<number, Expected>> } | undefined;
+
+  constructor(parts: CheckedDiskParts) {
+    this.#parts = parts;
+    this.#top = present(parts.versions.at(-1), "a point's disk has a version");
+  }
+
+  async read(offset: number, bytes: number): Promise<Buffer | "zeros"> {
+    const [whole] = clipParts([{ offset, bytes }], { offset: 0, bytes: this.#top.bytes }, HASHED_BYTES);
+    const range = present(whole, "the range is within the disk");
+    const data = await this.#readRange(range);
+    const mismatches = await this.#listMismatches(range, data);
+    for (const [version, list] of Map.groupBy(mismatches, (each) => each.version)) {
+      const depth = this.#parts.layers.countBetween(version.layer, this.#top.layer) ?? 0;
+      const above = await this.#parts.client.listAllocated(range, depth + this.#parts.overlaysCount);
+      for (const mismatch of list.filter(({ part }) => subtractParts([part], above).length > 0)) {
+        await this.#recheck(mismatch, mismatch.part);
+      }
+    }
+    return data === "zeros" ? data : data.subarray(offset - range.offset, offset - range.offset + bytes);
+  }
+
+  async close(): Promise<void> {
+    const exports = await Promise.allSettled(this.#exports.values());
+    this.#exports.clear();
+    for (const { value } of exports.filter((each) => each.status === "fulfilled")) {
+      await value.end();
+    }
+  }
+
+  async #readRange(range: DiskPart): Promise<Buffer | "zeros"> {
+    const { client, overlaysCount, onDamage } = this.#parts;
+    if (range.bytes > NBD_REQUEST_BYTES_MAX) {
+      const pieces = [...splitParts(range, NBD_REQUEST_BYTES_MAX)].map(async (part) => {
+        const data = await this.#readRange(part);
+        return data === "zeros" ? Buffer.alloc(part.bytes) : data;
+      });
+      return Buffer.concat(await Promise.all(pieces));
+    }
+    return client.read(range.offset, range.bytes).catch((error: unknown) => {
+      if (overlaysCount > 0 || !isUnreadable(error)) {
+        throw error;
+      }
+      return onDamage({
+        version: this.#top,
+        parts: [range],
+        problem: describePart(this.#top, range, "cannot be read"),
+      });
+    });
+  }
+
+  async #listMismatches(
+    range: DiskPart,
+    data: Buffer | "zeros",
+  ): Promise<readonly (Expected & { readonly part: DiskPart })[]> {
+    const mismatches: (Expected & { readonly part: DiskPart })[] = [];
+    for (const window of listUnits(range, WINDOW_GRANULES * HASHED_BYTES)) {
+      const hashes = await this.#loadWindow(window);
+      for (const granule of hashes.size === 0 ? [] : listUnits(range, HASHED_BYTES)) {
+        const expected = hashes.get(granule);
+        const offset = granule * HASHED_BYTES;
+        if (expected !== undefined && !expected.hash.equals(hashAt(data, offset - range.offset))) {
+          mismatches.push({
+            ...expected,
+            part: { offset, bytes: Math.min(HASHED_BYTES, expected.version.bytes - offset) },
+          });
+        }
+      }
+    }
+    return mismatches;
+  }
+
+  async #recheck({ version, hash }: Expected, part: DiskPart): Promise<void> {
+    const opened = this.#exports.get(version) ?? this.#parts.layers.export(version.layer);
+    this.#exports.set(version, opened);
+    if (!hash.equals(await hashParts((await opened).client, part.offset, part.bytes))) {
+      await this.#parts.onDamage({
+        version,
+        parts: [part],
+        problem: describePart(version, part, "are not what was kept"),
+      });
+    }
+  }
+
+  #loadWindow(number: number): Promise<ReadonlyMap<number, Expected>> {
+    if (this.#window?.number !== number) {
+      this.#window = { number, hashes: this.#readWindow(number * WINDOW_GRANULES * HASH_BYTES) };
+    }
+    return this.#window.hashes;
+  }
+
+  async #readWindow(position: number): Promise<ReadonlyMap<number, Expected>> {
+    const expected = new Map<number, Expected>();
+    this.#files ??= listHashFiles(this.#parts);
+    for (const { version, path } of (await this.#files).filter(({ size }) => size > position)) {
+      const slots = Buffer.alloc(WINDOW_GRANULES * HASH_BYTES);
+      const file = await open(path, "r").catch(ignoreMissing);
+      await file?.read(slots, 0, slots.length, position).finally(() => file.close());
+      for (const { firstGranule, hashes } of decodeChecksums(position, slots)) {
+        for (let at = 0; at < hashes.length; at += HASH_BYTES) {
+          expected.set(firstGranule + at / HASH_BYTES, { hash: hashes.subarray(at, at + HASH_BYTES), version });
+        }
+      }
+    }
+    return expected;
+  }
+}
+
+const hashAt = (data: Buffer | "zeros", at: number): Buffer =>
+  data === "zeros" ? ZERO_HASH : hashGranule(data.subarray(at, at + HASHED_BYTES));
+
+const listHashFiles = ({ directory, versions }: CheckedDiskParts): Promise<readonly HashFile[]> =>
+  Promise.all(
+    versions.map(async (version) => {
+      const path = checksumFile(directory, version.chain, version.point);
+      return { version, path, size: (await stat(path).catch(ignoreMissing))?.size ?? 0 };
+    }),
+  );
