@@ -5,7 +5,7 @@
  *
  * FILE gets an array of rows (test/bench/row.ts), the folder FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
- * --baseline names the commit that the part `baseline` compares this checkout with.
+ * --baseline names the commit that the parts `baseline` and `vault-cost` compare this checkout with.
  * --quick shortens everything to try the benchmark itself: its figures are worth nothing.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -42,6 +42,7 @@ import { measureCrowd, measureIdle } from "./standing.ts";
 import { measureStorm } from "./storm.ts";
 import { measureSwitchovers } from "./switchover.ts";
 import { measureTakeovers } from "./takeover.ts";
+import { measureVaultCost } from "./vault-cost.ts";
 import { measureVaultStore } from "./vault-store.ts";
 import { measureWatchdog } from "./watchdog.ts";
 
@@ -70,6 +71,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   "recovery-resume": measureRecoveryResume,
   "recovery-start": measureRecoveryStart,
   "vault-store": measureVaultStore,
+  "vault-cost": (bench) => measureVaultCost(bench, flags.baseline),
   watchdog: measureWatchdog,
   monitoring: measureMonitoring,
   "monitoring-turns": measureMonitoringTurns,
