@@ -414,12 +414,13 @@ const encodeMigrationNews = ({ liveProtection: told }: SideStatus): unknown =>
   told && [told.attempt, told.phase, told.message, told.machine];
 
 /** Points come and go; that they are late, or why, is for somebody to act on. */
-const encodeCourierNews = ({ courier }: SideStatus): unknown =>
+const encodeCourierNews = ({ courier, role }: SideStatus): unknown =>
   courier && [
     courier.fresh,
     courier.trouble?.reason,
     courier.state === "standsStill",
     courier.points.length === 0,
+    role === "ended" && [courier.state, courier.points[0]?.number], // The courier ends soon after the final point.
     courier.notFrozen?.message,
   ];
 

@@ -20,6 +20,8 @@ export class CourierMetrics {
   readonly #trouble;
   readonly #needed;
   readonly #skew;
+  readonly #compared;
+  readonly #mismatched;
   readonly #sentBytes;
   /** The count of bytes that each guest's present courier reported last. */
   readonly #lastSentBytes = new Map<string, number>();
@@ -43,6 +45,14 @@ export class CourierMetrics {
       "What the line would have to carry for the objective to be met; absent while it is met.",
     );
     this.#skew = gauge("twinrun_recovery_clock_skew_seconds", "How far the vault's clock is ahead of this node's.");
+    this.#compared = gauge(
+      "twinrun_recovery_compared_timestamp_seconds",
+      "When this node last completed a pass of the scheduled comparison with the vault.",
+    );
+    this.#mismatched = gauge(
+      "twinrun_recovery_mismatched_bytes",
+      "Bytes in which the scheduled comparisons of this node found the vault to differ from the disks.",
+    );
     this.#sentBytes = registry.counter({
       name: "twinrun_recovery_sent_bytes_total",
       help: "Bytes sent to the vault.",
@@ -51,16 +61,35 @@ export class CourierMetrics {
   }
 
   set(recoveries: readonly GuestRecovery[]): void {
-    for (const gauge of [this.#age, this.#objective, this.#backlog, this.#trouble, this.#needed, this.#skew]) {
+    for (const gauge of [
+      this.#age,
+      this.#objective,
+      this.#backlog,
+      this.#trouble,
+      this.#needed,
+      this.#skew,
+      this.#compared,
+      this.#mismatched,
+    ]) {
       gauge.remove({});
     }
     for (const recovery of recoveries) {
       this.#setOne(recovery);
+      this.#setComparison(recovery);
     }
   }
 
   forget(guest: string): void {
     this.#lastSentBytes.delete(guest);
+  }
+
+  #setComparison({ guest, report: { comparison } }: GuestRecovery): void {
+    if (comparison !== undefined) {
+      this.#mismatched.set(comparison.mismatchedBytes, { guest });
+      if (comparison.completedAtMs !== null) {
+        this.#compared.set(comparison.completedAtMs / 1000, { guest });
+      }
+    }
   }
 
   #setOne({ guest, order, report }: GuestRecovery): void {

@@ -23,12 +23,14 @@ import { type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
 import {
   type CourierReport,
   type RecoveryOrder,
+  type Supersession,
   type Whereabouts,
 } from "../../replication/core/journal/recovery-order.ts";
 import { type MarkedReturnOrder } from "../core/wire/return-mark.ts";
 import { LACK_HEAD_FILE, SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { askForOtherSite } from "./site-query.ts";
+import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
+import { askForOtherSite, explainForgotten } from "../courier/site-query.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
 import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
@@ -80,6 +82,9 @@ type Guest = {
   said: Whereabouts | null | undefined;
   /** Whether the vault has answered the last question. */
   isHeard: boolean;
+  /** Whether the vault has no record of `said`. */
+  isForgotten: boolean;
+  hasDuty: boolean;
   /** What the engine was told. It hears of no other site if the policy lets the guest run on here. */
   otherSite: Whereabouts | null | undefined;
   /** Set while the guest's disks come back from the vault. */
@@ -135,9 +140,12 @@ export class CourierSupervisor {
     this.#timers = [
       setInterval(() => {
         this.#share();
-        this.#guests.forEach(({ courier, returning }) => {
-          courier?.check();
-          returning?.courier.check();
+        this.#guests.forEach((known, guest) => {
+          known.courier?.check();
+          known.returning?.courier.check();
+          if (!known.hasDuty) {
+            this.#followDuty(guest, known);
+          }
         });
       }, SHARE_MS),
       setInterval(() => {
@@ -158,6 +166,7 @@ export class CourierSupervisor {
       this.#hear(guest, null); // Nobody asks that vault any more, and the guest is to run here.
       this.#stop(guest);
       this.#guests.delete(guest);
+      removeFinalPoint(join(this.#options.runDirectory, guest));
     }
     for (const [guest, { order, disks }] of orders) {
       const known = this.#guests.get(guest);
@@ -169,6 +178,8 @@ export class CourierSupervisor {
           stopping: undefined,
           said: undefined,
           isHeard: true,
+          isForgotten: false,
+          hasDuty: false,
           otherSite: undefined,
           returning: undefined,
         });
@@ -187,10 +198,15 @@ export class CourierSupervisor {
   reported(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
     this.#noteSync(guest, role === "standby" && state === "holding");
     const known = this.#guests.get(guest);
-    if (known === undefined) {
-      return;
+    if (known !== undefined) {
+      known.hasDuty = recovery?.hasDuty === true;
+      this.#followDuty(guest, known);
     }
-    if (recovery?.hasDuty === true) {
+  }
+
+  /** A courier runs while the engine has the duty, and after a shutdown until the vault has the final point. */
+  #followDuty(guest: string, known: Guest): void {
+    if (known.hasDuty || readFinalPoint(join(this.#options.runDirectory, guest))?.uid === known.order.guest.uid) {
       clearTimeout(known.stopping);
       known.stopping = undefined;
       known.courier ??= this.#start(guest, known);
@@ -215,9 +231,12 @@ export class CourierSupervisor {
 
   /** Undefined where no points are sent from here, unless another site runs the guest. */
   readReport(guest: string): CourierReport | undefined {
-    const { courier, returning, said = null, isHeard = true } = this.#guests.get(guest) ?? {};
+    const { courier, returning, said = null, isHeard = true, isForgotten } = this.#guests.get(guest) ?? {};
     if (said === null) {
       return courier?.report;
+    }
+    if (isForgotten === true) {
+      return { ...reportSuperseded(said, isHeard), trouble: { reason: "Superseded", message: explainForgotten(said) } };
     }
     return returning === undefined
       ? (courier?.report ?? reportSuperseded(said, isHeard))
@@ -335,7 +354,22 @@ export class CourierSupervisor {
 
   #configOf(guest: string, order: RecoveryOrder): ConstructorParameters<typeof CourierRunner>[0]["config"] {
     const { node, runDirectory } = this.#options;
-    return { order, node, sourceSocket: join(runDirectory, guest, SOURCE_SOCKET) };
+    return {
+      order,
+      node,
+      sourceSocket: join(runDirectory, guest, SOURCE_SOCKET),
+      superseded: this.#findSupersession(guest, order),
+    };
+  }
+
+  /** Why the VM is stopped here, as this agent or an earlier one has heard it. A return needs the vault, so it is left out. */
+  #findSupersession(guest: string, order: RecoveryOrder): Supersession | undefined {
+    const { said = readOtherSite({ guest, order }) ?? null } = this.#guests.get(guest) ?? {};
+    if (said === null || isOrderOfReturn(order) || !this.#standsStill(guest, order, said)) {
+      return undefined;
+    }
+    const { generation, by, reason, at, isPlanned } = said;
+    return { generation, by, reason, at, isPlanned };
   }
 
   #stop(guest: string): void {
@@ -389,9 +423,11 @@ export class CourierSupervisor {
     try {
       // A guest that ran on here cannot return: nobody would know which of its two histories to keep.
       const takesBack = this.#standsStill(guest, known.order, known.said);
-      const said = await askForOtherSite({ order: known.order, takesBack, timeoutMs });
+      const superseded = this.#findSupersession(guest, known.order);
+      const said = await askForOtherSite({ order: known.order, takesBack, timeoutMs, superseded });
       known.isHeard = true;
-      return said;
+      known.isForgotten = said === "forgotten";
+      return said === "forgotten" ? (superseded ?? null) : said;
     } catch (error) {
       known.isHeard = false;
       throw error;
@@ -447,6 +483,7 @@ export class CourierSupervisor {
     known: Guest,
     { giveUp, ...order }: MarkedReturnOrder & { readonly giveUp?: Promise<unknown> },
   ): Promise<boolean> {
+    removeFinalPoint(join(this.#options.runDirectory, guest));
     const markPath = await this.#marks.set(this.#withDisks(guest));
     this.#marked.add(guest);
     if (this.#guests.get(guest) !== known) {
@@ -505,6 +542,8 @@ export class CourierSupervisor {
     }
     if (JSON.stringify(known.said) !== JSON.stringify(said)) {
       known.said = said;
+      known.isForgotten &&= said !== null;
+      known.courier?.configure(this.#configOf(guest, known.order));
       keepOtherSite({ guest, order: known.order }, said, this.#options.log);
       this.#options.onChanged(guest);
     }

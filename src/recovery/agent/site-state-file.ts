@@ -1,6 +1,6 @@
 /**
  * What the vault has said last of where a guest runs, on the disk for its recovery points: a host that comes up without a line to
- * the vault lets a guest stand still that is known to run elsewhere. Only the vault's own word takes that away again.
+ * the vault lets a guest stand still that is known to run elsewhere. Only a vault that knows of that start, or a person, ends this.
  */
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

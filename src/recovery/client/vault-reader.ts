@@ -20,6 +20,7 @@ import {
   type FromVault,
   HASH_BYTES,
   type ToVault,
+  VAULT_PROTOCOL_1,
   VAULT_PROTOCOLS,
   type VaultFrame,
   type VaultRefusalCode,
@@ -116,8 +117,10 @@ export class VaultReader {
   }
 
   /** Null: its source may run the guest. `takesBack`: it can bring its disks to a point of the vault's. */
-  async findOtherSite(guest: string, takesBack: boolean): Promise<Whereabouts | null> {
-    const { elsewhere } = await this.#ask({ tag: "siteWanted", guest, takesBack }, "site");
+  async findOtherSite(guest: string, takesBack: boolean, known?: Whereabouts): Promise<Whereabouts | null> {
+    const isSent = known !== undefined && this.#socket.alpnProtocol !== VAULT_PROTOCOL_1;
+    const superseded = isSent ? { generation: known.generation, at: known.at } : undefined;
+    const { elsewhere } = await this.#ask({ tag: "siteWanted", guest, takesBack, superseded }, "site");
     return elsewhere;
   }
 

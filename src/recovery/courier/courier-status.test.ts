@@ -64,3 +64,21 @@ test("a session that failed says why, unless it was the engine's end, and its pa
   status.whenFailed(new CourierFailure({ code: "VaultFull" }, "no room"));
   expect(status.report(60, after(3)).trouble).toEqual({ reason: "VaultFull", message: "no room" });
 });
+
+test.each([
+  [12, undefined],
+  [1.5, 2.5],
+])("during a copy over %d MiB/s, the advice follows the 2 MiB/s that the VM writes", (linkMiB, needed) => {
+  const status = new CourierStatus();
+  status.whenCut(0, after(0));
+  status.whenLogSent(after(0));
+  status.whenCopyBegins(7_000 * MIB);
+  status.whenCut(24 * MIB, after(12));
+  status.whenDone(24 * MIB);
+  status.whenSent(24 * MIB);
+  status.whenLogSent(after(12 + 24 / linkMiB));
+  status.whenCopied(100 * MIB);
+  status.whenSent(100 * MIB);
+  const { neededMiBPerSecond, backlogBytes } = status.report(60, after(100));
+  expect([neededMiBPerSecond, backlogBytes, status.isSending]).toEqual([needed, 6_900 * MIB, true]);
+});

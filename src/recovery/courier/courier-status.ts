@@ -5,6 +5,7 @@ import {
   type VaultOutlook,
 } from "../../replication/core/journal/recovery-order.ts";
 import { type CutWish, type SourcePiece } from "../../replication/core/journal/source-port.ts";
+import { monotonicClock } from "../../platform/telemetry/clock.ts";
 import { type FromVault } from "../core/wire/vault-wire.ts";
 import { type CourierFailure } from "./courier-failure.ts";
 import {
@@ -19,6 +20,8 @@ import { type FrozenPointView } from "./frozen-points.ts";
 
 /** Durations use the monotonic clock, and the times of points the wall clock. */
 export type Now = { readonly monotonicMs: number; readonly wallMs: number };
+
+export const readNow = (): Now => ({ monotonicMs: monotonicClock.nowMs(), wallMs: Date.now() });
 
 type Piece = Omit<PieceOnLine, "onLineForMs"> & { readonly cutAtMs: number; readonly endedAtMs: number | undefined };
 
@@ -41,12 +44,17 @@ export class CourierStatus {
   lastKeptOf: string | undefined;
   /** The size of the next piece, as the engine reported it. */
   backlog: Backlog = NOTHING;
+  comparison: CourierReport["comparison"];
   #points: readonly PointSummary[] = [];
   /** The times of the points whose memory the vault has. */
   #memoryTimes: ReadonlySet<string> = new Set();
   #outlook: VaultOutlook = {};
   #clockSkewMs: number | null = null;
   #piece: Piece | undefined;
+  /** The last log that was sent during the current copy. */
+  #sentLog: Piece | undefined;
+  /** Undefined while nothing has to be copied from the disks. */
+  #copyBytes: number | undefined;
   #cutAtMs: number | undefined;
   /** Monotonic time that gives a lower bound for the newest point's age, in case the wall clock is set back. */
   #pointSinceMs: number | undefined;
@@ -96,7 +104,21 @@ export class CourierStatus {
     this.#piece = { writtenForMs, cutAtMs: now.monotonicMs, endedAtMs: undefined, bytes, doneBytes: 0, sentBytes: 0 };
   }
 
-  /** Counts bytes of the piece that were sent or skipped. */
+  /** Ends the timing of a log that a copy follows. */
+  whenLogSent({ monotonicMs }: Now): void {
+    this.#piece &&= { ...this.#piece, endedAtMs: monotonicMs };
+    this.#sentLog = this.#piece?.bytes === 0 ? this.#sentLog : this.#piece;
+  }
+
+  whenCopyBegins(bytes: number): void {
+    this.#copyBytes = bytes;
+  }
+
+  readonly whenCopied = (bytes: number): void => {
+    this.#copyBytes = Math.max(0, (this.#copyBytes ?? 0) - bytes);
+  };
+
+  /** Counts bytes of the log that were sent or skipped. */
   readonly whenDone = (bytes: number): void => {
     if (this.#piece !== undefined) {
       this.#piece = { ...this.#piece, doneBytes: this.#piece.doneBytes + bytes };
@@ -113,6 +135,8 @@ export class CourierStatus {
   whenKept(point: string, now: Now): void {
     this.newestPoint = point;
     this.mayHaveParts = false;
+    this.#copyBytes = undefined;
+    this.#sentLog = undefined;
     if (this.#piece !== undefined) {
       const { cutAtMs, bytes } = this.#piece;
       this.#piece = { ...this.#piece, endedAtMs: now.monotonicMs };
@@ -126,6 +150,8 @@ export class CourierStatus {
     this.#failure = failure;
     this.mayHaveParts ||= this.isSending;
     this.#piece = undefined;
+    this.#copyBytes = undefined;
+    this.#sentLog = undefined;
     this.#cutAtMs = undefined;
     this.move = undefined;
     this.state = failure.detail.code === "Superseded" ? "standsStill" : "connecting";
@@ -133,7 +159,7 @@ export class CourierStatus {
 
   /** Whether a piece is on its way. */
   get isSending(): boolean {
-    return this.#piece !== undefined && this.#piece.endedAtMs === undefined;
+    return this.#copyBytes !== undefined || (this.#piece !== undefined && this.#piece.endedAtMs === undefined);
   }
 
   /** Whether the vault has the final point of a planned move. */
@@ -159,20 +185,25 @@ export class CourierStatus {
   report(objectiveSeconds: number, now: Now): CourierReport {
     const ageMs = this.#ageMs(now);
     const needed = this.#findNeeded(objectiveSeconds, now);
-    const { bytes = 0, doneBytes = 0 } = this.#piece ?? {};
     return {
       state: this.move === undefined ? this.state : "standsStill",
       points: this.#points.map((point) => (this.#memoryTimes.has(point.at) ? { ...point, hasMemory: true } : point)),
       ageSeconds: ageMs === null ? null : Math.round(ageMs / 100) / 10,
-      backlogBytes: this.backlog.loggedBytes + this.backlog.markedBytes + Math.max(0, bytes - doneBytes),
+      backlogBytes: this.backlog.loggedBytes + this.backlog.markedBytes + this.#unsentBytes,
       sentBytes: this.#sentBytes,
       ...(needed === undefined ? {} : { neededMiBPerSecond: needed }),
       ...(this.#notFrozen === undefined ? {} : { notFrozen: this.#notFrozen }),
       ...(this.#notTogether === undefined ? {} : { notTogether: this.#notTogether }),
       ...this.#outlook,
+      ...(this.comparison === undefined ? {} : { comparison: this.comparison }),
       clockSkewMs: this.#clockSkewMs,
       ...this.#encodeTrouble(needed),
     };
+  }
+
+  get #unsentBytes(): number {
+    const { bytes = 0, doneBytes = 0 } = this.#piece ?? {};
+    return Math.max(0, bytes - doneBytes) + (this.#copyBytes ?? 0);
   }
 
   #ageMs({ wallMs, monotonicMs }: Now): number | null {
@@ -182,14 +213,16 @@ export class CourierStatus {
       : Math.max(wallMs - Date.parse(newest.at), monotonicMs - (this.#pointSinceMs ?? monotonicMs));
   }
 
-  #findNeeded(objectiveSeconds: number, { monotonicMs }: Now): number | undefined {
-    const piece = this.#piece;
-    return piece === undefined
-      ? undefined
-      : findNeededMiBPerSecond(
-          { ...piece, onLineForMs: (piece.endedAtMs ?? monotonicMs) - piece.cutAtMs },
-          objectiveSeconds * 1000,
-        );
+  #findNeeded(objectiveSeconds: number, now: Now): number | undefined {
+    const piece = this.#sentLog ?? this.#piece;
+    if (piece === undefined) {
+      return undefined;
+    }
+    const objectiveMs = objectiveSeconds * 1000;
+    // A log that is sent during a copy makes no point, however soon it arrives.
+    const isLate = this.#sentLog !== undefined && (this.#ageMs(now) ?? Infinity) > objectiveMs;
+    const onLineForMs = (piece.endedAtMs ?? now.monotonicMs) - piece.cutAtMs;
+    return findNeededMiBPerSecond({ ...piece, onLineForMs }, isLate ? 0 : objectiveMs);
   }
 
   #encodeTrouble(needed: number | undefined): Pick<CourierReport, "trouble"> {

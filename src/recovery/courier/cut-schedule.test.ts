@@ -25,6 +25,7 @@ test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
     waitMs: 0,
   },
   { when: "something has to be copied first", view: { backlog: { loggedBytes: 0, markedBytes: 1 } }, waitMs: 0 },
+  { when: "the log is filling", view: { backlog: { ...calm.backlog, isLogFilling: true } }, waitMs: 0 },
   { when: "the last cut was a moment ago", view: { sinceCutMs: 300, ageMs: Infinity }, waitMs: 700 },
 ])("$when", ({ view, waitMs }) => {
   expect(decideCutWaitMs({ ...calm, ...view })).toBe(waitMs);

@@ -10,7 +10,11 @@ export type Backlog = {
   readonly loggedBytes: number;
   /** What has to be copied from its disks, because no log has it. */
   readonly markedBytes: number;
+  readonly isLogFilling?: boolean | undefined;
 };
+
+/** Whether the log is about to overflow, or already lacks writes. Outside a log, a write of 4 KiB costs a granule of 64 KiB. */
+export const isCutUrgent = ({ markedBytes, isLogFilling = false }: Backlog): boolean => markedBytes > 0 || isLogFilling;
 
 /** Moving averages of recent points: the time from the cut to the vault's confirmation, and the size. */
 export type Pace = { readonly tookMs: number; readonly bytes: number };
@@ -37,8 +41,8 @@ const SMOOTHING = 0.3;
 /** Milliseconds until the next cut; 0: now. */
 export function decideCutWaitMs({ objectiveMs, sinceCutMs, ageMs, backlog, pace }: CutView): number {
   const tooSoonMs = Math.max(0, INTERVAL_MS_MIN - sinceCutMs);
-  if (backlog.markedBytes > 0) {
-    return tooSoonMs; // A copy has to come before the point that it belongs to.
+  if (isCutUrgent(backlog)) {
+    return tooSoonMs;
   }
   return Math.max(tooSoonMs, objectiveMs * AIM - ageMs - estimateMs(pace, backlog.loggedBytes), 0);
 }
@@ -52,13 +56,13 @@ export function learnPace(pace: Pace, point: Pace): Pace {
   return { tookMs: smooth(pace.tookMs, point.tookMs), bytes: smooth(pace.bytes, point.bytes) };
 }
 
-/** A piece that is being sent, or was sent last. */
+/** The log of a piece that is being sent, or was sent last. Copied granules say nothing about the rate of writes. */
 export type PieceOnLine = {
   /** The time between the previous cut and this one. */
   readonly writtenForMs: number;
   /** The time since the piece was cut. */
   readonly onLineForMs: number;
-  /** The uncompressed size of its log and its marked granules. */
+  /** The uncompressed size of the log. */
   readonly bytes: number;
   readonly doneBytes: number;
   /** How many bytes were sent over the line for `doneBytes`. */

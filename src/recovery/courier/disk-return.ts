@@ -13,6 +13,7 @@ import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { present } from "../../lib/assert.ts";
+import { areUnmodified, readFileStamp } from "../../platform/linux/file-stamp.ts";
 import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from "../../platform/memory/block-device.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
@@ -230,8 +231,9 @@ export class DiskReturn {
   async #readLack(disks: readonly KeptDisk[]): Promise<Lack | undefined> {
     try {
       const text = await readFile(join(this.#runDirectory, LACK_HEAD_FILE), "utf8");
-      const { version, disks: marked, points, writer } = JSON.parse(text) as ChangedBlocksHeader;
-      const isSame = hasSizesOf(marked, disks);
+      const { version, disks: marked, points, writer, isShutDown, stamps } = JSON.parse(text) as ChangedBlocksHeader;
+      const isSame =
+        hasSizesOf(marked, disks) && (isShutDown !== true || areUnmodified(this.#options.returning.disks, stamps));
       if ((version as number) !== LACK_VERSION || writer !== null || points.length === 0 || !isSame) {
         return undefined;
       }
@@ -266,7 +268,15 @@ export class DiskReturn {
     }
     const marksBytes = sizes.reduce((sum, { bytes }) => sum + Math.ceil(Math.ceil(bytes / MARKED_BYTES) / 8), 0);
     await writeFile(join(this.#runDirectory, LACK_MARKS_FILE), Buffer.alloc(marksBytes), { mode: 0o600 });
-    const head: ChangedBlocksHeader = { version: LACK_VERSION, disks: sizes, points: [point], writer: null };
+    const stamps = Object.fromEntries(own.map(({ id, path }) => [id, readFileStamp(path)]));
+    const head: ChangedBlocksHeader = {
+      version: LACK_VERSION,
+      disks: sizes,
+      points: [point],
+      writer: null,
+      standby: null,
+      stamps,
+    };
     await writeFile(headPath, JSON.stringify(head), { mode: 0o600 });
   }
 }

@@ -25,6 +25,8 @@ export type DiskShipping = {
   readonly askHashes: ((run: MarkedRun) => Promise<Uint8Array>) | undefined;
   /** Called with the bytes that were sent or skipped. */
   readonly onDone: (bytes: number) => void;
+  /** Awaited between reads, when all that was read is in the stream. */
+  readonly betweenReads?: (() => Promise<void>) | undefined;
 };
 
 /** Whole granules of the disk; `data` is null for a hole. */
@@ -73,6 +75,7 @@ async function shipRun(
       await addStretch(shipping, part);
     }
     shipping.onDone(stretch.bytes);
+    await shipping.betweenReads?.();
   }
 }
 
@@ -81,6 +84,29 @@ async function openDisk({ id, path }: LoggedDisk): Promise<FileHandle> {
     return (await openForReading(path)).file;
   } catch (error) {
     throw readFailure(id, path, error);
+  }
+}
+
+/** The granules of a run that differ from the vault's hashes of that run. */
+export async function findDiffering(
+  source: LoggedDisk,
+  run: MarkedRun,
+  hashes: Uint8Array,
+): Promise<readonly number[]> {
+  const file = await openDisk(source);
+  try {
+    const granules: number[] = [];
+    for await (const stretch of readStretches(file, source, run)) {
+      const theirs = hashes.subarray((stretch.offset / MARKED_BYTES - run.first) * HASH_BYTES);
+      for (const { offset, bytes } of listDiffering(stretch, theirs)) {
+        granules.push(
+          ...Array.from({ length: Math.ceil(bytes / MARKED_BYTES) }, (_, at) => offset / MARKED_BYTES + at),
+        );
+      }
+    }
+    return granules;
+  } finally {
+    await file.close();
   }
 }
 

@@ -21,6 +21,9 @@ const RETRY_MS = 600_000;
 /** Limits the wait for a freeze, so that it does not make the point late. */
 const PATIENCE_MS_MAX = 10_000;
 const PATIENCE_SHARE = 1 / 3;
+/** A long objective allows more, up to the time that the guest agent gives VSS on Windows. */
+const VSS_TIMEOUT_MS = 60_000;
+const VSS_SHARE = 1 / 6;
 
 /** For how long the next point may wait for the guest to be frozen; undefined when it needs no frozen file systems. */
 export function decideFreezePatienceMs(view: FrozenPointView): number | undefined {
@@ -28,7 +31,10 @@ export function decideFreezePatienceMs(view: FrozenPointView): number | undefine
   const newest = points.find(({ kind }) => kind === "Application");
   const isDue = newest === undefined || nowMs - Date.parse(newest.at) >= EVERY_MS;
   return consistency === "Application" && isDue && triedForMs >= RETRY_MS
-    ? Math.min(PATIENCE_MS_MAX, objectiveSeconds * 1000 * PATIENCE_SHARE)
+    ? Math.max(
+        Math.min(PATIENCE_MS_MAX, objectiveSeconds * 1000 * PATIENCE_SHARE),
+        Math.min(VSS_TIMEOUT_MS, objectiveSeconds * 1000 * VSS_SHARE),
+      )
     : undefined;
 }
 

@@ -4,6 +4,7 @@
  * A session has two connections, to the guest's engine and to the vault, and ends with either of them. Nothing is kept here that the
  * next session, or the next courier, could not learn from those two.
  */
+import { dirname } from "node:path";
 import {
   type CourierConfig,
   type FromCourier,
@@ -11,17 +12,22 @@ import {
   type RecoveryOrder,
   type ToCourier,
 } from "../../replication/core/journal/recovery-order.ts";
+import { messageOf } from "../../lib/failure.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { DEVICES_BYTES, DEVICES_DISK, MEMORY_DISK } from "../core/wire/saved-memory.ts";
-import { type LoggedDisk } from "../../replication/core/journal/source-port.ts";
+import { type FinalPoint, type LoggedDisk } from "../../replication/core/journal/source-port.ts";
+import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
-import { CourierStatus } from "./courier-status.ts";
+import { CourierStatus, readNow } from "./courier-status.ts";
 import { CutAhead } from "./cut-ahead.ts";
 import { wholeSectors } from "./disk-shipping.ts";
 import { MemoryProducer } from "./memory-producer.ts";
-import { makePoints, readNow } from "./point-producer.ts";
+import { sendFinalPoint } from "./final-point.ts";
+import { makePoints } from "./point-producer.ts";
+import { ScheduledComparison } from "./scheduled-comparison.ts";
+import { askForOtherSite, explainForgotten } from "./site-query.ts";
 import { type Begun, SourceLink } from "./source-link.ts";
 import { Throttle } from "../../platform/telemetry/throttle.ts";
 import { VaultLink } from "./vault-link.ts";
@@ -34,6 +40,7 @@ export type GuestCourierOptions = {
 
 type VaultDisk = Pick<LoggedDisk, "id" | "bytes">;
 
+const QUERY_TIMEOUT_MS = 10_000;
 const LOOK_MS = 1_000;
 const REPORT_MS_MAX = 5_000;
 
@@ -49,11 +56,18 @@ export class GuestCourier {
   /** Consecutive failures with the same code. */
   #failures: { readonly code: CourierFailure["detail"]["code"]; readonly count: number } | undefined;
   #toldAtMs = -Infinity;
+  /** The id of the final point that waits to be sent. */
+  #finalId: string | undefined;
 
   constructor(options: GuestCourierOptions) {
     this.#options = options;
     this.#config = options.config;
     setInterval(() => {
+      const finalId = this.#readFinalPoint()?.id;
+      if (finalId !== this.#finalId) {
+        this.#finalId = finalId;
+        this.#restart("the VM was shut down or started");
+      }
       if (this.#status.isSending || readNow().monotonicMs - this.#toldAtMs >= REPORT_MS_MAX) {
         this.#tell();
       }
@@ -75,10 +89,19 @@ export class GuestCourier {
       this.#status.forgetFreeze();
     }
     if (isOther) {
-      const change = this.#change;
-      this.#change = new AbortController();
-      change.abort(new CourierFailure({ code: "SourceGone" }, "the order has changed"));
+      this.#restart("the order has changed");
     }
+  }
+
+  #restart(why: string): void {
+    const change = this.#change;
+    this.#change = new AbortController();
+    change.abort(new CourierFailure({ code: "SourceGone" }, why));
+  }
+
+  #readFinalPoint(): FinalPoint | undefined {
+    const point = readFinalPoint(dirname(this.#config.sourceSocket));
+    return point?.uid === this.#config.order.guest.uid ? point : undefined;
   }
 
   async run(): Promise<never> {
@@ -108,18 +131,26 @@ export class GuestCourier {
     await sleep(retryMs, signal);
   }
 
-  async #runSession(signal: AbortSignal): Promise<never> {
+  async #runSession(signal: AbortSignal): Promise<void> {
     const { order } = this.#config;
     const credentials = await TlsCredentials.open(order.tls);
     let vault: VaultLink | undefined;
     const close = (): void => vault?.close(signal.reason as CourierFailure);
     signal.addEventListener("abort", close);
     try {
-      const source = await this.#openSource(this.#status.newestPoint);
       const connect = (protocols?: readonly string[]): Promise<VaultLink> =>
         VaultLink.connect({ vault: order.vault, credentials, throttle: this.#throttle, signal, protocols });
+      const final = this.#readFinalPoint();
+      this.#finalId = final?.id;
+      const source = final ?? (await this.#openSource(this.#status.newestPoint));
+      await this.#assertNotForgotten();
       vault = await connect();
-      return await this.#serve(await source.begun, vault, order, connect);
+      vault.onSite = (elsewhere): void => {
+        this.#followMove(elsewhere);
+      };
+      await (source instanceof SourceLink
+        ? this.#serve(await source.begun, vault, order, connect)
+        : this.#sendFinal(source, vault, order));
     } finally {
       signal.removeEventListener("abort", close);
       vault?.close();
@@ -130,6 +161,51 @@ export class GuestCourier {
     }
   }
 
+  /** A vault that has forgotten a superseded VM would welcome it as a new one, and the agent takes a welcome for a release. */
+  async #assertNotForgotten(): Promise<void> {
+    const { order, superseded } = this.#config;
+    if (superseded === undefined) {
+      return;
+    }
+    const query = { order, superseded, takesBack: false, timeoutMs: QUERY_TIMEOUT_MS };
+    const answer = await askForOtherSite(query).catch((cause: unknown) => {
+      throw new CourierFailure({ code: "VaultUnreachable" }, messageOf(cause), { cause });
+    });
+    if (answer === "forgotten") {
+      throw new CourierFailure({ ...superseded, code: "Superseded" }, explainForgotten(superseded));
+    }
+  }
+
+  #greet(
+    vault: VaultLink,
+    order: RecoveryOrder,
+    disks: readonly VaultDisk[],
+    term: number,
+  ): ReturnType<VaultLink["greet"]> {
+    return vault.greet({
+      tag: "hello",
+      ...describeOrder(order),
+      disks: disks.map(({ id, bytes }) => ({ id, bytes })),
+      node: this.#config.node,
+      term,
+      nowMs: Date.now(),
+    });
+  }
+
+  async #sendFinal(point: FinalPoint, vault: VaultLink, order: RecoveryOrder): Promise<void> {
+    const status = this.#status;
+    const disks = roundUp(point.disks);
+    const welcome = await this.#greet(vault, order, disks, point.term);
+    status.whenHeard(welcome, readNow());
+    await sendFinalPoint({ point, welcome, vault, disks, status });
+    this.#options.log.info({ point: point.id }, "the vault has the last writes before the shutdown");
+    if (this.#readFinalPoint()?.id === point.id) {
+      removeFinalPoint(dirname(this.#config.sourceSocket));
+    }
+    status.mayHaveParts = true; // The next engine still has these writes marked.
+    this.#failures = undefined;
+  }
+
   async #serve(
     first: Begun,
     vault: VaultLink,
@@ -137,18 +213,8 @@ export class GuestCourier {
     connect: (protocols: readonly string[]) => Promise<VaultLink>,
   ): Promise<never> {
     const disks = roundUp(first.disks);
-    vault.onSite = (elsewhere): void => {
-      this.#followMove(elsewhere);
-    };
     const sayHello = (link: VaultLink, sent: readonly VaultDisk[]): ReturnType<VaultLink["greet"]> =>
-      link.greet({
-        tag: "hello",
-        ...describeOrder(order),
-        disks: sent.map(({ id, bytes }) => ({ id, bytes })),
-        node: this.#config.node,
-        term: first.term,
-        nowMs: Date.now(),
-      });
+      this.#greet(link, order, sent, first.term);
     const welcome = await sayHello(vault, disks);
     this.#status.whenHeard(welcome, readNow());
     this.#status.newestPoint = welcome.newestPoint;
@@ -196,6 +262,14 @@ export class GuestCourier {
         this.#failures = undefined;
       },
       memory,
+      comparison: new ScheduledComparison({
+        config: this.#config,
+        disks,
+        source,
+        vault,
+        status: this.#status,
+        log: this.#options.log,
+      }),
     });
   }
 

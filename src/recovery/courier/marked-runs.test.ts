@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
-import { countMarks, listRuns, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
+import { countMarks, listRuns, loadMarks, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 
 test("runs have exactly the bits that are set", () => {
   fc.assert(
@@ -41,7 +41,7 @@ test("each disk's marks begin with a byte of their own", async () => {
       [{ first: 559_993, count: 1 }],
       [{ first: 7, count: 1 }],
     ]);
-    expect(await countMarks(marks)).toBe(5);
+    expect(countMarks(await loadMarks(marks))).toBe(5);
   } finally {
     rmSync(directory, { recursive: true });
   }
@@ -50,7 +50,7 @@ test("each disk's marks begin with a byte of their own", async () => {
 test("marks that are gone with their engine are no bug of the courier", async () => {
   const marks = { path: join(tmpdir(), "twinrun-no-such-marks"), granuleCounts: [8] };
   const gone = { detail: { code: "SourceGone" } };
-  await expect(countMarks(marks)).rejects.toMatchObject(gone);
+  await expect(loadMarks(marks)).rejects.toMatchObject(gone);
   await expect(readMarks(marks, 0).next()).rejects.toMatchObject(gone);
 });
 

@@ -57,21 +57,30 @@ export async function* readMarks({ path, granuleCounts }: MarksFile, disk: numbe
   }
 }
 
-/** How many granules are marked on all disks. */
-export async function countMarks({ path, granuleCounts }: MarksFile): Promise<number> {
+/** The bits of each disk, which take 2 MiB for a TiB. */
+export type LoadedMarks = readonly Uint8Array[];
+
+/** Reads marks into memory, for a copy that outlasts their file. The result includes the `earlier` marks. */
+export async function loadMarks({ path, granuleCounts }: MarksFile, earlier?: LoadedMarks): Promise<LoadedMarks> {
   const file = await openSourceFile(path);
   try {
-    const bytes = granuleCounts.reduce((sum, count) => sum + Math.ceil(count / 8), 0);
-    let marked = 0;
-    for (let at = 0; at < bytes; at += CHUNK_BYTES) {
-      const bits = await readBits(file, at, Math.min(CHUNK_BYTES, bytes - at));
-      marked += bits.reduce((sum, byte) => sum + countBits(byte), 0);
+    const disks: Uint8Array[] = [];
+    let at = 0;
+    for (const [disk, count] of granuleCounts.entries()) {
+      const bits = await readBits(file, at, Math.ceil(count / 8));
+      const others = earlier?.[disk];
+      disks.push(others === undefined ? bits : bits.map((byte, index) => byte | (others[index] ?? 0)));
+      at += bits.length;
     }
-    return marked;
+    return disks;
   } finally {
     await file.close();
   }
 }
+
+/** How many granules are marked on all disks. */
+export const countMarks = (marks: LoadedMarks): number =>
+  marks.reduce((all, bits) => bits.reduce((sum, byte) => sum + countBits(byte), all), 0);
 
 async function readBits(file: FileHandle, position: number, length: number): Promise<Uint8Array> {
   const bits = new Uint8Array(length);

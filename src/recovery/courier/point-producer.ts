@@ -3,27 +3,24 @@
  *
  * A piece of the engine's is cut when the next point is due. Its log is sent. Where it leaves something to copy, that is copied and
  * the next piece cut at once; where it does not, the vault has all that the guest had written when the piece was cut: a point.
+ *
+ * Logs are also sent during a copy. Otherwise the log would overflow during every long copy, and leave another one to be made.
  */
 import { randomUUID } from "node:crypto";
 import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
-import {
-  type CutWish,
-  type LoggedDisk,
-  type MarksFile,
-  type SourcePiece,
-} from "../../replication/core/journal/source-port.ts";
-import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { type CutWish, type LoggedDisk, type SourcePiece } from "../../replication/core/journal/source-port.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import { type CourierStatus, type Now } from "./courier-status.ts";
+import { type CourierStatus, readNow } from "./courier-status.ts";
 import { type CutAhead } from "./cut-ahead.ts";
-import { decideCutWaitMs } from "./cut-schedule.ts";
+import { decideCutWaitMs, isCutUrgent } from "./cut-schedule.ts";
 import { shipDisk } from "./disk-shipping.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { decideFreezePatienceMs, decideGroupPatienceMs } from "./frozen-points.ts";
 import { shipLog } from "./log-shipping.ts";
-import { countMarks, MARKED_BYTES, readMarks } from "./marked-runs.ts";
+import { countMarks, listRuns, type LoadedMarks, loadMarks, MARKED_BYTES } from "./marked-runs.ts";
 import { type MemoryProducer } from "./memory-producer.ts";
 import { PointStream } from "./point-stream.ts";
+import { type ScheduledComparison } from "./scheduled-comparison.ts";
 import { type SourceLink } from "./source-link.ts";
 import { type VaultLink } from "./vault-link.ts";
 
@@ -43,26 +40,30 @@ export type PointProducer = {
   readonly onKept: () => void;
   /** Takes the memory that comes with some pieces. */
   readonly memory: Pick<MemoryProducer, "take">;
+  readonly comparison: Pick<ScheduledComparison, "advance">;
 };
 
 const LOOK_MS = 1_000;
 
-export const readNow = (): Now => ({ monotonicMs: monotonicMs(), wallMs: Date.now() });
-
 /** What has to be copied from the disks: marked granules, or whatever differs at the vault. */
-type Copied = MarksFile | "everything" | null;
+type Copied = LoadedMarks | "everything";
 
-/** Ends by throwing what ended either connection. */
-export async function makePoints(making: PointProducer): Promise<never> {
-  const { source, vault, disks, status, onChanged } = making;
-  const space = new DiskSpace(disks);
-  const stream = new PointStream({
+export const openPointStream = (
+  { vault, status }: Pick<PointProducer, "vault" | "status">,
+  ended: AbortSignal,
+): PointStream =>
+  new PointStream({
     send: async (parts) => {
-      source.ended.throwIfAborted();
+      ended.throwIfAborted();
       await vault.send(parts);
       status.whenSent(parts.reduce((sum, part) => sum + part.byteLength, 0));
     },
   });
+
+/** Ends by throwing what ended either connection. */
+export async function makePoints(making: PointProducer): Promise<never> {
+  const { source, status, onChanged } = making;
+  const stream = openPointStream(making, source.ended);
   let mustCompare = !making.isKnown;
   let isCopied = false;
   /** Asks for a freeze or a group cut only if the next piece can become a point. */
@@ -76,22 +77,64 @@ export async function makePoints(making: PointProducer): Promise<never> {
     const { wish, piece: cutting } = making.ahead.take(planNext());
     const piece = await cutting;
     status.whenWished(wish, piece, readNow());
-    const copied = mustCompare ? "everything" : piece.marks;
-    status.whenCut((piece.log?.bytes ?? 0) + (await countBytes(making, copied)), readNow());
-    status.state = mustCompare ? "comparing" : copied === null ? "current" : "copying";
-    onChanged();
-    if (piece.log !== null) {
-      await shipLog({ log: piece.log, space, stream, onDone: status.whenDone });
-    }
-    if (copied === null) {
-      await endPoint(making, piece, stream);
-    } else {
-      making.memory.take(piece, undefined);
-      await copyDisks(making, copied, stream);
+    // Set before anything is awaited: a piece that is cut ahead of the copy cannot complete it.
+    isCopied = mustCompare || piece.marks !== null;
+    status.state = mustCompare ? "comparing" : isCopied ? "copying" : "current";
+    if (isCopied) {
+      await catchUp(making, piece, mustCompare, stream);
       mustCompare = false;
+    } else {
+      await sendLog(making, piece, stream);
+      await endPoint(making, piece, stream);
     }
-    isCopied = copied !== null;
     onChanged();
+  }
+}
+
+async function sendLog(
+  { disks, status, onChanged }: PointProducer,
+  { log }: SourcePiece,
+  stream: PointStream,
+): Promise<void> {
+  status.whenCut(log?.bytes ?? 0, readNow());
+  onChanged();
+  if (log !== null) {
+    await shipLog({ log, space: new DiskSpace(disks), stream, onDone: status.whenDone });
+  }
+}
+
+/** Sends a piece that needs a copy, and those that are cut meanwhile. Afterwards the vault lacks only the next piece. */
+async function catchUp(
+  making: PointProducer,
+  first: SourcePiece,
+  mustCompare: boolean,
+  stream: PointStream,
+): Promise<void> {
+  const { source, status, memory } = making;
+  /** What the next pass has to copy. */
+  const pending: LoadedMarks[] = [];
+  const sendPiece = async (piece: SourcePiece): Promise<void> => {
+    memory.take(piece, undefined);
+    await sendLog(making, piece, stream);
+    status.whenLogSent(readNow());
+    source.releaseLog(piece.number);
+    if (piece.marks !== null) {
+      pending.push(await loadMarks(piece.marks, pending.pop()));
+    }
+  };
+  const drainLog = async (): Promise<void> => {
+    if (isCutUrgent(status.backlog)) {
+      await stream.flush(); // The log is newer than what was read, so it has to arrive later.
+      await sendPiece(await source.cut());
+    }
+  };
+  status.whenCopyBegins(status.backlog.markedBytes);
+  await sendPiece(mustCompare ? { ...first, marks: null } : first);
+  if (mustCompare) {
+    await copyDisks(making, "everything", stream, drainLog);
+  }
+  for (let marks = pending.pop(); marks !== undefined; marks = pending.pop()) {
+    await copyDisks(making, marks, stream, drainLog);
   }
 }
 
@@ -100,6 +143,9 @@ async function awaitCut(making: PointProducer): Promise<void> {
   const ended = AbortSignal.any([source.ended, vault.ended]);
   for (;;) {
     ended.throwIfAborted();
+    if (status.state === "current" && status.move === undefined) {
+      await making.comparison.advance();
+    }
     const dueMs = decideCutWaitMs(status.viewCut(order().objectiveSeconds, readNow()));
     const waitMs = status.isLastKept ? LOOK_MS : dueMs;
     if (waitMs === 0 || ahead.isCut || findFreezePatience(making) !== undefined) {
@@ -133,28 +179,26 @@ function findFreezePatience({ status, order }: PointProducer): number | undefine
     : decideFreezePatienceMs({ ...status.viewFreeze(readNow()), consistency, objectiveSeconds });
 }
 
-async function countBytes({ disks }: PointProducer, copied: Copied): Promise<number> {
-  if (copied === "everything") {
-    return disks.reduce((sum, { bytes }) => sum + bytes, 0);
-  }
-  return copied === null ? 0 : (await countMarks(copied)) * MARKED_BYTES;
-}
-
-async function copyDisks(
-  { vault, disks, status }: PointProducer,
-  copied: MarksFile | "everything",
+export async function copyDisks(
+  { vault, disks, status }: Pick<PointProducer, "vault" | "disks" | "status">,
+  copied: Copied,
   stream: PointStream,
+  betweenReads?: () => Promise<void>,
 ): Promise<void> {
+  status.whenCopyBegins(
+    copied === "everything" ? disks.reduce((sum, { bytes }) => sum + bytes, 0) : countMarks(copied) * MARKED_BYTES,
+  );
   const mayHaveSome = copied === "everything" || status.mayHaveParts;
   for (const [disk, source] of disks.entries()) {
     const all = { first: 0, count: Math.ceil(source.bytes / MARKED_BYTES) };
     await shipDisk({
       disk,
       source,
-      runs: copied === "everything" ? [all] : readMarks(copied, disk),
+      runs: copied === "everything" ? [all] : listRuns(copied[disk] ?? new Uint8Array(), 0),
       stream,
       askHashes: mayHaveSome ? (run) => vault.askHashes(disk, run) : undefined,
-      onDone: status.whenDone,
+      onDone: status.whenCopied,
+      betweenReads,
     });
   }
 }
@@ -169,6 +213,7 @@ async function endPoint(
   const kind = freeze?.isFrozen === true ? "Application" : "Crash";
   const [name, size] = [order().group, together?.groupSize ?? null];
   const group = name === undefined || size === null ? undefined : { name, size };
+  source.offer(number, id);
   const kept = await vault.endPoint({
     tag: "pointEnd",
     id,

@@ -27,6 +27,7 @@ const LOOK_MS = 500;
 
 type Asking = {
   readonly order: CourierConfig["order"];
+  readonly superseded: CourierConfig["superseded"];
   readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
 };
@@ -35,11 +36,14 @@ type Asking = {
  * Waits for a return point other than `last`; null if the vault has given the guest back. If the return was called off, none comes;
  * the agent ends this process when it hears of that.
  */
-async function awaitNextPoint({ order, credentials, signal }: Asking, last?: ReturnPoint): Promise<ReturnPoint | null> {
+async function awaitNextPoint(
+  { order, superseded, credentials, signal }: Asking,
+  last?: ReturnPoint,
+): Promise<ReturnPoint | null> {
   const vault = await VaultReader.open({ target: order.vault, credentials, signal });
   try {
     for (;;) {
-      const there = await vault.findOtherSite(order.guest.uid, true);
+      const there = await vault.findOtherSite(order.guest.uid, true, superseded);
       if (there === null) {
         return null;
       }
@@ -83,7 +87,7 @@ export class ReturnCourier {
         this.#leftBytes = allBytes - doneBytes;
       },
     });
-    const asking = { order: config.order, credentials, signal: this.#end.signal };
+    const asking = { order: config.order, superseded: config.superseded, credentials, signal: this.#end.signal };
     let brought: ReturnPoint | undefined;
     // Each attempt asks the vault for the point. The one in the order is out of date if a courier before this one has brought it.
     const bringNext = async (): Promise<boolean> => {

@@ -32,6 +32,7 @@ export class SourceLink {
   #cutsCount = 0;
   readonly #beginnings = new Answers<Begun>();
   readonly #pieces = new Answers<SourcePiece>();
+  readonly #mismatches = new Answers<readonly number[]>();
   #memorySince: string | null | undefined;
   /** The number of the piece that is to have memory; undefined before it is cut. */
   memoryPiece: number | undefined;
@@ -103,6 +104,23 @@ export class SourceLink {
     }
   }
 
+  /** Throws if the engine is gone, because a point that no engine knows costs a comparison of all disks. */
+  offer(piece: number, point: string): void {
+    this.ended.throwIfAborted();
+    this.#send({ tag: "offered", piece, point });
+  }
+
+  releaseLog(piece: number): void {
+    this.#send({ tag: "logSent", piece });
+  }
+
+  /** Resolves with those of the differing granules that no recent write explains. With `repair` the next piece has them marked. */
+  findMismatched(disk: number, granules: readonly number[], repair: boolean): Promise<readonly number[]> {
+    this.ended.throwIfAborted();
+    this.#send({ tag: "differing", disk, granules, repair });
+    return this.#mismatches.next();
+  }
+
   tellKept(piece: number, point: string): void {
     this.newestPoint = point;
     this.hasUnkept = piece < this.#cutsCount;
@@ -129,9 +147,16 @@ export class SourceLink {
       case "memoryLog":
         this.#memoryLogs.take(message.log);
         break;
+      case "mismatched":
+        this.#mismatches.take(message.granules);
+        break;
       case "backlog":
         this.memoryBytes = message.memoryBytes;
-        this.onBacklog({ loggedBytes: message.logBytes, markedBytes: message.markedBytes });
+        this.onBacklog({
+          loggedBytes: message.logBytes,
+          markedBytes: message.markedBytes,
+          isLogFilling: message.isLogFilling,
+        });
         break;
       case "over":
         this.#fail(message.why);
@@ -150,6 +175,7 @@ export class SourceLink {
     this.#socket.destroy();
     this.#beginnings.end(failure);
     this.#pieces.end(failure);
+    this.#mismatches.end(failure);
     this.#memoryLogs.end(failure);
   }
 }

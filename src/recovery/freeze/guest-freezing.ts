@@ -29,8 +29,8 @@ export type GuestFreezingOptions = {
   readonly onOver: () => void;
 };
 
-/** Freezing may take this long, because the guest first flushes everything that it has not written yet. */
-const FREEZE_MS = 10_000;
+/** The time that the guest agent gives VSS. The engine requests a thaw earlier if the objective does not allow that much. */
+const FREEZE_MS = 60_000;
 /** The longest time that file systems stay frozen: Windows thaws by itself after 10 s. */
 const HOLD_MS = 8_000;
 const RETRY_MS = 1_000;

@@ -48,6 +48,7 @@
  *
  * recoveryPoint: the vault has a whole point of what the disks hold at the end of that epoch. It goes either way, and is no part of
  * the epoch either; replication/engine/journal/sender-role.ts says what follows from it.
+ * A standby also sends it before the vault has confirmed the point, with "?" in front of the id.
  *
  * guestFreeze: the guest's file systems are frozen for a recovery point; replication/core/journal/freeze.ts says who says what.
  */

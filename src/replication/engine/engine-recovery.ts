@@ -13,10 +13,9 @@ import { type Log } from "../../platform/telemetry/log.ts";
 import { QemuFiles } from "./disks/qemu-files.ts";
 import { FreezeRelay } from "./freeze-relay.ts";
 import { type AttachedGuest } from "./guest/attached-guest.ts";
-import { type Guest } from "./guest/guest.ts";
 import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
 import { type GroupCutsOptions } from "./journal/group-cuts.ts";
-import { type LookBack, RecoverySource } from "./journal/recovery-source.ts";
+import { type LookBack, nameQemu, RecoverySource } from "./journal/recovery-source.ts";
 import { type Links } from "./session/links.ts";
 
 export type EngineRecoveryOptions = {
@@ -39,9 +38,6 @@ const MIRRORS_RETRY_MS = 1_000;
 const GUEST_END_MS = 3_000;
 /** How often QEMU's record of writes is renewed, so the next engine finds the writes of one or two such periods. */
 const UNSEEN_MS = 60_000;
-
-/** Returns a name for the guest's QEMU process that no later QEMU will have. */
-const nameWriter = ({ found }: Guest): string => `${found.pid}/${found.startTime}`;
 
 /** Whether the guest certainly goes on from the disks here. */
 function maySendPoints({ state }: Side): boolean {
@@ -132,7 +128,7 @@ export class EngineRecovery {
       this.source.setSide({ as, session: sessionOf(side), maySend: maySendPoints(side) });
     }
     if (stateName(side) === "activating" && stateName(before) !== "activating" && guest !== undefined) {
-      this.source.expectGuest(nameWriter(guest));
+      this.source.expectGuest(nameQemu(guest.found));
     }
     if (link !== linkOf(before)) {
       this.freeze.whenPeerLost();
@@ -149,7 +145,7 @@ export class EngineRecovery {
       return;
     }
     primaryDisks.watcher = this.source;
-    const writer = nameWriter(guest);
+    const writer = nameQemu(guest.found);
     const disks = {
       disks: primaryDisks.sizes.map((size, index) => ({ ...size, path: guest.disks[index]?.path ?? "" })),
       writer,
@@ -202,14 +198,12 @@ export class EngineRecovery {
     });
   }
 
-  /** Notes that the guest has switched itself off, so that the next engine need not assume unseen writes. */
+  /** Notes that the guest has switched itself off, and saves its final recovery point. */
   async seeGuestOut(): Promise<void> {
     const { primaryDisks } = this.#options.attached;
     if (primaryDisks !== undefined && this.#isWanted) {
       const isSeen = await Promise.race([primaryDisks.whenLeft(), sleep(GUEST_END_MS, false)]);
-      if (isSeen) {
-        this.source.noteStill(true);
-      }
+      await this.source.saveFinalPoint(primaryDisks.opened, isSeen);
     }
     void this.close();
   }

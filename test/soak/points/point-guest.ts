@@ -2,7 +2,7 @@
  * One guest of the long run: a pair that works and suffers, its couriers, and the line to the vault. Whatever the couriers say that
  * the vault has kept is remembered, and every point is compared with what the disks held at its instant.
  */
-import { createHash } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -21,6 +21,7 @@ export type PointGuestOptions = {
   readonly directory: string;
   readonly vault: VaultProcess;
   readonly seed: number;
+  readonly diskBytes: readonly number[] | undefined;
   /** How many points the vault keeps at least. */
   readonly keptMin: number;
   /** Something that must not happen. */
@@ -28,6 +29,7 @@ export type PointGuestOptions = {
   readonly onFault: (name: string) => void;
 };
 
+type Fault = readonly [string, () => Promise<unknown>];
 type Seat = { courier: CourierChild | undefined; stopping: NodeJS.Timeout | undefined };
 
 /** A side that has lost the duty keeps its courier for a while, as its agent does. */
@@ -38,6 +40,14 @@ const JOIN_CHANCE = 0.05;
 /** One fault may follow upon another, or after so many new points: a slow machine has no more faults for a point than a quick one. */
 const POINTS_BETWEEN_MAX = 3;
 const FAULT_DELAY_MS_MAX = 1_500;
+/** Short, so that the scheduled comparison meets the faults. */
+const COMPARISON_PERIOD_MS = 6_000;
+/** More than a log may hold. */
+const OUTAGE_PAGES = 150;
+const SLOW_BYTES_PER_SECOND = 1024 * 1024;
+const STEP_MS = 30;
+
+const needsCourier = (side: PlayedSide): boolean => side.hasDuty || side.finalPoint !== undefined;
 
 export class PointGuest {
   readonly name: string;
@@ -56,6 +66,10 @@ export class PointGuest {
   readonly #hashes = new Map<number, string>();
   #nextFault = { afterPoints: 1, notBeforeMs: 0 };
   #hasFaults = true;
+  /** Reports of couriers that were comparing all disks. */
+  #comparingCount = 0;
+  /** Each fault occurs once before any is repeated. */
+  #faultsLeft: Fault[] = [];
   #isOver = false;
   #working: Promise<void> = Promise.resolve();
 
@@ -89,6 +103,7 @@ export class PointGuest {
       guest: name,
       directory: join(directory, host),
       runDirectory: join(directory, host, "run"),
+      diskBytes: options.diskBytes,
     });
     const start = (...[each, events]: ConstructorParameters<typeof EngineChild>): EngineChild =>
       new EngineChild(each, events);
@@ -118,7 +133,8 @@ export class PointGuest {
         await this.#pair.join();
       }
       if (this.#hasFaults && this.#isFaultDue()) {
-        const [name, strike] = present(this.#faults[random.below(this.#faults.length)], "a fault");
+        this.#faultsLeft = this.#faultsLeft.length > 0 ? this.#faultsLeft : [...this.#faults];
+        const [name, strike] = present(this.#faultsLeft.splice(random.below(this.#faultsLeft.length), 1)[0], "a fault");
         if ((await strike()) !== false) {
           this.#options.onFault(name);
         }
@@ -143,7 +159,7 @@ export class PointGuest {
     return true;
   }
 
-  readonly #faults: readonly (readonly [string, () => Promise<unknown>])[] = [
+  readonly #faults: readonly Fault[] = [
     ["the courier is killed", () => this.#killCourier()],
     ["the line breaks", () => this.#breakLine("now")],
     ["the line breaks in what it carries", () => this.#breakLine("toVault")],
@@ -153,7 +169,83 @@ export class PointGuest {
     ["the pair's link is lost", () => this.#pair.loseLink()],
     ["the primary's host is lost", () => this.#pair.takeOver()],
     ["the primary's engine is killed", () => this.#pair.restartEngine()],
+    ["the VM shuts down", () => this.#shutDown()],
+    ["a disk is modified while the VM is off", () => this.#modifyWhileOff()],
+    ["a confirmation is lost", () => this.#loseConfirmation()],
+    ["a disk is trimmed", () => this.#pair.trim()],
+    ["scattered writes follow an outage", () => this.#scatterWrites()],
   ];
+
+  /** False if the run ends first, as it does when a guest gets no points. */
+  async #repeatUntil(isDone: () => boolean, step?: () => Promise<void>): Promise<boolean> {
+    while (!isDone() && !this.#isOver) {
+      await step?.();
+      await sleep(STEP_MS);
+    }
+    return isDone();
+  }
+
+  #awaitPoint(step?: () => Promise<void>, sinceMs = Date.now()): Promise<boolean> {
+    return this.#repeatUntil(() => [...this.#reported.values()].some((at) => Date.parse(at) >= sinceMs), step);
+  }
+
+  /** The VM stays off until the vault has a point of the shutdown. */
+  async #shutDown(): Promise<boolean> {
+    const { primary } = this.#pair;
+    await this.#pair.shutDown();
+    const offAtMs = primary.finalPoint?.atMs ?? primary.writtenAtMs;
+    this.#followDuty(primary);
+    const isSent = await this.#awaitPoint(undefined, offAtMs);
+    await this.#pair.boot();
+    return isSent;
+  }
+
+  async #modifyWhileOff(): Promise<void> {
+    const pair = this.#pair;
+    await pair.shutDown();
+    this.#followDuty(pair.primary);
+    await sleep(this.#random.below(1_000)); // Before, while or after the final point is sent.
+    await pair.modifyDisks(this.#random.chance(0.5) ? pair.sides : [pair.primary]);
+    await pair.boot();
+  }
+
+  /** Without a standby no change of the sender can cause a comparison. */
+  async #loseConfirmation(): Promise<boolean> {
+    const write = (): Promise<void> => this.#pair.writePage();
+    await this.#pair.loseStandby();
+    await this.#awaitPoint(write);
+    const before = this.#comparingCount;
+    this.#line.breakAfter("toCourier", 0);
+    await this.#repeatUntil(() => !this.#line.willBreak, write);
+    const hasPoint = await this.#awaitPoint(write);
+    if (this.#comparingCount > before) {
+      this.#options.onViolation(`a lost confirmation caused a comparison of all disks of ${this.name}`);
+    }
+    return hasPoint;
+  }
+
+  /** The log overflows in the outage. Then the VM keeps writing while the copy crosses a slow link. */
+  async #scatterWrites(): Promise<boolean> {
+    const pair = this.#pair;
+    const setShare = (bytesPerSecond: number | null): void => {
+      this.#seats.forEach(({ courier }) => courier?.send({ tag: "share", bytesPerSecond }));
+    };
+    const bytes = pair.primary.disks[0]?.bytes ?? 0;
+    this.#line.setSilent(true);
+    await pair.write({ disk: 0, offset: 0, bytes, content: randomBytes(bytes) }); // Or the copy would compress to nothing.
+    for (let count = 0; count < OUTAGE_PAGES; count += 1) {
+      await pair.writePage();
+    }
+    await pair.replicate();
+    setShare(SLOW_BYTES_PER_SECOND);
+    this.#line.setSilent(false);
+    const hasPoint = await this.#awaitPoint(async () => {
+      await pair.writePage();
+      await pair.replicate();
+    });
+    setShare(null);
+    return hasPoint;
+  }
 
   #breakLine(when: "now" | "toVault" | "toCourier"): Promise<void> {
     if (when === "now") {
@@ -181,7 +273,7 @@ export class PointGuest {
 
   #followDuty(side: PlayedSide): void {
     const seat = present(this.#seats.get(side), "a side of the pair");
-    if (side.hasDuty && !this.#isOver) {
+    if (needsCourier(side) && !this.#isOver) {
       clearTimeout(seat.stopping);
       seat.stopping = undefined;
       seat.courier ??= this.#startCourier(side, seat);
@@ -195,10 +287,16 @@ export class PointGuest {
 
   #startCourier(side: PlayedSide, seat: Seat): CourierChild {
     const { directory, onViolation } = this.#options;
-    const config = { order: this.#order, node: side.socketPath, sourceSocket: side.socketPath };
+    const config = {
+      order: this.#order,
+      node: side.socketPath,
+      sourceSocket: side.socketPath,
+      comparisonPeriodMs: COMPARISON_PERIOD_MS,
+    };
     const logPath = join(directory, "courier.log");
     const courier = new CourierChild(config, logPath);
-    courier.onReport = ({ points }): void => {
+    courier.onReport = ({ points, state }): void => {
+      this.#comparingCount += state === "comparing" ? 1 : 0;
       for (const { number, at } of points) {
         this.#reported.set(number, at);
       }
@@ -208,7 +306,7 @@ export class PointGuest {
     };
     courier.onEnded = (): void => {
       seat.courier = undefined;
-      if (side.hasDuty && !this.#isOver) {
+      if (needsCourier(side) && !this.#isOver) {
         setTimeout(() => {
           if (!this.#isOver) {
             this.#followDuty(side);

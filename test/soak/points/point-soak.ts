@@ -39,6 +39,8 @@ const SAY_MS = 10_000;
 const POINTS_BETWEEN_MAX = 6;
 /** Other programs may have the machine. */
 const POINT_MS_MAX = 240_000;
+/** For one guest: a copy of these disks takes several reads, so logs are sent during it. */
+const LARGE_DISK_BYTES = [3 * 1024 * 1024, 320 * 1024];
 const VICTIMS: readonly VaultVictim[] = ["vault", "daemon", "both"];
 
 export class PointSoak {
@@ -123,6 +125,7 @@ export class PointSoak {
           directory: join(directory, name),
           vault: this.#vault,
           seed: seed + 1 + index,
+          diskBytes: index === 0 ? LARGE_DISK_BYTES : undefined,
           keptMin: RECENT_MAX - 3, // Those of an hour and of a day are among them.
           onViolation: (what) => {
             this.#violate(what);

@@ -25,6 +25,7 @@ const fresh = { ...courierStatus, fresh: true, trouble: undefined };
 type Situation = {
   readonly couriers?: readonly (Json | undefined)[];
   readonly previous?: Partial<ProtectedVmStatus>;
+  readonly isShutDown?: boolean;
   readonly afterMs?: number;
   readonly policy?: Json | null;
   readonly recovery?: Json | undefined;
@@ -37,6 +38,7 @@ function report(situation: Situation = {}): RecoveryReport | undefined {
   const sides = (["primary", "standby"] as const).map((role, index) => ({
     ...buildReportedSide(role === "primary" ? "node-a" : "node-b", buildReport({ role, primaryNode: "node-a" })),
     reportedAt: at,
+    ...(situation.isShutDown === true ? { role: "ended", state: "ended" } : {}),
     ...(couriers[index] === undefined ? {} : { courier: couriers[index] }),
   }));
   const pair = parseGuestPair(buildGuestPair({ ...(recovery && { recovery }) }, { sides }), "pair");
@@ -87,6 +89,12 @@ test.each<[string, Situation, string]>([
   [
     "the first copy does not get through",
     { couriers: [{ ...first, trouble: { reason: "VaultFull", message: "" } }] },
+    "False VaultFull",
+  ],
+  ["the VM is shut down", { isShutDown: true, couriers: [] }, "Unknown NotRunning"],
+  [
+    "its last writes cannot be sent",
+    { isShutDown: true, couriers: [{ ...first, trouble: { reason: "VaultFull", message: "" } }] },
     "False VaultFull",
   ],
   ["no agent has said anything", { couriers: [] }, "Unknown NotReported"],

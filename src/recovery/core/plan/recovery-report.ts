@@ -51,6 +51,7 @@ function reportPoints(observed: Observed, situation: Situation): RecoveryReport 
   const verdict =
     judgeSuperseded(situation) ??
     judgePolicy(observed, situation) ??
+    judgeFinalPoint(situation) ??
     judgeGuest(situation.view) ??
     judgeFreshness(situation) ??
     sayWhyLate(situation);
@@ -129,6 +130,20 @@ function judgePolicy({ drPolicy, pair }: Observed, { policy }: Situation): Recov
   const stalled = conditions.find(({ type, status }) => type === "Stalled" && status === "True");
   const why = stalled === undefined ? "" : `: ${stalled.message}`;
   return { status: "False", reason: "PolicyNotReady", message: `DRPolicy ${policy} cannot be used yet${why}` };
+}
+
+/** Undefined unless the VM is shut down and its last writes have not reached the vault. */
+function judgeFinalPoint({ view }: Situation): RecoveryVerdict | undefined {
+  const sides = view?.hasEnded === true ? view.sides.filter(({ isSilent }) => !isSilent) : [];
+  const couriers = sides.flatMap(({ report }) => report?.courier ?? []);
+  const trouble = couriers.find((courier) => courier.trouble !== undefined)?.trouble;
+  const what = "the VM is shut down, and the vault lacks its last writes";
+  if (trouble !== undefined) {
+    return { status: "False", reason: trouble.reason, message: `${what}: ${trouble.message}` };
+  }
+  return couriers.some(({ state }) => state === "copying" || state === "comparing")
+    ? { status: "Unknown", reason: "NotRunning", message: `${what}; they are being sent` }
+    : undefined;
 }
 
 function judgeGuest(view: PairView | undefined): RecoveryVerdict | undefined {

@@ -278,7 +278,11 @@ const aMessageToVault = aVariant<ToVault>({
     by: aName,
   },
   startWanted: { guest: aName, by: aName, reason: aSentence, isPlanned: optional(aBoolean) },
-  siteWanted: { guest: aName, takesBack: aBoolean },
+  siteWanted: {
+    guest: aName,
+    takesBack: aBoolean,
+    superseded: optional(anObject<{ generation: number; at: string }>({ generation: aNumber, at: aName })),
+  },
   differenceWanted: {
     ...aPlace,
     since: aList(aName, SINCE_POINTS_MAX),

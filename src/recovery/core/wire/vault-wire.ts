@@ -82,7 +82,9 @@ import {
   type KeptGuest,
 } from "../../../replication/core/journal/recovery-order.ts";
 
-export const VAULT_PROTOCOLS = ["twinrun-vault/1"] as const;
+/** Version 2 adds `superseded` to `siteWanted`. */
+export const VAULT_PROTOCOL_1 = "twinrun-vault/1";
+export const VAULT_PROTOCOLS = ["twinrun-vault/2", VAULT_PROTOCOL_1] as const;
 /** A vault that does not know this protocol refuses the connection. */
 export const VAULT_MEMORY_PROTOCOL = "twinrun-vault-memory/1";
 export const VAULT_PORT = 7443;
@@ -155,6 +157,8 @@ export type ToVault =
       readonly tag: "siteWanted";
       readonly guest: string;
       readonly takesBack: boolean;
+      /** What stopped the VM at its site. A vault without a record of it refuses with NotFound instead of releasing the VM. */
+      readonly superseded?: Pick<Whereabouts, "generation" | "at"> | undefined;
     }
   /** `since`: ids or numbers of points; the runs have to come in any case. */
   | {

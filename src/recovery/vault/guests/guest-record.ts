@@ -132,6 +132,8 @@ export type GuestRecord = {
   readonly pinned?: readonly { readonly id: string; readonly until: string }[] | undefined;
   /** The oldest first. One that is complete stays, because it keeps the guest from running in that cluster again. */
   readonly clusterReturns?: readonly ClusterReturn[] | undefined;
+  /** The latest planned moves, so that a site that stopped the VM for a cancelled one can be released. */
+  readonly movesBegunAt?: readonly string[] | undefined;
   readonly start: GuestStart | null;
 };
 

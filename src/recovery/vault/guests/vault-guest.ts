@@ -43,6 +43,7 @@ type Loaded = {
 
 /** How long after the last contact a lower term is still refused. The courier of the higher term may be reconnecting. */
 const TERM_COUNTS_MS = 10 * 60_000;
+const MOVES_MAX = 16;
 const NO_SENDER = "";
 /** How long a pin lasts. An operator renews it every minute, for as long as it needs the point. */
 const PINNED_MS = 60 * 60_000;
@@ -271,7 +272,7 @@ export class VaultGuest implements PointSink {
 
   /**
    * Begins a move here: the source is told to let the guest stand still. Resolves with its last point. Until
-   * {@link endMove} the guest runs nowhere else. The move is recorded only in this process, so if the process ends, the
+   * {@link endMove} the guest runs nowhere else. The move lasts only in this process, so if the process ends, the
    * guest goes on where it was.
    */
   beginMove(by: string, reason: string): Promise<StoredPoint> {
@@ -279,6 +280,15 @@ export class VaultGuest implements PointSink {
     const at = new Date().toISOString();
     const site = { generation: this.#record.generation + 1, by, reason, at, isPlanned: true };
     this.#move = { site, whenLastKept: resolve };
+    this.change((record) => ({
+      ...record,
+      movesBegunAt: [...(record.movesBegunAt ?? []), at].slice(-MOVES_MAX),
+    })).catch((error: unknown) => {
+      this.log.error(
+        { error },
+        "cannot record the move; if it is cancelled, the VM may have to be released at its site",
+      );
+    });
     this.#courier?.tellSite(site);
     return promise;
   }

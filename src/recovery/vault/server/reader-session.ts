@@ -62,6 +62,10 @@ type OpenPoint = {
 const POINTS_MAX = 64;
 const GUESTS_MAX = 1_024;
 
+/** False in a vault that was replaced, or restored from an older backup. A cancelled move has not raised the generation. */
+const hasRecordOf = ({ record }: VaultGuest, { generation, at }: NonNullable<SiteWanted["superseded"]>): boolean =>
+  record.generation >= generation || record.movesBegunAt?.includes(at) === true;
+
 export class ReaderSession {
   readonly #host: ReaderHost;
   /** Resolves when there is room for more. */
@@ -119,7 +123,7 @@ export class ReaderSession {
     throw new VaultRefusal("BadRequest", `a reader sends no ${message.tag}`);
   }
 
-  async #tellSite({ guest: uid, takesBack }: SiteWanted): Promise<void> {
+  async #tellSite({ guest: uid, takesBack, superseded }: SiteWanted): Promise<void> {
     const returning = this.#host.findReturning(uid);
     if (returning !== undefined) {
       return this.#send(encodeVaultMessage({ tag: "site", elsewhere: returning.findOtherSite(uid) }));
@@ -128,6 +132,11 @@ export class ReaderSession {
     const elsewhere = guest.findOtherSite();
     if (elsewhere !== null) {
       guest.noteHeard();
+    } else if (superseded !== undefined && !hasRecordOf(guest, superseded)) {
+      throw new VaultRefusal(
+        "NotFound",
+        `this vault has no record of generation ${superseded.generation} of ${guest.name}`,
+      );
     }
     if (takesBack) {
       guest.takesBackAtMs = Date.now();

@@ -162,6 +162,8 @@ export type CourierReport = VaultOutlook & {
   readonly notFrozen?: { readonly at: string; readonly message: string } | undefined;
   /** Why the last point is not of one instant with those of the guest's group; absent when it is. */
   readonly notTogether?: { readonly at: string; readonly message: string } | undefined;
+  /** The scheduled comparison of this host's disks with the vault: when its last pass ended, and all that it has found. */
+  readonly comparison?: { readonly completedAtMs: number | null; readonly mismatchedBytes: number } | undefined;
   /** How far the vault's clock is ahead of this host's clock. */
   readonly clockSkewMs: number | null;
   readonly trouble?: { readonly reason: RecoveryTroubleReason; readonly message: string } | undefined;
@@ -176,6 +178,10 @@ export type CourierConfig = {
   readonly node: string;
   /** Where the engine listens for its courier; see source-port.ts. */
   readonly sourceSocket: string;
+  /** Why the VM is stopped here. Only a vault that knows of it can release the VM. */
+  readonly superseded?: Supersession | undefined;
+  /** The duration of one pass of the scheduled comparison, if it is not the default. */
+  readonly comparisonPeriodMs?: number | undefined;
   /** Instead of sending points this courier brings the guest's disks to one, while nothing else has them open. */
   readonly returning?: ReturnOrder | undefined;
 };

@@ -9,6 +9,7 @@
  *   engine  -> begun       the disks; `isKnown`: all that was written since that point is marked or logged
  *   courier -> cut         the engine ends the piece at the next instant at which its disks are consistent with one another
  *   engine  -> cut         the piece: its log, and what has to be copied from the disks from now on
+ *   courier -> offered     the id that the piece is about to get, so that it is known even if the vault's confirmation is lost
  *   courier -> kept        the vault has a whole point at the end of that piece, and the engine forgets all of it
  *
  * A cut may want the guest's file systems frozen (freeze.ts). Then the piece ends once they are, or when it is clear that they will
@@ -17,7 +18,14 @@
  * A piece whose predecessor left nothing to copy ends with a whole point: the vault has everything but this log. After one that did,
  * the courier copies the marked granules, which may change under its hands, and cuts again: whatever changed is in the next log.
  *
+ * A long copy would overflow that log, so the courier also cuts during the copy, sends the log, and frees it with `logSent`.
+ *
  * The files of a piece are there until it is kept, or the third one after it is cut.
+ *
+ * Between points the courier compares a slice of the disks with the vault:
+ *
+ *   courier -> differing   granules whose hashes differ; with `repair` the mismatched ones are marked
+ *   engine  -> mismatched  those of them that no write since the newest point explains
  *
  * When the connection ends, everything that was in pieces that nobody kept is marked again. Where `isKnown` is false the courier
  * compares hashes with the vault after the first cut, and copies what differs.
@@ -125,12 +133,40 @@ export type ChangedBlocksHeader = {
   readonly points: readonly string[];
   /** The QEMU whose guest writes to the disks, also while no engine looks on; null: only engines write to them. */
   readonly writer: string | null;
+  /** The standby's QEMU that has the disks open. Earlier releases omit the field. */
+  readonly standby?: string | null | undefined;
+  /** Set while no QEMU has the disks, so that any other program may modify them. */
+  readonly stamps?: DiskStamps | undefined;
+  readonly isShutDown?: boolean | undefined;
 };
+/** By disk id; see platform/linux/file-stamp.ts. */
+export type DiskStamps = Readonly<Record<string, string | null>>;
 export const LACK_VERSION = 1;
 export const LACK_HEAD_FILE = "recovery-lack.json";
 export const LACK_MARKS_FILE = "recovery-lack.marks";
 
+/** The state of the disks at a shutdown. The engine leaves it in the run directory, and a courier removes it once it is sent. */
+export type FinalPoint = {
+  readonly version: 1;
+  readonly uid: string;
+  readonly id: string;
+  readonly atMs: number;
+  readonly term: number;
+  readonly disks: readonly LoggedDisk[];
+  readonly stamps: DiskStamps;
+  /** All that was written since any of `points`, in the format of a piece's log; null if it could not be saved. */
+  readonly log: SourceFile | null;
+  readonly points: readonly string[];
+};
+export const FINAL_POINT_FILE = "recovery-final.json";
+
+/** The most granules in one `differing`, which has to fit a line. */
+export const COMPARED_GRANULES_MAX = 256;
+
 export type ToSource =
+  | { readonly tag: "offered"; readonly piece: number; readonly point: string }
+  | { readonly tag: "logSent"; readonly piece: number }
+  | { readonly tag: "differing"; readonly disk: number; readonly granules: readonly number[]; readonly repair: boolean }
   | { readonly tag: "begin"; readonly version: number; readonly newestPoint: string | null }
   | ({ readonly tag: "cut"; readonly memorySince?: string | null | undefined } & CutWish)
   | { readonly tag: "memoryRead" }
@@ -148,11 +184,14 @@ export type FromSource =
     }
   | { readonly tag: "cut"; readonly piece: SourcePiece }
   | { readonly tag: "memoryLog"; readonly log: SourceFile | null }
+  | { readonly tag: "mismatched"; readonly granules: readonly number[] }
   /** Every second: what would be in the next piece by now. */
   | {
       readonly tag: "backlog";
       readonly logBytes: number;
       readonly markedBytes: number;
+      /** The log has to be cut and sent now, or it may overflow. */
+      readonly isLogFilling?: boolean | undefined;
       /** The size of the guest's memory; absent while pieces carry no memory. */
       readonly memoryBytes?: number | undefined;
     }

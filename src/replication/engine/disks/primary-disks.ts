@@ -104,6 +104,10 @@ export class PrimaryDisks implements MirrorSink {
     return new PrimaryDisks(await Promise.all(disks), reconnectSeconds);
   }
 
+  get opened(): readonly { readonly file: FileHandle; readonly bytes: number }[] {
+    return this.#disks;
+  }
+
   get sizes(): readonly { readonly id: string; readonly bytes: number }[] {
     return this.#disks.map(({ place, bytes }) => ({ id: place.id, bytes }));
   }

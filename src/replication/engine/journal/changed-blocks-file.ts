@@ -19,13 +19,16 @@ import { GranuleMap } from "./granule-map.ts";
 import { type ChangedBlocks } from "./changed-blocks.ts";
 
 type MarkedDisk = ChangedBlocksHeader["disks"][number];
+/** Who may write to the disks. */
+export type DiskUse = Pick<ChangedBlocksHeader, "writer" | "standby" | "stamps" | "isShutDown">;
+type FoundMarks = ChangedBlocksHeader & { readonly written: GranuleMap };
 
 export class ChangedBlocksFile {
   readonly #headPath: string;
   readonly #marksPath: string;
   readonly #log: Log;
   readonly #disks: readonly MarkedDisk[];
-  #writer: string | null;
+  #use: DiskUse = { writer: null };
   /** A copy of the marks in the file. */
   #marks: GranuleMap;
   #file: number | undefined;
@@ -35,7 +38,6 @@ export class ChangedBlocksFile {
     this.#marksPath = join(runDirectory, LACK_MARKS_FILE);
     this.#log = log;
     this.#disks = disks;
-    this.#writer = null;
     this.#marks = new GranuleMap(disks.map(({ bytes }) => bytes));
   }
 
@@ -46,32 +48,31 @@ export class ChangedBlocksFile {
     log: Log,
   ): {
     readonly file: ChangedBlocksFile;
-    readonly found: (Pick<ChangedBlocksHeader, "points" | "writer"> & { written: GranuleMap }) | undefined;
+    readonly found: FoundMarks | undefined;
   } {
     const file = new ChangedBlocksFile(runDirectory, disks, log);
     return { file, found: file.#read() };
   }
 
-  #read(): (Pick<ChangedBlocksHeader, "points" | "writer"> & { written: GranuleMap }) | undefined {
+  #read(): FoundMarks | undefined {
     try {
-      const { version, disks, points, writer } = JSON.parse(
-        readFileSync(this.#headPath, "utf8"),
-      ) as ChangedBlocksHeader;
+      const head = JSON.parse(readFileSync(this.#headPath, "utf8")) as ChangedBlocksHeader;
+      const { version, disks } = head;
       const marks = readFileSync(this.#marksPath);
       if ((version as number) !== LACK_VERSION || JSON.stringify(disks) !== JSON.stringify(this.#disks)) {
         return undefined;
       }
       const written = this.#marks.fresh();
       written.decode(marks);
-      return marks.length === written.byteCount ? { points, writer, written } : undefined;
+      return marks.length === written.byteCount ? { ...head, written } : undefined;
     } catch {
       return undefined; // The files are missing after the host's boot, or if the last engine could not write them.
     }
   }
 
   /** Writes the files anew from `lack`. */
-  begin(lack: ChangedBlocks, writer: string | null): void {
-    this.#writer = writer;
+  begin(lack: ChangedBlocks, use: DiskUse): void {
+    this.#use = use;
     this.#attempt(() => {
       rmSync(this.#headPath, { force: true });
       this.#marks = lack.sum();
@@ -94,8 +95,8 @@ export class ChangedBlocksFile {
   }
 
   /** Records who writes to the disks from now on; the marks stay as they are. */
-  setWriter(lack: ChangedBlocks, writer: string | null): void {
-    this.#writer = writer;
+  setUse(lack: ChangedBlocks, use: DiskUse): void {
+    this.#use = use;
     this.#attempt(() => {
       this.#writeHead(lack);
     });
@@ -127,7 +128,13 @@ export class ChangedBlocksFile {
 
   #writeHead({ points }: ChangedBlocks): void {
     if (this.#file !== undefined) {
-      const head: ChangedBlocksHeader = { version: LACK_VERSION, disks: this.#disks, points, writer: this.#writer };
+      const head: ChangedBlocksHeader = {
+        version: LACK_VERSION,
+        disks: this.#disks,
+        points,
+        ...this.#use,
+        standby: this.#use.standby ?? null,
+      };
       writeFileSync(`${this.#headPath}.new`, JSON.stringify(head), { mode: 0o600 });
       renameSync(`${this.#headPath}.new`, this.#headPath);
     }

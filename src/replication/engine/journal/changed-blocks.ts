@@ -19,12 +19,14 @@ export type Stretch = {
 };
 
 /** All writes after the point are in the stretches from number `since` on. */
-type Point = { readonly id: string; since: number };
+type Point = { readonly id: string; since: number; readonly isOffered?: true };
 
 /** This is more stretches than a courier has in flight. Beyond it the oldest ones are merged. */
 const STRETCHES_MAX = 8;
 /** How many points are remembered. */
 const POINTS_MAX = 32;
+/** Unconfirmed points have their own limit, so that a vault that refuses many does not displace the confirmed ones. */
+const OFFERED_MAX = 8;
 
 export class ChangedBlocks {
   readonly #nothing: GranuleMap;
@@ -94,6 +96,40 @@ export class ChangedBlocks {
     const stretch = this.#stretches.findLast(({ afterEpoch }) => afterEpoch <= epoch);
     this.#keepSince(stretch, id);
     return stretch !== undefined;
+  }
+
+  /** Like {@link keep}, for a point that the vault may or may not get. No marks are dropped. */
+  offer({ number }: Stretch, id: string): void {
+    this.#offerSince(
+      this.#stretches.findLast((each) => each.number <= number),
+      id,
+    );
+  }
+
+  offerEpoch(epoch: number, id: string): void {
+    this.#offerSince(
+      this.#stretches.findLast(({ afterEpoch }) => afterEpoch <= epoch),
+      id,
+    );
+  }
+
+  /** Notes that the vault has this point. Has no effect on an unknown one. */
+  confirm(id: string): void {
+    const since = this.#points.find((point) => point.id === id)?.since;
+    this.#keepSince(
+      this.#stretches.find(({ number }) => number === since),
+      id,
+    );
+  }
+
+  #offerSince(stretch: Stretch | undefined, id: string): void {
+    if (stretch !== undefined) {
+      const all: Point[] = [...this.#points, { id, since: stretch.number, isOffered: true }];
+      this.#points = [
+        ...all.filter(({ isOffered }) => isOffered !== true).slice(-POINTS_MAX),
+        ...all.filter(({ isOffered }) => isOffered === true).slice(-OFFERED_MAX),
+      ];
+    }
   }
 
   #keepSince(stretch: Stretch | undefined, id: string): void {

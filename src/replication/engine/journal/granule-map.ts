@@ -68,6 +68,27 @@ export class GranuleMap {
     return this.#markedCount > before;
   }
 
+  has(disk: number, granule: number): boolean {
+    const bit = (this.#starts[disk] ?? 0) + granule;
+    const word = this.#parts.get(Math.floor(bit / PART_BITS))?.words[Math.floor((bit % PART_BITS) / 32)] ?? 0;
+    return granule < (this.granuleCounts[disk] ?? 0) && ((word >>> (bit % 32)) & 1) === 1;
+  }
+
+  /** The marked granules of a disk, in ascending runs of at most `countMax`. */
+  *listRuns(disk: number, countMax: number): Generator<{ readonly first: number; readonly count: number }> {
+    for (let first = 0; first < (this.granuleCounts[disk] ?? 0);) {
+      let count = 0;
+      while (count < countMax && this.has(disk, first + count)) {
+        count += 1;
+      }
+      if (count > 0) {
+        yield { first, count };
+      }
+      const bit = (this.#starts[disk] ?? 0) + first;
+      first += this.#parts.has(Math.floor(bit / PART_BITS)) ? Math.max(1, count) : PART_BITS - (bit % PART_BITS);
+    }
+  }
+
   markAll(): void {
     this.#diskBytes.forEach((bytes, disk) => this.mark(disk, 0, bytes));
   }

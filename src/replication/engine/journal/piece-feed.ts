@@ -17,6 +17,7 @@ import {
   type SourceMemory,
   type TogetherResult,
 } from "../../core/journal/source-port.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { type GranuleMap } from "./granule-map.ts";
 import { type Stretch, type ChangedBlocks } from "./changed-blocks.ts";
 import { type PieceLog, type WriteLog } from "./write-log.ts";
@@ -56,6 +57,10 @@ export type Cut = {
  * read the older ones by then, and their logs take room.
  */
 const PIECES_MAX = 3;
+/** The rest of the space is for the next log, which grows while this one is sent. */
+const LOG_FILLING_SHARE = 1 / 3;
+/** A point that needs a copy is neither frozen nor cut with its group, so deferred granules are copied only this often. */
+const DEFERRED_EVERY_PIECES = 64;
 /** Begins the names of the marks' directories in the run directory; {@link removeMarks} removes those left behind. */
 const MARKS_PREFIX = "recovery-marks-";
 
@@ -84,6 +89,10 @@ export class PieceFeed {
   #number = 1;
   /** Granules that the courier has to copy from the disks for the current piece. */
   #copied: GranuleMap;
+  /** Granules that could not be compared with the vault, because the VM was writing to them. */
+  #deferred: GranuleMap;
+  /** The last piece with marks, until a later one is kept. The courier may be reading the disks meanwhile. */
+  #copyPiece = Infinity;
   #stretch: Stretch;
   #writes: PieceLog;
   #told: Promise<void> = Promise.resolve();
@@ -101,6 +110,7 @@ export class PieceFeed {
     this.marksDirectory = mkdtempSync(join(options.runDirectory, MARKS_PREFIX));
     const isKnown = newestPoint !== null && lack.points.includes(newestPoint);
     this.#copied = lack.sum();
+    this.#deferred = this.#copied.fresh();
     if (!isKnown) {
       this.#copied.markAll();
     }
@@ -130,6 +140,9 @@ export class PieceFeed {
     const [number, copied, writes] = [this.#number, this.#copied, this.#writes];
     this.#number += 1;
     this.#copied = copied.fresh();
+    if (number % DEFERRED_EVERY_PIECES === 0) {
+      [this.#copied, this.#deferred] = [this.#deferred, this.#copied];
+    }
     this.#stretch = lack.begin(cut.afterEpoch);
     this.#writes = log.begin();
     const piece = { ...cut, number, written, copied, writes, next: this.#stretch, isWhole: false };
@@ -150,6 +163,11 @@ export class PieceFeed {
       copied.union(written);
     }
     piece.isWhole = copied.isEmpty;
+    this.#copyPiece = copied.isEmpty ? this.#copyPiece : number;
+    if (number >= this.#copyPiece) {
+      // A standby logs a write before it applies it. A copy that is sent after this log must not read older data.
+      await this.#options.settle();
+    }
     const marks = copied.isEmpty ? null : await this.#writeMarks(number, copied);
     const [freeze, together] = await Promise.all([piece.freeze, piece.together]);
     if (!this.#isOver) {
@@ -158,9 +176,7 @@ export class PieceFeed {
     }
   }
 
-  /** Waits for pending writes first, because the courier reads the marked granules from the disks. */
   async #writeMarks(number: number, marks: GranuleMap): Promise<MarksFile> {
-    await this.#options.settle();
     const path = this.#marksPath(number);
     if (!this.#isOver) {
       await writeFile(path, marks.encode(), { mode: 0o600 });
@@ -182,8 +198,33 @@ export class PieceFeed {
       return undefined;
     }
     this.#options.lack.keep(piece.next, point);
+    this.#copyPiece = number > this.#copyPiece ? Infinity : this.#copyPiece;
     this.#forget(this.#pieces.splice(0, this.#pieces.indexOf(piece) + 1));
     return number < this.#firstOfSession ? 0 : piece.epoch;
+  }
+
+  /** The vault is about to get a piece as a point. Returns its epoch like {@link keep}. */
+  offer(number: number, point: string): number {
+    const piece = this.#pieces.find((each) => each.number === number);
+    if (piece?.isWhole !== true) {
+      return 0;
+    }
+    this.#options.lack.offer(piece.next, point);
+    return number < this.#firstOfSession ? 0 : piece.epoch;
+  }
+
+  /** Frees the space of a log that was sent during a copy. */
+  removeLog(number: number): void {
+    this.#pieces.find((each) => each.number === number)?.writes.remove();
+  }
+
+  /** Has the courier copy a granule, with the current piece or with a later one. */
+  requestCopy(disk: number, granule: number, when: "now" | "later"): void {
+    (when === "now" ? this.#copied : this.#deferred).mark(disk, granule * GRANULE_BYTES, 1);
+  }
+
+  get isLogFilling(): boolean {
+    return this.#writes.bytes > this.#options.log.bytesMax * LOG_FILLING_SHARE;
   }
 
   /**

@@ -7,12 +7,19 @@
  * cuts. A guest that runs alone is cut at any instant of the event loop, because every answered write has been seen by
  * then.
  */
+import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { encodeRecoveryPoint, type FrameParts } from "../../core/frames.ts";
-import { type RecoverySourceReport } from "../../core/assignment.ts";
+import { type FoundGuest, type RecoverySourceReport } from "../../core/assignment.ts";
 import { type RecoveryOrder } from "../../core/journal/recovery-order.ts";
-import { type LoggedDisk, type ToSource } from "../../core/journal/source-port.ts";
+import { FINAL_POINT_FILE, type FinalPoint, type LoggedDisk, type ToSource } from "../../core/journal/source-port.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
+import { areUnmodified, encodeFileStamp } from "../../../platform/linux/file-stamp.ts";
+import { keepStateFile } from "../../../platform/linux/state-file.ts";
+import { firstWithin } from "../../../platform/telemetry/sleep.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { type ReadableDisk, writeFinalLog } from "./final-log.ts";
+import { removeFinalPoint } from "./final-point-file.ts";
 import { type DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
 import { PieceFeed, removeMarks } from "./piece-feed.ts";
 import { type FreezeRequest, type FreezeWord } from "../../core/journal/freeze.ts";
@@ -21,7 +28,7 @@ import { beginDuty, type Duty, type DutyEvent, followDuty } from "./sender-role.
 import { FrozenCuts } from "./frozen-cuts.ts";
 import { GroupCuts, type GroupCutsOptions } from "./group-cuts.ts";
 import { GranuleMap } from "./granule-map.ts";
-import { ChangedBlocksFile, removeLack } from "./changed-blocks-file.ts";
+import { ChangedBlocksFile, type DiskUse, removeLack } from "./changed-blocks-file.ts";
 import { MemoryFeed, type WaitingQemu } from "./memory-feed.ts";
 import { type CourierLine, SourceListener } from "./source-listener.ts";
 import { ChangedBlocks } from "./changed-blocks.ts";
@@ -51,6 +58,8 @@ export type SourceDisks = {
   readonly writer: string | null;
   /** The writer before this engine started; also null if that QEMU was seen to end cleanly. */
   readonly writerBefore: string | null;
+  /** On a standby, the QEMU that waits with the disks open. */
+  readonly standby?: string | undefined;
   /** Resolves when all writes that this side has received are on the disks. */
   readonly settle: () => Promise<void>;
 };
@@ -90,6 +99,17 @@ const PATIENCE_MS = 5_000;
  * processor.
  */
 const TAKEOVER_MS = 500;
+/** Limits how long a shutdown waits for its final log. The agent kills an engine that is silent for 30 s. */
+const FINAL_LOG_MS = 20_000;
+const FINAL_POINT_MS = FINAL_LOG_MS + 2_000;
+/**
+ * Precedes the id of a point that a standby announces before the vault has confirmed it. A primary of an earlier release takes it for
+ * the id of another point of that epoch, which costs a comparison at worst.
+ */
+const OFFERED_PREFIX = "?";
+
+/** Returns a name for a QEMU process that no later QEMU will have. */
+export const nameQemu = ({ pid, startTime }: FoundGuest): string => `${pid}/${startTime}`;
 
 export class RecoverySource implements DiskWriteWatcher {
   readonly #options: RecoverySourceOptions;
@@ -133,11 +153,20 @@ export class RecoverySource implements DiskWriteWatcher {
       this.#cutAnyway(this.#talk?.courier);
     });
     this.#ticking = setInterval(() => {
-      const { line, courier } = this.#talk ?? {};
-      if (courier !== undefined) {
-        line?.send({ tag: "backlog", ...courier.backlog, memoryBytes: this.#memoryFeed?.bytes });
-      }
+      this.#sendBacklog();
     }, BACKLOG_MS).unref();
+  }
+
+  #sendBacklog(): void {
+    if (this.#talk !== undefined) {
+      const { line, courier } = this.#talk;
+      line.send({
+        tag: "backlog",
+        ...courier.backlog,
+        isLogFilling: courier.isLogFilling,
+        memoryBytes: this.#memoryFeed?.bytes,
+      });
+    }
   }
 
   // What is asked for.
@@ -159,6 +188,7 @@ export class RecoverySource implements DiskWriteWatcher {
       this.#listener = undefined;
       this.#file?.close();
       removeLack(this.#options.runDirectory);
+      removeFinalPoint(this.#options.runDirectory);
       removeMarks(this.#options.runDirectory);
       this.#file = undefined;
       this.#lack = undefined;
@@ -207,8 +237,9 @@ export class RecoverySource implements DiskWriteWatcher {
     const before = this.#disks;
     this.#disks = disks;
     this.#endTalk("the disks were opened anew");
+    removeFinalPoint(this.#options.runDirectory); // The next point includes it.
     if (this.#lack !== undefined && before !== undefined && layoutOf(before) === layoutOf(disks)) {
-      this.#file?.setWriter(this.#lack, disks.writer);
+      this.#file?.setUse(this.#lack, { writer: disks.writer, standby: disks.standby });
     } else {
       this.#openLack();
     }
@@ -224,7 +255,7 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#unseen = {};
     this.#endTalk("the guest goes on here");
     if (this.#lack !== undefined) {
-      this.#file?.setWriter(this.#lack, writer);
+      this.#file?.setUse(this.#lack, { writer });
     }
   }
 
@@ -262,7 +293,7 @@ export class RecoverySource implements DiskWriteWatcher {
       return;
     }
     const { runDirectory, log } = this.#options;
-    const { disks, writer, writerBefore } = this.#disks;
+    const { disks, writer, standby } = this.#disks;
     const nothing = new GranuleMap(disks.map(({ bytes }) => bytes));
     const { file, found } = ChangedBlocksFile.open(
       runDirectory,
@@ -270,18 +301,72 @@ export class RecoverySource implements DiskWriteWatcher {
       log,
     );
     this.#file = file;
-    this.#lack = new ChangedBlocks(nothing, found?.writer === writerBefore ? found : undefined);
-    file.begin(this.#lack, writer);
+    this.#lack = new ChangedBlocks(
+      nothing,
+      found !== undefined && areMarksComplete(found, this.#disks) ? found : undefined,
+    );
+    file.begin(this.#lack, { writer, standby });
   }
 
   /**
-   * Notes that the guest has ended or stands still, and that all its writes were seen: only engines write to its disks
+   * Notes that the guest stands still, and that all its writes were seen: only engines write to its disks
    * until it is started again. `isStill` is false when it goes on.
    */
   noteStill(isStill: boolean): void {
     if (this.#lack !== undefined && !this.isBlind) {
-      this.#file?.setWriter(this.#lack, isStill ? null : (this.#disks?.writer ?? null));
+      this.#file?.setUse(this.#lack, { writer: isStill ? null : (this.#disks?.writer ?? null) });
     }
+  }
+
+  /**
+   * Leaves the final point for a courier after the VM has shut down. `opened` are its disks, whose paths may be gone by now.
+   * `areAllSeen` is false if the engine may have missed its last writes.
+   */
+  async saveFinalPoint(opened: readonly ReadableDisk[], areAllSeen: boolean): Promise<void> {
+    const isComplete = areAllSeen && !this.isBlind;
+    this.#unseen = {};
+    this.#endTalk("the VM has shut down");
+    await firstWithin(FINAL_POINT_MS, [this.#saveFinalPoint(opened, isComplete)]).catch((error: unknown) => {
+      this.#options.log.error({ error }, "cannot save the final recovery point");
+    });
+  }
+
+  async #saveFinalPoint(opened: readonly ReadableDisk[], isComplete: boolean): Promise<void> {
+    const [order, lack, disks] = [this.#order, this.#lack, this.#disks?.disks];
+    if (order === undefined || lack === undefined || disks === undefined) {
+      return;
+    }
+    const { guest, runDirectory, term, log } = this.#options;
+    const [id, atMs, points, marks] = [randomUUID(), Date.now(), lack.points, lack.sum()];
+    const stats = await Promise.all(opened.map(({ file }) => file.stat({ bigint: true })));
+    const stamps = Object.fromEntries(stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(each)]));
+    if (isComplete) {
+      lack.offer(lack.now, id);
+      this.#file?.setUse(lack, { writer: null, stamps, isShutDown: true });
+    }
+    if (!this.#side.maySend) {
+      return; // The other side may have taken over.
+    }
+    const path = join(order.directory, `${guest}.final.log`);
+    const saved =
+      isComplete && points.length > 0
+        ? await writeFinalLog(path, opened, marks, AbortSignal.timeout(FINAL_LOG_MS)).catch((error: unknown) => {
+            log.warn({ error }, "cannot save the last writes; the final recovery point has to be read from the disks");
+            return null;
+          })
+        : null;
+    const point: FinalPoint = {
+      version: 1,
+      uid: order.guest.uid,
+      id,
+      atMs,
+      term: term(),
+      disks,
+      stamps,
+      log: saved,
+      points,
+    };
+    keepStateFile(join(runDirectory, FINAL_POINT_FILE), point, log);
   }
 
   /** Marks the writes that the engine has missed. No points are made until that is done. */
@@ -325,7 +410,11 @@ export class RecoverySource implements DiskWriteWatcher {
 
   writeDisk(disk: number, offset: number, data: Uint8Array): void {
     this.#note(disk, offset, data.byteLength);
+    const wasFilling = this.#talk?.courier.isLogFilling;
     this.#talk?.courier.writeDisk(this.#epochs?.now ?? 0, disk, offset, data);
+    if (this.#talk?.courier.isLogFilling !== wasFilling) {
+      this.#sendBacklog();
+    }
   }
 
   zeroDisk(disk: number, offset: number, bytes: number): void {
@@ -380,8 +469,19 @@ export class RecoverySource implements DiskWriteWatcher {
 
   /** The other side says that the vault has a point of the end of an epoch. */
   hear(point: PeerPoint): void {
+    if (point.id.startsWith(OFFERED_PREFIX)) {
+      this.#lack?.offerEpoch(point.epoch, point.id.slice(OFFERED_PREFIX.length));
+      this.#saveLack();
+      return;
+    }
     this.#peerPoint = point;
     this.#learn();
+  }
+
+  #saveLack(): void {
+    if (this.#lack !== undefined) {
+      this.#file?.follow(this.#lack);
+    }
   }
 
   /** Repeats the last announcement after a change of link, in which it may have been lost. */
@@ -450,8 +550,22 @@ export class RecoverySource implements DiskWriteWatcher {
       line.end("begin comes first");
     } else if (message.tag === "kept") {
       this.#keep(line, courier, message);
-    } else if (this.#talk?.line !== line) {
-      return; // This courier has already been told that its connection ends.
+    } else if (message.tag === "offered") {
+      this.#offer(courier, message);
+    } else if (this.#talk?.line === line) {
+      this.#serve(line, courier, message); // Any other courier has already been told that its connection ends.
+    }
+  }
+
+  #serve(
+    line: CourierLine,
+    courier: PieceFeed,
+    message: Exclude<ToSource, { tag: "begin" | "kept" | "offered" }>,
+  ): void {
+    if (message.tag === "logSent") {
+      courier.removeLog(message.piece);
+    } else if (message.tag === "differing") {
+      this.#findMismatched(line, courier, message);
     } else if (message.tag === "memoryRead") {
       void this.#memoryFeed?.endReading().then((log) => {
         line.send({ tag: "memoryLog", log });
@@ -467,6 +581,42 @@ export class RecoverySource implements DiskWriteWatcher {
         this.#frozenCuts.want(message.frozenWithinMs);
       }
     }
+  }
+
+  #offer(courier: PieceFeed, { piece, point }: Extract<ToSource, { tag: "offered" }>): void {
+    const epoch = courier.offer(piece, point);
+    this.#saveLack();
+    if (epoch > 0 && this.#side.as === "standby") {
+      // The primary sends the next point if this side fails, or the VM shuts down, before the confirmation.
+      this.#options.tellPeer(encodeRecoveryPoint(epoch, OFFERED_PREFIX + point));
+    }
+  }
+
+  #findMismatched(
+    line: CourierLine,
+    courier: PieceFeed,
+    { disk, granules, repair }: Extract<ToSource, { tag: "differing" }>,
+  ): void {
+    const written = this.#lack?.sum();
+    const mismatched = granules.filter((granule) => written?.has(disk, granule) === false);
+    for (const granule of granules) {
+      if (!mismatched.includes(granule)) {
+        courier.requestCopy(disk, granule, "later");
+      } else if (repair) {
+        this.#file?.note(disk, granule * GRANULE_BYTES, 1);
+        this.#lack?.note(disk, granule * GRANULE_BYTES, 1);
+        courier.requestCopy(disk, granule, "now");
+      }
+    }
+    // The courier reads these granules again, and must not mistake a pending write for a mismatch.
+    this.#disks?.settle().then(
+      () => {
+        line.send({ tag: "mismatched", granules: mismatched });
+      },
+      () => {
+        line.end("a disk has failed");
+      },
+    );
   }
 
   followGroup(step: GroupCutStep): void {
@@ -489,6 +639,10 @@ export class RecoverySource implements DiskWriteWatcher {
     if (!this.#hasDuty || this.#lack === undefined || this.#disks === undefined || this.#writeLog === undefined) {
       line.end("this side does not send the recovery points now");
       return;
+    }
+    if (newestPoint !== null) {
+      this.#lack.confirm(newestPoint);
+      this.#saveLack();
     }
     const { disks, settle } = this.#disks;
     const { send, end } = line;
@@ -603,6 +757,17 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#file?.close();
     await this.#writeLog?.close();
   }
+}
+
+/** Whether the marks of an earlier engine cover all changes. While no QEMU has the disks, a restore or fsck may modify them. */
+function areMarksComplete(found: DiskUse, { disks, writer, writerBefore, standby }: SourceDisks): boolean {
+  if (found.writer !== null || writerBefore !== null) {
+    return found.writer === writerBefore;
+  }
+  // An earlier release did not record the standby's QEMU, which keeps running during an upgrade.
+  const isSameQemu =
+    found.standby === undefined ? writer === null : found.standby !== null && found.standby === (standby ?? writer);
+  return isSameQemu || areUnmodified(disks, found.stamps);
 }
 
 const layoutOf = ({ disks }: SourceDisks): string => JSON.stringify(disks.map(({ id, bytes }) => [id, bytes]));

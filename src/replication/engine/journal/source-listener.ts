@@ -2,7 +2,13 @@
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
-import { type FromSource, SOURCE_PORT_VERSION, SOURCE_SOCKET, type ToSource } from "../../core/journal/source-port.ts";
+import {
+  COMPARED_GRANULES_MAX,
+  type FromSource,
+  SOURCE_PORT_VERSION,
+  SOURCE_SOCKET,
+  type ToSource,
+} from "../../core/journal/source-port.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 
 /** Messages of a courier are short. */
@@ -117,13 +123,24 @@ export function parseSourceLine(text: string): ToSource | undefined {
   } catch {
     return undefined;
   }
-  const { tag, version, newestPoint, piece, point } = message;
+  const { tag, version, newestPoint } = message;
   if (tag === "begin" && version === SOURCE_PORT_VERSION && isPointOrNull(newestPoint)) {
     return { tag, version, newestPoint };
   }
-  return tag === "kept" && typeof piece === "number" && Number.isSafeInteger(piece) && isPoint(point)
-    ? { tag, piece, point }
-    : (parseCut(message) ?? parseMemoryWord(message));
+  return parsePieceResult(message) ?? parseCut(message) ?? parseMemoryWord(message) ?? parseDiffering(message);
+}
+
+function parsePieceResult({ tag, piece, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
+  if (tag === "logSent" && isIndex(piece)) {
+    return { tag, piece };
+  }
+  return (tag === "kept" || tag === "offered") && isIndex(piece) && isPoint(point) ? { tag, piece, point } : undefined;
+}
+
+function parseDiffering({ tag, disk, granules, repair }: Readonly<Record<string, unknown>>): ToSource | undefined {
+  return tag === "differing" && isIndex(disk) && isGranuleList(granules) && typeof repair === "boolean"
+    ? { tag, disk, granules, repair }
+    : undefined;
 }
 
 function parseCut(message: Readonly<Record<string, unknown>>): ToSource | undefined {
@@ -143,6 +160,11 @@ function parseMemoryWord({ tag, point }: Readonly<Record<string, unknown>>): ToS
 
 const isPatience = (value: unknown): value is number | undefined =>
   value === undefined || (typeof value === "number" && value > 0 && value <= PATIENCE_MS_MAX);
+
+const isIndex = (value: unknown): value is number =>
+  typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
+const isGranuleList = (value: unknown): value is readonly number[] =>
+  Array.isArray(value) && value.length <= COMPARED_GRANULES_MAX && value.every(isIndex);
 
 const isPoint = (value: unknown): value is string => typeof value === "string" && POINT_ID.test(value);
 const isPointOrNull = (value: unknown): value is string | null => value === null || isPoint(value);

@@ -17,7 +17,7 @@ import { type PrimaryStall } from "../guest/primary-stall.ts";
 import { type Problems } from "../guest/problems.ts";
 import { linkOf, mayGoOnElsewhere } from "../guest/side-predicates.ts";
 import { type WaitingQemu } from "../journal/memory-feed.ts";
-import { type RecoverySource } from "../journal/recovery-source.ts";
+import { nameQemu, type RecoverySource } from "../journal/recovery-source.ts";
 import { type Figures } from "./checkpoint-stats.ts";
 import { type Links } from "./links.ts";
 import { Reception } from "./reception.ts";
@@ -145,6 +145,7 @@ export class HostSessionEnds implements SessionEnds<Replication, Reception> {
       }),
       writer: null,
       writerBefore: null,
+      standby: nameQemu(guest.found),
       settle: async () => {
         await Promise.all(disks.map((disk) => disk.look(() => Promise.resolve())));
       },

@@ -2,17 +2,37 @@
 import { isOrderOfReturn } from "../../api/recovery-return.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
-import { type Whereabouts, type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import {
+  type Whereabouts,
+  type RecoveryOrder,
+  type Supersession,
+} from "../../replication/core/journal/recovery-order.ts";
 
 export type SiteQuery = {
   readonly order: RecoveryOrder;
   /** This host can bring the guest's disks to a point of the vault. */
   readonly takesBack: boolean;
   readonly timeoutMs: number;
+  /** Why the VM is stopped here, if it is. */
+  readonly superseded?: Supersession | undefined;
 };
 
-/** Null: no other site runs it. Rejects when the vault does not say so within the time. */
-export async function askForOtherSite({ order, takesBack, timeoutMs }: SiteQuery): Promise<Whereabouts | null> {
+/** Explains the answer "forgotten". */
+export const explainForgotten = ({ by, at }: Supersession): string =>
+  `the vault has no record that ${by} started this VM at another site at ${at}, so it stays stopped here; ` +
+  "if it runs nowhere else, release it: remove spec.disasterRecovery (on plain hosts, recovery in both assignments), " +
+  "and add it again once the VM runs";
+
+/**
+ * Null: no other site runs it. "forgotten": the vault does not know of `superseded`, so it cannot know where the VM runs.
+ * Rejects when the vault does not answer within the time.
+ */
+export async function askForOtherSite({
+  order,
+  takesBack,
+  timeoutMs,
+  superseded,
+}: SiteQuery): Promise<Whereabouts | null | "forgotten"> {
   const { vault: target, tls, guest } = order;
   const signal = AbortSignal.timeout(timeoutMs);
   const credentials = await TlsCredentials.open(tls);
@@ -23,7 +43,7 @@ export async function askForOtherSite({ order, takesBack, timeoutMs }: SiteQuery
     };
     signal.addEventListener("abort", leave);
     try {
-      return await vault.findOtherSite(guest.uid, takesBack);
+      return await vault.findOtherSite(guest.uid, takesBack, superseded);
     } finally {
       signal.removeEventListener("abort", leave);
       vault.close();
@@ -31,7 +51,7 @@ export async function askForOtherSite({ order, takesBack, timeoutMs }: SiteQuery
   } catch (error) {
     // A vault has agreed to a return before its order is given. If it has forgotten that, the former site may have the guest.
     if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isOrderOfReturn(order)) {
-      return null; // The vault has never heard of it.
+      return superseded === undefined ? null : "forgotten";
     }
     throw error;
   } finally {

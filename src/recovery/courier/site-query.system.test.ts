@@ -19,6 +19,8 @@ test("a guest that the vault has never heard of may run, but not one whose retur
   const order = buildRecoveryOrder({ vault: { host: "127.0.0.1", port: bench.port }, tls: filesOf(bench.pki, site) });
   const question = { order, takesBack: true, timeoutMs: 10_000 };
   expect(await askForOtherSite(question)).toBeNull();
+  const superseded = { generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
+  expect(await askForOtherSite({ ...question, superseded })).toBe("forgotten");
   const ofReturn = { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } };
   await expect(askForOtherSite({ ...question, order: ofReturn })).rejects.toThrow(failureWith("NotFound"));
 });

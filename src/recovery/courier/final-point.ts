@@ -1,0 +1,53 @@
+/** Sends the point that an engine has left when its VM shut down. No engine runs, and the VM's disks may be gone or modified. */
+import { existsSync } from "node:fs";
+import { areUnmodified } from "../../platform/linux/file-stamp.ts";
+import { type FinalPoint } from "../../replication/core/journal/source-port.ts";
+import { type FromVault } from "../core/wire/vault-wire.ts";
+import { CourierFailure } from "./courier-failure.ts";
+import { readNow } from "./courier-status.ts";
+import { DiskSpace } from "./disk-space.ts";
+import { shipLog } from "./log-shipping.ts";
+import { copyDisks, openPointStream, type PointProducer } from "./point-producer.ts";
+
+export type FinalPointSending = Pick<PointProducer, "vault" | "disks" | "status"> & {
+  readonly point: FinalPoint;
+  readonly welcome: Extract<FromVault, { readonly tag: "welcome" }>;
+};
+
+/** The standby may have dated the previous point by a clock that is ahead. */
+const CLOCK_SKEW_MS = 10_000;
+
+/** Resolves when the vault has this point or a later one. */
+export async function sendFinalPoint(sending: FinalPointSending): Promise<void> {
+  const { point, welcome, vault, disks, status } = sending;
+  const { id, atMs, log } = point;
+  const isBaseKnown = point.points.some((each) => each === welcome.newestPoint);
+  // The VM may have been started at its other side meanwhile.
+  const isOutdated = !isBaseKnown && welcome.points.some(({ at }) => Date.parse(at) > atMs + CLOCK_SKEW_MS);
+  if (welcome.newestPoint === id || isOutdated) {
+    return;
+  }
+  const stream = openPointStream(sending, vault.ended);
+  if (isBaseKnown && log !== null && existsSync(log.path)) {
+    status.state = "copying";
+    status.whenCut(log.bytes, readNow());
+    await shipLog({ log, space: new DiskSpace(disks), stream, onDone: status.whenDone });
+  } else {
+    assertUnmodified(point);
+    status.state = "comparing";
+    status.whenCut(0, readNow());
+    await copyDisks(sending, "everything", stream);
+    assertUnmodified(point);
+  }
+  const kept = await vault.endPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...stream.takeTotals() });
+  status.whenHeard(kept, readNow());
+  status.whenKept(id, readNow());
+}
+
+function assertUnmodified({ disks, stamps }: FinalPoint): void {
+  if (!areUnmodified(disks, stamps)) {
+    const message =
+      "the disks are unmounted, or may have been modified since the shutdown; start the VM to send its last writes";
+    throw new CourierFailure({ code: "DiskReadFailed" }, message);
+  }
+}
