@@ -59,7 +59,10 @@ async function runAtVault() {
   if (guest === undefined) {
     throw new Error("the vault has no guest");
   }
-  const { directory } = await vault.starts.start(guest, { ...asked, point: undefined });
+  const { directory } = await vault.starts.start(guest, {
+    ...asked,
+    from: guest.record.start?.run ?? present(guest.points[0], "a point"),
+  });
   await vault.starts.stop(guest, { ...asked, givesBack: false });
   execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 1M 64k", join(directory, "disk-0.qcow2")]);
   disk.fill(7, bytes / 2, bytes / 2 + 65_536);
@@ -103,7 +106,7 @@ test("half of a return is not booted without the order or with Alert, and the re
   host.assign({ ...assignment, recovery: undefined });
   await hears("part of a return");
   expect((await host.guest("web"))?.trouble).toContain(`${path}.returning.json`);
-  await vault.starts.start(guest, { ...asked, point: undefined });
+  await vault.starts.start(guest, { ...asked, from: guest.record.start?.run ?? present(guest.points[0], "a point") });
   await calledOff;
   await vault.starts.stop(guest, { ...asked, givesBack: false });
   host.assign({ ...assignment, recovery: { ...recovery, whenSuperseded: "Alert" } });

@@ -79,7 +79,10 @@ async function runAtVault(): Promise<void> {
   courier.endPoint("first");
   await courier.expect("pointKept");
   const guest = present(vault.guests[0], "a guest");
-  const { directory } = await vault.starts.start(guest, { ...asked, point: undefined });
+  const { directory } = await vault.starts.start(guest, {
+    ...asked,
+    from: guest.record.start?.run ?? present(guest.points[0], "a point"),
+  });
   await vault.starts.stop(guest, { ...asked, givesBack: false });
   execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 1M 64k", join(directory, "disk-1.qcow2")]);
   content.fill(7, bytes / 2, bytes / 2 + 65_536);

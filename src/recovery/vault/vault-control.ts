@@ -21,7 +21,7 @@ import { socketsOf } from "./guests/guest-starts.ts";
 import { objectiveSecondsOf } from "./guests/machine-plan.ts";
 import { dayOf, sumDays } from "./guests/objective-days.ts";
 import { openDiskExport } from "./guests/disk-export.ts";
-import { findRun, listRuns } from "./guests/guest-runs.ts";
+import { findRun, listStoredRuns } from "./guests/guest-runs.ts";
 import { describeDamage, namesPoint, selectPoint } from "./guests/point-selection.ts";
 import { type StoredPoint, summaryOf } from "./store/stored-point.ts";
 import { type Vault } from "./vault.ts";
@@ -293,7 +293,7 @@ async function chooseSource(
 
 async function describeRuns(guests: readonly VaultGuest[]): Promise<readonly ListedRun[]> {
   const lists = guests.map(async (guest) =>
-    (await listRuns(guest)).map(({ record: { point, pointAt, directory }, ...run }) => ({
+    (await listStoredRuns(guest)).map(({ record: { point, pointAt, directory }, ...run }) => ({
       site: guest.record.site,
       guest: guest.label,
       ...run,

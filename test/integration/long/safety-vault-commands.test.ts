@@ -181,7 +181,7 @@ function flipBit(uid: string, data: Buffer): void {
   closeSync(file);
 }
 
-/** Point 1 is intact. Point 2 is damaged, which the vault does not know yet; point 3 has no hashes, and changes a part of that block. */
+/** Point 1 is intact. Point 2 has undetected damage. Point 3 has no hashes, and changes a part of that block. */
 async function prepareDamage(): Promise<{ readonly first: Buffer; readonly second: Buffer }> {
   const courier = await connect(hello("web"));
   const [first, second] = [await sendPoint(courier), await sendPoint(courier)];
@@ -323,6 +323,37 @@ test("a cluster gets no damaged data, and recoverFrom then skips the points", as
   const kept = present(guests[0], "the guest");
   expect(choosePoint(kept, "Latest")).toMatchObject({ value: { number: 1 } });
   expect(choosePoint(kept, "3").tag).toBe("missing");
+});
+
+test("a move finds damage before the guest stops at its site", async () => {
+  await prepareDamage();
+  expect(await cli("move", "web", "--reason", "repairs", "--yes")).toEqual(failure("damaged"));
+  expect(guestOf("web").findOtherSite()).toBeNull();
+});
+
+test("a return from a cluster offers the next intact point in place of a damaged one", async () => {
+  await sendPoint(await connect(hello("web")));
+  const [operator, site] = [await bench.connect("operator", "admin"), await bench.connect("site", "here")];
+  const { generation } = await operator.ask(
+    { tag: "startWanted", guest: "web", by: "ann", reason: "flood" },
+    "started",
+  );
+  const findOffer = async (): Promise<number | undefined> => {
+    await operator.ask(
+      { tag: "returnWanted", guest: "web", generation, site: "there", uid: "back", by: "ann", disks: [] },
+      "returnProgress",
+    );
+    return (await site.ask({ tag: "siteWanted", guest: "web", takesBack: true }, "site")).elsewhere?.returnPoint
+      ?.number;
+  };
+  await findOffer();
+  const data = await sendPoint(await connect(hello("back"), "there"));
+  expect(await findOffer()).toBe(2);
+  succeed(await cli("verify"));
+  flipBit("web", data);
+  await cli("verify");
+  await sendPoint(await connect(hello("back"), "there"));
+  expect(await findOffer()).toBe(3);
 });
 
 test("the run of a drill holds only its own point, can be started again, and is removed on request", async () => {

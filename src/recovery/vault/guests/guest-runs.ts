@@ -33,7 +33,7 @@ export const runNameOf = (overlay: string): string | undefined =>
   basename(dirname(dirname(overlay))) === FOLDER ? basename(dirname(overlay)) : undefined;
 
 /** The oldest first. */
-export async function listRuns(guest: Guest): Promise<readonly StoredRun[]> {
+export async function listStoredRuns(guest: Guest): Promise<readonly StoredRun[]> {
   const names = await listNames(guest.directory);
   const points = names.length === 0 ? [] : await readPointManifests(join(guest.directory, "store"));
   const runs = await Promise.all(names.map((name) => readRun(guest, name, points).catch(ignoreMissing)));
@@ -41,7 +41,7 @@ export async function listRuns(guest: Guest): Promise<readonly StoredRun[]> {
 }
 
 export async function findRun(guest: Guest, name: string): Promise<StoredRun> {
-  const run = (await listRuns(guest)).find((each) => each.name === name);
+  const run = (await listStoredRuns(guest)).find((each) => each.name === name);
   if (run === undefined) {
     throw new VaultRefusal("NotFound", `${guest.name} has no run ${name}; \`twinrun vault runs\` lists all`);
   }

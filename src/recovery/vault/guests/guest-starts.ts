@@ -18,6 +18,7 @@ import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { runDirectoryOf } from "./guest-runs.ts";
 import { checkPoint } from "./point-check.ts";
+import { messageOf } from "../../../lib/failure.ts";
 
 export type StartRequest = {
   /** The point on which a new run begins, or the run that continues. */
@@ -134,13 +135,15 @@ export class GuestStarts {
       return;
     }
     const end = new AbortController();
-    const checked = checkPoint(guest, point, end.signal);
-    const done = checked.catch((error: unknown) => {
-      if (!end.signal.aborted) {
-        guest.log.error({ error, point }, "the check of the started point failed");
+    const checked = checkPoint(guest, point, end.signal).catch((error: unknown) => {
+      if (guest.damagedPoints.includes(point) || end.signal.aborted) {
+        throw error;
       }
+      // QEMU needs only the layers of this point, so the guest may run although its store does not open.
+      guest.log.error({ error, point }, "the started point could not be checked");
+      onProgress?.(`warning: point ${point} could not be checked: ${messageOf(error)}`);
     });
-    this.#checks.set(guest, { end, done });
+    this.#checks.set(guest, { end, done: checked.catch(() => undefined) });
     if (!(await Promise.race([checked.then(() => true), sleep(CHECK_WAIT_MS, false, { ref: false })]))) {
       onProgress?.(
         `point ${point} is still being checked while ${guest.name} starts; \`twinrun vault status\` reports any damage`,
@@ -309,7 +312,9 @@ export class GuestStarts {
 
   async #reopenRun(guest: VaultGuest, run: GuestRunRecord): Promise<GuestRunRecord> {
     this.#assertNotExported(run);
-    await guest.store.use((store) => store.prepareOverlays(run.point));
+    if (guest.record.start?.run?.directory !== run.directory) {
+      await guest.store.use((store) => store.prepareOverlays(run.point));
+    }
     return { ...run, isWanted: true, keptAs: undefined };
   }
 

@@ -43,7 +43,7 @@ export const describeDamage = (name: string, { number, damage }: StoredPoint): s
   `point ${number} of ${name} is damaged (${damage?.problem ?? ""})`;
 
 /** The wire has no code for damage. Readers of all releases treat NotFound as final. */
-export const refuseDamaged = (name: string, point: StoredPoint, fix: string): VaultRefusal =>
+const refuseDamaged = (name: string, point: StoredPoint, fix: string): VaultRefusal =>
   new VaultRefusal("NotFound", `${describeDamage(name, point)}: ${fix}`).withSubcode("PointDamaged");
 
 /** Throws if the point with this number is marked as damaged. */

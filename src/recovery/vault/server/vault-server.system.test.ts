@@ -157,7 +157,11 @@ describe("one site", () => {
     stranger.say({ tag: "readWanted", guest: "private", point: 1, disk: 0, offset: 0, bytes: 512 });
     expect(await stranger.expect("refused")).toMatchObject({ code: "NotFound" });
     const thief = await bench.connect("site", "bremen");
-    expect(await thief.ask(helloOf("private", diskBytes), "refused")).toMatchObject({ code: "NotAllowed" });
+    // The same uid at another site is another guest.
+    const hello = helloOf("private", diskBytes);
+    const welcome = await thief.ask({ ...hello, guest: { ...hello.guest, name: "other" } }, "welcome");
+    expect(welcome).toMatchObject({ points: [], newestPoint: null });
+    thief.close();
   });
 
   test("neither lists nor reads its own guests, for its certificate may be stolen", async () => {

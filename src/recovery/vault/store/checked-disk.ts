@@ -11,9 +11,9 @@ import { checksumFile, decodeChecksums } from "./checksums.ts";
 import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
 import { ignoreMissing } from "./durable-files.ts";
 import { NBD_REQUEST_BYTES_MAX, type NbdClient } from "./nbd-client.ts";
-import { HASHED_BYTES, hashGranule, hashParts } from "./open-disk.ts";
+import { HASHED_BYTES, hashStoredGranule, hashParts } from "./open-disk.ts";
 import { type LayerExport, type StoreLayers } from "./store-layers.ts";
-import { describePart, type DiskVersion, type Finding, isUnreadable } from "./verification.ts";
+import { describePart, type DiskVersion, type DamageFinding, isUnreadable } from "./verification.ts";
 
 export type CheckedDiskParts = {
   readonly directory: string;
@@ -23,7 +23,7 @@ export type CheckedDiskParts = {
   readonly client: NbdClient;
   /** How many files `client` shows above the point. */
   readonly overlaysCount: number;
-  readonly onDamage: (finding: Finding) => Promise<never>;
+  readonly onDamage: (finding: DamageFinding) => Promise<never>;
 };
 
 type Expected = { readonly hash: Buffer; readonly version: DiskVersion };
@@ -147,7 +147,7 @@ export class CheckedDisk {
 }
 
 const hashAt = (data: Buffer | "zeros", at: number): Buffer =>
-  data === "zeros" ? ZERO_HASH : hashGranule(data.subarray(at, at + HASHED_BYTES));
+  data === "zeros" ? ZERO_HASH : hashStoredGranule(data.subarray(at, at + HASHED_BYTES));
 
 const listHashFiles = ({ directory, versions }: CheckedDiskParts): Promise<readonly HashFile[]> =>
   Promise.all(

@@ -182,6 +182,7 @@ describe("a store", () => {
       {
         number: 1,
         id: "at 60000",
+        chains: [1, 2],
         epoch: 1,
         kind: "Crash",
         bytes: 7,

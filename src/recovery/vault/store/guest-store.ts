@@ -46,7 +46,7 @@ import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecor
 import {
   type ChainDamage,
   type DiskVersion,
-  type Finding,
+  type DamageFinding,
   listVersions,
   traceDamage,
   verifyPoints,
@@ -396,7 +396,7 @@ export class GuestStore {
     return { client, source: allowsDamage ? client : checked, end: () => checked.close().finally(end) };
   }
 
-  async #reportDamage(point: number, finding: Finding): Promise<never> {
+  async #reportDamage(point: number, finding: DamageFinding): Promise<never> {
     const newest = this.#points.all.at(-1)?.number ?? point;
     const release = await this.#housekeeping.hold(newest);
     const held = this.#points.all.filter(({ number }) => number <= newest);

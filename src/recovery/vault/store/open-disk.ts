@@ -152,7 +152,7 @@ export async function hashParts(client: NbdClient, offset: number, bytes: number
     const data = await client.read(part.offset, part.bytes);
     for (let at = 0; data !== "zeros" && at < part.bytes; at += HASHED_BYTES) {
       const granule = (part.offset + at - offset) / HASHED_BYTES;
-      hashGranule(data.subarray(at, at + HASHED_BYTES)).copy(hashes, granule * HASH_BYTES);
+      hashStoredGranule(data.subarray(at, at + HASHED_BYTES)).copy(hashes, granule * HASH_BYTES);
     }
   }
   return hashes;
@@ -169,7 +169,7 @@ export function checkRange(disk: { readonly id: string; readonly bytes: number }
   }
 }
 
-export function hashGranule(data: Buffer): Buffer {
+export function hashStoredGranule(data: Buffer): Buffer {
   return data.equals(ZERO_GRANULE.subarray(0, data.length))
     ? ZERO_HASH
     : createHash("sha256").update(data).digest().subarray(0, HASH_BYTES);

@@ -34,7 +34,11 @@ export type ChainDamage = {
 
 /** A disk as one point has it. */
 export type DiskVersion = PointManifest["disks"][number] & { readonly point: number; readonly chain: number };
-export type Finding = { readonly version: DiskVersion; readonly parts: readonly DiskPart[]; readonly problem: string };
+export type DamageFinding = {
+  readonly version: DiskVersion;
+  readonly parts: readonly DiskPart[];
+  readonly problem: string;
+};
 
 type Reading = {
   readonly client: NbdClient;
@@ -98,7 +102,7 @@ async function verifyDisk(
   layers: StoreLayers,
   version: DiskVersion,
   count: Reading["count"],
-): Promise<Finding | undefined> {
+): Promise<DamageFinding | undefined> {
   const found: { readonly part: DiskPart; readonly what: string }[] = [];
   const report: Reading["report"] = (part, what) => {
     if (found.length <= DAMAGED_PARTS_MAX) {
@@ -122,7 +126,7 @@ async function verifyDisk(
 export async function traceDamage(
   layers: StoreLayers,
   points: readonly PointManifest[],
-  { version, parts, problem }: Finding,
+  { version, parts, problem }: DamageFinding,
 ): Promise<ChainDamage> {
   const { chain, point: fromPoint } = version;
   const whole = { offset: 0, bytes: version.bytes };
