@@ -108,6 +108,7 @@ const inCi: readonly Shard[] = [
   onCluster("cluster-faults", ["faults"]),
 ];
 
+const s3Stores = "test/integration/long/s3-stores";
 const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notice,loud-guest,git-install}"];
 
 const long: readonly Shard[] = [
@@ -128,13 +129,27 @@ const long: readonly Shard[] = [
     name: "hosts-long",
     setup: ["for-contract"],
     ignores: notOnHosts,
-    steps: [{ name: "VMs", files: ["test/integration/long/*"], except: monitoringOnHosts, workers: 1 }],
+    steps: [{ name: "VMs", files: ["test/integration/long/*"], except: [s3Stores, ...monitoringOnHosts], workers: 1 }],
   },
   {
     name: "hosts-monitoring",
     setup: ["for-hosts", "for-prometheus"],
     ignores: notOnHosts,
     steps: [{ name: "VMs", files: monitoringOnHosts, workers: 1 }],
+  },
+  {
+    name: "s3",
+    setup: ["host-tools", "minio"],
+    ignores: notOnHosts,
+    steps: [
+      { name: "store quirks and proxies", files: [s3Stores], env: { TWINRUN_S3: "minio" } },
+      {
+        name: "copies on MinIO",
+        files: ["src/recovery/vault/s3/copies.system"],
+        env: { TWINRUN_S3: "minio" },
+        isRepeat: true,
+      },
+    ],
   },
   {
     name: "console-states",

@@ -15,6 +15,7 @@
 #   actionlint     the linter for GitHub workflows; only where there is micromamba
 #   kvm            the disk of a machine that has KVM where this one has none, made from that of qemu10
 #   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; only where there is micromamba
+#   minio          a second S3 server and its client, for the shard s3; only where there is micromamba
 #   glibc          glibc 2.34 as in KubeVirt's launcher image, to test the shim with; only where there is micromamba
 #   launcher       the file system of the virt-launcher that the lab has instead of KubeVirt's: Debian 13 with libvirt and QEMU 10
 #
@@ -48,7 +49,7 @@ list_members() {
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-qemu10 for-browser for-prometheus ;;
-    for-all) echo for-bench for-lint for-system for-contract for-s3 for-oldest-api ;;
+    for-all) echo for-bench for-lint for-system for-contract for-s3 minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
@@ -59,7 +60,7 @@ list_members() {
     debian_guest | launcher) echo modules bootstrap ;;
     qemu10) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
-    control_plane | kubernetes | oldest_api | helm | actionlint | seaweedfs | glibc) echo ca-certificates ;;
+    control_plane | kubernetes | oldest_api | helm | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
     *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the head of $0" ;;
   esac
 }
@@ -215,26 +216,30 @@ setup_packages() {
   [ "$missing" = "" ] || fail "still missing after apt-get install:" $missing
 }
 
-# Its makers publish it neither for Debian nor for npm. Where it cannot be had the tests that need it are skipped.
-setup_seaweedfs() {
-  local place=$cache/seaweedfs
-  if [ -x "$place/bin/weed" ]; then
+# install_s3_server NAME PROGRAM PACKAGE...: neither server is in Debian or npm. Without it, the tests that need it are skipped.
+install_s3_server() {
+  local place=$cache/$1
+  if [ -x "$place/bin/$2" ]; then
     return
   fi
   if ! command -v micromamba >/dev/null; then
-    say "there is no micromamba to install SeaweedFS with: tests with an S3 store are skipped"
+    say "there is no micromamba to install $1 with: tests with this S3 server are skipped"
     return
   fi
-  say "installing SeaweedFS"
+  say "installing $1"
   rm -rf "$place.new" "$place.packages"
-  if (run_logged seaweedfs micromamba create --yes --quiet --root-prefix "$place.packages" --prefix "$place.new" \
-    --override-channels --channel conda-forge seaweedfs=4.18); then
+  if (run_logged "$1" micromamba create --yes --quiet --root-prefix "$place.packages" --prefix "$place.new" \
+    --override-channels --channel conda-forge "${@:3}"); then
+    rm -rf "$place"
     mv "$place.new" "$place"
   else
-    say "SeaweedFS was not installed: tests with an S3 store are skipped"
+    say "$1 was not installed: tests with this S3 server are skipped"
   fi
   rm -rf "$place.packages"
 }
+
+setup_seaweedfs() { install_s3_server seaweedfs weed seaweedfs=4.18; }
+setup_minio() { install_s3_server minio mc minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41; }
 
 # With conda-forge's libgcc, because Debian's needs glibc 2.35.
 setup_glibc() {
@@ -393,7 +398,7 @@ take_turns() {
 
 run_step() {
   case $1 in
-    packages | actionlint | seaweedfs | glibc | modules | shim | pages) take_turns "setup_$1" ;;
+    packages | actionlint | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
     *) "setup_$1" ;;
   esac
 }
@@ -435,5 +440,5 @@ fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_side_by_side launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs glibc pages shim
+run_side_by_side launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
 run_side_by_side kvm helm actionlint

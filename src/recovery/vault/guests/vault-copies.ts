@@ -6,17 +6,17 @@ import { type CopiesConfig, type VaultConfig } from "../../api/vault-config.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { Throttle } from "../../../platform/telemetry/throttle.ts";
-import { CopyFailure } from "../s3/copy-failure.ts";
+import { hasCopyCode } from "../s3/copy-failure.ts";
+import { isCopyLate } from "../s3/copy-lateness.ts";
 import { type CopiedPoint } from "../s3/copy-record.ts";
 import { GuestCopier } from "../s3/guest-copier.ts";
 import { ObjectStore } from "../s3/object-store.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
 import { storeOf, type VaultGuest } from "./vault-guest.ts";
 
 export type GuestCopyState = {
   /** The newest point that is in the store; null if there is none yet. */
   readonly newest: CopiedPoint | null;
-  /** A point has waited for more than twice as long as it should. */
+  /** A point has waited for more than twice as long as it should, or the newest copy was not renewed. */
   readonly isLate: boolean;
   /** The size of the layers that are ready but have not arrived in the store yet. */
   readonly waitingBytes: number;
@@ -82,10 +82,9 @@ export class VaultCopies {
     }
     const copier = this.#copiers.get(guest);
     const newest = copier?.points.at(-1) ?? null;
-    const waitingMs = Date.now() - findWaitingMs(guest.points, newest);
     return {
       newest,
-      isLate: waitingMs > 2 * copies.every,
+      isLate: isCopyLate(guest.points, newest, copies.every, Date.now()),
       waitingBytes: copier?.waitingBytes ?? 0,
       problem: this.#problems.get(guest)?.says ?? null,
     };
@@ -155,7 +154,7 @@ export class VaultCopies {
     this.#opened?.objects.close();
     this.#opened = undefined;
     const objects = await ObjectStore.open(copies, this.#throttle);
-    await objects.check().catch((error: unknown) => {
+    await objects.check(this.#ending.signal).catch((error: unknown) => {
       objects.close();
       throw error;
     });
@@ -179,9 +178,16 @@ export class VaultCopies {
       });
       this.#problems.delete(guest);
       this.#onSent(guest, sentBytes ?? 0);
+      if (objects.hasUnverifiedLocks) {
+        this.#tell(
+          this.#log,
+          undefined,
+          "the locks of copies cannot be verified: give the vault's S3 account the right s3:GetObjectRetention",
+        );
+      }
       return sentBytes !== undefined;
     } catch (error) {
-      if (signal.aborted || (error instanceof CopyFailure && CONCERNS_ALL.has(error.detail.code))) {
+      if (signal.aborted || hasCopyCode(error, "Unreachable", "Bucket", "Rights")) {
         throw error;
       }
       const says = describeError(error);
@@ -200,23 +206,14 @@ export class VaultCopies {
   }
 }
 
-const CONCERNS_ALL: ReadonlySet<CopyFailure["detail"]["code"]> = new Set(["Unreachable", "Bucket", "Rights"]);
-
 const loadCopier = (guest: VaultGuest): Promise<GuestCopier> =>
   GuestCopier.load({
     store: storeOf(guest.directory),
     site: guest.record.site,
     uid: guest.record.guest.uid,
     describe: (point) => ({ ...guest.record.guest, machine: guest.machineAt(point) }),
+    listDamaged: () => guest.damagedPoints,
     useStore: (act) => guest.store.use(act),
   });
-
-/** When the first point was kept that should be copied by now; milliseconds since 1970. */
-function findWaitingMs(points: readonly StoredPoint[], newest: CopiedPoint | null): number {
-  const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
-  const wanted = locked.length > 0 ? locked : points;
-  const first = wanted.findLast(({ number }) => number > (newest?.number ?? 0));
-  return first === undefined ? Infinity : Date.parse(first.keptAt);
-}
 
 const describeError = (error: unknown): string => (error instanceof Error ? error.message : String(error));

@@ -1,5 +1,5 @@
 /** Copies of a real store in a real S3 server with Object Lock. */
-import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from "@jest/globals";
 import {
   DeleteObjectCommand,
   ListMultipartUploadsCommand,
@@ -8,11 +8,12 @@ import {
   PutObjectCommand,
 } from "@aws-sdk/client-s3";
 import { execFileSync } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { brotliDecompressSync } from "node:zlib";
 import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
 import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
 import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
@@ -20,6 +21,7 @@ import { plainMachine } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { Throttle } from "../../../platform/telemetry/throttle.ts";
+import { FreeSpace } from "../store/free-space.ts";
 import { GuestStore } from "../store/guest-store.ts";
 import { findGuests, type FoundCopy, restoreDisk } from "./copy-reader.ts";
 import { GuestCopier } from "./guest-copier.ts";
@@ -52,6 +54,10 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     await server.makeBucket("plain", false);
   }, 120_000);
 
+  afterEach(() => {
+    jest.restoreAllMocks();
+  });
+
   afterAll(async () => {
     await server.stop();
     rmSync(directory, { recursive: true });
@@ -67,6 +73,8 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     readonly #folder: string;
     /** What is ready to be sent, when that is asked for. */
     waitingBytes = (): number => 0;
+    damaged: readonly number[] = [];
+    rules = { everyMs: 0, wholeEveryMs: HOUR_MS, lockedForMs: HOUR_MS };
     #nowMs = Date.now();
 
     private constructor(uid: string, folder: string, keyFile: string | undefined, store: GuestStore) {
@@ -115,13 +123,13 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
         store: this.#folder,
         site: "hamburg",
         uid: this.uid,
+        listDamaged: () => this.damaged,
         useStore: (act) => act(this.store),
         describe: () => ({ uid: this.uid, name: `shop/${this.uid}`, machine: plainMachine }),
       });
       this.waitingBytes = () => copier.waitingBytes;
       const objects = await ObjectStore.open(server.configOf(), throttle);
-      const rules = { everyMs: 0, wholeEveryMs: HOUR_MS, lockedForMs: HOUR_MS };
-      const place = { objects, bucket: "copies", rules, keyFile: this.keyFile, signal };
+      const place = { objects, bucket: "copies", rules: this.rules, keyFile: this.keyFile, signal };
       for (let sentBytes: number | undefined = 0; sentBytes !== undefined;) {
         sentBytes = await copier.step(place);
       }
@@ -153,10 +161,10 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
 
   /** Resolves when the store has a part of an upload that is not finished. */
   async function partArrived(uid: string): Promise<void> {
-    const place = { Bucket: "copies", Prefix: `layers/hamburg/${uid}/` };
+    const place = { Bucket: "copies" }; // MinIO cannot list uploads by prefix.
     for (let parts = 0; parts === 0;) {
       const { Uploads = [] } = await server.admin.send(new ListMultipartUploadsCommand(place));
-      for (const { Key, UploadId } of Uploads) {
+      for (const { Key, UploadId } of Uploads.filter((upload) => upload.Key?.includes(`/${uid}/`) === true)) {
         const { Parts = [] } = await server.admin.send(new ListPartsCommand({ Bucket: "copies", Key, UploadId }));
         parts += Parts.length;
       }
@@ -216,7 +224,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     300_000,
   );
 
-  test("a copy that was broken off is gone on with, and no part that has arrived is sent again", async () => {
+  test("[s3-resume] a copy that was broken off is gone on with, and no part that has arrived is sent again", async () => {
     const guest = await CopiedStore.open("torn");
     await guest.write(0, 0, randomBytes(24 * MIB));
     const point = await guest.keep();
@@ -251,7 +259,9 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     expect(Versions.length).toBeGreaterThan(0);
     for (const { Key, VersionId } of Versions) {
       const removal = new DeleteObjectCommand({ Bucket: "copies", Key, VersionId });
-      await expect(server.admin.send(removal)).rejects.toMatchObject({ name: "AccessDenied" });
+      await expect(server.admin.send(removal)).rejects.toMatchObject({
+        name: expect.stringMatching(/^(AccessDenied|InvalidRequest)$/),
+      });
       await server.admin.send(new PutObjectCommand({ Bucket: "copies", Key, Body: "nonsense" }));
       await server.admin.send(new DeleteObjectCommand({ Bucket: "copies", Key }));
     }
@@ -263,9 +273,94 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     await expect(restore(damaged)).rejects.toThrow(failureWith("Damaged", varying(/\d{8}T\d{6}-\w+/g)));
   }, 300_000);
 
+  async function expectNewestCopy(guest: CopiedStore, point: number): Promise<FoundCopy> {
+    const copy = present((await listCopies(guest.uid))[0], "a copy");
+    expect(copy.manifest.number).toBe(point);
+    expect(areEqual(await restore(copy), guest.contents.get(point))).toBe(true);
+    return copy;
+  }
+
+  test("a trim that is larger than the vault's free space is copied, and its zeros take no space", async () => {
+    const guest = await CopiedStore.open("trimmed");
+    await guest.write(0, 0, randomBytes(12 * MIB));
+    await guest.keep();
+    await guest.copy();
+    guest.disks[0]?.fill(0, MIB, 24 * MIB);
+    await guest.store.zero(0, MIB, 23 * MIB);
+    for (let offset = MIB; offset < 12 * MIB; offset += MIB) {
+      await guest.write(0, offset + 8192, randomBytes(4096));
+    }
+    const point = await guest.keep();
+    const space = await new FreeSpace(directory, undefined).measure();
+    const measure = jest.spyOn(FreeSpace.prototype, "measure");
+    measure.mockResolvedValue({ ...space, freeBytes: 65_536 });
+    await expect(guest.copy()).rejects.toThrow(failureWith("Local", "64"));
+    measure.mockResolvedValue({ ...space, freeBytes: 4 * MIB });
+    await guest.copy();
+    await guest.store.close();
+    const { manifest } = await expectNewestCopy(guest, point);
+    expect(manifest.disks[0]?.layers.at(-1)?.bytes).toBeLessThan(2 * MIB);
+  }, 300_000);
+
+  test("a damaged point is not copied, even if its upload has begun; an idle VM's copy is renewed", async () => {
+    const guest = await CopiedStore.open("damaged");
+    guest.rules = { ...guest.rules, lockedForMs: 600_000 };
+    await guest.write(0, 0, randomBytes(4096));
+    const good = await guest.keep();
+    await guest.write(0, 0, randomBytes(4096));
+    const bad = await guest.keep();
+    const duringUpload = new CountingThrottle();
+    duringUpload.onPass = async () => {
+      guest.damaged = [bad];
+    };
+    await guest.copy(undefined, duringUpload);
+    const first = await expectNewestCopy(guest, good);
+
+    jest.spyOn(Date, "now").mockReturnValue(Date.now() + 300_000);
+    await guest.copy();
+    await guest.store.close();
+    const renewed = await expectNewestCopy(guest, good);
+    expect(renewed.chain).not.toBe(first.chain);
+    expect(Date.parse(renewed.manifest.lockedUntil)).toBe(Date.now() + 600_000);
+  }, 300_000);
+
+  test("copies that 377fd027 wrote restore whole, plain and encrypted", async () => {
+    // A dump of its bucket, layers first, with the SHA-256 of what each disk held at each point.
+    const dump = readFileSync(
+      new URL("../../../../test/fixtures/recovery/s3-copies-377fd027.json.br", import.meta.url),
+    );
+    const { key, objects, disks } = JSON.parse(brotliDecompressSync(dump).toString()) as {
+      key: string;
+      objects: { key: string; versionId: string; base64: string }[];
+      disks: Record<string, string[]>;
+    };
+    const versions = new Map<string, string | undefined>();
+    for (const { key: Key, versionId, base64 } of objects) {
+      const data = Buffer.from(base64, "base64");
+      // A store chooses version ids itself, so those in the manifests have to follow.
+      const Body = Key.endsWith(".json")
+        ? data.toString().replace(/(?<="versionId": ")[^"]+/g, (id) => versions.get(id) ?? id)
+        : data;
+      versions.set(
+        versionId,
+        (await server.admin.send(new PutObjectCommand({ Bucket: "copies", Key, Body }))).VersionId,
+      );
+    }
+    writeFileSync(join(directory, "old-key"), key);
+    const restored: Record<string, string[]> = {};
+    for (const copy of [...(await listCopies("old-plain")), ...(await listCopies("old-encrypted"))]) {
+      const images = await restore(copy, join(directory, "old-key"));
+      restored[`${copy.manifest.guest.uid}/${copy.manifest.number}`] = images.map((image) =>
+        createHash("sha256").update(image).digest("hex"),
+      );
+    }
+    expect(Object.keys(restored)).toHaveLength(4);
+    expect(restored).toEqual(disks);
+  }, 300_000);
+
   test.each([
     ["has no Object Lock", { bucket: "plain" }, ["plain", "Object Lock"]],
-    ["is missing", { bucket: "nowhere" }, ["nowhere", "Object Lock"]],
+    ["is missing", { bucket: "nowhere" }, ["nowhere", "Object Lock", varying(/^.*(?=: make)/)]],
   ])("a bucket that %s is refused with the remedy", async (_, changes, says) => {
     writeFileSync(join(directory, "admin-id"), "admin");
     writeFileSync(join(directory, "admin-secret"), "admin-secret");

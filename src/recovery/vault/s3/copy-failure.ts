@@ -9,6 +9,8 @@ export type CopyFailureDetail = {
     | "Bucket"
     /** The store does not know the access key, or it may not do what is needed. */
     | "Rights"
+    /** The store rejects this request as invalid or unsupported. Other requests may succeed. */
+    | "Rejected"
     /** An upload that was begun is gone. */
     | "UploadGone"
     /** The store has no such point or object. */
@@ -36,6 +38,8 @@ type Answer = {
 
 const NO_BUCKET = "make one with Object Lock, which most stores can only switch on when a bucket is made";
 const TLS_ERROR = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|EPROTO/;
+/** Transfer errors, which have the status of an invalid request. */
+const TRANSFER_ERRORS = ["RequestTimeout", "IncompleteBody", "BadDigest"];
 
 type Meaning = {
   /** What the store calls the error. */
@@ -56,7 +60,8 @@ const MEANINGS: readonly Meaning[] = [
   {
     names: ["ObjectLockConfigurationNotFoundError"],
     code: "Bucket",
-    says: ({ bucket }) => `the bucket ${bucket} has no Object Lock: ${NO_BUCKET}`,
+    // MinIO gives this answer for a missing bucket too.
+    says: ({ bucket }) => `the bucket ${bucket} is missing or has no Object Lock: ${NO_BUCKET}`,
   },
   {
     names: ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"],
@@ -99,9 +104,15 @@ export function explainStoreError(error: unknown, place: StorePlace, action: str
     ({ names, status: own }) => names.includes(answer.name ?? "") || (own !== undefined && own === status),
   );
   return meaning === undefined
-    ? new CopyFailure("Unreachable", explainSilence(answer, place, action), error)
+    ? new CopyFailure(isRejection(answer) ? "Rejected" : "Unreachable", explainSilence(answer, place, action), error)
     : new CopyFailure(meaning.code, meaning.says(place, action), error);
 }
+
+export const hasCopyCode = (error: unknown, ...codes: readonly CopyFailureDetail["code"][]): boolean =>
+  error instanceof CopyFailure && codes.includes(error.detail.code);
+
+const isRejection = ({ name = "", $metadata }: Answer): boolean =>
+  [400, 501].includes($metadata?.httpStatusCode ?? 0) && !TRANSFER_ERRORS.includes(name);
 
 function explainSilence({ name, message, code = "", $metadata }: Answer, place: StorePlace, action: string): string {
   if (TLS_ERROR.test(code)) {

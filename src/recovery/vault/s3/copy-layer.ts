@@ -38,14 +38,14 @@ export type MadeLayer = Omit<CopiedLayer, "versionId">;
 export const layersFolder = (folder: string): string => join(folder, "layers");
 
 const EXPORT = "copy";
-const PIECES_AT_A_TIME = 8;
-const READ_BYTES = 1024 * 1024;
+const PIECES_AT_A_TIME = 4;
+const READ_BYTES = 8 * 1024 * 1024;
 /**
  * Changes are copied in units of this size: smaller pieces would have to be completed from the layers below, which are
  * not here.
  */
 const GRAIN_BYTES = 4096;
-const ZEROS = Buffer.alloc(READ_BYTES);
+const ZEROS = Buffer.alloc(GRAIN_BYTES);
 
 /** Makes a layer for each part, in order, or undefined where nothing has changed. Overwrites files of the same name. */
 export async function makeCopyLayers(
@@ -55,7 +55,7 @@ export async function makeCopyLayers(
   const { folder, keyFile, reader } = place;
   await mkdir(layersFolder(folder), { recursive: true, mode: 0o700 });
   const changes = await Promise.all(orders.map(({ part }) => listGrains(reader, part)));
-  await assertRoom(folder, changes.flat());
+  await assertRoom(place, orders, changes);
   const maker = new LayerMaker(folder, keyFile);
   const isNeeded = orders.map(({ below }, index) => below === undefined || (changes[index] ?? []).length > 0);
   const daemon = await StorageDaemon.start(folder, keyFile);
@@ -94,36 +94,74 @@ async function listGrains(reader: PointReader, part: CopyPart): Promise<readonly
   );
 }
 
-async function assertRoom(folder: string, grains: readonly DiskPart[]): Promise<void> {
-  const neededBytes = grains.reduce((sum, { bytes }) => sum + bytes, 0);
-  const { freeBytes } = await new FreeSpace(folder, undefined).measure();
+async function assertRoom(
+  place: LayerPlace,
+  orders: readonly LayerOrder[],
+  changes: readonly (readonly DiskPart[])[],
+): Promise<void> {
+  const { freeBytes } = await new FreeSpace(place.folder, undefined).measure();
   // The other half of the free space is left for points that arrive meanwhile.
-  if (neededBytes > freeBytes / 2) {
-    const says = `the vault's disk has ${writeSize(Math.max(0, freeBytes))} for new files, and preparing a copy may take`;
-    const remedy = "enlarge it, or keep points for a shorter time";
-    throw new CopyFailure(
-      "Local",
-      `${says} ${writeSize(neededBytes)}, which has to be less than half of it: ${remedy}`,
-    );
+  const allowedBytes = freeBytes / 2;
+  if (changes.flat().reduce((sum, { bytes }) => sum + bytes, 0) <= allowedBytes) {
+    return;
+  }
+  // A trim changes most of a disk, but zeros take no space.
+  let neededBytes = 0;
+  for (const [index, { part }] of orders.entries()) {
+    await readRuns(place, part, changes[index] ?? [], ({ data }) => {
+      neededBytes += data?.length ?? 0;
+      if (neededBytes > allowedBytes) {
+        const problem = `the vault's disk has ${writeSize(Math.max(0, freeBytes))} for new files, and preparing a copy takes more than half of it`;
+        throw new CopyFailure("Local", `${problem}: enlarge it, or keep points for a shorter time`);
+      }
+    });
   }
 }
 
 async function copyGrains(
-  { reader, signal }: LayerPlace,
+  place: LayerPlace,
   { part, client }: { readonly part: CopyPart; readonly client: NbdClient },
   grains: readonly DiskPart[],
+): Promise<void> {
+  await readRuns(place, part, grains, async ({ offset, bytes, data }) => {
+    if (data !== undefined) {
+      await client.write(offset, data);
+    } else if (part.since !== null) {
+      await client.zero(offset, bytes); // The layers below may have something there.
+    }
+  });
+}
+
+/** Consecutive grains that all hold data, or all hold zeros; then `data` is undefined. */
+type Run = DiskPart & { readonly data: Buffer | undefined };
+
+async function readRuns(
+  { reader, signal }: LayerPlace,
+  part: CopyPart,
+  grains: readonly DiskPart[],
+  onRun: (run: Run) => Promise<void> | void,
 ): Promise<void> {
   const disk = indexOf(reader, part);
   const pieces = grains.flatMap((grain) => [...splitParts(grain, READ_BYTES)]);
   await runSideBySide(pieces, PIECES_AT_A_TIME, async ({ offset, bytes }) => {
     signal.throwIfAborted();
     const data = await reader.read(disk, offset, bytes);
-    if (data !== "zeros" && !data.equals(ZEROS.subarray(0, bytes))) {
-      await client.write(offset, data);
-    } else if (part.since !== null) {
-      await client.zero(offset, bytes); // The layers below may have something there.
+    for (const run of data === "zeros" ? [{ offset, bytes, data: undefined }] : splitRuns(offset, data)) {
+      await onRun(run);
     }
   });
+}
+
+function* splitRuns(offset: number, data: Buffer): Generator<Run> {
+  const isZero = (at: number): boolean =>
+    data.subarray(at, at + GRAIN_BYTES).equals(ZEROS.subarray(0, data.length - at));
+  for (let start = 0, end = 0; start < data.length; start = end) {
+    const isHole = isZero(start);
+    while (end < data.length && isZero(end) === isHole) {
+      end = Math.min(end + GRAIN_BYTES, data.length);
+    }
+    yield { offset: offset + start, bytes: end - start, data: isHole ? undefined : data.subarray(start, end) };
+  }
 }
 
 async function describe(folder: string, file: string): Promise<MadeLayer> {

@@ -2,6 +2,7 @@ import { expect, test } from "@jest/globals";
 import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
 import { layerFile } from "../store/layer-file.ts";
+import { isCopyLate } from "./copy-lateness.ts";
 import {
   addPart,
   areResting,
@@ -10,6 +11,7 @@ import {
   type CopyRules,
   type CopyStep,
   findChainDisk,
+  isChainUnusable,
   planCopy,
   type SourcePoint,
 } from "./copy-plan.ts";
@@ -162,4 +164,50 @@ test("a chain is gone on with until whole disks are due, and points that nobody 
     copyAll();
   }
   expect(vault.wholesCount).toBe(2);
+});
+
+test("an idle VM's last point is copied although it is not locked, and again after each half of the lock", () => {
+  const vault = new PlayedVault(1);
+  vault.keep();
+  vault.keep();
+  const copies: string[] = [];
+  for (let hour = 0; hour < 400; hour++, vault.nowMs += HOUR_MS) {
+    while (vault.copy()) {
+      copies.push(...vault.copiedPoints.splice(0).map((point) => `${point}@${hour}`));
+    }
+  }
+  expect(copies).toEqual(["1@0", "2@2", "2@122", "2@242", "2@362"]);
+});
+
+test("layers of a newer point are not used for an older one", () => {
+  const vault = new PlayedVault(1);
+  for (let point = 1; point <= 5; point++) {
+    vault.keep();
+  }
+  vault.copy();
+  vault.copy();
+  vault.points.pop();
+  while (vault.copy()) {
+    // Each finished point is compared with the disks.
+  }
+  expect([vault.copiedPoints, vault.wholesCount]).toEqual([[1], 2]);
+});
+
+test.each([
+  ["is new", 0, false],
+  ["has outlived its lock", 288, true],
+  ["was begun by a clock that was ahead", -1, true],
+])("a chain that %s (hour %i) is unusable: %s", (_, hour, isUnusable) => {
+  expect(isChainUnusable(beginChain("one", 0, rules), [], hour * HOUR_MS)).toBe(isUnusable);
+});
+
+test("a copy is late if a point waits, locked or not, or if it was not renewed", () => {
+  const at = (hour: number): string => new Date(hour * HOUR_MS).toISOString();
+  const newest = { number: 1, copiedAt: at(0), lockedUntil: at(240) };
+  const copied = { number: 1, keptAt: at(0), lockedUntil: at(24) };
+  const firstLateHour = (points: Parameters<typeof isCopyLate>[0]): number =>
+    Array.from({ length: 300 }).findIndex((_, hour) => isCopyLate(points, newest, HOUR_MS, hour * HOUR_MS));
+  expect(firstLateHour([{ ...copied, number: 2 }, copied])).toBe(3);
+  expect(firstLateHour([{ number: 2, keptAt: at(0) }, copied])).toBe(5);
+  expect(firstLateHour([copied])).toBe(181);
 });

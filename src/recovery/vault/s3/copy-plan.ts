@@ -82,21 +82,27 @@ const PART_BYTES_MIN = 8 * GIB;
 const PARTS_MAX = 32;
 /** The most layers that a disk may have in a chain, because reading gets slow with more. */
 const LAYERS_MAX = 128;
+/** A running VM gets a locked point every hour. An older one is not waited for: the VM may be off, or locks disabled. */
+export const LOCKED_POINT_WAIT_MS = 2 * 3_600_000;
+/** S3 stores reject requests from a clock that is further off. */
+const CLOCK_SKEW_MS = 15 * 60_000;
 
 type PlanTime = { readonly nowMs: number; readonly rules: CopyRules };
 
-/** Returns the next step, or undefined if there is nothing to do now. `points` are the vault's, the oldest first. */
+/** Returns the next step, or undefined if there is nothing to do now. `points` are the vault's undamaged ones, the oldest first. */
 export function planCopy(
   chains: readonly CopyChain[],
   points: readonly SourcePoint[],
   time: PlanTime,
 ): CopyStep | undefined {
   // A locked point is preferred: it is still there when it is sent, and people find it in the vault's list.
-  const newest = points.findLast(({ lockedForMs }) => lockedForMs > 0) ?? points.at(-1);
+  const isPreferred = ({ lockedForMs, keptAt }: SourcePoint): boolean =>
+    lockedForMs > 0 && !isOver(Date.parse(keptAt), LOCKED_POINT_WAIT_MS, time.nowMs);
+  const newest = points.findLast(isPreferred) ?? points.at(-1);
   if (newest === undefined || areResting(chains, time.nowMs, time.rules)) {
     return undefined;
   }
-  const usable = chains.filter((chain) => canGoOn(chain, points));
+  const usable = chains.filter((chain) => canGoOn(chain, points) && !isAhead(chain, points));
   const whole = usable.findLast((chain) => chain.copiedPoint > 0);
   const begun = usable.find((chain) => chain.copiedPoint === 0);
   if (begun === undefined && isBeginDue(whole, newest, time)) {
@@ -111,8 +117,26 @@ function isBeginDue(whole: CopyChain | undefined, newest: SourcePoint, { nowMs, 
     return true;
   }
   const isOld = !hasRoom(whole, nowMs + rules.lockedForMs) || isOver(whole.startedAtMs, rules.wholeEveryMs, nowMs);
-  return isOld && isNew(newest, whole);
+  return isNew(newest, whole) ? isOld : isRenewalDue(whole, { nowMs, rules });
 }
+
+/**
+ * A VM without new points is copied again when half of its lock has passed. Extending the lock would not be enough, because a
+ * bucket's lifecycle rules go by the age of an object.
+ */
+function isRenewalDue({ targetAtMs, lockedUntilMs }: CopyChain, { nowMs, rules }: PlanTime): boolean {
+  const lockEndsMs = Math.min(targetAtMs + rules.lockedForMs, lockedUntilMs);
+  return nowMs >= lockEndsMs - rules.lockedForMs / 2 && isOver(targetAtMs, rules.everyMs, nowMs);
+}
+
+/**
+ * Whether a chain must not be continued: its lock has ended during an outage, it was begun while the clock was ahead, or the point
+ * that it is copying is damaged.
+ */
+export const isChainUnusable = (chain: CopyChain, damagedPoints: readonly number[], nowMs: number): boolean =>
+  chain.lockedUntilMs <= nowMs ||
+  chain.startedAtMs > nowMs + CLOCK_SKEW_MS ||
+  (isUnderWay(chain) && damagedPoints.includes(chain.target?.number ?? 0));
 
 function isPointDue(whole: CopyChain, newest: SourcePoint, { nowMs, rules }: PlanTime): boolean {
   const isDue = isUnderWay(whole) || (isNew(newest, whole) && isOver(whole.targetAtMs, rules.everyMs, nowMs));
@@ -174,6 +198,10 @@ const isOver = (fromMs: number, durationMs: number, nowMs: number): boolean =>
   nowMs < fromMs || nowMs - fromMs >= durationMs;
 const hasRoom = ({ disks, lockedUntilMs }: CopyChain, untilMs: number): boolean =>
   untilMs <= lockedUntilMs && disks.every(({ layers }) => layers.length < LAYERS_MAX);
+
+/** Layers cannot go back to an older point, which is all that is left if the newer ones are damaged. */
+const isAhead = (chain: CopyChain, points: readonly SourcePoint[]): boolean =>
+  isUnderWay(chain) && points.every(({ number }) => number < (chain.target?.number ?? 0));
 
 /** What has changed since a point can be told only while the vault has that one, or an earlier one. */
 const canGoOn = ({ disks }: CopyChain, points: readonly SourcePoint[]): boolean =>

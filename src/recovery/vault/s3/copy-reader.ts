@@ -107,7 +107,11 @@ async function readManifests(objects: ObjectStore, wanted: readonly StoredObject
     const manifest = parseCopyManifest(await readSmall(objects, object), object.key);
     found.push({ chain: parseManifestKey(object.key)?.chain ?? "", manifest });
   });
-  return found.sort((one, other) => Date.parse(other.manifest.keptAt) - Date.parse(one.manifest.keptAt));
+  // A renewed point has several copies. The latest comes first, because the store may have expired layers of the others.
+  return found.sort(
+    ({ manifest: one }, { manifest: other }) =>
+      Date.parse(other.keptAt) - Date.parse(one.keptAt) || Date.parse(other.copiedAt) - Date.parse(one.copiedAt),
+  );
 }
 
 async function readSmall(objects: ObjectStore, object: StoredObject): Promise<Buffer> {

@@ -77,7 +77,9 @@ export async function writeCopyRecord(folder: string, record: CopyRecord): Promi
 export function finishPoint(record: CopyRecord, chain: CopyChain, point: CopiedPoint): CopyRecord {
   const finished = { ...chain, copiedPoint: point.number };
   // While a new chain began, the one before it may have got a younger point.
-  const points = [...record.points, point].sort((one, other) => one.number - other.number);
+  const points = [...record.points.filter(({ number }) => number !== point.number), point].sort(
+    (one, other) => one.number - other.number,
+  );
   const later = record.chains.slice(record.chains.findIndex(({ id }) => id === chain.id) + 1);
   return { ...record, chains: [finished, ...later], points: points.slice(-POINTS_MAX) };
 }
@@ -85,4 +87,11 @@ export function finishPoint(record: CopyRecord, chain: CopyChain, point: CopiedP
 export const replaceChain = (record: CopyRecord, chain: CopyChain): CopyRecord => ({
   ...record,
   chains: record.chains.map((each) => (each.id === chain.id ? chain : each)),
+});
+
+/** The chain's finished points stay in the store. */
+export const dropChain = (record: CopyRecord, { id }: CopyChain): CopyRecord => ({
+  ...record,
+  chains: record.chains.filter((chain) => chain.id !== id),
+  staged: record.staged.filter(({ chain }) => chain !== id),
 });

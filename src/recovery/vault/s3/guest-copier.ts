@@ -11,7 +11,7 @@ import { NbdFailure } from "../store/nbd-client.ts";
 import { readPointManifests } from "../store/point-files.ts";
 import { type PointManifest } from "../store/point-manifest.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
-import { CopyFailure } from "./copy-failure.ts";
+import { CopyFailure, hasCopyCode } from "./copy-failure.ts";
 import { layersFolder, type LayerOrder, makeCopyLayers } from "./copy-layer.ts";
 import { encodeCopyManifest, layerKey, manifestKey } from "./copy-manifest.ts";
 import {
@@ -23,12 +23,14 @@ import {
   type CopyStep,
   type CopyTarget,
   findChainDisk,
+  isChainUnusable,
   planCopy,
 } from "./copy-plan.ts";
 import {
   copiesFolder,
   type CopiedPoint,
   type CopyRecord,
+  dropChain,
   finishPoint,
   newCopyRecord,
   readCopyRecord,
@@ -45,6 +47,7 @@ export type CopierOptions = {
   readonly uid: string;
   /** Describes the guest as it was when the point was made. */
   readonly describe: (point: number) => RecoveredGuest;
+  readonly listDamaged: () => readonly number[];
   readonly useStore: <Result>(act: (store: GuestStore) => Promise<Result>) => Promise<Result>;
 };
 
@@ -88,15 +91,20 @@ export class GuestCopier {
     if (this.#record.bucket !== place.bucket) {
       await this.#keep(newCopyRecord(place.bucket));
     }
+    const nowMs = Date.now();
+    const unusable = this.#record.chains.find((chain) => isChainUnusable(chain, this.#options.listDamaged(), nowMs));
+    if (unusable !== undefined) {
+      await this.#keep(dropChain(this.#record, unusable));
+      return 0;
+    }
     const [staged] = this.#record.staged;
     if (staged !== undefined) {
       return this.#send(staged, place);
     }
     const { chains } = this.#record;
-    const nowMs = Date.now();
     const step = areResting(chains, nowMs, place.rules)
       ? undefined
-      : planCopy(chains, await this.#readPoints(), { nowMs, rules: place.rules });
+      : planCopy(chains, await this.#readPoints(), { nowMs: Date.now(), rules: place.rules });
     if (step === undefined) {
       return undefined;
     }
@@ -104,9 +112,11 @@ export class GuestCopier {
     return 0;
   }
 
-  /** Returns no points for a guest that was heard of but has not sent one. */
+  /** The undamaged points; none for a guest that was heard of but has not sent one. */
   async #readPoints(): Promise<readonly PointManifest[]> {
-    return (await readPointManifests(this.#options.store).catch(ignoreMissing)) ?? [];
+    const points = (await readPointManifests(this.#options.store).catch(ignoreMissing)) ?? [];
+    const damaged = this.#options.listDamaged();
+    return points.filter(({ number }) => !damaged.includes(number));
   }
 
   async #carryOut(step: CopyStep, place: CopyPlace): Promise<void> {
@@ -176,9 +186,11 @@ export class GuestCopier {
     try {
       versionId = await objects.upload({ ...upload, uploadId: staged.uploadId, onBegun: note }, signal);
     } catch (error) {
-      if (error instanceof CopyFailure && error.detail.code === "UploadGone") {
-        await note(null); // The upload begins anew.
-        return 0;
+      if (hasCopyCode(error, "UploadGone", "NotFound", "Rejected")) {
+        await note(null); // Resuming would fail the same way, so the upload restarts: at once, unless it was new.
+        if (staged.uploadId !== null) {
+          return 0;
+        }
       }
       throw error;
     }
@@ -189,7 +201,9 @@ export class GuestCopier {
     return layer.bytes;
   }
 
-  async #finish(chain: CopyChain, target: CopyTarget, { objects, rules, keyFile }: CopyPlace): Promise<void> {
+  async #finish(chain: CopyChain, target: CopyTarget, place: CopyPlace): Promise<void> {
+    await this.#verifyLocks(chain, place);
+    const { objects, rules, keyFile, signal } = place;
     const { site, describe } = this.#options;
     const nowMs = Date.now();
     const { number, at, keptAt, kind } = target;
@@ -210,8 +224,28 @@ export class GuestCopier {
         return { id: disk.id, bytes: disk.bytes, layers };
       }),
     });
-    await objects.put(manifestKey(this.#options, chain.id, number), manifest, lockedUntilMs);
+    await objects.put(manifestKey(this.#options, chain.id, number), manifest, lockedUntilMs, signal);
     await this.#keep(finishPoint(this.#record, { ...chain, target }, { number, at, keptAt, ...times }));
+  }
+
+  /** A point counts as copied only if all layers below it exist and are locked, including those of earlier points. */
+  async #verifyLocks(chain: CopyChain, { objects, signal }: CopyPlace): Promise<void> {
+    for (const { file, versionId } of chain.disks.flatMap(({ layers }) => layers)) {
+      const key = layerKey(this.#options, chain.id, file);
+      try {
+        await objects.ensureLock({ key, versionId }, chain.lockedUntilMs, signal);
+      } catch (error) {
+        if (!hasCopyCode(error, "NotFound")) {
+          throw error;
+        }
+        await this.#keep(dropChain(this.#record, chain));
+        throw new CopyFailure(
+          "NotFound",
+          `${key} was deleted from the store, so whole disks are copied again: check who can bypass the bucket's locks`,
+          error,
+        );
+      }
+    }
   }
 
   #findChain(id: string): CopyChain {

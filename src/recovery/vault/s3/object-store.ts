@@ -2,7 +2,8 @@
  * A bucket with Object Lock in an S3 store. All of it throws a {@link CopyFailure}.
  *
  * Each object is written with a lock of its own, and each transfer with its hashes, so that one that arrives damaged is refused:
- * some stores look only at MD5. The client library is loaded when it is needed: it takes half a second and 30 MB.
+ * some stores ignore SHA-256, and those that reject it get MD5 alone. The client library is loaded when it is needed:
+ * it takes half a second and 30 MB.
  */
 import type * as Library from "@aws-sdk/client-s3";
 import { createHash } from "node:crypto";
@@ -13,7 +14,7 @@ import { type CopiesConfig } from "../../api/vault-config.ts";
 import { present } from "../../../lib/assert.ts";
 import { createProxyAgent } from "../../../platform/net/proxy-agent.ts";
 import { type Throttle } from "../../../platform/telemetry/throttle.ts";
-import { CopyFailure, explainStoreError } from "./copy-failure.ts";
+import { CopyFailure, explainStoreError, hasCopyCode } from "./copy-failure.ts";
 import { runSideBySide } from "./concurrent-map.ts";
 
 export type StoredObject = { readonly key: string; readonly versionId: string };
@@ -32,6 +33,9 @@ export type Upload = {
 type Part = { readonly number: number; readonly offset: number; readonly bytes: number };
 type Digests = { readonly md5: string; readonly sha256: string };
 type SentPart = { readonly PartNumber: number; readonly ETag: string; readonly ChecksumSHA256: string };
+/** Where a page of a list begins; empty for the first page. */
+type Marker = readonly (string | undefined)[];
+type XmlRequest = { headers: Record<string, string>; readonly body: string };
 type KnownPart = Pick<Library.Part, "ETag" | "Size" | "ChecksumSHA256">;
 
 const MIB = 1024 ** 2;
@@ -49,12 +53,18 @@ const SILENCE_MS = 120_000;
 const CREDENTIALS_MS = 60_000;
 const SILENT = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 const CHECK_KEY = "layers/check";
+/** Longer than the clock skew that stores tolerate, because they reject a lock that ends in their past. */
+const CHECK_LOCK_MS = 3_600_000;
+/** What stores answer when an object has no lock. */
+const NO_LOCK = ["NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError"];
 
 export class ObjectStore {
   readonly #library: typeof Library;
   readonly #client: Library.S3Client;
   readonly #config: CopiesConfig;
   readonly #throttle: Throttle | undefined;
+  #acceptsSha256 = true;
+  #hasUnverifiedLocks = false;
 
   private constructor(
     library: typeof Library,
@@ -97,30 +107,59 @@ export class ObjectStore {
   }
 
   /** Throws where the bucket is missing, has no Object Lock, or the access key may not write to it. Leaves nothing there. */
-  async check(): Promise<void> {
+  async check(signal?: AbortSignal): Promise<void> {
     const { GetObjectLockConfigurationCommand: GetLock, AbortMultipartUploadCommand: Abort } = this.#library;
-    const lock = await this.#ask("read the lock of the bucket", () => this.#client.send(new GetLock(this.#bucket)));
+    const lock = await this.#ask("read the lock of the bucket", () =>
+      this.#client.send(new GetLock(this.#bucket), abortBy(signal)),
+    );
     if (lock.ObjectLockConfiguration?.ObjectLockEnabled !== "Enabled") {
       throw new CopyFailure(
         "Bucket",
         `the bucket ${this.#config.bucket} has no Object Lock: make another one with it`,
       ).withSubcode("NoObjectLock");
     }
-    const UploadId = await this.#begin(CHECK_KEY, Date.now() + CREDENTIALS_MS);
+    const UploadId = await this.#begin(CHECK_KEY, Date.now() + CHECK_LOCK_MS, signal);
     await this.#ask("give up uploads", () =>
-      this.#client.send(new Abort({ ...this.#bucket, Key: CHECK_KEY, UploadId })),
+      this.#client.send(new Abort({ ...this.#bucket, Key: CHECK_KEY, UploadId }), abortBy(signal)),
     );
   }
 
   /** Resolves with the version that the store has given it. */
-  async put(key: string, data: Buffer, lockedUntilMs: number): Promise<string> {
+  async put(key: string, data: Buffer, lockedUntilMs: number, signal?: AbortSignal): Promise<string> {
     const { PutObjectCommand: Put } = this.#library;
-    const { md5, sha256 } = digest(data);
-    const sums = { ContentMD5: md5, ChecksumSHA256: sha256 };
-    const answer = await this.#ask("store objects", () =>
-      this.#client.send(new Put({ ...this.#bucket, Key: key, Body: data, ...sums, ...this.#lock(lockedUntilMs) })),
+    const object = { ...this.#bucket, Key: key, Body: data, ...this.#lock(lockedUntilMs) };
+    const { VersionId: versionId = "" } = await this.#write("store objects", (withSha256) =>
+      this.#client.send(new Put({ ...object, ...encodeDigests(digest(data), withSha256) }), abortBy(signal)),
     );
-    return answer.VersionId ?? "";
+    await this.ensureLock({ key, versionId }, lockedUntilMs, signal);
+    return versionId;
+  }
+
+  /** Whether the store refused to show the last lock that was requested. */
+  get hasUnverifiedLocks(): boolean {
+    return this.#hasUnverifiedLocks;
+  }
+
+  /**
+   * Reads an object's lock back, and sets it if it is missing: Ceph before 19 ignores the lock of a multipart upload. Throws if the
+   * object stays unlocked. Accounts that were set up for version 0.1 may not read locks; then the lock is only set.
+   */
+  async ensureLock(object: StoredObject, untilMs: number, signal?: AbortSignal): Promise<void> {
+    const isLocked = await this.#isLocked(object, untilMs, signal);
+    this.#hasUnverifiedLocks = isLocked === undefined;
+    if (isLocked === true) {
+      return;
+    }
+    await this.#setLock(object, untilMs, signal).catch((error: unknown) => {
+      // A lock that we cannot see may exist already and forbid the change, as after a change of `mode`.
+      if (isLocked === false || !hasCopyCode(error, "Rights", "Rejected")) {
+        throw error;
+      }
+    });
+    if (isLocked === false && (await this.#isLocked(object, untilMs, signal)) !== true) {
+      const problem = `${this.#config.endpoint} accepts the lock of ${object.key}, but does not apply it`;
+      throw new CopyFailure("Bucket", `${problem}: upgrade the store, or use another one`).withSubcode("NotLocked");
+    }
   }
 
   /**
@@ -128,8 +167,8 @@ export class ObjectStore {
    * version. Rejects with the signal's reason when it is aborted.
    */
   async upload({ key, path, bytes, lockedUntilMs, uploadId, onBegun }: Upload, signal: AbortSignal): Promise<string> {
-    const known = uploadId === null ? new Map<number, KnownPart>() : await this.#listParts(key, uploadId);
-    const id = uploadId ?? (await this.#begin(key, lockedUntilMs));
+    const known = uploadId === null ? new Map<number, KnownPart>() : await this.#listParts(key, uploadId, signal);
+    const id = uploadId ?? (await this.#begin(key, lockedUntilMs, signal));
     if (uploadId === null) {
       await onBegun(id);
     }
@@ -144,35 +183,34 @@ export class ObjectStore {
       await file.close();
     }
     const { CompleteMultipartUploadCommand: Complete } = this.#library;
-    const Parts = sent.sort((one, other) => one.PartNumber - other.PartNumber);
-    const answer = await this.#ask("store objects", () =>
-      this.#client.send(new Complete({ ...this.#bucket, Key: key, UploadId: id, MultipartUpload: { Parts } })),
-    );
-    return answer.VersionId ?? "";
+    sent.sort((one, other) => one.PartNumber - other.PartNumber);
+    const { VersionId: versionId = "" } = await this.#write("store objects", (withSha256) => {
+      const Parts = withSha256 ? sent : sent.map(({ PartNumber, ETag }) => ({ PartNumber, ETag }));
+      return this.#client.send(
+        new Complete({ ...this.#bucket, Key: key, UploadId: id, MultipartUpload: { Parts } }),
+        abortBy(signal),
+      );
+    });
+    // A failure here must not repeat the whole upload. The lock is verified again before a manifest names the object.
+    await this.ensureLock({ key, versionId }, lockedUntilMs, signal).catch(ignore);
+    return versionId;
   }
 
   /** Lists the first version of each object, so that later overwrites and deletions do not count. */
   async list(prefix: string): Promise<readonly StoredObject[]> {
     const { ListObjectVersionsCommand: List } = this.#library;
-    const versions: Library.ObjectVersion[] = [];
-    let place: Library.ListObjectVersionsCommandInput | undefined = { ...this.#bucket, Prefix: prefix };
-    while (place !== undefined) {
-      const asked = new List(place);
-      const page: Library.ListObjectVersionsCommandOutput = await this.#ask("list the versions of objects", () =>
-        this.#client.send(asked),
-      );
-      versions.push(...(page.Versions ?? []));
-      place = page.IsTruncated === true ? { ...place, ...markEnd(page) } : undefined;
-    }
-    return listFirstVersions(versions);
+    const pages = await this.#readPages(
+      "list the versions of objects",
+      ([KeyMarker, VersionIdMarker]: Marker) =>
+        this.#client.send(new List({ ...this.#bucket, Prefix: prefix, KeyMarker, VersionIdMarker })),
+      (page) => [page.NextKeyMarker, page.NextVersionIdMarker],
+    );
+    return listFirstVersions(pages.flatMap(({ Versions = [] }) => Versions));
   }
 
-  async read({ key, versionId }: StoredObject): Promise<AsyncIterable<Buffer>> {
+  async read(object: StoredObject): Promise<AsyncIterable<Buffer>> {
     const { GetObjectCommand: Get } = this.#library;
-    const version = versionId === "" ? {} : { VersionId: versionId };
-    const { Body } = await this.#ask("read objects", () =>
-      this.#client.send(new Get({ ...this.#bucket, Key: key, ...version })),
-    );
+    const { Body } = await this.#ask("read objects", () => this.#client.send(new Get(this.#locate(object))));
     return this.#explainAll(present(Body, "an object has a body") as Readable);
   }
 
@@ -189,28 +227,105 @@ export class ObjectStore {
     return { ObjectLockMode, ObjectLockRetainUntilDate: new Date(untilMs) };
   }
 
-  async #begin(key: string, lockedUntilMs: number): Promise<string> {
+  #locate({ key, versionId }: StoredObject): { Bucket: string; Key: string; VersionId?: string } {
+    return { ...this.#bucket, Key: key, ...(versionId === "" ? {} : { VersionId: versionId }) };
+  }
+
+  /** Undefined if the store does not show locks to this account. */
+  async #isLocked(object: StoredObject, untilMs: number, signal?: AbortSignal): Promise<boolean | undefined> {
+    const { GetObjectRetentionCommand: Get } = this.#library;
+    try {
+      const { Retention } = await this.#client.send(new Get(this.#locate(object)), abortBy(signal));
+      // Stores round the time down to seconds.
+      return (Retention?.RetainUntilDate?.getTime() ?? 0) > untilMs - 1_000;
+    } catch (error) {
+      if (NO_LOCK.includes((error as Error).name)) {
+        return false;
+      }
+      const failure = explainStoreError(error, this.#config, "read the locks of objects");
+      if (hasCopyCode(failure, "Rights", "Rejected")) {
+        return undefined;
+      }
+      throw failure;
+    }
+  }
+
+  async #setLock(object: StoredObject, untilMs: number, signal?: AbortSignal): Promise<void> {
+    const { ObjectLockMode: Mode, ObjectLockRetainUntilDate: RetainUntilDate } = this.#lock(untilMs);
+    const command = new this.#library.PutObjectRetentionCommand({
+      ...this.#locate(object),
+      Retention: { Mode, RetainUntilDate },
+    });
+    command.middlewareStack.add(
+      (next) => (args) => {
+        useMd5(args.request as XmlRequest);
+        return next(args);
+      },
+      { step: "build", priority: "low" },
+    );
+    await this.#ask("lock objects", () => this.#client.send(command, abortBy(signal)));
+  }
+
+  async #begin(key: string, lockedUntilMs: number, signal?: AbortSignal): Promise<string> {
     const { CreateMultipartUploadCommand: Create } = this.#library;
-    const { UploadId } = await this.#ask("store locked objects", () =>
+    const object = { ...this.#bucket, Key: key, ...this.#lock(lockedUntilMs) };
+    const { UploadId } = await this.#write("store locked objects", (withSha256) =>
       this.#client.send(
-        new Create({ ...this.#bucket, Key: key, ChecksumAlgorithm: "SHA256", ...this.#lock(lockedUntilMs) }),
+        new Create({ ...object, ChecksumAlgorithm: withSha256 ? "SHA256" : undefined }),
+        abortBy(signal),
       ),
     );
     return present(UploadId, "an upload has an id");
   }
 
-  async #listParts(key: string, UploadId: string): Promise<Map<number, KnownPart>> {
-    const { paginateListParts } = this.#library;
-    const known = new Map<number, KnownPart>();
-    await this.#ask("list the parts of uploads", async () => {
-      const pages = paginateListParts({ client: this.#client }, { ...this.#bucket, Key: key, UploadId });
-      for await (const { Parts = [] } of pages) {
-        for (const part of Parts) {
-          known.set(part.PartNumber ?? 0, part);
+  async #listParts(key: string, UploadId: string, signal: AbortSignal): Promise<Map<number, KnownPart>> {
+    const { ListPartsCommand: List } = this.#library;
+    const pages = await this.#readPages(
+      "list the parts of uploads",
+      ([PartNumberMarker]: Marker) =>
+        this.#client.send(new List({ ...this.#bucket, Key: key, UploadId, PartNumberMarker }), abortBy(signal)),
+      (page) => [page.NextPartNumberMarker],
+    );
+    return new Map(pages.flatMap(({ Parts = [] }) => Parts).map((part) => [part.PartNumber ?? 0, part]));
+  }
+
+  /** The library's paginators ignore IsTruncated, and never end on AWS, MinIO and Ceph, whose last page has a marker too. */
+  async #readPages<Page extends { readonly IsTruncated?: boolean | undefined }>(
+    action: string,
+    readPage: (marker: Marker) => Promise<Page>,
+    markerOf: (page: Page) => Marker,
+  ): Promise<readonly Page[]> {
+    const pages: Page[] = [];
+    const seen = new Set<string>();
+    for (let marker: Marker = []; !seen.has(JSON.stringify(marker));) {
+      seen.add(JSON.stringify(marker));
+      const page: Page = await this.#ask(action, () => readPage(marker));
+      pages.push(page);
+      if (page.IsTruncated !== true) {
+        return pages;
+      }
+      marker = markerOf(page);
+    }
+    throw new CopyFailure(
+      "Rejected",
+      `${this.#config.endpoint} did not ${action} (it repeats a page): check the store and any proxy in front of it`,
+    );
+  }
+
+  /** Falls back to MD5 alone if the store rejects the x-amz-checksum-* headers. Stores have no common error code for that. */
+  async #write<Result>(action: string, send: (withSha256: boolean) => Promise<Result>): Promise<Result> {
+    if (this.#acceptsSha256) {
+      try {
+        return await this.#ask(action, () => send(true));
+      } catch (error) {
+        if (!hasCopyCode(error, "Rejected")) {
+          throw error;
         }
       }
-    });
-    return known;
+    }
+    const result = await this.#ask(action, () => send(false));
+    this.#acceptsSha256 = false;
+    return result;
   }
 
   async #sendPart(
@@ -228,18 +343,17 @@ export class ObjectStore {
     if (known?.ETag !== undefined && isSame(known, bytes, digests)) {
       return { ...sent, ETag: known.ETag };
     }
-    const sums = { ContentMD5: digests.md5, ChecksumSHA256: digests.sha256 };
-    const send = (): Promise<string> => this.#sendData(data, { key, id, number, sums, signal });
+    const send = (): Promise<string> => this.#sendData(data, { key, id, number, digests, signal });
     return { ...sent, ETag: await tryAgain(send, signal) };
   }
 
-  async #sendData(data: Buffer, { key, id, number, sums, signal }: DataUpload): Promise<string> {
+  async #sendData(data: Buffer, { key, id, number, digests, signal }: DataUpload): Promise<string> {
     const { UploadPartCommand: Send } = this.#library;
-    const Body = this.#throttle === undefined ? data : Readable.from(this.#pace(data, this.#throttle, signal));
-    const place = { ...this.#bucket, Key: key, UploadId: id, PartNumber: number };
-    const { ETag = "" } = await this.#ask("store objects", () =>
-      this.#client.send(new Send({ ...place, Body, ContentLength: data.length, ...sums }), { abortSignal: signal }),
-    );
+    const part = { ...this.#bucket, Key: key, UploadId: id, PartNumber: number, ContentLength: data.length };
+    const { ETag = "" } = await this.#write("store objects", (withSha256) => {
+      const Body = this.#throttle === undefined ? data : Readable.from(this.#pace(data, this.#throttle, signal));
+      return this.#client.send(new Send({ ...part, Body, ...encodeDigests(digests, withSha256) }), abortBy(signal));
+    });
     return ETag;
   }
 
@@ -279,7 +393,7 @@ type DataUpload = {
   readonly key: string;
   readonly id: string;
   readonly number: number;
-  readonly sums: { readonly ContentMD5: string; readonly ChecksumSHA256: string };
+  readonly digests: Digests;
   readonly signal: AbortSignal;
 };
 
@@ -288,7 +402,7 @@ async function tryAgain<Result>(send: () => Promise<Result>, signal: AbortSignal
     try {
       return await send();
     } catch (error) {
-      const mayPass = error instanceof CopyFailure && error.detail.code === "Unreachable" && !signal.aborted;
+      const mayPass = hasCopyCode(error, "Unreachable") && !signal.aborted;
       if (!mayPass || attempt === ATTEMPTS_MAX) {
         throw error;
       }
@@ -300,13 +414,20 @@ async function tryAgain<Result>(send: () => Promise<Result>, signal: AbortSignal
 const isSame = ({ ETag, Size, ChecksumSHA256 }: KnownPart, bytes: number, { md5, sha256 }: Digests): boolean =>
   Size === bytes && (ChecksumSHA256 === sha256 || ETag === `"${Buffer.from(md5, "base64").toString("hex")}"`);
 
-const markEnd = ({
-  NextKeyMarker: KeyMarker,
-  NextVersionIdMarker: VersionIdMarker,
-}: Library.ListObjectVersionsCommandOutput): Pick<
-  Library.ListObjectVersionsCommandInput,
-  "KeyMarker" | "VersionIdMarker"
-> => ({ KeyMarker, VersionIdMarker });
+const abortBy = (signal: AbortSignal | undefined): { abortSignal?: AbortSignal } =>
+  signal === undefined ? {} : { abortSignal: signal };
+
+const encodeDigests = (
+  { md5, sha256 }: Digests,
+  withSha256: boolean,
+): { ContentMD5: string; ChecksumSHA256?: string } =>
+  withSha256 ? { ContentMD5: md5, ChecksumSHA256: sha256 } : { ContentMD5: md5 };
+
+/** The library adds CRC32 to requests that need a checksum, and has no option for MD5, which all stores accept. */
+function useMd5(request: XmlRequest): void {
+  const others = Object.entries(request.headers).filter(([name]) => !/^x-amz-(sdk-)?checksum-/i.test(name));
+  request.headers = { ...Object.fromEntries(others), "content-md5": digest(Buffer.from(request.body)).md5 };
+}
 
 function listFirstVersions(versions: readonly Library.ObjectVersion[]): readonly StoredObject[] {
   const first = new Map<string, { readonly versionId: string; readonly atMs: number }>();
