@@ -62,6 +62,7 @@ import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux
 import { SwitchoverRequests } from "./switchover-requests.ts";
 import { type Endpoint, type TlsFiles } from "../lib/endpoint.ts";
 import { type EngineProgram } from "../platform/linux/helper-process.ts";
+import { isFromFuture } from "../lib/elapsed.ts";
 
 /** What every guest of this node shares. */
 export type NodeSettings = {
@@ -331,7 +332,12 @@ export class GuestRunner {
   /** Ends the rest of a side whose peer runs the guest again without it. Without effect on any other. */
   rejoin(peer: PeerWord): void {
     // The file of an earlier release has neither time nor term.
-    const { at = "", term = 0 } = (readStateFile(this.#endedPath) ?? {}) as Partial<SideRest>;
+    const rest = (readStateFile(this.#endedPath) ?? {}) as Partial<SideRest>;
+    const { at = "", term = 0 } = rest;
+    if (isFromFuture(Date.parse(at), Date.now())) {
+      // No report of the peer would be later than that time.
+      keepStateFile(this.#endedPath, { ...rest, at: new Date().toISOString() }, this.#log);
+    }
     if (this.#supervision === "ended" && isToRejoin({ at, term }, peer)) {
       this.#log.warn({ peer: peer.node }, "the guest runs again at the other side; this side becomes its standby");
       this.startEnded();

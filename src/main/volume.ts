@@ -21,6 +21,7 @@ import { bringToPoint } from "../recovery/client/point-change.ts";
 import { fillFromPoint, type PointFilling } from "../recovery/client/point-fill.ts";
 import { serveVolume } from "../transfer/volume/volume-server.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { elapsedSince } from "../lib/elapsed.ts";
 
 const USAGE = `usage: node src/main/volume.ts hold
        node src/main/volume.ts serve read|write PATH
@@ -43,7 +44,7 @@ async function hold(): Promise<void> {
     if (leftMs <= 0) {
       return;
     }
-    await sleep(Math.max(1_000, leftMs));
+    await sleep(Math.min(UNUSED_MS_MAX, Math.max(1_000, leftMs)));
   }
 }
 
@@ -56,7 +57,7 @@ async function serve(access: string, path: string): Promise<boolean> {
     output: process.stdout,
     onQuestion: () => {
       const nowMs = Date.now();
-      if (nowMs - touchedAtMs > 10_000) {
+      if (elapsedSince(touchedAtMs, nowMs) > 10_000) {
         touchedAtMs = nowMs;
         void utimes(USED_PATH, new Date(), new Date()).catch(() => undefined);
       }

@@ -9,6 +9,7 @@ import { readText } from "../lib/json-merge.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { sleep } from "../platform/telemetry/sleep.ts";
 import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
+import { elapsedSince } from "../lib/elapsed.ts";
 
 export type GivenBackOptions = {
   readonly cluster: Pick<Cluster, "list" | "patch" | "remove">;
@@ -43,7 +44,7 @@ export async function answerDrains(options: GivenBackOptions, told: Told, nowMs:
   const { caches, events, log } = options;
   const drained = caches.vmis.list().filter((each) => isDrained(each) && isGivenBack(options, each));
   for (const [uid, atMs] of told) {
-    if (nowMs - atMs >= TELL_EVERY_MS || !drained.some(({ metadata }) => metadata.uid === uid)) {
+    if (elapsedSince(atMs, nowMs) >= TELL_EVERY_MS || !drained.some(({ metadata }) => metadata.uid === uid)) {
       told.delete(uid);
     }
   }

@@ -36,6 +36,7 @@ import { type Remembered, Outdated, type ProtectedVmCluster } from "./protected-
 import { type QuorumRecords } from "./quorum-records.ts";
 import { type Recoveries } from "../recovery/operator/recoveries.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
+import { elapsedSince } from "../lib/elapsed.ts";
 
 /** Something that has to be copied is not there. */
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
@@ -203,7 +204,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     if (applied === undefined) {
       return cached;
     }
-    const isOld = nowMs - applied.atMs >= APPLIED_FOR_MS;
+    const isOld = elapsedSince(applied.atMs, nowMs) >= APPLIED_FOR_MS;
     if (isOld || (cached !== undefined && versionOf(cached) >= versionOf(applied.pair))) {
       this.#applied.delete(guest);
       return cached;

@@ -11,6 +11,7 @@ import { planProtectedVm } from "./core/protected-vm.ts";
 import { decideStatusWrite, withoutFigures } from "../cluster/core/objects/status-write.ts";
 import { Failure } from "../lib/failure.ts";
 import { type Log } from "../platform/telemetry/log.ts";
+import { elapsedSince } from "../lib/elapsed.ts";
 
 /** What is remembered of a ProtectedVM from one pass to the next. */
 export type Remembered = {
@@ -148,11 +149,11 @@ export class ProtectedVmReconciler {
     const text = `${event.reason} ${event.message}`;
     const toldAtMs = told.get(text);
     for (const [old, atMs] of told) {
-      if (nowMs - atMs >= TOLD_FOR_MS) {
+      if (elapsedSince(atMs, nowMs) >= TOLD_FOR_MS) {
         told.delete(old);
       }
     }
-    if (toldAtMs === undefined || nowMs - toldAtMs >= TOLD_FOR_MS) {
+    if (toldAtMs === undefined || elapsedSince(toldAtMs, nowMs) >= TOLD_FOR_MS) {
       told.set(text, nowMs);
       this.#options.cluster.record(protectedVm, event);
     }

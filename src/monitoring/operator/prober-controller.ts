@@ -27,6 +27,7 @@ import { type Log } from "../../platform/telemetry/log.ts";
 import { type Certificates } from "../../cluster/certificates/certificates.ts";
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
 import { type GivenProber, keepProber } from "./prober-transform.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type ProberControllerOptions = {
   readonly cluster: Pick<Cluster, "listPages" | "watch" | "create" | "remove">;
@@ -148,7 +149,7 @@ export class ProberController {
       await this.#create(wanted, tenant, owners);
     }
     const { atMs = -Infinity, owners: before } = tenant.secret ?? {};
-    if (before !== JSON.stringify(owners) || facts.nowMs - atMs >= SECRET_CHECK_MS) {
+    if (before !== JSON.stringify(owners) || elapsedSince(atMs, facts.nowMs) >= SECRET_CHECK_MS) {
       await this.#keepSecret(namespace, tenant, owners);
     }
   }

@@ -5,6 +5,7 @@ import { type Cluster } from "../../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type ServiceAddressesOptions = {
   readonly cluster: Pick<Cluster, "read">;
@@ -34,7 +35,7 @@ export class ServiceAddresses {
     const wanted = new Map(names.map((each) => [keyOf(each), each]));
     [...this.#known.keys()].filter((key) => !wanted.has(key)).forEach((key) => this.#known.delete(key));
     for (const [key, { namespace, name }] of wanted) {
-      if (signal.aborted || nowMs() - (this.#known.get(key)?.atMs ?? -Infinity) < READ_EVERY_MS) {
+      if (signal.aborted || elapsedSince(this.#known.get(key)?.atMs ?? -Infinity, nowMs()) < READ_EVERY_MS) {
         continue;
       }
       const found = await cluster

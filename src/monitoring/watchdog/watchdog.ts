@@ -21,21 +21,21 @@ import { deliverNotices, findOpenIncidents } from "./delivery.ts";
 import { readWatchFile, writeWatchFile } from "./watch-file.ts";
 import { WatchdogMetrics } from "./watchdog-metrics.ts";
 import { askWeb } from "../../platform/net/web-request.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type WatchdogTiming = {
   readonly stepMs: number;
   readonly sayMs: number;
   readonly failedMs: number;
-  /** A clock that people can read and that nobody can turn back. */
+  /** The wall clock, including its corrections: an Alertmanager drops alerts that are dated too far in the past. */
   readonly nowMs: () => number;
 };
 
-const originMs = Date.now() - performance.now();
 const TIMING: WatchdogTiming = {
   stepMs: 1_000,
   sayMs: 30_000,
   failedMs: 120_000,
-  nowMs: () => Math.round(originMs + performance.now()),
+  nowMs: () => Date.now(),
 };
 /** News that change nothing are kept this often. */
 const KEEP_MS = 60_000;
@@ -128,13 +128,13 @@ export class Watchdog {
       const says = tag === "opened" ? `${notice.users} ${notice.failed}` : `over: ${notice.failed}`;
       this.#log[tag === "opened" ? "warn" : "info"]({ incident: subject, code, severity }, says);
     }
-    if (step.effects.length > 0 || nowMs - this.#keptAtMs >= KEEP_MS) {
+    if (step.effects.length > 0 || elapsedSince(this.#keptAtMs, nowMs) >= KEEP_MS) {
       this.#keep();
     }
     if (step.effects.length > 0) {
       this.#say();
     }
-    if (step.asksOutside && nowMs - this.#outsideAskedAtMs >= ASK_OUTSIDE_MS) {
+    if (step.asksOutside && elapsedSince(this.#outsideAskedAtMs, nowMs) >= ASK_OUTSIDE_MS) {
       void this.#askOutside();
     }
   }
@@ -182,7 +182,7 @@ export class Watchdog {
     }
     this.#outsideAskedAtMs = this.#nowMs();
     const hasFailed =
-      this.#failingSinceMs !== undefined && this.#nowMs() - this.#failingSinceMs >= this.#timing.failedMs;
+      this.#failingSinceMs !== undefined && elapsedSince(this.#failingSinceMs, this.#nowMs()) >= this.#timing.failedMs;
     if (hasFailed && outside.failure === "") {
       return; // The missing heartbeat makes the outside service notify people.
     }

@@ -12,6 +12,7 @@
  * leave it unprotected for ever: the outdated agent is replaced next. The guest runs on meanwhile, and the new agent finds it.
  */
 import { type PairBrief } from "../../cluster/core/objects/pair-brief.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type AgentPod = {
   readonly name: string;
@@ -69,7 +70,7 @@ export function planAgentRoll(view: AgentRollView): AgentRoll {
   }
   // A guest between two protocols is unprotected for as long as it waits: for that one the quorum need only answer.
   const isAnyDivided = view.pairs.some(({ isDivided }) => isDivided);
-  if (view.isQuorumChanging && !isAnyDivided && view.nowMs - view.lastStepMs < ROLL_PATIENCE_MS) {
+  if (view.isQuorumChanging && !isAnyDivided && elapsedSince(view.lastStepMs, view.nowMs) < ROLL_PATIENCE_MS) {
     return { tag: "wait", until: "the quorum and its etcd are replaced" };
   }
   const isWaiting = ({ node, isOutdated }: AgentPod): boolean =>
@@ -92,10 +93,10 @@ function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
   const successor = successors.find(({ isGoing }) => !isGoing);
   if (successor === undefined) {
     // A successor that is being deleted has found room, and the DaemonSet is about to make another.
-    const hasNoRoom = successors.length === 0 && nowMs - lastStepMs >= SUCCESSOR_PLACING_MS;
+    const hasNoRoom = successors.length === 0 && elapsedSince(lastStepMs, nowMs) >= SUCCESSOR_PLACING_MS;
     return !isSurging || hasNoRoom || pairs.some(({ isDivided }) => isDivided);
   }
-  return successor.runsSinceMs !== undefined && nowMs - successor.runsSinceMs >= SUCCESSOR_LOAD_MS;
+  return successor.runsSinceMs !== undefined && elapsedSince(successor.runsSinceMs, nowMs) >= SUCCESSOR_LOAD_MS;
 }
 
 /** All successors are waited for, because with another protocol the first replacement makes all others urgent. */
@@ -105,7 +106,7 @@ function awaitSuccessors(
   { nowMs, beganMs }: AgentRollView,
 ): AgentRoll | undefined {
   const late = outdated.find((agent) => !prepared.includes(agent));
-  const isPassedOver = prepared.length > 0 && nowMs - beganMs >= ROLL_PATIENCE_MS;
+  const isPassedOver = prepared.length > 0 && elapsedSince(beganMs, nowMs) >= ROLL_PATIENCE_MS;
   return late === undefined || isPassedOver
     ? undefined
     : { tag: "wait", until: `the next agent on ${late.node} has run for ${SUCCESSOR_LOAD_MS / 1_000} s` };
@@ -134,7 +135,7 @@ const isBroken = ({ isReady, sinceMs }: Pick<AgentPod, "isReady" | "sinceMs">, n
 const isSettled = (
   { isReady, isGoing, sinceMs }: Pick<AgentPod, "isGoing" | "isReady" | "sinceMs">,
   nowMs: number,
-): boolean => isReady && !isGoing && (sinceMs === undefined || nowMs - sinceMs >= AGENT_SETTLE_MS);
+): boolean => isReady && !isGoing && (sinceMs === undefined || elapsedSince(sinceMs, nowMs) >= AGENT_SETTLE_MS);
 
 /** The node where the fewest guests run comes first, because these guests need a copy of all their memory. */
 function sortByGuests(agents: readonly AgentPod[], { pairs }: AgentRollView): readonly AgentPod[] {
@@ -146,7 +147,7 @@ function chooseAmong(outdated: readonly AgentPod[], view: AgentRollView): AgentR
   const { pairs, nowMs, lastStepMs, restingNodes } = view;
   const ordered = sortByGuests(outdated, view);
   const coming = pairs.find(({ isWhole, nodes }) => !isWhole && !nodes.some((node) => restingNodes.has(node)));
-  if (coming !== undefined && nowMs - lastStepMs < ROLL_PATIENCE_MS) {
+  if (coming !== undefined && elapsedSince(lastStepMs, nowMs) < ROLL_PATIENCE_MS) {
     return { tag: "wait", until: `${coming.guest} is whole` };
   }
   const first = ordered.find(({ node }) => findNeed(node, pairs) === undefined);

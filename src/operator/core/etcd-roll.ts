@@ -2,6 +2,7 @@
  * Which member of the chart's etcd is to be replaced by one of the wanted version. Each member is a StatefulSet of its own (the
  * chart says why), so nobody but us sees to it that they go one after the other: with two of three away no guest can fail over.
  */
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type EtcdMember = {
   readonly name: string;
@@ -48,4 +49,4 @@ export const isEtcdChanging = (members: readonly EtcdMember[], nowMs: number): b
   });
 
 const isSettled = (readySinceMs: number | undefined, nowMs: number): boolean =>
-  readySinceMs !== undefined && nowMs - readySinceMs >= ETCD_SETTLE_MS;
+  readySinceMs !== undefined && elapsedSince(readySinceMs, nowMs) >= ETCD_SETTLE_MS;

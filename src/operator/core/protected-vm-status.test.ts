@@ -15,3 +15,9 @@ test.each([
 ])("the last verification stays: $when", ({ reported, previous, shows }) => {
   expect(encodeVerification(reported, previous)).toEqual(shows === undefined ? {} : { verification: shows });
 });
+
+test("a verification under a clock that was ahead does not hide later ones", () => {
+  expect(encodeVerification(late, ended("2027-01-31T08:30:00Z"), "2026-01-31T09:31:00Z")).toEqual({
+    verification: late,
+  });
+});

@@ -35,6 +35,7 @@ import { findRoundTrip, isTooFar } from "./split-sites.ts";
 import { PLANNED } from "../../cluster/core/faults/takeover-track.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { type RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
+import { isFromFuture } from "../../lib/elapsed.ts";
 
 /** What the plan has found out. */
 export type Findings = {
@@ -384,7 +385,7 @@ function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefine
   return {
     ...encodeRoles(view),
     ...(primary?.report === undefined ? {} : encodeReport(primary.report)),
-    ...encodeVerification(primary?.report?.verification, previous?.verification),
+    ...encodeVerification(primary?.report?.verification, previous?.verification, primary?.report?.reportedAt),
     ...(lastFailover === undefined ? {} : { lastFailover }),
   };
 }
@@ -406,9 +407,11 @@ type Verification = ProtectedVmStatus["verification"];
 export function encodeVerification(
   reported: Verification,
   previous: Verification,
+  reportedAt = "",
 ): Pick<ProtectedVmStatus, "verification"> {
   const timeOf = (known: Verification): number => Date.parse(known?.last?.at ?? "") || 0;
-  const last = timeOf(reported) < timeOf(previous) ? previous?.last : reported?.last;
+  const isMisdated = timeOf(reported) > 0 && isFromFuture(timeOf(previous), Date.parse(reportedAt));
+  const last = timeOf(reported) < timeOf(previous) && !isMisdated ? previous?.last : reported?.last;
   const verification = { ...reported, ...(last === undefined ? {} : { last }) };
   return Object.keys(verification).length === 0 ? {} : { verification };
 }

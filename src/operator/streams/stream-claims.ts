@@ -12,6 +12,7 @@ import { type LeaseSpec } from "../../platform/kube/election-state.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { encodeMicroTime } from "../../platform/kube/micro-time.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type ClaimsCluster = Pick<Cluster, "read" | "create" | "replace" | "remove">;
 
@@ -72,7 +73,7 @@ export class StreamClaims {
 
   #isFree(lease: ClaimLease | undefined, { session }: StreamClaim): boolean {
     const { holderIdentity = "", renewTime = "" } = lease?.spec ?? {};
-    const silentForMs = this.#nowMs() - (Date.parse(renewTime) || 0);
+    const silentForMs = elapsedSince(Date.parse(renewTime) || 0, this.#nowMs());
     return holderIdentity === "" || holderIdentity === session || silentForMs >= LEASE_MS;
   }
 

@@ -14,6 +14,7 @@ import { shipMemory } from "./memory-shipping.ts";
 import { PointStream } from "./point-stream.ts";
 import { type SourceLink } from "./source-link.ts";
 import { type VaultLink } from "./vault-link.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type MemoryProducerOptions = {
   readonly source: SourceLink;
@@ -121,7 +122,7 @@ export class MemoryProducer {
   }
 
   #isDue(everyMs: number): boolean {
-    return Date.now() - (this.#newestAtMs ?? -Infinity) >= everyMs;
+    return elapsedSince(this.#newestAtMs ?? -Infinity, Date.now()) >= everyMs;
   }
 
   async #makeDue(everyMs: number): Promise<void> {

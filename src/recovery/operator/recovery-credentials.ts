@@ -17,6 +17,7 @@ import {
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
 import { judgeCredentials } from "./site-secret.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type RecoveryCredentialsOptions = {
   readonly cluster: Pick<Cluster, "read" | "apply">;
@@ -65,7 +66,7 @@ export class RecoveryCredentials {
     const refs = [...ofPolicies, ...ofReturns];
     const wanted = JSON.stringify(refs);
     const atMs = nowMs();
-    if (this.#last?.wanted === wanted && atMs - this.#last.atMs < this.checkAfterMs) {
+    if (this.#last?.wanted === wanted && elapsedSince(this.#last.atMs, atMs) < this.checkAfterMs) {
       return this.#last.found;
     }
     const read = await Promise.all(

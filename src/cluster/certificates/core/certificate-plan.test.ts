@@ -92,3 +92,8 @@ describe("a certificate", () => {
     expect(planLeaf({ ...good, ...state }, day * dayMs, early)).toBe(action);
   });
 });
+
+test("a certificate that was issued under a clock that was ahead is replaced", () => {
+  const state = { leaf: life(365, 90), isOfCurrentAuthority: true, isAsWanted: true, hasCurrentBundle: true };
+  expect(planLeaf(state, dayMs)).toBe("issue");
+});

@@ -9,6 +9,7 @@
  * take the bundle up; that is why no connection fails in a rotation. One that has been replaced stays in the bundle until
  * whatever it signed has ended.
  */
+import { isFromFuture } from "../../../lib/elapsed.ts";
 
 export type Life = { readonly notBeforeMs: number; readonly notAfterMs: number };
 
@@ -67,6 +68,10 @@ export type LeafAction = "issue" | "replaceBundle" | "none";
 export function planLeaf(state: LeafState, nowMs: number, early = 0): LeafAction {
   const { leaf } = state;
   if (leaf === undefined || !state.isOfCurrentAuthority || !state.isAsWanted || isDue(leaf, nowMs, early)) {
+    return "issue";
+  }
+  // It was issued under a clock that was ahead, and peers refuse it until then.
+  if (isFromFuture(leaf.notBeforeMs, nowMs)) {
     return "issue";
   }
   return state.hasCurrentBundle ? "none" : "replaceBundle";

@@ -15,6 +15,7 @@ import { type EngineReport } from "../../../replication/core/assignment.ts";
 import { type Fault, type FaultCode, type Repair } from "../../../replication/core/faults.ts";
 import { FAULTS } from "./fault-catalogue.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type FaultRecord = Omit<Fault, "code" | "component"> & {
   /** The node of the component. If a host is silent, its peer reports it. */
@@ -79,7 +80,7 @@ function encodeFault(
   { nowMs, isIncident }: { readonly nowMs: number; readonly isIncident: boolean },
 ): FaultRecord {
   const now = encodeTime(nowMs);
-  const recent = (known?.incidents ?? []).filter((at) => nowMs - Date.parse(at) < INCIDENT_WINDOW_MS);
+  const recent = (known?.incidents ?? []).filter((at) => elapsedSince(Date.parse(at), nowMs) < INCIDENT_WINDOW_MS);
   const { done, remedy } = FAULTS[code];
   return {
     node,
@@ -133,7 +134,7 @@ export function listRepairs(
   };
   return records
     .filter((record) => record.node === node && record.state === "OutOfService")
-    .filter(({ lastAt, code }) => nowMs - Date.parse(lastAt) >= SETTLE_MS && has[endOf(code)])
+    .filter(({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && has[endOf(code)])
     .map(({ component, code }) => {
       return { tag: "repaired", node, component, code } as FaultEvent;
     });

@@ -34,7 +34,7 @@ export function stepTakeover(track: TakeoverTrack, transition: EngineTransition,
     return { track };
   }
   if (from === "activating" && track !== null && to === "alone") {
-    const durationMs = Math.round(nowMs - track.sinceMs);
+    const durationMs = Math.max(0, Math.round(nowMs - track.sinceMs));
     return {
       track: null,
       takeover: { cause: track.cause, durationMs, term, epoch },

@@ -15,6 +15,7 @@ import { findMaintenance } from "../objects/maintenance.ts";
 import { LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-fitness.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
 import { type Observed } from "./plan-types.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type SidePlace = "first" | "second";
 
@@ -167,7 +168,7 @@ export const isColdState = (state: string): boolean => state === "coldWaiting" |
 
 /** A side that needs another QEMU runs nothing. */
 function isBetween({ report, node }: PairSide, nowMs: number): boolean {
-  if (report === undefined || nowMs - Date.parse(report.reportedAt) > CHANGE_IS_NEWS_MS) {
+  if (report === undefined || elapsedSince(Date.parse(report.reportedAt), nowMs) > CHANGE_IS_NEWS_MS) {
     return false;
   }
   const { role, state, primaryNode, wantedShape } = report;
@@ -185,7 +186,7 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
   const { protectedVm, nodes, agents, nowMs } = observed;
   const state = readNodeState(node, nodes, agents);
   const report = pair.status?.sides?.find((each) => each.node === node);
-  const reportAgeMs = report === undefined ? 0 : nowMs - Date.parse(report.reportedAt);
+  const reportAgeMs = report === undefined ? 0 : elapsedSince(Date.parse(report.reportedAt), nowMs);
   const isOrigin = notes.origin === node;
   return {
     node,

@@ -5,6 +5,7 @@
  */
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 const FIGURES_INTERVAL_MS = 10_000;
 const WORDS_INTERVAL_MS = 1_000;
@@ -35,7 +36,7 @@ export function decideStatusWrite<Status extends Worded>(
   }
   const isFigure = isSameJson(withoutFigures(status), withoutFigures(next));
   const intervalMs = isFigure ? FIGURES_INTERVAL_MS : WORDS_INTERVAL_MS;
-  const ageMs = atMs === undefined ? intervalMs : nowMs - atMs;
+  const ageMs = atMs === undefined ? intervalMs : elapsedSince(atMs, nowMs);
   return ageMs >= intervalMs ? { tag: "write" } : { tag: "later", afterMs: intervalMs - ageMs };
 }
 

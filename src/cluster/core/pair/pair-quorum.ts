@@ -11,6 +11,7 @@ import { type QuorumSeat } from "../../../replication/core/quorum-record.ts";
 import { type PairReport } from "../objects/cluster-objects.ts";
 import { type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 type PairQuorum = NonNullable<GuestPair["spec"]["quorum"]>;
 type Address = PairQuorum["preferred"][number];
@@ -54,7 +55,7 @@ export function planQuorum({ splitSitePair, nowMs }: Observed, { pair, sides, no
   }
   const present = { ...known, ...findAlternate(known, planNewQuorum(splitSitePair)) };
   const sights = sides.flatMap(({ report, isSilent }) => (report === undefined || isSilent ? [] : [readSight(report)]));
-  const settledForMs = notes.quorumAt === undefined ? Infinity : nowMs - Date.parse(notes.quorumAt);
+  const settledForMs = notes.quorumAt === undefined ? Infinity : elapsedSince(Date.parse(notes.quorumAt), nowMs);
   const inForce = chooseSeat(present.inForce, sights, settledForMs);
   return inForce === present.inForce
     ? { quorum: present, quorumAt: notes.quorumAt }

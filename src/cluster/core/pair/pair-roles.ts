@@ -20,6 +20,7 @@ import { type GuestPair } from "../../../api/guest-pair.ts";
 import { findLack } from "../objects/hand-over-needs.ts";
 import { findMoveLack, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Action, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type Roles = GuestPair["spec"]["roles"];
 
@@ -134,7 +135,7 @@ const isPending = ({ pair: { spec }, notes, term, primary: present }: PairView, 
   notes.rolesAt !== undefined && spec.roles.primary === primary && (spec.roles.term > term || present === undefined);
 
 const isExpired = ({ notes }: PairView, nowMs: number): boolean =>
-  notes.rolesAt !== undefined && nowMs - Date.parse(notes.rolesAt) >= REQUEST_LIMIT_MS;
+  notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_LIMIT_MS;
 
 type RequestName = keyof typeof requestAnnotations;
 
@@ -239,7 +240,7 @@ function findTrouble({ pair, primary, notes }: PairView, nowMs: number): string 
   if (hasSeenIt && report.trouble !== undefined) {
     return report.trouble;
   }
-  const isLate = notes.rolesAt !== undefined && nowMs - Date.parse(notes.rolesAt) >= REQUEST_LIMIT_MS;
+  const isLate = notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_LIMIT_MS;
   return isLate
     ? `the guest did not move within ${REQUEST_LIMIT_MS / 1000} s; see the conditions for what is wrong`
     : undefined;

@@ -25,6 +25,7 @@ import {
   type PairSide,
 } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Other pairs see what is written a moment later. */
 const SETTLE_MS = 2_000;
@@ -149,7 +150,7 @@ function mayBecomeWhole({ nodes, agents, nowMs }: Observed, other: PairBrief): b
 }
 
 const isFresh = (turnAt: string | undefined, nowMs: number): turnAt is string =>
-  turnAt !== undefined && nowMs - Date.parse(turnAt) < TURN_LIMIT_MS;
+  turnAt !== undefined && elapsedSince(Date.parse(turnAt), nowMs) < TURN_LIMIT_MS;
 
 function findEarlier({ others, nowMs }: Observed, { pair }: PairView, turnAt: string): PairBrief | undefined {
   const own = pair.metadata.name;

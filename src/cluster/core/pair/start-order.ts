@@ -12,6 +12,7 @@ import { listLatest } from "../objects/pair-brief.ts";
 import { type Neighbour, type NeighbourVm } from "../objects/neighbours.ts";
 import { isColdState, type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** When the guest began to wait for its start; undefined if it runs, rests, or has no guest to wait for. */
 export function planStartAt({ nowMs, protectedVm }: Observed, view: PairView): string | undefined {
@@ -28,7 +29,7 @@ const isStarting = ({ isNew, sides }: PairView): boolean =>
 export function findStartHold(observed: Observed, view: PairView): string | undefined {
   const { order, waitSeconds } = observed.protectedVm.spec.start;
   const { startAt } = view.notes;
-  const isOver = startAt !== undefined && observed.nowMs - Date.parse(startAt) >= waitSeconds * 1_000;
+  const isOver = startAt !== undefined && elapsedSince(Date.parse(startAt), observed.nowMs) >= waitSeconds * 1_000;
   if (isOver || waitSeconds === 0) {
     return undefined;
   }

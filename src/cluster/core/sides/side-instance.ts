@@ -29,6 +29,7 @@ import { encodeMarks, encodeVmi } from "../guest/twin-template.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { sayMisplacedVolume } from "./rebound-volume.ts";
 import { planVolumes } from "./volumes.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 const nothing: SidePlan = { actions: [] };
 
@@ -65,7 +66,7 @@ function planInstance(subject: Subject, view: PairView, side: PairSide): SidePla
 const RETRY_MS = 30_000;
 
 const isRecent = ({ nowMs }: Observed, failure: StartFailure | undefined): failure is StartFailure =>
-  failure?.gaveUpAtMs !== undefined && nowMs - failure.gaveUpAtMs < RETRY_MS;
+  failure?.gaveUpAtMs !== undefined && elapsedSince(failure.gaveUpAtMs, nowMs) < RETRY_MS;
 
 /** The image of another hook sidecar, which may take out of the domain what Twinrun's hook puts in. */
 function findRivalHook({ observed, source }: Subject): string | undefined {

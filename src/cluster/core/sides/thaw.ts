@@ -10,6 +10,7 @@
 import { type PairView } from "../guest/pair-view.ts";
 import { type Action, type PlannedEvent } from "../guest/plan-types.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** KubeVirt asks the agent in the guest every few seconds, and may reach the API server later than the operator does. */
 const THAW_WITHIN_MS = 120_000;
@@ -30,5 +31,5 @@ export function planThaw(view: PairView, nowMs: number): Thaw {
 
 function isJustTakenOver(view: PairView, nowMs: number): boolean {
   const note = planTakeoverNote(view, nowMs);
-  return note !== undefined && nowMs - Date.parse(note.seenAt) <= THAW_WITHIN_MS;
+  return note !== undefined && elapsedSince(Date.parse(note.seenAt), nowMs) <= THAW_WITHIN_MS;
 }

@@ -11,6 +11,7 @@ import { mayRestart } from "../../../cluster/core/sides/adoption.ts";
 import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
 import { findLiveObstacle } from "./live-obstacles.ts";
 import { knowsMigrations, type Migration } from "./migration-view.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 const ATTEMPTS_MAX = 3;
 /** An agent reports within seconds. One of this release may say something else first. */
@@ -94,7 +95,7 @@ function findUnfitTarget({ nowMs }: Observed, { target }: Migration): Setback | 
 
 function findOldAgent({ nowMs }: Observed, { note, view }: Migration): Setback | undefined {
   const old = view.sides.find((side) => side.report !== undefined && !knowsMigrations(side));
-  if (old === undefined || nowMs - Date.parse(note.since) < AGENT_KNOWN_WITHIN_MS) {
+  if (old === undefined || elapsedSince(Date.parse(note.since), nowMs) < AGENT_KNOWN_WITHIN_MS) {
     return undefined;
   }
   const message =
@@ -149,7 +150,7 @@ function findOlderLauncher(source: Vmi | undefined, target: Vmi | undefined, nod
 /** `waitsFor` is what the attempt waits for while nothing is copied yet. */
 export function findOverdue({ nowMs }: Observed, { note }: Migration, waitsFor: string): Setback | undefined {
   const message = `after ${TARGET_STARTS_WITHIN_MS / 60_000} minutes the migration still waited for ${waitsFor}; ${TRY_AGAIN}`;
-  const isOverdue = nowMs - Date.parse(note.since) >= TARGET_STARTS_WITHIN_MS;
+  const isOverdue = elapsedSince(Date.parse(note.since), nowMs) >= TARGET_STARTS_WITHIN_MS;
   return isOverdue ? { reason: "TargetNotStarted", message, sequel: "refuse" } : undefined;
 }
 

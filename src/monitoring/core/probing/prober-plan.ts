@@ -2,6 +2,7 @@
 import { isTrue } from "../../../api/conditions.ts";
 import { type ClusterNode, isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
 import { PROBER_PREFIX, type ProberPod, type WantedProber } from "./prober-pod.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** The tries to make one pod that have followed one another closely. */
 export type ProberTries = {
@@ -29,13 +30,14 @@ const PAUSE_MAX_MS = 300_000;
 const TRIES_KEPT_MS = 2 * PAUSE_MAX_MS;
 
 export function countTry(before: ProberTries | undefined, nowMs: number): ProberTries {
-  const isRecent = before !== undefined && nowMs - before.atMs < TRIES_KEPT_MS;
+  const isRecent = before !== undefined && elapsedSince(before.atMs, nowMs) < TRIES_KEPT_MS;
   return { count: isRecent ? before.count + 1 : 1, atMs: nowMs };
 }
 
 /** The pause doubles, so whatever refuses, ends or deletes the pod starts no loop. */
 const isTimeToTry = (tries: ProberTries | undefined, nowMs: number): boolean =>
-  tries === undefined || nowMs - tries.atMs >= Math.min(PAUSE_MIN_MS * 2 ** (tries.count - 1), PAUSE_MAX_MS);
+  tries === undefined ||
+  elapsedSince(tries.atMs, nowMs) >= Math.min(PAUSE_MIN_MS * 2 ** (tries.count - 1), PAUSE_MAX_MS);
 
 /** A pod that has failed stays until the next try, so that its error can be read. A tenant's pod of another name is left alone. */
 export function planProbers({ wanted, pods, tries, findNode, nowMs }: ProberFacts): ProberPlan {

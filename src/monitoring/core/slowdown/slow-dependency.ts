@@ -10,6 +10,7 @@ import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
 import { type ProbeTrack } from "./probe-track.ts";
 import { gradeSlowness } from "./request-window.ts";
 import { isSlower, latestMsOf } from "./track-status.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type SlowDependency = {
   /** The dependency, then what that one waits for, and so on. */
@@ -42,7 +43,7 @@ export const entryOf = <Value>(record: Readonly<Record<string, Value>> | undefin
 
 function findingsOf(round: MonitoringRound, name: string): MonitoringStatus | undefined {
   const status = entryOf(round.dependencies, name);
-  return status !== undefined && round.atMs - Date.parse(status.at) <= STALE_MS ? status : undefined;
+  return status !== undefined && elapsedSince(Date.parse(status.at), round.atMs) <= STALE_MS ? status : undefined;
 }
 
 /** `nowMs` is the latency of the last seconds. A slowdown that fades keeps its finding, but delays nobody any more. */

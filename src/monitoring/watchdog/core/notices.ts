@@ -1,5 +1,6 @@
 /** Which incidents people are still to be told of, and when each has been told for long enough. */
 import { type Incident, type WatchStep } from "./watch-state.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** An incident as people are told of it. */
 export type Notified = {
@@ -27,8 +28,8 @@ export function noteStep(
   const changed = effects.map(({ incident }) => incident);
   const kept = notices
     .filter(({ incident }) => !changed.some((each) => isSame(each, incident)))
-    .filter(
-      ({ incident: { endedAtMs = Infinity }, isTaken }) => nowMs - endedAtMs < (isTaken ? SAY_OVER_MS : FORGET_MS),
+    .filter(({ incident: { endedAtMs = nowMs }, isTaken }) =>
+      isTaken ? elapsedSince(endedAtMs, nowMs) < SAY_OVER_MS : nowMs - endedAtMs < FORGET_MS,
     )
     // What is known of it goes on changing; that is told with the next message, and is no reason for one.
     .map((notified) => ({

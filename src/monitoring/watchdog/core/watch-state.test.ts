@@ -443,3 +443,19 @@ test("in any order of news there is one incident of a subject at most, and each 
     { numRuns: 50 },
   );
 });
+
+test.each([true, false])("a clock that is set back delays no incident (restart: %s)", (isRestarted) => {
+  const settings = { sites: undefined, expects: ["operator"], hasOutside: false } as const;
+  const findOpening = (aheadMs: number): number => {
+    let state: WatchState = { ...startWatch(aheadMs), returnedAtMs: aheadMs };
+    state = stepWatch(state, { tag: "timePassed" }, settings, aheadMs).state;
+    state = isRestarted ? resumeWatch(state, 0) : state;
+    return Array.from({ length: 900 }).findIndex((_, second) => {
+      const step = stepWatch(state, { tag: "timePassed" }, settings, second * 1_000);
+      state = step.state;
+      return step.effects.length > 0;
+    });
+  };
+  expect(findOpening(0)).toBeGreaterThan(0);
+  expect(findOpening(365 * 86_400_000)).toBe(findOpening(0));
+});

@@ -107,13 +107,41 @@ export function stepWatch(before: WatchState, event: WatchdogEvent, settings: Wa
 }
 
 const skipGap = (state: WatchState, nowMs: number): WatchState =>
-  nowMs - state.steppedAtMs <= STEP_MS_MAX ? { ...state, steppedAtMs: nowMs } : passOver(state, nowMs);
+  Math.abs(nowMs - state.steppedAtMs) <= STEP_MS_MAX ? { ...state, steppedAtMs: nowMs } : passOver(state, nowMs);
 
 /** The time since the last step counts for nobody. */
 function passOver(state: WatchState, nowMs: number): WatchState {
   const gapMs = nowMs - state.steppedAtMs;
+  if (gapMs < 0) {
+    return shiftTimes(state, gapMs);
+  }
   const sources = state.sources.map((source) => ({ ...source, heardAtMs: source.heardAtMs + gapMs }));
   return { ...state, sources, steppedAtMs: nowMs };
+}
+
+/** Follows a clock that was set back, so that no stored time delays a notification. `openedAtMs` stays: it identifies a notice. */
+function shiftTimes(state: WatchState, byMs: number): WatchState {
+  const shift = (ms: number | undefined): number | undefined => (ms === undefined ? undefined : ms + byMs);
+  const shiftIncident = (incident: Incident): Incident => ({
+    ...incident,
+    startedAtMs: incident.startedAtMs + byMs,
+    notBeforeMs: shift(incident.notBeforeMs),
+    calmSinceMs: shift(incident.calmSinceMs),
+    endedAtMs: shift(incident.endedAtMs),
+  });
+  return {
+    ...state,
+    sources: state.sources.map((source) => ({
+      ...source,
+      heardAtMs: source.heardAtMs + byMs,
+      switchedOffAtMs: shift(source.switchedOffAtMs),
+    })),
+    incidents: state.incidents.map(shiftIncident),
+    past: state.past.map(shiftIncident),
+    outsideAnsweredAtMs: shift(state.outsideAnsweredAtMs),
+    returnedAtMs: shift(state.returnedAtMs),
+    steppedAtMs: state.steppedAtMs + byMs,
+  };
 }
 
 function noteReturn(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {

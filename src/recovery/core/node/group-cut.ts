@@ -8,6 +8,7 @@
  * Each engine has a limit for how long it waits, so nothing here has to end by itself.
  */
 import { type GroupCutUpdate, type GroupCutStep } from "../../../replication/core/journal/group-cut.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type GroupCut = {
   readonly tag: "idle" | "gathering" | "cutting";
@@ -33,7 +34,7 @@ export function followGroupCut(
   { guest, news }: { readonly guest: string; readonly news: GroupCutUpdate },
   situation: Situation,
 ): GroupCutMove {
-  const state = situation.nowMs - before.sinceMs > STALE_MS ? NO_GROUP_CUT : before;
+  const state = elapsedSince(before.sinceMs, situation.nowMs) > STALE_MS ? NO_GROUP_CUT : before;
   if (news === "ready") {
     return whenReady(state, guest, situation);
   }

@@ -22,6 +22,7 @@ import { type Action, type Observed } from "../../../cluster/core/guest/plan-typ
 import { type VaultSite } from "../../../cluster/core/guest/recovery-facts.ts";
 import { encodeMarks, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { fillerOf, isOfRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type Filling = {
   readonly actions: readonly Action[];
@@ -145,7 +146,7 @@ function planRetry(
   { filler, ended }: Seen & { readonly ended: Ended },
 ): Filling {
   const { exitCode, finishedAt, message = "" } = ended;
-  const isOver = nowMs - (Date.parse(finishedAt ?? "") || 0) >= RETRY_MS;
+  const isOver = elapsedSince(Date.parse(finishedAt ?? "") || 0, nowMs) >= RETRY_MS;
   const why = message.trim() === "" ? `its pod ended with status ${exitCode}` : message.trim();
   return {
     actions: isOver ? [removePod(filler)] : [],

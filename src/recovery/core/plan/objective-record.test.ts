@@ -77,3 +77,10 @@ test("a full record forgets the oldest lapse, and says since when it counts", ()
   expect(status.lapses).toHaveLength(LAPSES_MAX);
   expect(status.countedSince).toBe(timeOf(2));
 });
+
+test("a record that began under a clock that was ahead begins again", () => {
+  const previous = { policy: "far", objectiveSeconds: 60, countedSince: "2027-01-01T00:00:00Z" };
+  const nowMs = Date.parse("2026-01-01T00:00:00Z");
+  const moment = { nowMs, isFresh: true, reason: "Fresh", objectiveSeconds: 60, newestPoint: undefined };
+  expect(recordObjective(previous, moment)).toEqual({ countedSince: "2026-01-01T00:00:00Z" });
+});

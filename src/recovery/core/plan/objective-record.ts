@@ -7,6 +7,7 @@
  */
 import { type DisasterRecoveryStatus, type Lapse, LAPSES_MAX } from "../../../api/recovery-schemas.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
+import { isFromFuture } from "../../../lib/elapsed.ts";
 
 export type ObjectiveRecord = Pick<DisasterRecoveryStatus, "countedSince" | "lapses">;
 
@@ -28,7 +29,7 @@ const isCounted = ({ reason }: Pick<Lapse, "reason">): boolean => !UNCOUNTED.inc
 
 export function recordObjective(previous: DisasterRecoveryStatus | undefined, moment: Moment): ObjectiveRecord {
   const now = encodeTime(moment.nowMs);
-  if (previous?.countedSince === undefined) {
+  if (previous?.countedSince === undefined || isFromFuture(Date.parse(previous.countedSince), moment.nowMs)) {
     return moment.isFresh ? { countedSince: now } : {};
   }
   const { countedSince, lapses = [] } = previous;
@@ -86,7 +87,7 @@ export function summarizeObjective(
   const sinceMs = Math.max(fromMs, Date.parse(countedSince));
   const spans = lapses.flatMap((lapse) => {
     const [beginMs, endMs] = [Date.parse(lapse.from), lapse.until === undefined ? nowMs : Date.parse(lapse.until)];
-    const insideMs = endMs - Math.max(beginMs, sinceMs);
+    const insideMs = Math.min(endMs, nowMs) - Math.max(beginMs, sinceMs);
     return insideMs <= 0 ? [] : [{ isMissed: isCounted(lapse), insideMs, lastedMs: endMs - beginMs }];
   });
   const missed = spans.filter(({ isMissed }) => isMissed);

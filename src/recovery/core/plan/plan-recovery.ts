@@ -43,6 +43,7 @@ import {
 } from "./recovery-names.ts";
 import { encodeTestInstance, judgeTest, planTestReport } from "./recovery-test.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 type RecoveryRequest = NonNullable<ProtectedVmSpec["recoverFrom"]>;
 type Trouble = { readonly reason: StalledReason; readonly message: string };
@@ -130,7 +131,7 @@ function planChoice(subject: Subject): RecoveryPlan {
   if (answer === undefined) {
     return waitFor("the vault to say which recovery points there are", ask);
   }
-  const isOld = observed.nowMs - answer.atMs >= ANSWER_MS;
+  const isOld = elapsedSince(answer.atMs, observed.nowMs) >= ANSWER_MS;
   const choice = judgeAnswer(subject, answer);
   if (choice.tag === "stalled") {
     return stall(choice.reason, choice.message, isOld ? [ask] : []);
@@ -291,7 +292,7 @@ function planPin(
   { uid, point: own, copiedPoint }: RecoveryStatus,
 ): readonly Action[] {
   const point = copiedPoint ?? own;
-  const isPinned = pinned?.point === point && observed.nowMs - pinned.atMs < PIN_AGAIN_MS;
+  const isPinned = pinned?.point === point && elapsedSince(pinned.atMs, observed.nowMs) < PIN_AGAIN_MS;
   return isPinned ? [] : [{ tag: "recover", step: { tag: "pinPoint", uid, point } }];
 }
 
@@ -300,7 +301,7 @@ function planLastPoint(subject: Subject, recovery: RecoveryStatus): RecoveryPlan
   const { observed, request, facts } = subject;
   const { answer } = facts;
   const { uid } = recovery;
-  if (answer?.tag === "failed" && observed.nowMs - answer.atMs < ANSWER_MS) {
+  if (answer?.tag === "failed" && elapsedSince(answer.atMs, observed.nowMs) < ANSWER_MS) {
     const stalled = { reason: "VaultUnreachable", message: answer.message } as const;
     return { actions: [], findings: { recovery, stalled }, events: [] };
   }
@@ -419,7 +420,7 @@ function sayRecovered({ point, at, site }: RecoveryStatus, { leftOut }: MadeMach
 /** A restarted operator has the point in the status, but must ask the vault for the machine again. */
 function askForMachine({ observed, request, facts }: Subject, recovery: RecoveryStatus): RecoveryPlan {
   const { answer } = facts;
-  const isFresh = answer !== undefined && observed.nowMs - answer.atMs < ANSWER_MS;
+  const isFresh = answer !== undefined && elapsedSince(answer.atMs, observed.nowMs) < ANSWER_MS;
   const actions = isFresh ? [] : [askVault(request)];
   if (answer === undefined) {
     const waitsFor = "the vault to describe the machine";

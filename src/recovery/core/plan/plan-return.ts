@@ -22,6 +22,7 @@ import { type RecoveryStep, type ReturnAnswer } from "../../../cluster/core/gues
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { keepRecovery } from "./plan-recovery.ts";
 import { nameDisks } from "./recovered-machine.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type ReturnPlan = {
   readonly actions: readonly Action[];
@@ -94,7 +95,7 @@ function follow(subject: Subject, current: Known): Followed {
     return { known: current, step };
   }
   const known = answer.tag === "told" ? hear(subject, current, answer) : hearFailure(wish, current, answer.message);
-  const askInMs = answer.atMs + (answer.tag === "told" ? ASK_MS : ASK_FAILED_MS) - observed.nowMs;
+  const askInMs = (answer.tag === "told" ? ASK_MS : ASK_FAILED_MS) - elapsedSince(answer.atMs, observed.nowMs);
   if (isOver(known)) {
     return { known, askInMs: SOON_MS };
   }

@@ -6,6 +6,7 @@ import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { recordObjective } from "./objective-record.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 type RecoveryVerdict = Verdict<ProtectedVmReason["RecoveryPointFresh"]>;
 
@@ -92,7 +93,7 @@ function findTimeLeft({ previous, said, nowMs }: Situation): number | undefined 
   if (previous?.newestPoint === undefined || said?.status !== "True") {
     return undefined;
   }
-  const leftMs = Date.parse(previous.newestPoint) + 1_000 * previous.objectiveSeconds + KEPT_MS - nowMs;
+  const leftMs = 1_000 * previous.objectiveSeconds + KEPT_MS - elapsedSince(Date.parse(previous.newestPoint), nowMs);
   return leftMs > 0 ? leftMs : undefined;
 }
 

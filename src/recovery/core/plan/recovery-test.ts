@@ -11,6 +11,7 @@ import { type RecoveryFacts } from "../../../cluster/core/guest/recovery-facts.t
 import { encodeMarks, type GuestIdentity, ownedIn } from "../../../cluster/core/guest/twin-template.ts";
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import { type MadeMachine } from "./recovered-machine.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachine, origin: string): ClusterObject {
   const { namespace, name, guest } = identity;
@@ -59,7 +60,7 @@ export function planTestReport(
   { at, result, message, durationSeconds = 0 }: TestResult,
   { toldTest: told, nowMs }: Pick<RecoveryFacts, "toldTest"> & { readonly nowMs: number },
 ): readonly Action[] {
-  if (told?.at === at && (told.isKept || nowMs - told.atMs < TELL_AGAIN_MS)) {
+  if (told?.at === at && (told.isKept || elapsedSince(told.atMs, nowMs) < TELL_AGAIN_MS)) {
     return [];
   }
   const known = result === "Unproven" ? "Unknown" : result;

@@ -8,6 +8,7 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { writeAge } from "../../../lib/age.ts";
 import { configOf, objectiveSecondsOf } from "./machine-plan.ts";
 import { type VaultGuest } from "./vault-guest.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type Freshness = "Fresh" | "Late" | "NotWatched";
 
@@ -84,7 +85,7 @@ export class AgeWatch {
       }
       return;
     }
-    if (toldAtMs !== undefined && nowMs - toldAtMs < REPEAT_MS) {
+    if (toldAtMs !== undefined && elapsedSince(toldAtMs, nowMs) < REPEAT_MS) {
       return;
     }
     this.#lateGuests.set(guest, nowMs);

@@ -22,6 +22,7 @@ import { type StoredPoint } from "../store/stored-point.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { type ReturnProgress, type ReturnWanted } from "../../../replication/core/journal/recovery-order.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** With more than this left to cross the line, the site gets another point while the guest runs. */
 const LEFT_BYTES_MAX = 32 * 1024 * 1024;
@@ -181,7 +182,7 @@ export class ClusterReturns {
 
   /** After a stop that came to nothing the guest runs for as long as it stood. */
   #isResting({ uid }: ClusterReturn): boolean {
-    return Date.now() - (this.#failedAtMs.get(uid) ?? -Infinity) < MOVE_MS_MAX;
+    return elapsedSince(this.#failedAtMs.get(uid) ?? -Infinity, Date.now()) < MOVE_MS_MAX;
   }
 
   #countRead(guest: VaultGuest, { uid, readBytes }: ClusterReturn): number {
@@ -229,7 +230,7 @@ export class ClusterReturns {
         "see that its nodes reach the quorum and the vault"
       );
     }
-    if (!isSiteAsking(guest) && Date.now() - this.#begunAtMs > TAKES_BACK_MS) {
+    if (!isSiteAsking(guest) && elapsedSince(this.#begunAtMs, Date.now()) > TAKES_BACK_MS) {
       return (
         `no host of ${site} asks for ${guest.name}: see that an agent runs there with this guest and reaches the vault, and ` +
         "that its whenSuperseded is Stop"
@@ -261,7 +262,8 @@ function findIntactOffer({ record, damagedPoints }: VaultGuest): GuestReturn | u
   return offered !== undefined && damagedPoints.includes(offered.number) ? undefined : offered;
 }
 
-const isSiteAsking = ({ takesBackAtMs }: VaultGuest): boolean => Date.now() - takesBackAtMs <= TAKES_BACK_MS;
+const isSiteAsking = ({ takesBackAtMs }: VaultGuest): boolean =>
+  elapsedSince(takesBackAtMs, Date.now()) <= TAKES_BACK_MS;
 
 function withOffer(record: GuestRecord, own: ClusterReturn, returning: GuestReturn): GuestRecord {
   const { start } = record;

@@ -21,6 +21,8 @@ import { VaultRefusal } from "./vault-refusal.ts";
 import { present } from "../../../lib/assert.ts";
 import { checkPoint } from "./point-check.ts";
 import { assertIntact } from "./point-selection.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
 export type MoveRequest = {
   readonly by: string;
@@ -65,8 +67,8 @@ const secondsSince = (ms: number): number => Math.round((Date.now() - ms) / 100)
 
 /** Resolves when a courier of the guest is connected, or the last one has been gone for longer than a change of couriers takes. */
 async function awaitCourier(guest: VaultGuest): Promise<void> {
-  const untilMs = Math.min(guest.heardAtMs, Date.now()) + COURIER_CHANGE_MS;
-  while (!guest.isConnected && guest.record.start === null && Date.now() < untilMs) {
+  const untilMs = monotonicMs() + COURIER_CHANGE_MS - (Date.now() - guest.heardAtMs);
+  while (!guest.isConnected && guest.record.start === null && monotonicMs() < untilMs) {
     await sleep(LOOK_MS);
   }
 }
@@ -184,13 +186,13 @@ export class PlannedMoves {
   /** A guest that was moved a moment ago has hosts that have not asked for it yet. */
   async #awaitHost(guest: VaultGuest, { patienceMs, onProgress }: ReturnRequest): Promise<void> {
     const { site } = guest.record;
-    const deadlineMs = Date.now() + Math.min(patienceMs, TAKES_BACK_MS);
-    const isAsked = (): boolean => Date.now() - guest.takesBackAtMs <= TAKES_BACK_MS;
+    const deadlineMs = monotonicMs() + Math.min(patienceMs, TAKES_BACK_MS);
+    const isAsked = (): boolean => elapsedSince(guest.takesBackAtMs, Date.now()) <= TAKES_BACK_MS;
     if (!isAsked()) {
       onProgress(`waiting for a host of ${site} to ask for ${guest.name}`);
     }
     while (!isAsked()) {
-      if (Date.now() >= deadlineMs) {
+      if (monotonicMs() >= deadlineMs) {
         const says = `no host of ${site} asks for ${guest.name}`;
         refuse(
           "NoHost",
@@ -360,7 +362,7 @@ export class PlannedMoves {
       if (start.returnsDamaged !== true) {
         assertIntact(guest, returning.number, "repeat return, which makes a new point of the guest's disks");
       }
-      if (Date.now() - toldAtMs >= TELL_MS) {
+      if (elapsedSince(toldAtMs, Date.now()) >= TELL_MS) {
         toldAtMs = Date.now();
         onProgress(`${((guest.readBytes - readBefore) / 2 ** 20).toFixed(1)} MiB have crossed the line`);
       }

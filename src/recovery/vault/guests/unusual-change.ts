@@ -4,6 +4,8 @@
  * What arrives uncompressed is summed up over windows of ten minutes, and compared with the guest's average of about a day. The
  * average also learns from unusual windows, so a new habit stops being reported after some hours.
  */
+import { elapsedSince } from "../../../lib/elapsed.ts";
+
 export type ChangeRecord = {
   /** Times are milliseconds since 1970, by the vault's clock. */
   readonly windowFromMs: number;
@@ -53,7 +55,7 @@ export function noteChange(before: ChangeRecord | undefined, bytes: number, nowM
 
 /** An unusual change is reported until a day after it was last seen. */
 export const findUnusualChange = (record: ChangeRecord | undefined, nowMs: number): UnusualChange | undefined =>
-  record?.unusual !== undefined && nowMs - record.unusual.seenAtMs < DAY_MS ? record.unusual : undefined;
+  record?.unusual !== undefined && elapsedSince(record.unusual.seenAtMs, nowMs) < DAY_MS ? record.unusual : undefined;
 
 /** Describes the change for people, and names the newest point before it. `points` are given the youngest first. */
 export function explainUnusualChange(

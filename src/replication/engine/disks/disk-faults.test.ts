@@ -74,7 +74,7 @@ test("a clock that was set back does not let a disk rest for ever", () => {
   const faults = new DiskFaults(directory, silentLog);
   faults.note("disk0", { message: "worn", isFull: false });
   jest.setSystemTime(Date.now() - 3_600_000);
-  expect(faults.restMs).toBeLessThanOrEqual(1_000);
+  expect(faults.restMs).toBe(0);
 });
 
 test("both sides know a disk's fault from another reason", () => {

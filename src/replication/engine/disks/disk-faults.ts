@@ -9,6 +9,7 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DISK_FAULTS_FILE } from "../../core/assignment.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type DiskFault = {
   /** For people: what failed, where, and what to do. */
@@ -45,10 +46,10 @@ export function planFault(before: DiskFault | undefined, now: NewDiskFault, nowM
   // A disk that lacks writes still lacks them, whatever fails next.
   const isIncomplete = now.isIncomplete === true || (before?.isHealed === false && before.isIncomplete === true);
   const fault = { ...now, isIncomplete, lastAtMs: nowMs, isHealed: false };
-  if (before === undefined || nowMs - before.lastAtMs >= FORGET_MS) {
+  if (before === undefined || elapsedSince(before.lastAtMs, nowMs) >= FORGET_MS) {
     return { ...fault, count: 1 };
   }
-  const isTogether = !before.isHealed && nowMs - before.lastAtMs < TOGETHER_MS;
+  const isTogether = !before.isHealed && elapsedSince(before.lastAtMs, nowMs) < TOGETHER_MS;
   return { ...fault, count: isTogether ? before.count : before.count + 1 };
 }
 
@@ -95,7 +96,7 @@ export class DiskFaults {
     const rests = this.list().map(({ count, lastAtMs }) => {
       const restMs = planRestMs(count);
       // A clock that was set back must not make it longer.
-      return Math.min(restMs, lastAtMs + restMs - nowMs);
+      return Math.min(restMs, restMs - elapsedSince(lastAtMs, nowMs));
     });
     return Math.max(0, ...rests);
   }

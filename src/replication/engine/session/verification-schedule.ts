@@ -18,9 +18,7 @@ export function isVerificationDue(guest: string, every: string | undefined, sinc
   if (everyMs <= 0) {
     return false;
   }
-  const { nowMs } = since;
-  // A clock that was set back must not put it off.
-  return Math.min(since.lastAtMs, nowMs) < latestTurnMs(guest, everyMs, nowMs);
+  return since.lastAtMs < latestTurnMs(guest, everyMs, since.nowMs);
 }
 
 /** The last moment before `nowMs` at which the guest's turn came. */

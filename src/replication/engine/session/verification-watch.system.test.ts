@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -30,6 +30,7 @@ beforeEach(() => {
 });
 
 afterEach(() => {
+  jest.restoreAllMocks();
   rmSync(runDirectory, { recursive: true });
 });
 
@@ -165,4 +166,16 @@ describe("one that does not come to its end", () => {
     const obstacle = sayObstacle({ state, revision }, "node-b");
     expect(obstacle).toEqual(says === undefined ? undefined : textWith(says));
   });
+});
+
+test("a clock that was a year ahead does not delay the next scheduled verification", () => {
+  const [nowMs, dayMs] = [Date.now(), 86_400_000];
+  const clock = jest.spyOn(Date, "now").mockReturnValue(nowMs + 365 * dayMs);
+  const { replication, ends } = playSession();
+  const watch = startWatch();
+  for (const days of [0, 1]) {
+    clock.mockReturnValue(nowMs + days * dayMs);
+    watch.look(momentOf(replication, { every: "24h" }));
+    expect(ends).toHaveLength(days);
+  }
 });

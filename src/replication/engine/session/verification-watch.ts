@@ -62,6 +62,8 @@ export class VerificationWatch {
   #running: Verification | undefined;
   #runsFor: string | undefined;
   #notBeforeMs = 0;
+  /** When a stored time from the future was first noticed. It replaces that time, so the next turn is not skipped. */
+  #futureSeenAtMs = Infinity;
 
   constructor(options: VerificationWatchOptions) {
     this.#options = options;
@@ -120,7 +122,9 @@ export class VerificationWatch {
 
   #isDue({ every }: VerificationMoment): boolean {
     const nowMs = Date.now();
-    const lastAtMs = Date.parse(this.#kept.last?.at ?? "") || this.#kept.sinceMs;
+    const storedMs = Date.parse(this.#kept.last?.at ?? "") || this.#kept.sinceMs;
+    this.#futureSeenAtMs = storedMs > nowMs ? Math.min(this.#futureSeenAtMs, nowMs) : Infinity;
+    const lastAtMs = Math.min(storedMs, this.#futureSeenAtMs);
     return performance.now() >= this.#notBeforeMs && isVerificationDue(this.#options.guest, every, { lastAtMs, nowMs });
   }
 
