@@ -36,6 +36,9 @@ import { type MigrationMeans, MIGRATOR_MARKER } from "./guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
+import { type CertificateSource, CertificateWatch } from "../platform/net/certificate-watch.ts";
+import { certificateInFiles, certificateOfServer } from "../platform/net/certificate-sources.ts";
+import { encodeTime } from "../lib/encode-time.ts";
 
 export type AgentOptions = {
   readonly settings: NodeSettings;
@@ -89,6 +92,7 @@ export class Agent implements NodeControl {
   readonly #hardware: HardwareWatch;
   readonly #mover: HardwareMover | undefined;
   readonly #couriers: CourierSupervisor;
+  readonly #certificates: CertificateWatch;
   #teller: WatchdogClient | undefined;
   #isStopping = false;
 
@@ -145,6 +149,20 @@ export class Agent implements NodeControl {
     });
     this.#hardware = this.#openHardware();
     this.#mover = this.#openMover();
+    this.#certificates = new CertificateWatch({ credentials, log, listSources: () => this.#listCertificateSources() });
+  }
+
+  /** The quorum and vaults do not report to the watchdog, so agents watch their certificates for them. */
+  #listCertificateSources(): readonly CertificateSource[] {
+    const { quorum, tls } = this.#settings;
+    const orders = [...this.#runners.values()].flatMap(({ assignment }) => assignment.recovery ?? []);
+    return [
+      ...quorum.map((endpoint) => certificateOfServer("quorum", endpoint, tls)),
+      ...orders.flatMap((order) => [
+        certificateInFiles(order.tls),
+        certificateOfServer("vault", order.vault, order.tls),
+      ]),
+    ];
   }
 
   #openMover(): HardwareMover | undefined {
@@ -193,6 +211,7 @@ export class Agent implements NodeControl {
     this.#watch.start();
     this.#hardware.start();
     this.#mover?.start();
+    this.#certificates.start();
     this.#teller = this.#openTeller();
     source.watch({
       onAssignments: (assignments) => {
@@ -216,6 +235,7 @@ export class Agent implements NodeControl {
     this.#watch.close();
     this.#hardware.close();
     this.#mover?.close();
+    this.#certificates.close();
     this.#options.source.close();
     this.#couriers.close();
     const hasSuccessor = await turn.hasSuccessor();
@@ -239,6 +259,7 @@ export class Agent implements NodeControl {
         guests: this.#listGuests(),
         peers: (this.#heartbeats?.listLinks() ?? []).map(({ peer, alive }) => ({ peer, alive })),
         isLeaving: this.#isStopping,
+        certificates: this.#certificates.expiring,
         hardwareFaults: this.#hardware.faults,
       });
     return watchdogs.length === 0 ? undefined : new WatchdogClient({ endpoints: watchdogs, credentials, write, log });
@@ -252,7 +273,7 @@ export class Agent implements NodeControl {
       uplinks: this.#watch.uplinks,
       watchdogs: this.#teller?.listReached() ?? [],
     });
-    return `${figures}${this.#layers.writeMetrics()}${this.#hardware.writeMetrics()}`;
+    return `${figures}${this.#layers.writeMetrics()}${this.#hardware.writeMetrics()}${this.#certificates.writeMetrics()}`;
   }
 
   readFigures(guests: readonly string[]): Promise<NodeStats> {
@@ -260,6 +281,7 @@ export class Agent implements NodeControl {
   }
 
   readStatus(): unknown {
+    const { all, condition } = this.#certificates;
     return {
       node: this.#options.settings.node,
       assignmentProblem: this.#assignmentProblem ?? null,
@@ -269,6 +291,8 @@ export class Agent implements NodeControl {
       uplinks: this.#watch.uplinks,
       watchdogs: this.#teller?.listReached() ?? [],
       hardware: this.#hardware.readStatus(),
+      certificates: all.map(({ name, expiresAtMs }) => ({ name, expiresAt: encodeTime(expiresAtMs) })),
+      conditions: condition === undefined ? [] : [condition],
     };
   }
 

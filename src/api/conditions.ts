@@ -76,6 +76,7 @@ export const DR_POLICY_CONDITION_TYPES = [
   "RecoveryPointsFresh",
   "StorageSufficient",
   "RecoveryTested",
+  "CertificateExpiring",
 ] as const;
 export type DrPolicyConditionType = (typeof DR_POLICY_CONDITION_TYPES)[number];
 
@@ -307,6 +308,8 @@ export const DR_POLICY_REASONS = {
   RecoveryPointsFresh: ["Fresh", "Late", "NoGuests"],
   StorageSufficient: ["Sufficient", "RunningOut", "VaultFull", NOT_REPORTED],
   RecoveryTested: ["Passed", "NotPassed", "NotTested"],
+  /** Present only in the last 30 days of the certificate or its authority. After them, Stalled takes over. */
+  CertificateExpiring: ["ExpiresSoon"],
 } as const satisfies Readonly<Record<DrPolicyConditionType, readonly string[]>>;
 
 type ReasonsOf<Table extends Readonly<Record<string, readonly string[]>>> = {

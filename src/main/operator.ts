@@ -12,7 +12,7 @@ import { Cluster } from "../platform/kube/cluster.ts";
 import { Failure } from "../lib/failure.ts";
 import { mayReadFigures, TlsCredentials } from "../platform/net/tls.ts";
 import { WatchdogClient } from "../monitoring/watchdog/watchdog-client.ts";
-import { openOwnCertificate } from "../cluster/certificates/own-certificate.ts";
+import { certificateInSecret, openOwnCertificate } from "../cluster/certificates/own-certificate.ts";
 import { OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
 import { PeerClients } from "../monitoring/operator/peer-clients.ts";
 import { OperatorEndpoint } from "../operator/operator-endpoint.ts";
@@ -25,6 +25,9 @@ import { QuorumRecords } from "../operator/quorum-records.ts";
 import { StreamService } from "../operator/streams/stream-service.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { CertificateWatch } from "../platform/net/certificate-watch.ts";
+import { certificateInFiles } from "../platform/net/certificate-sources.ts";
+import { RETURN_SECRET } from "../api/recovery-return.ts";
 
 type EndpointParts = {
   readonly operator: Operator;
@@ -115,10 +118,12 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
   const { streams, probing } = flags;
   const hasWatchdog = flags.watchdogs.length > 0;
   const otlp = flags.otlp && new OtlpExporter({ target: flags.otlp, identity, log });
+  const certificateWatch = watchCertificates(flags, cluster, log);
   const operator = new Operator({
     cluster,
     settings,
     usesCertManager,
+    certificateWatch,
     servesStreams: streams !== undefined,
     hasWatchdog,
     probing: probing && {
@@ -144,10 +149,25 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
   const end = await operator.run(stopping.signal);
   stopping.abort();
   telling.stop();
+  certificateWatch.close();
   otlp?.close();
   await Promise.all([endpoint.close(), serving]);
   cluster.close();
   return end === "stopped" ? 0 : 1;
+}
+
+/** Nothing in the cluster renews the certificates for a vault outside of it. */
+function watchCertificates(
+  { tls, vault, settings: { namespace } }: OperatorFlags,
+  cluster: Cluster,
+  log: ProcessLog,
+): CertificateWatch {
+  const ofVault = vault === undefined ? [] : [vault.tlsSecret, RETURN_SECRET];
+  const sources = [
+    tls === undefined ? certificateInSecret(cluster, namespace) : certificateInFiles(tls),
+    ...ofVault.map((name) => certificateInSecret(cluster, namespace, name)),
+  ];
+  return new CertificateWatch({ listSources: () => sources, log }).start();
 }
 
 /** Begins as soon as there is a certificate. */

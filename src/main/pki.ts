@@ -1,19 +1,21 @@
 /**
  * `node src/main/pki.ts --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]...
- *   [--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N]`
+ *   [--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N] [--renew]`
  *
  * Makes a CA in DIR unless there is one, and a certificate for each name; `--host` adds addresses to all of them, for use
  * with an etcd of the lab. Prints one line of JSON for each certificate with the paths of its files.
+ * `--renew` renews the named certificates, or all in DIR, and the CA if it would expire before them.
  */
 import { parseArgs } from "node:util";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
 import { PEER_SERVICES } from "../platform/net/peer-identity.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { renewCertificates } from "../platform/net/pki-renewal.ts";
 
 const USAGE =
   "usage: twinrun pki --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]... " +
-  "[--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N]";
+  "[--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N] [--renew]";
 
 async function main(): Promise<void> {
   const { values } = parseArgs({
@@ -29,18 +31,24 @@ async function main(): Promise<void> {
       prober: { type: "string", multiple: true, default: [] },
       host: { type: "string", multiple: true, default: [] },
       days: { type: "string", default: "365" },
+      renew: { type: "boolean", default: false },
     },
   });
   const days = Number(values.days);
   if (values.dir === undefined || !Number.isInteger(days) || days < 1) {
     throw new Error("--dir is required, and --days must be a whole number of at least 1");
   }
-  await createAuthority(values.dir);
-  for (const service of PEER_SERVICES) {
-    for (const name of values[service]) {
-      const files = await issueCertificate(values.dir, { identity: { service, name }, days, hosts: values.host });
-      process.stdout.write(`${JSON.stringify({ service, name, ...files })}\n`);
+  const identities = PEER_SERVICES.flatMap((service) => values[service].map((name) => ({ service, name })));
+  if (values.renew) {
+    for await (const renewed of renewCertificates(values.dir, { identities, days, hosts: values.host })) {
+      process.stdout.write(`${JSON.stringify(renewed)}\n`);
     }
+    return;
+  }
+  await createAuthority(values.dir);
+  for (const identity of identities) {
+    const files = await issueCertificate(values.dir, { identity, days, hosts: values.host });
+    process.stdout.write(`${JSON.stringify({ ...identity, ...files })}\n`);
   }
 }
 

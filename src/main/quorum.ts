@@ -24,6 +24,7 @@ import { QuorumServer } from "../replication/quorum/quorum-server.ts";
 import type { RecordStore } from "../replication/quorum/record-store.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 
 const ANSWERS_LEAVE_MS = 200;
 
@@ -54,6 +55,7 @@ async function openLeaseStore(wanted: string | undefined): Promise<RecordStore> 
 
 async function serve(flags: QuorumFlags, log: ProcessLog): Promise<void> {
   const credentials = await TlsCredentials.open(flags.tls);
+  new CertificateWatch({ credentials, log }).start();
   const store = await openStore(flags.store, log);
   const server = await QuorumServer.open({ ...flags, credentials, store, log });
   const health =

@@ -11,6 +11,7 @@ import { VaultControl } from "../recovery/vault/vault-control.ts";
 import { VaultServer } from "../recovery/vault/server/vault-server.ts";
 import { Vault } from "../recovery/vault/vault.ts";
 import { explainLockExtension, planRetention } from "../recovery/api/retention-policy.ts";
+import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 
 export async function serveVault(configPath: string): Promise<void> {
   const file = ConfigFile.open(configPath);
@@ -26,12 +27,14 @@ export async function serveVault(configPath: string): Promise<void> {
 async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
   const { config } = file;
   const credentials = await TlsCredentials.open(config.tls);
+  const certificates = new CertificateWatch({ credentials, log }).start();
   await assertAlone(config.runDirectory);
   const vault = await Vault.open(config, log);
-  const control = await openControlServer(config.runDirectory, new VaultControl(vault), log);
+  const control = await openControlServer(config.runDirectory, new VaultControl(vault, certificates), log);
   const server = await VaultServer.open({ listen: config.listen, credentials, host: vault, log });
   const figures =
-    config.metrics && (await openFiguresEndpoint(config.metrics, credentials, () => vault.metrics.write()));
+    config.metrics &&
+    (await openFiguresEndpoint(config.metrics, credentials, () => vault.metrics.write() + certificates.writeMetrics()));
   const health = HealthFiles.open(config.runDirectory, () => Promise.resolve(true));
   warnOfLockExtension(config, log);
   file.follow(log, (next) => {

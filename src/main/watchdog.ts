@@ -23,6 +23,7 @@ import { NoWatchdogFailure, runWatchdogVerb } from "../monitoring/watchdog/run-w
 import { openWatchdogServer } from "../monitoring/watchdog/watchdog-server.ts";
 import { parseWatchdogCommand, WATCHDOG_USAGE, type WatchdogCommand } from "../monitoring/watchdog/watchdog-command.ts";
 import { Watchdog } from "../monitoring/watchdog/watchdog.ts";
+import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 
 function readConfig(path: string): WatchdogConfig {
   let content: unknown;
@@ -39,9 +40,10 @@ function readConfig(path: string): WatchdogConfig {
 
 async function serve(config: WatchdogConfig, log: ProcessLog): Promise<void> {
   const credentials = await TlsCredentials.open(config.tls);
-  const watchdog = new Watchdog(config, log);
+  const certificates = new CertificateWatch({ credentials, log }).start();
+  const watchdog = new Watchdog(config, log, {}, () => certificates.all);
   const server = await openWatchdogServer({ listen: config.listen, credentials, watchdog, log });
-  const writeFigures = (): string => watchdog.metrics.write(watchdog.state);
+  const writeFigures = (): string => watchdog.metrics.write(watchdog.state) + certificates.writeMetrics();
   const figures = config.metrics && (await openFiguresEndpoint(config.metrics, credentials, writeFigures));
   const { healthDirectory } = config;
   const health =

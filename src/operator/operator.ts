@@ -30,8 +30,10 @@ import { type Recoveries } from "../recovery/operator/recoveries.ts";
 import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.ts";
 import { SplitSitePairReconciler } from "./split-site-pair-reconciler.ts";
 import { GuestSides } from "./streams/guest-sides.ts";
+import { type CertificateWatch } from "../platform/net/certificate-watch.ts";
 
 export type OperatorOptions = {
+  readonly certificateWatch?: CertificateWatch | undefined;
   readonly cluster: Cluster;
   readonly settings: OperatorSettings;
   /** Whether cert-manager makes the authorities of the installation. */
@@ -268,7 +270,10 @@ export class Operator {
   writeNews(): string | undefined {
     const { nodes, agents, pairs, splitSitePairs, protectedVms } = this.#caches;
     const facts = { nodes: nodes.list(), agents: agents.list(), pairs: pairs.list(), sitePairs: splitSitePairs.list() };
-    return this.#queue === undefined ? undefined : encodeOperatorNews({ ...facts, protectedVms: protectedVms.list() });
+    const certificates = this.#options.certificateWatch?.expiring ?? [];
+    return this.#queue === undefined
+      ? undefined
+      : encodeOperatorNews({ ...facts, certificates, protectedVms: protectedVms.list() });
   }
 
   writeMetrics(): string {
@@ -281,7 +286,7 @@ export class Operator {
       nodes: this.#caches.nodes.list(),
       agents: this.#caches.agents.list(),
     });
-    return own + this.probeMetrics.write();
+    return own + this.probeMetrics.write() + (this.#options.certificateWatch?.writeMetrics() ?? "");
   }
 }
 

@@ -419,6 +419,17 @@ const ofOne: readonly OneAlert[] = [
     says: "The engine of guest guest-3 on node-b ends again and again.",
   },
   {
+    alert: "TwinrunCertificateExpiring",
+    series: {
+      [ofAgent("node-a", "twinrun_certificate_expiration_timestamp_seconds", { certificate: "quorum/third" })]:
+        `${30 * 86_400}x60`,
+      [ofAgent("node-a", "twinrun_certificate_expiration_timestamp_seconds", { certificate: "node/node-a" })]:
+        `${31 * 86_400}x60`,
+    },
+    labels: { certificate: "quorum/third" },
+    says: "Certificate quorum/third expires within 30 days, or has expired.",
+  },
+  {
     alert: "TwinrunWatchdogUnreached",
     series: { [ofAgent("node-b", "twinrun_watchdog_reached", { watchdog: "third:7700" })]: ends },
     labels: { node: "node-b", watchdog: "third:7700" },

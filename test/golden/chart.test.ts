@@ -34,6 +34,7 @@ describe("the files of the chart", () => {
         "monitoring/operator/probe",
         "recovery/vault/vault",
         "monitoring/watchdog/watchdog",
+        "platform/net/certificate",
       ].flatMap((name) =>
         [...readFileSync(join(root, `src/${name}-metrics.ts`), "utf8").matchAll(/"(twinrun_[a-z_]+)"/g)].map(
           (match) => match[1],

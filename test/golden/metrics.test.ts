@@ -12,6 +12,7 @@ import { MetricsRegistry } from "../../src/platform/telemetry/metrics.ts";
 import { VaultMetrics } from "../../src/recovery/vault/vault-metrics.ts";
 import { WatchdogMetrics } from "../../src/monitoring/watchdog/watchdog-metrics.ts";
 import { sources } from "../repository.ts";
+import { writeCertificateMetrics } from "../../src/platform/net/certificate-metrics.ts";
 
 const PAGE = new URL("../../docs/metrics.md", import.meta.url);
 
@@ -30,6 +31,7 @@ const registerAll: Readonly<Record<string, () => unknown>> = {
     return new VaultMetrics(unused, () => [], unused).write();
   },
   Watchdog: () => new WatchdogMetrics(),
+  "Agent, operator, vault and watchdog": () => writeCertificateMetrics([]),
 };
 
 function listRows(register: () => unknown): readonly string[] {

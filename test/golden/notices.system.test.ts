@@ -84,6 +84,9 @@ const failures: Readonly<Record<IncidentCode, (sites: PlayedSites) => unknown>> 
   HardwareDegraded: (sites) => {
     sites.hardwareFaults = [{ ...failingDisk, part: "fan/FAN3", code: "FanFailed", ...HARDWARE_CODES.FanFailed }];
   },
+  CertificateExpiring: (sites) => {
+    sites.operatorNews = { certificates: [{ name: "site/east", expiresAtMs: FAILS_AT_MS + 30 * 86_400_000 }] };
+  },
   ServiceSlow: (sites) => {
     tellOfProbe(sites, "orders", { state: "Slow" }, buildSlowdown());
   },

@@ -203,6 +203,11 @@
   for: 5m
   severity: warning
   summary: "No operator of Twinrun leads: what is protected stays so, and nothing is protected anew."
+- alert: TwinrunCertificateExpiring
+  expr: min by (certificate) (twinrun_certificate_expiration_timestamp_seconds) - time() < 30 * 86400
+  for: 5m
+  severity: warning
+  summary: "Certificate {{ $labels.certificate }} expires within 30 days, or has expired."
 - alert: TwinrunWatchdogUnreached
   expr: min by (node, watchdog) (twinrun_watchdog_reached) == 0
   for: 2m

@@ -1105,7 +1105,7 @@ spec:
                   minimum: 0
                 conditions:
                   description: "What there is to know: Ready, Reconciling, Stalled, TargetReachable,
-                    RecoveryPointsFresh, StorageSufficient, RecoveryTested."
+                    RecoveryPointsFresh, StorageSufficient, RecoveryTested, CertificateExpiring."
                   maxItems: 32
                   type: array
                   items:

@@ -5,10 +5,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf } from "../../platform/kube/kube-object.ts";
-import { hasKey } from "../../platform/net/certificate.ts";
+import { hasKey, readExpiries } from "../../platform/net/certificate.ts";
 import { CertificateDirectory } from "../../platform/net/certificate-directory.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { readSecretText, type SecretObject } from "./authority-secret.ts";
+import { type CertificateSource } from "../../platform/net/certificate-watch.ts";
 
 export type OwnCertificateOptions = {
   readonly namespace: string;
@@ -20,6 +21,7 @@ export type OwnCertificateOptions = {
   readonly checkEveryMs?: number | undefined;
 };
 
+const OWN_SECRET = "twinrun-operator-tls";
 const firstCheckEveryMs = 1_000;
 const laterCheckEveryMs = 60_000;
 
@@ -37,6 +39,21 @@ export async function openOwnCertificate(
   return directory.files;
 }
 
+/** A missing Secret has no certificate that could expire. */
+export const certificateInSecret = (
+  cluster: Pick<Cluster, "read">,
+  namespace: string,
+  name = OWN_SECRET,
+): CertificateSource => ({
+  key: name,
+  read: async () => {
+    const secret = await cluster.read<SecretObject>({ kind: kindOf("v1", "Secret"), namespace, name });
+    return secret === undefined
+      ? []
+      : readExpiries(readSecretText(secret, "tls.crt"), readSecretText(secret, "ca.crt"));
+  },
+});
+
 async function keepCopying(
   cluster: Pick<Cluster, "read">,
   options: OwnCertificateOptions,
@@ -51,7 +68,7 @@ async function keepCopying(
 
 async function copySecret(
   cluster: Pick<Cluster, "read">,
-  { namespace, secret: name = "twinrun-operator-tls", log, signal }: OwnCertificateOptions,
+  { namespace, secret: name = OWN_SECRET, log, signal }: OwnCertificateOptions,
   directory: CertificateDirectory,
 ): Promise<boolean> {
   try {

@@ -78,6 +78,11 @@ const toldMigration = z.object({
   maxPauseMs: z.int("a count").min(0, "a count").default(0),
 });
 
+const expiringCertificate = z.object({
+  name: z.string("a name").regex(/^[a-z]{1,16}\/[-a-z0-9.]{1,253}$/, "a name such as node/host-a"),
+  expiresAtMs: z.int("a time").min(0, "a time"),
+});
+
 const watchdogNews = z.object(
   {
     /** Guests that run on the node and would survive its loss. */
@@ -100,6 +105,11 @@ const watchdogNews = z.object(
     nodes: z.array(toldNode, "a list of nodes").max(2_000, "a list of up to 2000 nodes").optional(),
     migrations: z.array(toldMigration, "a list of guests").max(2_000, "a list of up to 2000 guests").optional(),
     services: toldServices.optional(),
+    /** Certificates that the sender depends on and that need renewal. */
+    certificates: z
+      .array(expiringCertificate, "a list of certificates")
+      .max(16, "a list of up to 16 certificates")
+      .optional(),
     /** The guests that have `spec.monitoring.notify`, by their labels. */
     audiences: z.array(toldAudience, "a list of audiences").max(2_000, "a list of up to 2000 audiences").optional(),
   },

@@ -22,6 +22,7 @@ import { readWatchFile, writeWatchFile } from "./watch-file.ts";
 import { WatchdogMetrics } from "./watchdog-metrics.ts";
 import { askWeb } from "../../platform/net/web-request.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
+import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
 
 export type WatchdogTiming = {
   readonly stepMs: number;
@@ -46,6 +47,7 @@ export class Watchdog {
   readonly #config: WatchdogConfig;
   readonly #log: Log;
   readonly #timing: WatchdogTiming;
+  readonly #listCertificates: () => readonly CertificateExpiry[];
   readonly #timers: NodeJS.Timeout[] = [];
   #state: WatchState;
   #notices: readonly Notified[];
@@ -56,7 +58,13 @@ export class Watchdog {
   #failingSinceMs: number | undefined;
   #outsideAskedAtMs = 0;
 
-  constructor(config: WatchdogConfig, log: Log, timing: Partial<WatchdogTiming> = {}) {
+  constructor(
+    config: WatchdogConfig,
+    log: Log,
+    timing: Partial<WatchdogTiming> = {},
+    listCertificates: () => readonly CertificateExpiry[] = () => [],
+  ) {
+    this.#listCertificates = listCertificates;
     this.#config = config;
     this.#log = log;
     this.#timing = { ...TIMING, ...timing };
@@ -120,7 +128,12 @@ export class Watchdog {
   #step(event: WatchdogEvent): void {
     const { sites, expects, outside } = this.#config;
     const nowMs = this.#nowMs();
-    const step = stepWatch(this.#state, event, { sites, expects, hasOutside: outside !== undefined }, nowMs);
+    const step = stepWatch(
+      this.#state,
+      event,
+      { sites, expects, hasOutside: outside !== undefined, certificates: this.#listCertificates() },
+      nowMs,
+    );
     this.#state = step.state;
     this.#notices = noteStep(this.#notices, step, nowMs);
     for (const { tag, incident } of step.effects) {

@@ -1,6 +1,7 @@
 /** The facts about a certificate from which its renewal is decided. */
 import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
 import { parsePeerIdentity, type PeerIdentity } from "./peer-identity.ts";
+import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
 
 export type CertificateFacts = {
   /** Identifies this certificate. */
@@ -48,4 +49,26 @@ export function hasKey(pem: string, keyPem: string): boolean {
   } catch {
     return false;
   }
+}
+
+/** When the first certificate of `certPem` expires, and each authority above it. Other authorities of the bundle do not matter. */
+export function readExpiries(certPem: string, caPem: string): CertificateExpiry[] {
+  const [leaf, ...intermediates] = readCertificates(certPem);
+  // A bundle may hold an authority both before and after its renewal.
+  const issuers = [...intermediates, ...readCertificates(caPem)].sort(
+    (one, other) => other.notAfterMs - one.notAfterMs,
+  );
+  const chain = new Set(leaf === undefined ? [] : [leaf]);
+  for (const link of chain) {
+    chain.add(issuers.find(({ pem }) => isIssuedBy(link.pem, pem)) ?? link);
+  }
+  return [...chain].map((facts) => ({ name: nameHolder(facts), expiresAtMs: facts.notAfterMs }));
+}
+
+function nameHolder({ identity, pem, id }: CertificateFacts): string {
+  if (identity !== undefined) {
+    return `${identity.service}/${identity.name}`;
+  }
+  const name = /^CN=(.{1,64})/m.exec(new X509Certificate(pem).subject)?.[1] ?? id.slice(0, 8);
+  return `ca/${name.toLowerCase().replaceAll(/[^a-z0-9.]+/g, "-")}`;
 }

@@ -24,7 +24,8 @@ import { type TlsFiles } from "../../lib/endpoint.ts";
 
 export type PkiFailureDetail =
   | { readonly code: "OpensslFailed"; readonly arguments: string }
-  | { readonly code: "BadPeerName"; readonly name: string };
+  | { readonly code: "NoAuthority"; readonly directory: string }
+  | { readonly code: "BadPeerName" | "NoCertificate"; readonly name: string };
 export class PkiFailure extends Failure<PkiFailureDetail> {}
 
 /** A certificate and its private key, both PEM. */
@@ -53,13 +54,13 @@ const run = promisify(execFile);
 const generate = promisify(generateKeyPair);
 const secondsOfDay = 86_400;
 const leafDays = 365;
-const authorityDays = 3_650;
+export const AUTHORITY_DAYS = 3_650;
 const backdatedSeconds = 600;
 const outputBytesMax = 1024 * 1024;
 
-/** Makes a self-signed authority. Use each name once, so that two authorities cannot be confused. */
-export async function makeAuthority(name: string, seconds: number): Promise<PemPair> {
-  const keyPem = await makeKey();
+/** Makes a self-signed authority. Use each name with one key only, so that two authorities cannot be confused. */
+export async function makeAuthority(name: string, seconds: number, existingKey?: string): Promise<PemPair> {
+  const keyPem = existingKey ?? (await makeKey());
   const subject = `/CN=${name}`;
   const certPem = await withDirectory(tmpdir(), async (directory) => {
     await writeFile(join(directory, "ca.key"), keyPem, { mode: 0o600 });
@@ -79,13 +80,14 @@ export async function makeCertificate(authority: PemPair, wish: LeafSpec): Promi
   return { certPem: await signRequest(authority, requestPem, wish), keyPem };
 }
 
-/** A new key and the request for its certificate. `workDirectory` gets nothing that stays. */
+/** A key, by default a new one, and the request for its certificate. `workDirectory` gets nothing that stays. */
 export async function makeRequest(
   identity: PeerIdentity,
   workDirectory: string = tmpdir(),
+  existingKey?: string,
 ): Promise<{ readonly requestPem: string; readonly keyPem: string }> {
   assertName(identity);
-  const keyPem = await makeKey();
+  const keyPem = existingKey ?? (await makeKey());
   const requestPem = await withDirectory(workDirectory, async (directory) => {
     await writeFile(join(directory, "key"), keyPem, { mode: 0o600 });
     const subjectAltName = `subjectAltName=URI:${encodePeerUri(identity)}`;
@@ -147,11 +149,18 @@ export async function signRequest(authority: PemPair, requestPem: string, wish: 
 }
 
 /** Makes the CA of a directory unless it has one already. */
-export async function createAuthority(directory: string, days: number = authorityDays): Promise<void> {
+export async function createAuthority(directory: string, days: number = AUTHORITY_DAYS): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const [cert, key] = [join(directory, "ca.crt"), join(directory, "ca.key")];
-  if (!existsSync(key) || !existsSync(cert)) {
-    await replacePair({ cert, key }, await makeAuthority(nameAuthority(), days * secondsOfDay));
+  if (existsSync(cert) && !existsSync(key)) {
+    // This is a host's copy. A new authority here would cut the host off from all others.
+    throw new PkiFailure(
+      { code: "NoAuthority", directory },
+      `${directory} has ca.crt but no ca.key: run this where ca.key is, or name an empty directory for a new authority`,
+    );
+  }
+  if (!existsSync(cert)) {
+    await replaceCertificateFiles({ cert, key }, await makeAuthority(nameAuthority(), days * secondsOfDay));
   }
 }
 
@@ -163,7 +172,7 @@ export async function issueCertificate(directory: string, wish: CertificateSpec)
   const seconds = (wish.days ?? leafDays) * secondsOfDay;
   const pair = await makeCertificate({ certPem: certPem ?? "", keyPem: keyPem ?? "" }, { ...wish, seconds });
   const files = filesOf(directory, wish.identity);
-  await replacePair({ cert: files.certPath, key: files.keyPath }, pair);
+  await replaceCertificateFiles({ cert: files.certPath, key: files.keyPath }, pair);
   return files;
 }
 
@@ -242,10 +251,16 @@ async function makeKey(): Promise<string> {
   return privateKey;
 }
 
-async function replacePair(paths: { readonly cert: string; readonly key: string }, pair: PemPair): Promise<void> {
-  await writeFile(`${paths.key}.new`, pair.keyPem, { mode: 0o600 });
-  await writeFile(`${paths.cert}.new`, pair.certPem);
-  await rename(`${paths.key}.new`, paths.key);
+/** Without `keyPem` the key's file stays untouched, with its owner and mode. */
+export async function replaceCertificateFiles(
+  paths: { readonly cert: string; readonly key: string },
+  { certPem, keyPem }: { readonly certPem: string; readonly keyPem?: string },
+): Promise<void> {
+  await writeFile(`${paths.cert}.new`, certPem, { flush: true });
+  if (keyPem !== undefined) {
+    await writeFile(`${paths.key}.new`, keyPem, { mode: 0o600, flush: true });
+    await rename(`${paths.key}.new`, paths.key);
+  }
   await rename(`${paths.cert}.new`, paths.cert);
 }
 

@@ -18,6 +18,8 @@ import { messageOf } from "../../lib/failure.ts";
 import { NetFailure } from "./net-failure.ts";
 import { encodePeerUri, parsePeerIdentity, type PeerIdentity, type PeerService } from "./peer-identity.ts";
 import { type TlsFiles } from "../../lib/endpoint.ts";
+import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import { readExpiries } from "./certificate.ts";
 
 const CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 const RELOAD_CHECK_MS = 5_000;
@@ -36,7 +38,7 @@ type Loaded = {
   readonly material: TlsMaterial;
   readonly context: SecureContext;
   readonly identity: PeerIdentity;
-  readonly expiresAtMs: number;
+  readonly expiries: readonly CertificateExpiry[];
   readonly isOfOurAuthority: boolean;
 };
 
@@ -65,9 +67,14 @@ export class TlsCredentials {
     return this.#loaded.identity;
   }
 
-  /** For a metric and a condition: an expired certificate is not refused here, but by every peer. */
+  /** The certificate first, then its authorities. An expired one is not refused here, but by every peer. */
+  get expiries(): readonly CertificateExpiry[] {
+    return this.#loaded.expiries;
+  }
+
+  /** When the certificate or one of its authorities expires. */
   get expiresAtMs(): number {
-    return this.#loaded.expiresAtMs;
+    return Math.min(...this.expiries.map(({ expiresAtMs }) => expiresAtMs));
   }
 
   /** False for a certificate that every peer with our CA refuses; they cannot tell us so before the connection ends. */
@@ -164,7 +171,7 @@ function load({ cert, key, ca }: Material, files: TlsFiles): Loaded {
     throw wrongCertificate("exactly one twinrun:// URI in our own certificate's subjectAltName", "none");
   }
   const isOfOurAuthority = hasIssuer(certificate, [...parseCertificates(cert), ...parseCertificates(ca)]);
-  return { material, context, identity, expiresAtMs: Date.parse(certificate.validTo), isOfOurAuthority };
+  return { material, context, identity, expiries: readExpiries(cert.toString(), ca.toString()), isOfOurAuthority };
 }
 
 function parseCertificates(pem: Buffer): X509Certificate[] {

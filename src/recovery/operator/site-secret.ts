@@ -1,7 +1,7 @@
 /** Whether couriers can show a vault what a Secret holds: that of a DRPolicy, or the one for returns. */
 import { CREDENTIAL_ENTRIES } from "../../api/recovery-credentials.ts";
 import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
-import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
+import { hasKey, isIssuedBy, readCertificate, readCertificates, readExpiries } from "../../platform/net/certificate.ts";
 import { readSecretText, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
 
 /** `place` is NAMESPACE/NAME of the Secret. What is in it is repeated nowhere. */
@@ -16,16 +16,16 @@ export function judgeCredentials(secret: SecretObject | undefined, place: string
     string,
   ];
   const fault = findFault({ cert, key, authorities });
-  const facts = readCertificate(cert);
-  if (fault !== undefined || facts === undefined) {
-    return { tag: "unusable", reason: "SecretUnusable", message: `Secret ${place}: ${fault ?? "tls.crt"}` };
+  if (fault !== undefined) {
+    return { tag: "unusable", reason: "SecretUnusable", message: `Secret ${place}: ${fault}` };
   }
-  if (facts.notAfterMs <= nowMs) {
-    const ended = new Date(facts.notAfterMs).toISOString();
+  const endsAtMs = Math.min(...readExpiries(cert, authorities).map(({ expiresAtMs }) => expiresAtMs));
+  if (endsAtMs <= nowMs) {
+    const ended = new Date(endsAtMs).toISOString();
     const message = `the certificate in Secret ${place} ended at ${ended}: put a new one there, with its key`;
     return { tag: "unusable", reason: "CertificateExpired", message };
   }
-  return { tag: "usable", endsAtMs: facts.notAfterMs };
+  return { tag: "usable", endsAtMs };
 }
 
 type Pems = { readonly cert: string; readonly key: string; readonly authorities: string };

@@ -28,6 +28,7 @@ import { type Vault } from "./vault.ts";
 import { chooseGroupInstant } from "./guests/group-choice.ts";
 import { type VaultGuest } from "./guests/vault-guest.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
+import { type CertificateWatch } from "../../platform/net/certificate-watch.ts";
 
 export type ControlCall = {
   readonly onProgress: (says: string) => void;
@@ -46,8 +47,10 @@ const GIB = 1024 ** 3;
 
 export class VaultControl {
   readonly #vault: Vault;
+  readonly #certificates: CertificateWatch | undefined;
 
-  constructor(vault: Vault) {
+  constructor(vault: Vault, certificates?: CertificateWatch) {
+    this.#certificates = certificates;
     this.#vault = vault;
   }
 
@@ -117,11 +120,13 @@ export class VaultControl {
     };
     const growthBytesPerDay = guests.reduce((sum, guest) => sum + (guest.growthBytesPerDay ?? 0), 0);
     const ofCopies = copies.problem === undefined ? [] : [`points are not copied: ${copies.problem}`];
+    const expiry = this.#certificates?.condition;
     const errors = [
       ...problems,
       ...guests.flatMap(listDamage),
       ...refusals.map(({ site, name, message }) => `points of ${site}:${name} are refused: ${message}`),
       ...ofCopies,
+      ...(expiry === undefined ? [] : [expiry.message]),
     ];
     const oldRuns = (await describeRuns(guests)).filter(({ isCurrent }) => !isCurrent).map(describeOldRun);
     const described = guests.map(describe);

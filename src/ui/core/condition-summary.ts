@@ -26,6 +26,7 @@ const POLICY_RULES: readonly Rule<DrPolicyConditionType>[] = [
   ["TargetReachable", "False", "needsYou", "The vault is not reached"],
   ["StorageSufficient", "False", "needsYou", "The vault runs out of room"],
   ["RecoveryTested", "False", "needsYou", "A test has not passed"],
+  ["CertificateExpiring", "True", "needsYou", "The certificate expires soon"],
   ["RecoveryPointsFresh", "False", "mending", "Points are late"],
 ];
 

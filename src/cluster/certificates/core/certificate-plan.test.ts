@@ -79,11 +79,12 @@ describe("a certificate", () => {
     hasCurrentBundle: true,
   };
   test.each<{ when: string; day: number; early?: number; state: Partial<LeafState>; action: LeafAction }>([
-    { when: "all is well", day: 59, state: {}, action: "none" },
+    { when: "all is well", day: 54, state: {}, action: "none" },
     { when: "there is none", day: 0, state: { leaf: undefined }, action: "issue" },
-    { when: "two thirds of its life are over", day: 60, state: {}, action: "issue" },
-    { when: "it is to be renewed early", day: 52, early: 0.9, state: {}, action: "issue" },
-    { when: "it is not yet time, not even early", day: 50, early: 0.9, state: {}, action: "none" },
+    { when: "two thirds of its life are over", day: 20, state: { leaf: life(0, 30) }, action: "issue" },
+    { when: "the warning is five days away", day: 55, state: {}, action: "issue" },
+    { when: "it is to be renewed early", day: 47, early: 0.9, state: {}, action: "issue" },
+    { when: "it is not yet time, not even early", day: 45, early: 0.9, state: {}, action: "none" },
     { when: "it has ended", day: 100, state: {}, action: "issue" },
     { when: "another authority signs now", day: 1, state: { isOfCurrentAuthority: false }, action: "issue" },
     { when: "it is for other names", day: 1, state: { isAsWanted: false }, action: "issue" },

@@ -10,6 +10,7 @@
  * whatever it signed has ended.
  */
 import { isFromFuture } from "../../../lib/elapsed.ts";
+import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
 export type Life = { readonly notBeforeMs: number; readonly notAfterMs: number };
 
@@ -77,7 +78,12 @@ export function planLeaf(state: LeafState, nowMs: number, early = 0): LeafAction
   return state.hasCurrentBundle ? "none" : "replaceBundle";
 }
 
-/** A certificate is due at two thirds of its life, so renewals may fail for the last third. */
+/** Renewal comes well before the warning, so that a warning always means that renewal has failed. */
+const RENEWAL_MS = CERTIFICATE_WARNING_MS + 5 * 86_400_000;
+
+/** A certificate is due at two thirds of its life, or earlier to stay ahead of the warning if it lives long enough for that. */
 function isDue({ notBeforeMs, notAfterMs }: Life, nowMs: number, early = 0): boolean {
-  return nowMs >= notBeforeMs + (notAfterMs - notBeforeMs) * (2 / 3 - early / 10);
+  const lifeMs = notAfterMs - notBeforeMs;
+  const leftMs = Math.max(lifeMs / 3, lifeMs > 2 * RENEWAL_MS ? RENEWAL_MS : 0);
+  return nowMs >= notAfterMs - leftMs - (lifeMs * early) / 10;
 }

@@ -5,6 +5,7 @@ import { type EngineReport } from "../../../replication/core/assignment.ts";
 import { type FaultRecord } from "../../../cluster/core/faults/fault-log.ts";
 import { rankHardwareFaults, toFaultRecord } from "../../../cluster/core/faults/hardware-faults.ts";
 import { countNewsBytes } from "./report-size.ts";
+import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
 export type TellingGuest = {
   readonly guest: string;
@@ -20,6 +21,8 @@ export type NodeFacts = {
   readonly isLeaving: boolean;
   /** The gravest first. They are told also by a node without guests. */
   readonly hardwareFaults?: readonly HardwareFault[];
+  /** Those that need renewal. */
+  readonly certificates?: readonly CertificateExpiry[];
 };
 
 const NODE_NAME = /^[a-z0-9]/;
@@ -41,7 +44,13 @@ export function encodeNodeNews(facts: NodeFacts): string {
   return JSON.stringify({ ...news, ...short, faults, isCutOff: true });
 }
 
-function buildNodeNews({ guests, peers, isLeaving, hardwareFaults = [] }: NodeFacts): WatchdogReport {
+function buildNodeNews({
+  guests,
+  peers,
+  isLeaving,
+  hardwareFaults = [],
+  certificates = [],
+}: NodeFacts): WatchdogReport {
   const named = guests.filter(({ guest }) => NODE_NAME.test(guest));
   const listBy = (isMeant: (guest: TellingGuest) => boolean): string[] =>
     named.filter(isMeant).map(({ guest }) => guest);
@@ -57,6 +66,7 @@ function buildNodeNews({ guests, peers, isLeaving, hardwareFaults = [] }: NodeFa
     peersSilent: [...all].filter((peer) => !alive.has(peer)),
     isQuorumSilent: guests.some(({ report }) => findStatus(report, "QuorumReachable") === "False"),
     isLeaving,
+    ...(certificates.length === 0 ? {} : { certificates: [...certificates] }),
     faults: [
       ...listOpenFaults(guests),
       ...rankHardwareFaults(hardwareFaults, HARDWARE_TOLD_MAX).map(tellHardwareFault),

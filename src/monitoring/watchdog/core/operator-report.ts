@@ -10,6 +10,7 @@ import { findToldMigration } from "./migrating-guests.ts";
 import { countNewsBytes, NewsRoom } from "./report-size.ts";
 import { tellHardwareFault } from "./node-report.ts";
 import { buildServiceNews, listAudiences, type MonitoredVm } from "./service-report.ts";
+import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
 const PROBLEMS_TOLD_MAX = 8;
 /** The names and brackets around migrations, services and audiences take less than this. */
@@ -22,6 +23,8 @@ export type OperatorReportFacts = {
   readonly pairs: readonly PairLike[];
   readonly sitePairs: readonly { readonly spec: { readonly sites: Sites } }[];
   readonly protectedVms?: readonly MonitoredVm[];
+  /** Those that need renewal. */
+  readonly certificates?: readonly CertificateExpiry[];
 };
 
 /** Returns JSON. A node that Kubernetes has removed stays listed while a guest has a side there, so that it counts as lost. */
@@ -31,6 +34,7 @@ export function encodeOperatorNews({
   pairs,
   sitePairs,
   protectedVms = [],
+  certificates = [],
 }: OperatorReportFacts): string {
   const withAgent = agents.flatMap(({ spec }) => spec?.nodeName ?? []);
   const withSide = pairs.flatMap(({ spec }) => spec?.sides ?? []).map(({ node }) => node);
@@ -44,7 +48,11 @@ export function encodeOperatorNews({
   const names = new Set(told.map(({ name }) => name));
   const problems = nodes.filter(({ metadata }) => names.has(metadata.name)).flatMap((node) => listNodeFaults(node));
   const faults = rankHardwareFaults(problems).slice(0, PROBLEMS_TOLD_MAX).map(tellHardwareFault);
-  const ofNodes = { nodes: told, ...(faults.length === 0 ? {} : { faults }) };
+  const ofNodes = {
+    nodes: told,
+    ...(faults.length === 0 ? {} : { faults }),
+    ...(certificates.length === 0 ? {} : { certificates }),
+  };
   const room = new NewsRoom(NEWS_BYTES_MAX - FRAME_BYTES - countNewsBytes(JSON.stringify(ofNodes)));
   const migrations = room.fitMigrations(pairs.flatMap((pair) => findToldMigration(pair) ?? []));
   const services = room.fitServices(buildServiceNews(protectedVms, pairs));

@@ -15,6 +15,8 @@ import { endsSilence, isLeftOf, REPORTS_AFTER_RETURN_MS } from "./returning.ts";
 import { judge } from "./problem-rules.ts";
 import { type Judgement, type WatchProblem } from "./problem.ts";
 import { BOOTING_MS, listExpected, noteSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
+import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
+import { judgeCertificates } from "./certificate-problems.ts";
 
 export type Incident = Omit<WatchProblem, "sinceMs" | "waitMs"> & {
   readonly startedAtMs: number;
@@ -46,6 +48,8 @@ export type WatchSettings = {
   readonly expects: readonly ("operator" | "monitoring")[];
   /** Whether a service outside is asked. */
   readonly hasOutside: boolean;
+  /** The watchdog's own. */
+  readonly certificates?: readonly CertificateExpiry[];
 };
 
 export type WatchdogEvent =
@@ -103,7 +107,9 @@ export function stepWatch(before: WatchState, event: WatchdogEvent, settings: Wa
     nowMs,
   };
   const sources = noteSwitchedOff(expectAll(state.sources, settings, nowMs), nowMs);
-  return settle({ ...state, sources }, judge({ ...watched, sources }), nowMs);
+  const judgement = judge({ ...watched, sources });
+  const troubles = [...judgement.troubles, ...judgeCertificates(sources, settings.certificates ?? [], nowMs)];
+  return settle({ ...state, sources }, { ...judgement, troubles }, nowMs);
 }
 
 const skipGap = (state: WatchState, nowMs: number): WatchState =>

@@ -36,7 +36,7 @@ function plan(difference: Partial<ObservedPolicy>) {
   return planDrPolicyStatus({
     drPolicy: parseDrPolicy(buildDrPolicy(), "policy"),
     previous: undefined,
-    credentials: { tag: "usable", endsAtMs: nowMs + 86_400_000 },
+    credentials: { tag: "usable", endsAtMs: nowMs + 31 * 86_400_000 },
     guests: [],
     nodes: ["node-a", "node-b"].map((name) => buildNode(name) as unknown as ClusterNode),
     agents: ["node-a", "node-b"].map((node) => buildPod("agent", node)),
@@ -58,7 +58,7 @@ test("a policy that nobody uses is ready, and has nothing to say of points", () 
     "StorageSufficient Unknown NotReported",
     "RecoveryTested Unknown NotTested",
   ]);
-  expect(plan({})).toMatchObject({ certificateEndsAt: "2026-02-01T08:30:00Z", guests: { count: 0, fresh: 0 } });
+  expect(plan({})).toMatchObject({ certificateEndsAt: "2026-03-03T08:30:00Z", guests: { count: 0, fresh: 0 } });
 });
 
 test("a Secret that cannot be used stalls it, with the words of the one who looked", () => {
@@ -128,4 +128,9 @@ test("a guest that has points and no test is told that the chart's vault makes n
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, lastTest: undefined } } as ProtectedVmStatus;
   const tested = plan({ guests: [{ ...guest, status }] }).conditions?.find(({ type }) => type === "RecoveryTested");
   expect(tested?.message).toEqual(textWith("web", "vault.tests.everyDays"));
+});
+
+test("a policy warns 30 days before its certificate expires, and stays ready", () => {
+  const conditions = sayConditions({ credentials: { tag: "usable", endsAtMs: nowMs + 30 * 86_400_000 } });
+  expect(conditions).toEqual([...sayConditions({}), "CertificateExpiring True ExpiresSoon"]);
 });

@@ -12,6 +12,7 @@ import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
 import { encodeConditions, type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { findWithinPercent, summarizeObjective } from "./objective-record.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
+import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
 /** What the operator found in the Secret that a DRPolicy names. */
 export type PolicyCredentials =
@@ -51,7 +52,7 @@ const WHY_UNTESTED =
 
 export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
   const { drPolicy, previous, credentials, guests, nowMs } = observed;
-  const verdicts: Verdicts = {
+  const verdicts: Omit<Verdicts, "CertificateExpiring"> = {
     Ready: judgeReady(credentials),
     Reconciling: { status: "False", reason: "Settled", message: "there is nothing to be made" },
     Stalled: judgeStalled(credentials),
@@ -67,7 +68,10 @@ export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
   const withinObjectivePercent = findWithinPercent(points.flatMap((each) => summarizeObjective(each, window) ?? []));
   return {
     ...(generation === undefined ? {} : { observedGeneration: generation }),
-    conditions: encodeConditions({ previous: previous?.conditions, generation, nowMs }, verdicts),
+    conditions: encodeConditions(
+      { previous: previous?.conditions, generation, nowMs },
+      { ...verdicts, ...judgeExpiry(observed) },
+    ),
     ...(credentials.tag === "usable" ? { certificateEndsAt: encodeTime(credentials.endsAtMs) } : {}),
     guests: { count: guests.length, fresh: guests.filter(isFresh).length },
     ...(ages.length === 0 ? {} : { oldestPointSeconds: Math.max(...ages) }),
@@ -99,6 +103,17 @@ function judgeStalled(credentials: PolicyCredentials): Verdicts["Stalled"] {
   return credentials.tag === "usable"
     ? { status: "False", reason: "NotStalled", message: "nothing stands in the way" }
     : { status: "True", reason: credentials.reason, message: credentials.message };
+}
+
+function judgeExpiry({
+  credentials,
+  nowMs,
+}: ObservedPolicy): Readonly<Record<string, Verdicts["CertificateExpiring"]>> {
+  if (credentials.tag !== "usable" || credentials.endsAtMs - nowMs > CERTIFICATE_WARNING_MS) {
+    return {};
+  }
+  const message = `the site's certificate or its authority expires at ${encodeTime(credentials.endsAtMs)}: renew it at the vault, and update the policy's Secret`;
+  return { CertificateExpiring: { status: "True", reason: "ExpiresSoon", message } };
 }
 
 /** Only nodes that are present count: the last report of an absent node may not be true any more. */

@@ -3,6 +3,7 @@ import { type Message } from "../../core/messages.ts";
 import { encodePeerUri } from "../../../platform/net/peer-identity.ts";
 import { type TlsCredentials } from "../../../platform/net/tls.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
+import { findExpiryCondition } from "../../../lib/certificate-expiry.ts";
 
 export class Problems extends Map<string, string> {
   readonly #log: Log;
@@ -47,7 +48,15 @@ export class Problems extends Map<string, string> {
 
   /** Checks this node's own certificate: every peer refuses a wrong one, but cannot tell which side is at fault. */
   noteOwnCertificate(credentials: TlsCredentials, node: string): void {
-    const problem = findCertificateProblem(credentials, node);
+    const nowMs = Date.now();
+    const expiry = findExpiryCondition(credentials.expiries, nowMs)?.message;
+    if (expiry === undefined) {
+      this.delete("expiry");
+    } else {
+      this.set("expiry", expiry);
+    }
+    const problem =
+      findCertificateProblem(credentials, node) ?? (credentials.expiresAtMs <= nowMs ? expiry : undefined);
     if (problem === undefined) {
       this.delete("certificate");
     } else if (this.get("certificate") !== problem) {

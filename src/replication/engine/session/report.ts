@@ -123,7 +123,9 @@ function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition 
   }
   if (inSync) {
     const clock = snapshot.outputMode === "held" ? problems.get("clock") : undefined;
-    const more = [problems.get("superseded"), clock].flatMap((each) => (each === undefined ? [] : [`; ${each}`]));
+    const more = [problems.get("superseded"), clock, problems.get("expiry")].flatMap((each) =>
+      each === undefined ? [] : [`; ${each}`],
+    );
     const message = `the standby holds every acknowledged epoch${more.join("")}`;
     return { type: "InSync", status, reason: "Protected", message };
   }

@@ -3,9 +3,7 @@ import { writeAge } from "../../../lib/age.ts";
 import { type KubeCondition, type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
 import { type ClusterFacts } from "./facts.ts";
 import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
-
-/** A certificate with less time left is worth a finding: an automatic renewal would have come earlier. */
-const CERTIFICATE_LEFT_MS = 14 * 86_400_000;
+import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
 export function checkPolicies({ drPolicies, nowMs, systemNamespace }: ClusterFacts): readonly FindingGroup[] {
   if (drPolicies.tag === "unknown") {
@@ -48,7 +46,7 @@ function checkCredentials(
 function checkCertificateEnd({ status }: ShownPolicy, secret: string, nowMs: number): Finding {
   const leftMs = Date.parse(status?.certificateEndsAt ?? "") - nowMs;
   const left = writeAge(leftMs);
-  return leftMs < CERTIFICATE_LEFT_MS
+  return leftMs < CERTIFICATE_WARNING_MS
     ? warning("Credentials", `the certificate ends in ${left}`, `put a new one into ${secret}, with its key`)
     : ok("Credentials", `the certificate is good for ${left}`);
 }

@@ -1,0 +1,57 @@
+/** When an expiring certificate is reported, and with which words. */
+import { encodeTime } from "./encode-time.ts";
+
+/** `name` is SERVICE/NAME of the holder, such as `node/host-a`, or `ca/NAME` for an authority. */
+export type CertificateExpiry = { readonly name: string; readonly expiresAtMs: number };
+
+export const CERTIFICATE_WARNING_MS = 30 * 86_400_000;
+export const CERTIFICATE_REMEDY =
+  "run `twinrun pki --renew` and copy the new files; for a cluster's certificates, see docs/backup-restore.md";
+
+/** Keeps messages and reports to the watchdog short. */
+const EXPIRING_MAX = 5;
+
+/** One entry for each name, the earliest first. Of several certificates with one name, the earliest counts. */
+export function mergeExpiries(certificates: readonly CertificateExpiry[]): CertificateExpiry[] {
+  const sorted = certificates.toSorted((one, other) => one.expiresAtMs - other.expiresAtMs);
+  return sorted.filter(({ name }, index) => sorted.findIndex((each) => each.name === name) === index);
+}
+
+/** The first few certificates that have expired or will soon. */
+export const listExpiring = (certificates: readonly CertificateExpiry[], nowMs: number): CertificateExpiry[] =>
+  mergeExpiries(certificates.filter(({ expiresAtMs }) => expiresAtMs - nowMs <= CERTIFICATE_WARNING_MS)).slice(
+    0,
+    EXPIRING_MAX,
+  );
+
+export const describeExpiries = (certificates: readonly CertificateExpiry[], nowMs: number): string =>
+  certificates
+    .map(
+      ({ name, expiresAtMs }) =>
+        `${name} ${expiresAtMs <= nowMs ? "expired" : "expires"} at ${encodeTime(expiresAtMs)}`,
+    )
+    .join(", ");
+
+export type ExpiryCondition = {
+  readonly type: "CertificateExpiring";
+  readonly status: "True";
+  readonly reason: "ExpiresSoon" | "Expired";
+  readonly message: string;
+};
+
+/** Undefined while no certificate needs renewal. */
+export function findExpiryCondition(
+  certificates: readonly CertificateExpiry[],
+  nowMs: number,
+): ExpiryCondition | undefined {
+  const expiring = listExpiring(certificates, nowMs);
+  const [first] = expiring;
+  return (
+    first && {
+      type: "CertificateExpiring",
+      status: "True",
+      reason: first.expiresAtMs <= nowMs ? "Expired" : "ExpiresSoon",
+      message: `certificate ${describeExpiries(expiring, nowMs)}: ${CERTIFICATE_REMEDY}`,
+    }
+  );
+}

@@ -1,0 +1,16 @@
+/** The expiry of certificates for Prometheus. */
+import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import { MetricsRegistry } from "../telemetry/metrics.ts";
+
+export function writeCertificateMetrics(certificates: readonly CertificateExpiry[]): string {
+  const registry = new MetricsRegistry();
+  const expiry = registry.gauge({
+    name: "twinrun_certificate_expiration_timestamp_seconds",
+    help: "When a certificate or authority that this process depends on expires, in Unix time.",
+    labelNames: ["certificate"],
+  });
+  for (const { name, expiresAtMs } of certificates) {
+    expiry.set(Math.floor(expiresAtMs / 1_000), { certificate: name });
+  }
+  return registry.write();
+}

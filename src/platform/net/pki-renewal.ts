@@ -1,0 +1,135 @@
+/**
+ * Renews the certificates in a directory of `twinrun pki`. Keys and names stay the same, also the authority's. So old and new
+ * certificates accept each other, and they can be copied to the hosts one by one, in any order.
+ */
+import { X509Certificate } from "node:crypto";
+import { readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { CERTIFICATE_WARNING_MS } from "../../lib/certificate-expiry.ts";
+import { hasKey, isIssuedBy, readCertificate, readCertificates } from "./certificate.ts";
+import { encodePeerUri, type PeerIdentity } from "./peer-identity.ts";
+import {
+  AUTHORITY_DAYS,
+  filesOf,
+  makeAuthority,
+  makeRequest,
+  type PemPair,
+  PkiFailure,
+  replaceCertificateFiles,
+  signRequest,
+} from "./pki.ts";
+
+export type RenewalOptions = {
+  /** Empty for all certificates of the directory's authority. */
+  readonly identities: readonly PeerIdentity[];
+  /** Added to the host names that a certificate has. */
+  readonly hosts: readonly string[];
+  readonly days: number;
+};
+
+export type RenewedCertificate = {
+  readonly service: PeerIdentity["service"] | "ca";
+  readonly name: string;
+  readonly certPath: string;
+  readonly expiresAt: string;
+  /** The old key was not in the directory, so the new one has to be copied too. */
+  readonly hasNewKey: boolean;
+};
+
+type Leaf = { readonly identity: PeerIdentity; readonly pem: string };
+
+const DAY_SECONDS = 86_400;
+
+export async function* renewCertificates(
+  directory: string,
+  options: RenewalOptions,
+): AsyncGenerator<RenewedCertificate> {
+  const paths = { cert: join(directory, "ca.crt"), key: join(directory, "ca.key") };
+  const authority = { certPem: await readIfExists(paths.cert), keyPem: await readIfExists(paths.key) };
+  if (!hasKey(authority.certPem, authority.keyPem)) {
+    throw new PkiFailure(
+      { code: "NoAuthority", directory },
+      `${directory} has no ca.crt with its ca.key: set --dir to the directory that issued the certificates`,
+    );
+  }
+  const leaves = await selectLeaves(directory, authority, options.identities);
+  const { subject, issuer, validToDate } = new X509Certificate(authority.certPem);
+  const name = /^CN=(Twinrun CA \w+)$/.exec(subject)?.[1];
+  const isDue = validToDate.getTime() < Date.now() + options.days * DAY_SECONDS * 1_000 + CERTIFICATE_WARNING_MS;
+  // An authority from elsewhere is renewed by its owner.
+  if (isDue && name !== undefined && subject === issuer) {
+    const { certPem } = await makeAuthority(
+      name,
+      Math.max(AUTHORITY_DAYS, 2 * options.days) * DAY_SECONDS,
+      authority.keyPem,
+    );
+    const others = readCertificates(authority.certPem).slice(1);
+    await replaceCertificateFiles(paths, { certPem: certPem + others.map(({ pem }) => pem).join("") });
+    yield { service: "ca", name, certPath: paths.cert, expiresAt: expiryOf(certPem), hasNewKey: false };
+  }
+  for (const leaf of leaves) {
+    yield await renewLeaf(directory, authority, leaf, options);
+  }
+}
+
+async function selectLeaves(
+  directory: string,
+  authority: PemPair,
+  wanted: readonly PeerIdentity[],
+): Promise<readonly Leaf[]> {
+  const leaves = new Map<string, Leaf>();
+  for (const file of (await readdir(directory)).filter((each) => each.endsWith(".crt")).sort()) {
+    const path = join(directory, file);
+    const pem = await readFile(path, "utf8");
+    const identity = readCertificate(pem)?.identity;
+    if (
+      identity !== undefined &&
+      filesOf(directory, identity).certPath === path &&
+      isIssuedBy(pem, authority.certPem)
+    ) {
+      leaves.set(encodePeerUri(identity), { identity, pem });
+    }
+  }
+  const find = (name: string): Leaf => {
+    const leaf = leaves.get(name);
+    if (leaf === undefined) {
+      throw new PkiFailure(
+        { code: "NoCertificate", name },
+        `${directory} has no certificate for ${name}: issue one without --renew`,
+      );
+    }
+    return leaf;
+  };
+  const names = wanted.length === 0 ? [...leaves.keys()] : wanted.map(encodePeerUri);
+  return (names.length === 0 ? ["any name"] : names).map(find);
+}
+
+async function renewLeaf(
+  directory: string,
+  authority: PemPair,
+  { identity, pem }: Leaf,
+  options: RenewalOptions,
+): Promise<RenewedCertificate> {
+  const files = filesOf(directory, identity);
+  const oldKey = await readIfExists(files.keyPath);
+  const hasNewKey = !hasKey(pem, oldKey);
+  const { requestPem, keyPem } = await makeRequest(identity, undefined, hasNewKey ? undefined : oldKey);
+  const oldHosts = new X509Certificate(pem).subjectAltName?.match(/(?<=(?:^|, )(?:DNS|IP Address):)[^,]+/g) ?? [];
+  const hosts = [...new Set([...oldHosts, ...options.hosts])];
+  const certPem = await signRequest(authority, requestPem, { identity, hosts, seconds: options.days * DAY_SECONDS });
+  await replaceCertificateFiles(
+    { cert: files.certPath, key: files.keyPath },
+    hasNewKey ? { certPem, keyPem } : { certPem },
+  );
+  return { ...identity, ...files, expiresAt: expiryOf(certPem), hasNewKey };
+}
+
+const expiryOf = (pem: string): string => new X509Certificate(pem).validToDate.toISOString();
+
+const readIfExists = (path: string): Promise<string> =>
+  readFile(path, "utf8").catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
+      throw error;
+    }
+    return "";
+  });
