@@ -40,7 +40,7 @@ list_members() {
     for-lab) echo for-hosts for-api npm nftables curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-qemu10) echo qemu10 ;;
-    for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin qemu10 glibc launcher ;;
+    for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 glibc launcher ;;
     for-browser) echo pages chromium openssl qemu-utils ;;
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
     for-s3) echo host-tools seaweedfs ;;
@@ -48,7 +48,7 @@ list_members() {
     for-release) echo modules shim git npm buildah crun helm ;;
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
-    for-bench) echo for-demo for-qemu10 for-browser for-prometheus ;;
+    for-bench) echo for-demo for-qemu10 for-browser for-prometheus strace ;;
     for-all) echo for-bench for-lint for-system for-contract for-s3 minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
@@ -73,6 +73,7 @@ requirements=(
   "gcc gcc"
   "/usr/include/stdio.h libc6-dev"
   "git git"
+  "strace strace"
   "curl curl"
   "sysctl procps"
   "losetup mount"

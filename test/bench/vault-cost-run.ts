@@ -1,7 +1,7 @@
 /**
  * One measurement of vault-cost.ts: `node test/bench/vault-cost-run.ts TREE SCENARIO GIB [encrypted]` prints its figures as JSON.
  *
- * The vault of the source tree TREE runs in this process with its default policy, and a scripted courier sends it one VM over TLS.
+ * The vault of the source tree TREE runs in this process, and a scripted courier sends it one VM over TLS.
  * Only the store's clock is simulated. CPU time is that of this process, including the courier, and of the storage daemon.
  */
 import { spawn } from "node:child_process";
@@ -57,7 +57,7 @@ writeFileSync(encryptionKeyPath, randomBytes(48).toString("base64"));
 await bench.start({
   sites: { here: {} },
   ...(encrypted === undefined ? {} : { encryptionKeyPath }),
-  ...(scenario === "idle" ? {} : { retention: { recent: "2m" } }),
+  retention: { idle: {}, deep: { daily: "97d" } }[scenario] ?? { recent: "2m" },
 });
 const peer = await bench.connect("site", "here");
 await peer.ask(helloOf("web", diskBytes), "welcome");
@@ -111,6 +111,16 @@ async function measurePoints(count: number): Promise<Record<string, number>> {
   return { pointMs, daemonMs, cores: pointMs / POINT_EVERY_MS, mergesCount, pointsCount: store.points.length };
 }
 
+async function measureIdle(days: number): Promise<Record<string, number>> {
+  await measureCpuMs(async () => {
+    await keepFirst();
+    await keepSmall(days, 24 * HOUR_MS);
+    await keepSmall(24, HOUR_MS);
+    await keepSmall(40);
+  });
+  return measurePoints(20);
+}
+
 async function countFlushes(act: () => Promise<void>): Promise<number> {
   const trace = join(bench.directory, "flushes");
   const pids = [process.pid, daemon].flatMap((pid) => ["-p", String(pid)]);
@@ -132,15 +142,9 @@ const scenarios: Readonly<Record<string, () => Promise<Record<string, number>>>>
     await measureCpuMs(() => keepFirst().then(() => keepSmall(4)));
     return measurePoints(5);
   },
-  idle: async () => {
-    await measureCpuMs(async () => {
-      await keepFirst();
-      await keepSmall(8, 24 * HOUR_MS);
-      await keepSmall(24, HOUR_MS);
-      await keepSmall(40);
-    });
-    return measurePoints(20);
-  },
+  idle: () => measureIdle(8),
+  // 150 points, as with a year of retention.
+  deep: () => measureIdle(95),
   scattered: async () => {
     await measureCpuMs(keepFirst);
     const beforeBytes = await readStoredBytes();

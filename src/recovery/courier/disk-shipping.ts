@@ -175,7 +175,12 @@ async function readWhole(file: FileHandle, offset: number, length: number): Prom
 }
 
 /** Yields the granules of a stretch that differ from the vault's hashes. Neighbouring granules are joined. */
-export function* listDiffering({ offset, bytes, data }: Stretch, theirs: Uint8Array): Generator<Stretch> {
+export function listDiffering(stretch: Stretch, theirs: Uint8Array): Iterable<Stretch> {
+  const isSameHole = stretch.data === null && areZeroHashes(theirs, Math.ceil(stretch.bytes / MARKED_BYTES));
+  return isSameHole ? [] : compareGranules(stretch, theirs);
+}
+
+function* compareGranules({ offset, bytes, data }: Stretch, theirs: Uint8Array): Generator<Stretch> {
   let start: number | undefined;
   for (let at = 0; at < bytes; at += MARKED_BYTES) {
     const hashAt = (at / MARKED_BYTES) * HASH_BYTES;
@@ -193,6 +198,10 @@ export function* listDiffering({ offset, bytes, data }: Stretch, theirs: Uint8Ar
     yield cutStretch({ offset, bytes, data }, start, bytes);
   }
 }
+
+/** One comparison for a whole hole, of which a mostly empty disk has millions of granules. */
+const areZeroHashes = (hashes: Uint8Array, count: number): boolean =>
+  Buffer.alloc(count * HASH_BYTES).equals(hashes.subarray(0, count * HASH_BYTES));
 
 const cutStretch = ({ offset, data }: Stretch, from: number, to: number): Stretch => ({
   offset: offset + from,

@@ -24,7 +24,7 @@ import {
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { Answers } from "./pending-replies.ts";
 import { CourierFailure } from "./courier-failure.ts";
-import { type MarkedRun } from "./marked-runs.ts";
+import { MARKED_BYTES, type MarkedRun } from "./marked-runs.ts";
 import { type Throttle } from "../../platform/telemetry/throttle.ts";
 
 type MessageOf<Tag extends FromVault["tag"]> = Extract<FromVault, { readonly tag: Tag }>;
@@ -157,7 +157,11 @@ export class VaultLink {
 
   #take(frame: VaultFrame): void {
     if (frame.tag === "hashes") {
-      this.#takeHashes(frame);
+      this.#takeHashes(frame.firstGranule, frame.hashes.length / HASH_BYTES, frame.hashes);
+    } else if (frame.tag === "zeros") {
+      for (const { offset, bytes } of frame.runs) {
+        this.#takeHashes(offset / MARKED_BYTES, bytes / MARKED_BYTES);
+      }
     } else if (frame.tag === "message") {
       this.#takeMessage(frame.message as FromVault);
     } else {
@@ -174,11 +178,11 @@ export class VaultLink {
     }
   }
 
-  #takeHashes({ firstGranule, hashes }: Extract<VaultFrame, { readonly tag: "hashes" }>): void {
+  /** Without `hashes` the granules are zeros. */
+  #takeHashes(firstGranule: number, count: number, hashes: ArrayLike<number> = []): void {
     const [wanted] = this.#wanted;
-    const count = hashes.length / HASH_BYTES;
     const isNext = wanted !== undefined && firstGranule === wanted.run.first + wanted.filledGranules;
-    if (!isNext || wanted.filledGranules + count > wanted.run.count) {
+    if (!isNext || !Number.isInteger(count) || wanted.filledGranules + count > wanted.run.count) {
       this.#fail(unexpected("hashes"));
       return;
     }

@@ -13,6 +13,7 @@
  *                                                  follows (`lastOf`); null: it is not, so it goes on
  *   courier -> vault   hashesWanted {disk, firstGranule, count}
  *   vault   -> courier hashes                      of what it has by then, also of what belongs to no point yet
+ *                   or zeros                       one run of whole granules, in place of many hashes of zeros
  *
  * The memory of a guest has a connection of its own, so that no point of the disks waits for it. Its protocol is
  * {@link VAULT_MEMORY_PROTOCOL}, and its "disks" are those of saved-memory.ts:
@@ -82,7 +83,7 @@ import {
   type KeptGuest,
 } from "../../../replication/core/journal/recovery-order.ts";
 
-/** Version 2 adds `superseded` to `siteWanted`. */
+/** Version 2 adds `superseded` to `siteWanted`, and `zeros` as a reply to `hashesWanted`. */
 export const VAULT_PROTOCOL_1 = "twinrun-vault/1";
 export const VAULT_PROTOCOLS = ["twinrun-vault/2", VAULT_PROTOCOL_1] as const;
 /** A vault that does not know this protocol refuses the connection. */

@@ -13,6 +13,7 @@ import { resumeFromMemory } from "./memory-resume.ts";
 import { type BootReport, type BootTestOptions, testBoot, testConsoleOf } from "../machine/boot-test.ts";
 import { endQemu, isQemuThere } from "../machine/qemu-process.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
+import { FreeSpace } from "../store/free-space.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOutcome } from "./test-plan.ts";
 import { type VaultGuest } from "./vault-guest.ts";
@@ -185,11 +186,10 @@ export class GuestTests {
   async #boot(guest: VaultGuest, point: StoredPoint, signal: AbortSignal): Promise<BootReport> {
     const config = this.#options.config();
     const machine = guest.machineAt(point.number);
-    const lacksMiB = machine.memoryMiB - Math.floor(process.availableMemory() / MIB);
     const none = { durationSeconds: 0, lastLines: "" };
-    if (lacksMiB > 0) {
-      const says = `not tried: the guest has ${machine.memoryMiB} MiB of memory, ${lacksMiB} more than is free on this computer`;
-      return { ...none, result: "Unknown", message: says };
+    const shortage = await findShortage(guest, machine.memoryMiB);
+    if (shortage !== undefined) {
+      return { ...none, result: "Unknown", message: `not tried: ${shortage}` };
     }
     const home = homeOf(guest);
     try {
@@ -261,3 +261,13 @@ const addMemory = (report: BootReport, whyNot: string): BootReport => ({
 const isIntact = ({ damage }: StoredPoint): boolean => damage === undefined;
 
 const homeOf = ({ directory }: VaultGuest): string => join(directory, "test");
+
+/** Why this computer cannot run a test now; undefined if it can. */
+async function findShortage({ directory }: VaultGuest, memoryMiB: number): Promise<string | undefined> {
+  const lacksMiB = memoryMiB - Math.floor(process.availableMemory() / MIB);
+  if (lacksMiB > 0) {
+    return `the guest has ${memoryMiB} MiB of memory, ${lacksMiB} more than is free on this computer`;
+  }
+  const { freeBytes } = await new FreeSpace(directory, undefined).measure();
+  return freeBytes > 0 ? undefined : "the vault's volume has only the space reserved for merges and starts; enlarge it";
+}

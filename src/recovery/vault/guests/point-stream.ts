@@ -8,11 +8,13 @@ import {
   SECTOR_BYTES,
   type VaultFrameParts,
 } from "../../core/wire/vault-wire.ts";
+import { clipParts, splitParts } from "../store/disk-parts.ts";
 import { type PointReader } from "../store/guest-store.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 const PIECE_BYTES = 1024 * 1024;
 const READ_BYTES = 32 * PIECE_BYTES;
+const LISTED_BYTES = 256 * PIECE_BYTES;
 const GAP_BYTES_MAX = 2 * 1024 ** 3;
 const ZEROS = Buffer.alloc(PIECE_BYTES);
 const compress = promisify(zstdCompress);
@@ -23,16 +25,10 @@ export async function* streamPart(reader: PointReader, disk: number, part: DiskR
   assertPart(reader, disk, part);
   const end = part.offset + part.bytes;
   let zerosFrom = part.offset;
-  for (let offset = part.offset; offset < end; offset += READ_BYTES) {
-    const bytes = Math.min(READ_BYTES, end - offset);
-    const read = await reader.read(disk, offset, bytes);
-    for (const run of read === "zeros" ? [] : listFilled(read, offset)) {
+  for (const { offset, bytes } of splitParts(part, LISTED_BYTES)) {
+    for await (const { run, data } of readFilled(reader, disk, { offset, bytes })) {
       yield* encodeGap(disk, zerosFrom, run.offset);
-      yield await encodePiece(
-        disk,
-        run,
-        (read as Buffer).subarray(run.offset - offset, run.offset - offset + run.bytes),
-      );
+      yield await encodePiece(disk, run, data);
       zerosFrom = run.offset + run.bytes;
     }
     // The waiting reader gets a frame now and then, however large a hole is.
@@ -45,12 +41,24 @@ export async function* streamPart(reader: PointReader, disk: number, part: DiskR
 }
 
 /** The pieces that are not all zeros. */
-function listFilled(read: Buffer, offset: number): readonly DiskRun[] {
-  const pieces = Array.from({ length: Math.ceil(read.length / PIECE_BYTES) }, (_, index) => index * PIECE_BYTES);
-  return pieces.flatMap((at) => {
-    const piece = read.subarray(at, at + PIECE_BYTES);
-    return piece.equals(ZEROS.subarray(0, piece.length)) ? [] : [{ offset: offset + at, bytes: piece.length }];
-  });
+async function* readFilled(
+  reader: PointReader,
+  disk: number,
+  range: DiskRun,
+): AsyncGenerator<{ readonly run: DiskRun; readonly data: Buffer }> {
+  const parts = clipParts(await reader.listData(disk, range), range, PIECE_BYTES);
+  for (const part of parts.flatMap((each) => [...splitParts(each, READ_BYTES)])) {
+    const read = await reader.read(disk, part.offset, part.bytes);
+    if (read === "zeros") {
+      continue;
+    }
+    for (const run of splitParts(part, PIECE_BYTES)) {
+      const data = read.subarray(run.offset - part.offset, run.offset - part.offset + run.bytes);
+      if (!data.equals(ZEROS.subarray(0, data.length))) {
+        yield { run, data };
+      }
+    }
+  }
 }
 
 function assertPart({ disks }: PointReader, disk: number, { offset, bytes }: DiskRun): void {

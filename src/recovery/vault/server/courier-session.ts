@@ -13,7 +13,9 @@ import {
 import {
   encodeHashes,
   encodeVaultMessage,
+  encodeZeros,
   type FromVault,
+  HASH_BYTES,
   HASHES_PER_FRAME_MAX,
   SECTOR_BYTES,
   type ToVault,
@@ -23,7 +25,7 @@ import {
 import { type ClusterReturn } from "../guests/guest-record.ts";
 import { type StoreHandle } from "../guests/open-store.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
-import { splitZeros } from "../store/open-disk.ts";
+import { HASHED_BYTES, splitZeros } from "../store/open-disk.ts";
 import { GUEST_DISK_BYTES_MAX } from "../store/store-record.ts";
 import { type Hello, type PointSink, type ActiveCourier } from "../guests/point-sink.ts";
 import { type VaultGuest } from "../guests/vault-guest.ts";
@@ -52,6 +54,7 @@ type Zeros = Extract<VaultFrame, { readonly tag: "zeros" }>;
 /** The most points that a list on the wire may have. */
 const POINTS_MAX = 64;
 const HASHES_AT_A_TIME = 4_096;
+const HASHES_OF_ZEROS = Buffer.alloc(HASHES_AT_A_TIME * HASH_BYTES);
 const decompress = promisify(zstdDecompress);
 
 export class CourierSession {
@@ -63,6 +66,7 @@ export class CourierSession {
   readonly #host: CourierHost;
   readonly #loan: StoreHandle;
   readonly #send: (parts: VaultFrameParts) => void;
+  readonly #acceptsZeros: boolean;
   #framesCount = 0;
   #bytes = 0;
   /** The size on the disks of the blocks since the last point. The next field counts those that did not compress. */
@@ -71,7 +75,8 @@ export class CourierSession {
   /** Bytes written since the size of the store was last measured. */
   #unmeasuredBytes = 0;
 
-  private constructor(host: CourierHost, { guest, uid, shelf, loan, send }: TalkParts) {
+  private constructor(host: CourierHost, { guest, uid, shelf, loan, send, acceptsZeros }: TalkParts) {
+    this.#acceptsZeros = acceptsZeros;
     this.#uid = uid;
     this.#host = host;
     this.guest = guest;
@@ -82,7 +87,7 @@ export class CourierSession {
 
   /** Returns undefined if the source is superseded, after telling it so. */
   static async begin(host: CourierHost, greeting: Greeting): Promise<CourierSession | undefined> {
-    const { courier, isOfMemory, send } = greeting;
+    const { courier, isOfMemory, acceptsZeros, send } = greeting;
     const { guest, hello } = await admitSender(host, greeting);
     const { uid } = hello.guest;
     const supersession = guest.findSupersession(uid);
@@ -115,7 +120,7 @@ export class CourierSession {
       if (elsewhere !== null) {
         send(encodeVaultMessage({ tag: "site", elsewhere }));
       }
-      return new CourierSession(host, { guest, uid, shelf, loan, send });
+      return new CourierSession(host, { guest, uid, shelf, loan, send, acceptsZeros });
     } catch (error) {
       shelf.unseat(courier);
       loan?.giveBack(error);
@@ -225,7 +230,9 @@ export class CourierSession {
     for (let done = 0; done < count; done += HASHES_AT_A_TIME) {
       const first = firstGranule + done;
       const hashes = await this.#loan.store.hashes(disk, first, Math.min(HASHES_AT_A_TIME, count - done));
-      this.#send(encodeHashes(disk, first, hashes));
+      const isEmpty = this.#acceptsZeros && hashes.equals(HASHES_OF_ZEROS);
+      const run = { offset: first * HASHED_BYTES, bytes: HASHES_AT_A_TIME * HASHED_BYTES };
+      this.#send(isEmpty ? encodeZeros(disk, [run]) : encodeHashes(disk, first, hashes));
     }
   }
 
@@ -274,10 +281,13 @@ export type Greeting = {
   readonly courier: ActiveCourier;
   /** Whether the courier sends the guest's memory rather than its disks. */
   readonly isOfMemory: boolean;
+  /** Whether the courier's protocol allows `zeros` in place of hashes. */
+  readonly acceptsZeros: boolean;
   readonly send: (parts: VaultFrameParts) => void;
 };
 
 type TalkParts = {
+  readonly acceptsZeros: boolean;
   readonly guest: VaultGuest;
   readonly uid: string;
   readonly shelf: PointSink;

@@ -17,6 +17,7 @@ import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
 import {
   encodeVaultMessage,
   VAULT_MEMORY_PROTOCOL,
+  VAULT_PROTOCOL_1,
   VAULT_PROTOCOLS,
   type VaultFrame,
   type VaultFrameParts,
@@ -72,7 +73,13 @@ export class VaultServer {
         socket.setKeepAlive(true, KEEP_ALIVE_MS);
         const connection = new FrameConnection({ socket, peer, decoder: new VaultDecoder("courier") });
         const isOfMemory = socket.alpnProtocol === VAULT_MEMORY_PROTOCOL;
-        const talk = new PeerTalk(connection, { host, isOfMemory, log: log.child({ peer: encodePeerUri(peer) }) });
+        const acceptsZeros = VAULT_PROTOCOLS.some((name) => name === socket.alpnProtocol && name !== VAULT_PROTOCOL_1);
+        const talk = new PeerTalk(connection, {
+          host,
+          isOfMemory,
+          acceptsZeros,
+          log: log.child({ peer: encodePeerUri(peer) }),
+        });
         talks.add(talk);
         connection.onClosed = (reason) => {
           talks.delete(talk);
@@ -111,11 +118,19 @@ export class VaultServer {
   }
 }
 
+type PeerOptions = {
+  readonly host: VaultHost;
+  readonly isOfMemory: boolean;
+  readonly acceptsZeros: boolean;
+  readonly log: Log;
+};
+
 /** One connection. What its first message is decides whether it is a courier's or a reader's. */
 class PeerTalk implements ActiveCourier {
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #host: VaultHost;
   readonly #isOfMemory: boolean;
+  readonly #acceptsZeros: boolean;
   readonly #log: Log;
   readonly #turns: FrameQueue;
   readonly #silence: NodeJS.Timeout;
@@ -125,13 +140,11 @@ class PeerTalk implements ActiveCourier {
   #failure: unknown;
   #ending: Promise<void> | undefined;
 
-  constructor(
-    connection: FrameConnection<VaultFrame>,
-    { host, isOfMemory, log }: { readonly host: VaultHost; readonly isOfMemory: boolean; readonly log: Log },
-  ) {
+  constructor(connection: FrameConnection<VaultFrame>, { host, isOfMemory, acceptsZeros, log }: PeerOptions) {
     this.#connection = connection;
     this.#host = host;
     this.#isOfMemory = isOfMemory;
+    this.#acceptsZeros = acceptsZeros;
     this.#log = log;
     this.#turns = new FrameQueue(connection, (frame) => this.#take(frame));
     this.#silence = setTimeout(() => {
@@ -212,7 +225,14 @@ class PeerTalk implements ActiveCourier {
     const send = (parts: VaultFrameParts): void => {
       this.#connection.send(parts);
     };
-    const greeting = { site: name, hello, courier: this, isOfMemory: this.#isOfMemory, send };
+    const greeting = {
+      site: name,
+      hello,
+      courier: this,
+      isOfMemory: this.#isOfMemory,
+      acceptsZeros: this.#acceptsZeros,
+      send,
+    };
     this.#courier = await CourierSession.begin(this.#host, greeting);
     if (this.#courier === undefined) {
       this.#sayLast([]);

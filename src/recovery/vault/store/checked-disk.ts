@@ -4,10 +4,10 @@
  * The hash of a granule is that of the newest point that has one. Layers above that point may have no hashes yet, so a mismatch
  * alone proves nothing: unless they replace the whole granule, it is read again as that point shows it.
  */
-import { open, stat } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import { present } from "../../../lib/assert.ts";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
-import { checksumFile, decodeChecksums } from "./checksums.ts";
+import { checksumFile, decodeChecksums, findHashes } from "./checksums.ts";
 import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
 import { ignoreMissing } from "./durable-files.ts";
 import { NBD_REQUEST_BYTES_MAX, type NbdClient } from "./nbd-client.ts";
@@ -27,7 +27,12 @@ export type CheckedDiskParts = {
 };
 
 type Expected = { readonly hash: Buffer; readonly version: DiskVersion };
-type HashFile = { readonly version: DiskVersion; readonly path: string; readonly size: number };
+type HashFile = {
+  readonly version: DiskVersion;
+  readonly path: string;
+  /** The last range of the file that was found to have no hashes. */
+  hole: { readonly from: number; readonly to: number };
+};
 
 /** Hashes are loaded for 256 MiB of the disk at a time. */
 const WINDOW_GRANULES = 4_096;
@@ -37,11 +42,16 @@ export class CheckedDisk {
   readonly #parts: CheckedDiskParts;
   readonly #top: DiskVersion;
   readonly #exports = new Map<DiskVersion, Promise<LayerExport>>();
-  #files: Promise<readonly HashFile[]> | undefined;
+  readonly #files: readonly HashFile[];
   #window: { readonly number: number; readonly hashes: Promise<ReadonlyMap<number, Expected>> } | undefined;
 
   constructor(parts: CheckedDiskParts) {
     this.#parts = parts;
+    this.#files = parts.versions.map((version) => ({
+      version,
+      path: checksumFile(parts.directory, version.chain, version.point),
+      hole: { from: 0, to: 0 },
+    }));
     this.#top = present(parts.versions.at(-1), "a point's disk has a version");
   }
 
@@ -58,6 +68,19 @@ export class CheckedDisk {
       }
     }
     return data === "zeros" ? data : data.subarray(offset - range.offset, offset - range.offset + bytes);
+  }
+
+  /** The parts that hold data, or should by their hashes: a damaged table may hide data. */
+  async listData(range: DiskPart): Promise<readonly DiskPart[]> {
+    const parts = [...(await this.#parts.client.map.listData(range))];
+    for (const window of listUnits(range, WINDOW_GRANULES * HASHED_BYTES)) {
+      for (const [granule, { hash }] of await this.#loadWindow(window)) {
+        if (!hash.equals(ZERO_HASH)) {
+          parts.push({ offset: granule * HASHED_BYTES, bytes: HASHED_BYTES });
+        }
+      }
+    }
+    return clipParts(parts, range);
   }
 
   async close(): Promise<void> {
@@ -131,11 +154,10 @@ export class CheckedDisk {
 
   async #readWindow(position: number): Promise<ReadonlyMap<number, Expected>> {
     const expected = new Map<number, Expected>();
-    this.#files ??= listHashFiles(this.#parts);
-    for (const { version, path } of (await this.#files).filter(({ size }) => size > position)) {
-      const slots = Buffer.alloc(WINDOW_GRANULES * HASH_BYTES);
-      const file = await open(path, "r").catch(ignoreMissing);
-      await file?.read(slots, 0, slots.length, position).finally(() => file.close());
+    const end = position + WINDOW_GRANULES * HASH_BYTES;
+    for (const file of this.#files.filter(({ hole }) => position < hole.from || end > hole.to)) {
+      const { version } = file;
+      const slots = await readHashFile(file, position, end);
       for (const { firstGranule, hashes } of decodeChecksums(position, slots)) {
         for (let at = 0; at < hashes.length; at += HASH_BYTES) {
           expected.set(firstGranule + at / HASH_BYTES, { hash: hashes.subarray(at, at + HASH_BYTES), version });
@@ -149,10 +171,14 @@ export class CheckedDisk {
 const hashAt = (data: Buffer | "zeros", at: number): Buffer =>
   data === "zeros" ? ZERO_HASH : hashStoredGranule(data.subarray(at, at + HASHED_BYTES));
 
-const listHashFiles = ({ directory, versions }: CheckedDiskParts): Promise<readonly HashFile[]> =>
-  Promise.all(
-    versions.map(async (version) => {
-      const path = checksumFile(directory, version.chain, version.point);
-      return { version, path, size: (await stat(path).catch(ignoreMissing))?.size ?? 0 };
-    }),
-  );
+async function readHashFile(hashFile: HashFile, position: number, end: number): Promise<Buffer> {
+  const slots = Buffer.alloc(end - position);
+  const file = await open(hashFile.path, "r").catch(ignoreMissing);
+  try {
+    await file?.read(slots, 0, slots.length, position);
+    hashFile.hole = file === undefined ? { from: 0, to: Infinity } : { from: end, to: await findHashes(file, end) };
+  } finally {
+    await file?.close();
+  }
+  return slots;
+}

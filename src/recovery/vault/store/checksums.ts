@@ -7,7 +7,7 @@
  * verification.
  */
 import { randomUUID } from "node:crypto";
-import { mkdir, open, rename, rm } from "node:fs/promises";
+import { type FileHandle, mkdir, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
 import { isFile, listWholeFiles, removeBroken, removeDurably } from "./durable-files.ts";
@@ -21,7 +21,7 @@ export type GranuleHashes = { readonly firstGranule: number; readonly hashes: Bu
 const FOLDER = "checksums";
 const NOTHING = Buffer.alloc(HASH_BYTES);
 const OF_ZEROS = Buffer.alloc(HASH_BYTES, 0xff);
-const READ_BYTES = 256 * 1024;
+const READ_BYTES = 64 * 1024;
 const HOLE = Buffer.alloc(4096);
 
 /** The files of a point, one a disk, in the order of its disks. */
@@ -68,7 +68,7 @@ export async function* readChecksums(path: string): AsyncGenerator<GranuleHashes
 export function* decodeChecksums(at: number, slots: Buffer): Generator<GranuleHashes> {
   for (let start = 0; start < slots.length; start += HASH_BYTES) {
     if (start % HOLE.length === 0 && HOLE.equals(slots.subarray(start, start + HOLE.length))) {
-      start += HOLE.length - HASH_BYTES; // Most of the file of a large disk is holes.
+      start += HOLE.length - HASH_BYTES;
       continue;
     }
     const end = findNothing(slots, start);
@@ -121,10 +121,17 @@ async function* joinParts(files: readonly string[]): AsyncGenerator<GranuleHashe
   }
 }
 
+/** Skips the holes at `from`: returns where the next hashes may be, or Infinity. Most of a large disk's file is holes. */
+export async function findHashes(file: FileHandle, from: number): Promise<number> {
+  // Loaded on demand, because it needs Linux and most importers of the store do not.
+  const at = (await import("../../../platform/memory/sparse-file.ts")).findData(file.fd, from, Infinity);
+  return at === undefined ? Infinity : at - (at % HASH_BYTES);
+}
+
 async function* readSlots(path: string): AsyncGenerator<{ readonly at: number; readonly slots: Buffer }> {
   const file = await open(path, "r");
   try {
-    for (let at = 0; ;) {
+    for (let at = await findHashes(file, 0); at < Infinity; at = await findHashes(file, at)) {
       const { bytesRead, buffer } = await file.read(Buffer.alloc(READ_BYTES), 0, READ_BYTES, at);
       if (bytesRead < HASH_BYTES) {
         return;

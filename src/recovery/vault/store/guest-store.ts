@@ -97,6 +97,8 @@ export type PointReader = {
   readonly disks: readonly StoredDisk[];
   /** Reads 32 MiB at most. Resolves with "zeros" if the whole range is a hole. Rejects with PointDamaged on wrong data. */
   read(disk: number, offset: number, bytes: number): Promise<Buffer | "zeros">;
+  /** Lists, in order, the parts that have to be read. The rest is zeros. */
+  listData(disk: number, part: DiskPart): Promise<readonly DiskPart[]>;
   /** See {@link GuestStore.hashes}. */
   hashes(disk: number, firstGranule: number, count: number): Promise<Buffer>;
   /** Lists, in order, the parts that may differ from the point `since`, or from an empty disk if that is null. */
@@ -347,6 +349,7 @@ export class GuestStore {
     };
     return {
       disks: disks.map(({ id, bytes }) => ({ id, bytes })),
+      listData: async (index, part) => find(index).checked.listData(part).catch(rethrow),
       hashes: async (index, firstGranule, count) => {
         const { disk, client } = find(index);
         return hashDiskGranules(disk, client, firstGranule, count).catch(rethrow);
@@ -393,7 +396,7 @@ export class GuestStore {
       overlaysCount: paths.length,
       onDamage: (finding) => this.#reportDamage(version.point, finding),
     });
-    return { client, source: allowsDamage ? client : checked, end: () => checked.close().finally(end) };
+    return { client, checked, source: allowsDamage ? client : checked, end: () => checked.close().finally(end) };
   }
 
   async #reportDamage(point: number, finding: DamageFinding): Promise<never> {
@@ -640,7 +643,7 @@ export class GuestStore {
   }
 }
 
-type DiskReader = LayerExport & { readonly source: Pick<CheckedDisk, "read"> };
+type DiskReader = LayerExport & { readonly checked: CheckedDisk; readonly source: Pick<CheckedDisk, "read"> };
 /** Files over the layer `below`; `top` is that of the newest point, which has all but the last file if `isKept`. */
 type FoundOverlays = {
   readonly base: number;

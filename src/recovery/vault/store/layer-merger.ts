@@ -50,7 +50,7 @@ export class LayerMerger {
     return bytes;
   }
 
-  /** Resolves when the base reads like the top layer, and is synced. */
+  /** Resolves when the base reads like the top layer. */
   async fillBase(plan: LayerMerge, control: MergeControl): Promise<void> {
     const { daemon, tables, readDiskBytes } = this.#parts;
     const { base, below, merged, top } = plan;

@@ -230,6 +230,7 @@ export class StoreLayers {
   /** Afterwards `base` has the point of `top`, and the merged layers are still there as files. */
   async merge(plan: LayerMerge, control: MergeControl): Promise<void> {
     await this.#merger.fillBase(plan, control);
+    await syncPath(this.#pathOf(plan.base)); // QEMU does not sync what a killed predecessor wrote.
     await this.#options.passStep("layersMerged");
     await this.#daemon.relink(plan, this.#options.passStep);
     this.#forget(plan.merged);
@@ -354,8 +355,8 @@ export class StoreLayers {
   /** A failed sync is not retried: the kernel reports lost writes only once. */
   async #makeDurable(files: readonly string[]): Promise<void> {
     await this.#daemon.orAbort(async () => {
-      const volatile = files.filter((file) => this.#volatile.delete(file));
-      await Promise.all(volatile.map((file) => markVolatile(this.#pathOf(file), false)));
+      files.forEach((file) => this.#volatile.delete(file));
+      await Promise.all(files.map((file) => markVolatile(this.#pathOf(file), false)));
     });
   }
 
