@@ -155,9 +155,13 @@ export class Agent implements NodeControl {
   /** The quorum and vaults do not report to the watchdog, so agents watch their certificates for them. */
   #listCertificateSources(): readonly CertificateSource[] {
     const { quorum, tls } = this.#settings;
-    const orders = [...this.#runners.values()].flatMap(({ assignment }) => assignment.recovery ?? []);
+    const assignments = [...this.#runners.values()].map(({ assignment }) => assignment);
+    const orders = assignments.flatMap(({ recovery }) => recovery ?? []);
+    const ofSites = assignments.flatMap(({ quorums }) =>
+      quorums === undefined ? [] : [...quorums.preferred, ...quorums.alternate],
+    );
     return [
-      ...quorum.map((endpoint) => certificateOfServer("quorum", endpoint, tls)),
+      ...[...quorum, ...ofSites].map((endpoint) => certificateOfServer("quorum", endpoint, tls)),
       ...orders.flatMap((order) => [
         certificateInFiles(order.tls),
         certificateOfServer("vault", order.vault, order.tls),
