@@ -12,6 +12,7 @@ import { helloOf } from "../../../test/fixtures/recovery/vault-peer.ts";
 import { filesOf } from "../../platform/net/pki.ts";
 import { encodeBlocks } from "../core/wire/vault-wire.ts";
 import { type Vault } from "../vault/vault.ts";
+import { present } from "../../lib/assert.ts";
 
 jest.setTimeout(300_000);
 
