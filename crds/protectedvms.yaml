@@ -1844,7 +1844,7 @@ spec:
                       type: integer
                       minimum: 0
                     points:
-                      description: The newest points, the youngest first, as the vault listed them. The vault may have
+                      description: The points, the youngest first. Of more than 64, the newest 32 and a sample of the
                         older ones.
                       maxItems: 64
                       type: array

@@ -13,7 +13,7 @@ export const RECOVERY_TROUBLES = [
   "LogFull",
 ] as const;
 
-/** The most recovery points that a status lists; it lists the newest. */
+/** The most recovery points that a status lists. */
 export const LISTED_POINTS_MAX = 64;
 /** The most characters of a vault's or a courier's message that a status repeats. */
 export const RECOVERY_SENTENCE_MAX = 1_024;
@@ -177,7 +177,7 @@ export const courierStatus = struct({
   notTogether: notTogether.optional(),
   ...vaultOutlook,
   neededMiBPerSecond: measure().optional().describe("What the line would have to carry for the objective."),
-  points: points.describe("The newest points, the youngest first, as the vault listed them last."),
+  points: points.describe("Up to 64 points, the youngest first, as the vault listed them last."),
 }).describe("The courier that sends recovery points of the guest from this node; absent where none runs.");
 
 export const disasterRecovery = struct({
@@ -209,7 +209,7 @@ export const disasterRecoveryStatus = struct({
   ...vaultOutlook,
   points: points
     .optional()
-    .describe("The newest points, the youngest first, as the vault listed them. The vault may have older ones."),
+    .describe("The points, the youngest first. Of more than 64, the newest 32 and a sample of the older ones."),
   countedSince: time()
     .optional()
     .describe("Since when lapses are recorded: the first recovery point, or the end of the oldest lapse left out."),

@@ -2550,7 +2550,7 @@ spec:
                                 - kind
                                 - bytes
                             x-kubernetes-list-type: atomic
-                            description: The newest points, the youngest first, as the vault listed them last.
+                            description: Up to 64 points, the youngest first, as the vault listed them last.
                         required:
                           - state
                           - backlogBytes
@@ -4549,7 +4549,7 @@ spec:
                       type: integer
                       minimum: 0
                     points:
-                      description: The newest points, the youngest first, as the vault listed them. The vault may have
+                      description: The points, the youngest first. Of more than 64, the newest 32 and a sample of the
                         older ones.
                       maxItems: 64
                       type: array

@@ -6,10 +6,20 @@
  */
 import { startLateTimer } from "./late-timer.ts";
 
+const CLOCK_STEP_MS_MIN = 2_000;
 const originMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
 
 export function monotonicMs(): number {
   return originMs + performance.now();
+}
+
+/** Returns a function that reports how far the wall clock has been set since this call: forward if positive, 0 for less than 2 s. */
+export function watchClockStep(): () => number {
+  const offsetMs = Date.now() - monotonicMs();
+  return () => {
+    const stepMs = Math.round(Date.now() - monotonicMs() - offsetMs);
+    return Math.abs(stepMs) < CLOCK_STEP_MS_MIN ? 0 : stepMs;
+  };
 }
 
 /** The clock as the rest of the program takes it, so that tests can turn it by hand. */

@@ -8,6 +8,7 @@ import { readNow } from "./courier-status.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { shipLog } from "./log-shipping.ts";
 import { copyDisks, openPointStream, type PointProducer } from "./point-producer.ts";
+import { isFromFuture } from "../../lib/elapsed.ts";
 
 export type FinalPointSending = Pick<PointProducer, "vault" | "disks" | "status"> & {
   readonly point: FinalPoint;
@@ -22,8 +23,9 @@ export async function sendFinalPoint(sending: FinalPointSending): Promise<void> 
   const { point, welcome, vault, disks, status } = sending;
   const { id, atMs, log } = point;
   const isBaseKnown = point.points.some((each) => each === welcome.newestPoint);
+  const dated = welcome.points.filter(({ at }) => !isFromFuture(Date.parse(at), Math.max(Date.now(), welcome.nowMs)));
   // The VM may have been started at its other side meanwhile.
-  const isOutdated = !isBaseKnown && welcome.points.some(({ at }) => Date.parse(at) > atMs + CLOCK_SKEW_MS);
+  const isOutdated = !isBaseKnown && dated.some(({ at }) => Date.parse(at) > atMs + CLOCK_SKEW_MS);
   if (welcome.newestPoint === id || isOutdated) {
     return;
   }

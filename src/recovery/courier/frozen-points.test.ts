@@ -19,6 +19,7 @@ const view: FrozenPointView = {
 
 test.each<[string, Partial<FrozenPointView>, number | undefined]>([
   ["the last one is an hour old", {}, 10_000],
+  ["the last one is from the future", { points: [pointOf("Application", -600)] }, 10_000],
   ["there is none", { points: [] }, 10_000],
   ["the last one is newer", { points: [pointOf("Crash", 1), pointOf("Application", 59)] }, undefined],
   ["it has just failed", { triedForMs: 60_000 }, undefined],

@@ -3,6 +3,7 @@
  * as a backup tool has them, and the guest cannot write while it is frozen.
  */
 import { type PointKind, type PointSummary } from "../../replication/core/journal/recovery-order.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type FrozenPointView = {
   readonly consistency: PointKind;
@@ -29,7 +30,7 @@ const VSS_SHARE = 1 / 6;
 export function decideFreezePatienceMs(view: FrozenPointView): number | undefined {
   const { consistency, objectiveSeconds, points, triedForMs, nowMs } = view;
   const newest = points.find(({ kind }) => kind === "Application");
-  const isDue = newest === undefined || nowMs - Date.parse(newest.at) >= EVERY_MS;
+  const isDue = newest === undefined || elapsedSince(Date.parse(newest.at), nowMs) >= EVERY_MS;
   return consistency === "Application" && isDue && triedForMs >= RETRY_MS
     ? Math.max(
         Math.min(PATIENCE_MS_MAX, objectiveSeconds * 1000 * PATIENCE_SHARE),

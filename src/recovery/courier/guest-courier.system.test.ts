@@ -9,6 +9,7 @@ import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
 import { PlayedSource } from "../../../test/fixtures/recovery/fake-source.ts";
 import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { present } from "../../lib/assert.ts";
 
 jest.setTimeout(120_000);
 
@@ -188,4 +189,16 @@ test("a guest that runs elsewhere by now: the courier stands still, and tells it
   });
   await expectPoints(1);
   expect(vault.hello?.objectiveSeconds).toBe(3);
+});
+
+test("a courier whose clock is set reports its new time to the vault", async () => {
+  const setClock = "process.on('SIGUSR2', () => { const { now } = Date; Date.now = () => now() + 7200000; })";
+  const NODE_OPTIONS = `--import=data:text/javascript,${encodeURIComponent(setClock)}`;
+  const environment = jest.replaceProperty(process, "env", { ...process.env, NODE_OPTIONS });
+  const { pid } = startCourier();
+  environment.restore();
+  await expectPoints(1);
+  process.kill(present(pid, "the courier runs"), "SIGUSR2");
+  await until("the courier has reconnected", () => (vault.hello?.nowMs ?? 0) > Date.now() || undefined);
+  await expectPoints(1);
 });

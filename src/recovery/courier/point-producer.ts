@@ -23,6 +23,8 @@ import { PointStream } from "./point-stream.ts";
 import { type ScheduledComparison } from "./scheduled-comparison.ts";
 import { type SourceLink } from "./source-link.ts";
 import { type VaultLink } from "./vault-link.ts";
+import { watchClockStep } from "../../platform/telemetry/clock.ts";
+import { CourierFailure } from "./courier-failure.ts";
 
 export type PointProducer = {
   readonly source: SourceLink;
@@ -64,6 +66,7 @@ export const openPointStream = (
 export async function makePoints(making: PointProducer): Promise<never> {
   const { source, status, onChanged } = making;
   const stream = openPointStream(making, source.ended);
+  const clockStepMs = watchClockStep();
   let mustCompare = !making.isKnown;
   let isCopied = false;
   /** Asks for a freeze or a group cut only if the next piece can become a point. */
@@ -86,6 +89,10 @@ export async function makePoints(making: PointProducer): Promise<never> {
     } else {
       await sendLog(making, piece, stream);
       await endPoint(making, piece, stream);
+      if (clockStepMs() !== 0) {
+        // The vault judges the age of points by the clock reading in the hello.
+        throw new CourierFailure({ code: "SourceGone" }, "the clock of this node was set; reconnecting to the vault");
+      }
     }
     onChanged();
   }

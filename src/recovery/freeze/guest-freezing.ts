@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure, messageOf } from "../../lib/failure.ts";
 import { type FreezeUpdate, type FreezeRequest } from "../../replication/core/journal/freeze.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
 
 /** A way to freeze the guest: its own agent, or KubeVirt's launcher. */
 export interface Freezer {
@@ -69,7 +70,7 @@ export class GuestFreezing {
     if (before === "freezing") {
       // Nobody has to wait for a guest that is not frozen yet, and perhaps never will be.
       this.#options.tell({ tag: "thawed", why: why === "" ? "they were not frozen yet" : why });
-      void this.#thaw(Date.now() + UNSURE_MS).then(() => {
+      void this.#thaw(monotonicMs() + UNSURE_MS).then(() => {
         this.#end();
       });
       return;
@@ -123,7 +124,7 @@ export class GuestFreezing {
       try {
         return await freezer.thaw();
       } catch (error) {
-        if (isGone(error) || Date.now() >= untilMs) {
+        if (isGone(error) || monotonicMs() >= untilMs) {
           return false;
         }
         await sleep(RETRY_MS);

@@ -29,6 +29,7 @@ import { chooseGroupInstant } from "./guests/group-choice.ts";
 import { type VaultGuest } from "./guests/vault-guest.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
 import { type CertificateWatch } from "../../platform/net/certificate-watch.ts";
+import { isFromFuture } from "../../lib/elapsed.ts";
 
 export type ControlCall = {
   readonly onProgress: (says: string) => void;
@@ -321,12 +322,13 @@ function writeReport(
   objectiveSeconds: number,
   { sinceMs, nowMs }: Span,
 ): ReportRow {
-  const fromMs = Math.max(sinceMs, Date.parse(record.firstHeardAt));
+  const firstHeardMs = isFromFuture(Date.parse(record.firstHeardAt), nowMs) ? sinceMs : Date.parse(record.firstHeardAt);
+  const fromMs = Math.max(sinceMs, firstHeardMs);
   const from = dayOf(fromMs);
-  const sum = sumDays(history.days, from);
+  const sum = sumDays(history.days, from, dayOf(nowMs));
   const isSince = ({ at }: { readonly at: string }): boolean => Date.parse(at) >= sinceMs;
   const events = history.events.filter(isSince);
-  const daysStartMs = Math.max(Date.parse(from), Date.parse(record.firstHeardAt));
+  const daysStartMs = Math.max(Date.parse(from), firstHeardMs);
   const spanSeconds = Math.max(1, (nowMs - daysStartMs) / 1_000);
   return {
     site: record.site,

@@ -1355,7 +1355,7 @@ spec:
                                 - kind
                                 - bytes
                             x-kubernetes-list-type: atomic
-                            description: The newest points, the youngest first, as the vault listed them last.
+                            description: Up to 64 points, the youngest first, as the vault listed them last.
                         required:
                           - state
                           - backlogBytes

@@ -47,6 +47,8 @@ import {
   type VaultFrameTag,
   VaultWireFailure,
   WANTED_RUNS_MAX,
+  FULL_LIST_POINTS_MAX,
+  SHORT_LIST_POINTS_MAX,
 } from "./vault-wire.ts";
 
 type Header = { readonly tag: VaultFrameTag; readonly length: number };
@@ -226,18 +228,17 @@ const aTest = anObject<NonNullable<PointSummary["test"]>>({
 });
 const anOutlook = anObject<VaultOutlook>({ fullInDays: optional(aNumber), lastTest: optional(aTest) });
 
-const somePoints = aList(
-  anObject<PointSummary>({
-    number: aNumber,
-    at: aName,
-    kind: aWord({ Crash: true, Application: true }),
-    group: optional(aPointGroup),
-    bytes: aNumber,
-    hasMemory: optional(aBoolean),
-    lockedUntil: optional(aName),
-    test: optional(aTest),
-  }),
-);
+const aPoint = anObject<PointSummary>({
+  number: aNumber,
+  at: aName,
+  kind: aWord({ Crash: true, Application: true }),
+  group: optional(aPointGroup),
+  bytes: aNumber,
+  hasMemory: optional(aBoolean),
+  lockedUntil: optional(aName),
+  test: optional(aTest),
+});
+const somePoints = aList(aPoint, SHORT_LIST_POINTS_MAX);
 
 const someDisks = aList(anObject({ id: aName, bytes: aNumber }));
 
@@ -328,8 +329,13 @@ const aMessageFromVault = aVariant<FromVault>({
         site: aName,
         disks: someDisks,
         generation: aNumber,
-        points: somePoints,
-        earlier: optional(aList(anObject<PointHardware>({ untilPoint: aNumber, disks: someDisks, machine: aMachine }))),
+        points: aList(aPoint, FULL_LIST_POINTS_MAX),
+        earlier: optional(
+          aList(
+            anObject<PointHardware>({ untilPoint: aNumber, disks: someDisks, machine: aMachine }),
+            FULL_LIST_POINTS_MAX,
+          ),
+        ),
       }),
       GUESTS_MAX,
     ),

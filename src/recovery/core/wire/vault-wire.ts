@@ -83,11 +83,15 @@ import {
   type KeptGuest,
 } from "../../../replication/core/journal/recovery-order.ts";
 
-/** Version 2 adds `superseded` to `siteWanted`, and `zeros` as a reply to `hashesWanted`. */
+/** Version 2 adds `superseded` to `siteWanted`, longer lists of points to `guests`, and `zeros` as a reply to `hashesWanted`. */
 export const VAULT_PROTOCOL_1 = "twinrun-vault/1";
 export const VAULT_PROTOCOLS = ["twinrun-vault/2", VAULT_PROTOCOL_1] as const;
 /** A vault that does not know this protocol refuses the connection. */
 export const VAULT_MEMORY_PROTOCOL = "twinrun-vault-memory/1";
+/** The most points of a VM in a message to a courier, in a list of all VMs, and in any message of version 1. */
+export const SHORT_LIST_POINTS_MAX = 64;
+/** The most points of a VM that a reader has requested by name. Locks and runs may hold more points than retention does. */
+export const FULL_LIST_POINTS_MAX = 2_048;
 export const VAULT_PORT = 7443;
 
 export const VAULT_HEADER_BYTES = 8;

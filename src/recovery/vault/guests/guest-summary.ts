@@ -37,6 +37,19 @@ function choosePoints({ record, points }: Guest, pointsMax: number): readonly St
   return chosen.toSorted((one, other) => other.number - one.number);
 }
 
+/**
+ * Shortens a long history for a site's status: half of the list are the newest points, and the others reach back evenly to the
+ * oldest. The newest frozen point is always there, because the courier schedules the next freeze by it.
+ */
+export function samplePoints(points: readonly StoredPoint[], pointsMax: number): readonly StoredPoint[] {
+  const frozen = points.find(({ kind }) => kind === "Application");
+  const older = points.filter((point, index) => index >= pointsMax / 2 && point !== frozen);
+  const places = pointsMax - (points.length - older.length);
+  const placeOf = (index: number): number => Math.floor((index * places) / older.length);
+  const omitted = new Set(older.filter((_, index) => placeOf(index) === placeOf(index + 1)));
+  return points.filter((point) => !omitted.has(point));
+}
+
 const hardwareAt = (record: GuestRecord, { number, disks }: StoredPoint): PointHardware => ({
   untilPoint: number,
   disks,

@@ -13,6 +13,7 @@ test("only the seconds past the objective count, each for its day", () => {
   });
   expect(sumDays(days, "2026-05-01")).toEqual({ watchedSeconds: 30, outsideSeconds: 15, worstAgeSeconds: 75 });
   expect(sumDays(days, "2026-05-02").watchedSeconds).toBe(10);
+  expect(sumDays(days, "2026-05-01", "2026-05-01").watchedSeconds).toBe(20);
   expect(sumDays(days, "2026-05-03").watchedSeconds).toBe(0);
 });
 

@@ -45,10 +45,10 @@ export function noteAge(
   return { ...kept, [day]: next };
 }
 
-/** Adds up all days from `from` on. */
-export function sumDays(days: ObjectiveDays, from: string): ObjectiveDay {
+/** Adds up the days from `from` to `to`. Days after today were recorded under a wrong clock. */
+export function sumDays(days: ObjectiveDays, from: string, to?: string): ObjectiveDay {
   return Object.entries(days)
-    .filter(([day]) => day >= from)
+    .filter(([day]) => day >= from && day <= (to ?? day))
     .reduce(
       (sum, [, day]) => ({
         watchedSeconds: sum.watchedSeconds + day.watchedSeconds,

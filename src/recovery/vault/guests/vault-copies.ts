@@ -12,6 +12,7 @@ import { type CopiedPoint } from "../s3/copy-record.ts";
 import { GuestCopier } from "../s3/guest-copier.ts";
 import { ObjectStore } from "../s3/object-store.ts";
 import { storeOf, type VaultGuest } from "./vault-guest.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type GuestCopyState = {
   /** The newest point that is in the store; null if there is none yet. */
@@ -133,7 +134,7 @@ export class VaultCopies {
       return;
     }
     const { objects } = await this.#open(copies);
-    let busy = guests.filter((guest) => Date.now() - (this.#problems.get(guest)?.atMs ?? 0) >= RETRY_MS);
+    let busy = guests.filter((guest) => elapsedSince(this.#problems.get(guest)?.atMs ?? 0, Date.now()) >= RETRY_MS);
     while (busy.length > 0 && !this.#ending.signal.aborted && this.#config().copies === copies) {
       const still: VaultGuest[] = [];
       for (const guest of busy) {
@@ -199,7 +200,7 @@ export class VaultCopies {
 
   /** Logs the same message at most once an hour. */
   #tell(log: Log, error: unknown, says: string): void {
-    if (Date.now() - (this.#toldAtMs.get(says) ?? 0) >= REPEAT_MS) {
+    if (elapsedSince(this.#toldAtMs.get(says) ?? 0, Date.now()) >= REPEAT_MS) {
       this.#toldAtMs.set(says, Date.now());
       log.error({ error }, says);
     }

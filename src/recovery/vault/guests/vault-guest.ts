@@ -27,6 +27,7 @@ import { explainUnusualChange, findUnusualChange, noteChange } from "./unusual-c
 import { VaultRefusal } from "./vault-refusal.ts";
 import { relocateRuns, runNameOf } from "./guest-runs.ts";
 import { markDamaged } from "./point-damage.ts";
+import { monotonicMs, watchClockStep } from "../../../platform/telemetry/clock.ts";
 
 export type VaultGuestOptions = {
   readonly directory: string;
@@ -73,6 +74,11 @@ export class VaultGuest implements PointSink {
   /** The uid in the hello of that term. A cluster that returns the guest has a uid and terms of its own. */
   #termOf: string | undefined;
   #heardAtMs: number;
+  /** Monotonic times of the last contact and the newest point, or of loading. A clock that is set back makes neither younger. */
+  #heardUptimeMs = monotonicMs();
+  #keptUptimeMs = monotonicMs();
+  /** How far this computer's clock has been set since `sourceAheadMs` was recorded. */
+  #clockStepMs = watchClockStep();
   #move: { readonly site: Whereabouts; readonly whenLastKept: (point: StoredPoint) => void } | undefined;
 
   private constructor(
@@ -194,18 +200,21 @@ export class VaultGuest implements PointSink {
   ageMs(nowMs: number): number {
     const [newest] = this.points;
     const { firstHeardAt, sourceAheadMs } = this.#record;
-    return newest === undefined
-      ? nowMs - Date.parse(firstHeardAt)
-      : nowMs - Math.min(Date.parse(newest.at) - sourceAheadMs, Date.parse(newest.keptAt));
+    const sinceMs =
+      newest === undefined
+        ? Date.parse(firstHeardAt)
+        : Math.min(Date.parse(newest.at) - sourceAheadMs, Date.parse(newest.keptAt));
+    return Math.max(nowMs - sinceMs, Math.floor(monotonicMs() - this.#keptUptimeMs));
   }
 
   /** When the guest's source was last heard from; milliseconds since 1970, by this computer's clock. */
   get heardAtMs(): number {
-    return this.#heardAtMs;
+    return Math.min(this.#heardAtMs, Date.now() - Math.floor(monotonicMs() - this.#heardUptimeMs));
   }
 
   noteHeard(): void {
     this.#heardAtMs = Date.now();
+    this.#heardUptimeMs = monotonicMs();
   }
 
   machineAt(point: number): RecoveredMachine {
@@ -318,7 +327,7 @@ export class VaultGuest implements PointSink {
    * courier's last blocks.
    */
   async seat(courier: ActiveCourier, hello: Hello): Promise<boolean> {
-    const isRecent = this.#courier !== undefined || Date.now() - this.#heardAtMs < TERM_COUNTS_MS;
+    const isRecent = this.#courier !== undefined || Date.now() - this.heardAtMs < TERM_COUNTS_MS;
     if (hello.term < this.#term && isRecent && hello.guest.uid === this.#termOf) {
       throw new VaultRefusal(
         "StaleTerm",
@@ -340,6 +349,9 @@ export class VaultGuest implements PointSink {
       const isOwn = uid === record.guest.uid;
       if (this.findSupersession(uid) !== null || (!isOwn && findOpenReturn(record)?.uid !== uid)) {
         throw new VaultRefusal("StaleTerm", `${this.name} was started elsewhere a moment ago`);
+      }
+      if (isOwn) {
+        this.#clockStepMs = watchClockStep();
       }
       // The guest stays what its site has described, whatever a cluster has made of it.
       return { ...record, ...(isOwn ? describe(hello) : { disks: hello.disks }), heardAt: new Date().toISOString() };
@@ -372,7 +384,9 @@ export class VaultGuest implements PointSink {
   }
 
   #listPinned(): NonNullable<GuestRecord["pinned"]> {
-    return (this.#record.pinned ?? []).filter(({ until }) => Date.parse(until) > Date.now());
+    // A pin that lasts far longer than it can was set under a wrong clock.
+    const isValid = (leftMs: number): boolean => leftMs > 0 && leftMs < 2 * PINNED_MS;
+    return (this.#record.pinned ?? []).filter(({ until }) => isValid(Date.parse(until) - Date.now()));
   }
 
   /**
@@ -432,7 +446,12 @@ export class VaultGuest implements PointSink {
   async keepRun(written: WrittenOverlays): Promise<StoredPoint> {
     // If this is broken off and the guest is given back, its courier must not go on with what was written here.
     await this.change((record) => ({ ...record, sender: NO_SENDER }));
-    const point = { id: randomUUID(), atMs: Date.now() + this.#record.sourceAheadMs, epoch: 0, kind: "Crash" } as const;
+    const point = {
+      id: randomUUID(),
+      atMs: Date.now() + this.#record.sourceAheadMs - this.#clockStepMs(),
+      epoch: 0,
+      kind: "Crash",
+    } as const;
     return this.store.use(async (store) => {
       const findBase = (): StoredPoint | undefined => this.points.find(({ number }) => number === written.base);
       const base = findBase();
@@ -452,15 +471,20 @@ export class VaultGuest implements PointSink {
   }
 
   async #noteKept(store: GuestStore, kept: StoredPoint, incompressibleBytes = 0): Promise<StoredPoint> {
+    this.#keptUptimeMs = monotonicMs();
     const { usedBytes, growthBytesPerDay } = await store.room();
     this.usedBytes = usedBytes;
     this.growthBytesPerDay = growthBytesPerDay;
     const oldest = store.points.at(-1)?.number ?? kept.number;
     const heardAt = new Date().toISOString();
+    const stepMs = this.#clockStepMs();
+    this.#clockStepMs = watchClockStep();
     await this.change((record) => ({
       ...noteMachine(record, kept.number, oldest),
       usedBytes,
       heardAt,
+      firstHeardAt: record.firstHeardAt > heardAt ? heardAt : record.firstHeardAt,
+      sourceAheadMs: record.sourceAheadMs - stepMs,
       changes: noteChange(record.changes, incompressibleBytes, Date.now()),
     }));
     return kept;

@@ -2,6 +2,7 @@
 import { type StoredPoint } from "../store/stored-point.ts";
 import { LOCKED_POINT_WAIT_MS } from "./copy-plan.ts";
 import { type CopiedPoint } from "./copy-record.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Renewal begins when half of the lock has passed. */
 const RENEWED_BY = 3 / 4;
@@ -15,7 +16,7 @@ export function isCopyLate(
   const hasLocked = points.some(({ lockedUntil }) => lockedUntil !== undefined);
   const hasLatePoint = points.some(({ number, keptAt, lockedUntil }) => {
     const waitMs = hasLocked && lockedUntil === undefined ? LOCKED_POINT_WAIT_MS : 0;
-    return number > (newest?.number ?? 0) && nowMs - Date.parse(keptAt) > 2 * everyMs + waitMs;
+    return number > (newest?.number ?? 0) && elapsedSince(Date.parse(keptAt), nowMs) > 2 * everyMs + waitMs;
   });
   if (hasLatePoint || newest === null) {
     return hasLatePoint;

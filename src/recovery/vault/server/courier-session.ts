@@ -21,6 +21,7 @@ import {
   type ToVault,
   type VaultFrame,
   type VaultFrameParts,
+  SHORT_LIST_POINTS_MAX,
 } from "../../core/wire/vault-wire.ts";
 import { type ClusterReturn } from "../guests/guest-record.ts";
 import { type StoreHandle } from "../guests/open-store.ts";
@@ -30,6 +31,7 @@ import { GUEST_DISK_BYTES_MAX } from "../store/store-record.ts";
 import { type Hello, type PointSink, type ActiveCourier } from "../guests/point-sink.ts";
 import { type VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
+import { samplePoints } from "../guests/guest-summary.ts";
 
 /** What this talk needs of the vault. */
 export interface CourierHost {
@@ -51,8 +53,6 @@ type HashesWanted = Extract<ToVault, { readonly tag: "hashesWanted" }>;
 type Blocks = Extract<VaultFrame, { readonly tag: "blocks" }>;
 type Zeros = Extract<VaultFrame, { readonly tag: "zeros" }>;
 
-/** The most points that a list on the wire may have. */
-const POINTS_MAX = 64;
 const HASHES_AT_A_TIME = 4_096;
 const HASHES_OF_ZEROS = Buffer.alloc(HASHES_AT_A_TIME * HASH_BYTES);
 const decompress = promisify(zstdDecompress);
@@ -329,7 +329,7 @@ async function admitSender(
 
 /** Only the guest knows which points of its disks are damaged. */
 const listPoints = (guest: VaultGuest, shelf: PointSink): readonly PointSummary[] =>
-  (shelf === guest ? guest : shelf.store).points.slice(0, POINTS_MAX).map(summaryOf);
+  samplePoints((shelf === guest ? guest : shelf.store).points, SHORT_LIST_POINTS_MAX).map(summaryOf);
 
 function welcomeTo(
   { record }: VaultGuest,

@@ -5,6 +5,8 @@ import {
   type ToVault,
   VAULT_PAYLOAD_BYTES_MAX,
   type VaultFrameParts,
+  FULL_LIST_POINTS_MAX,
+  SHORT_LIST_POINTS_MAX,
 } from "../../core/wire/vault-wire.ts";
 import { streamPart } from "../guests/point-stream.ts";
 import { streamDifference, streamHashes } from "./return-session.ts";
@@ -58,8 +60,7 @@ type OpenPoint = {
   readonly giveBack: () => void;
 };
 
-/** The most points and guests that a list on the wire may have. */
-const POINTS_MAX = 64;
+/** The most guests that a list on the wire may have. */
 const GUESTS_MAX = 1_024;
 
 /** False in a vault that was replaced, or restored from an older backup. A cancelled move has not raised the generation. */
@@ -68,13 +69,15 @@ const hasRecordOf = ({ record }: VaultGuest, { generation, at }: NonNullable<Sit
 
 export class ReaderSession {
   readonly #host: ReaderHost;
+  readonly #acceptsFullLists: boolean;
   /** Resolves when there is room for more. */
   readonly #send: (parts: VaultFrameParts) => Promise<void>;
   /** The point that was read last, which is kept open from one part to the next. */
   #open: OpenPoint | undefined;
 
-  constructor(host: ReaderHost, send: (parts: VaultFrameParts) => Promise<void>) {
+  constructor(host: ReaderHost, acceptsFullLists: boolean, send: (parts: VaultFrameParts) => Promise<void>) {
     this.#host = host;
+    this.#acceptsFullLists = acceptsFullLists;
     this.#send = send;
   }
 
@@ -170,7 +173,8 @@ export class ReaderSession {
   #listGuests(name: string | null): readonly KeptGuest[] {
     const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
     const guests = readable.filter((guest) => name === null || guest.name === name);
-    for (let pointsMax = POINTS_MAX; ; pointsMax = Math.floor(pointsMax / 2)) {
+    const limit = name !== null && this.#acceptsFullLists ? FULL_LIST_POINTS_MAX : SHORT_LIST_POINTS_MAX;
+    for (let pointsMax = limit; ; pointsMax = Math.floor(pointsMax / 2)) {
       const list = guests.slice(0, GUESTS_MAX).map((guest) => {
         const kept = describeKeptGuest(guest, pointsMax, name !== null);
         return { ...kept, guest: { ...kept.guest, uid: this.#host.uidOf(guest) } };

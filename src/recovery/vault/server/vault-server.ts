@@ -73,11 +73,11 @@ export class VaultServer {
         socket.setKeepAlive(true, KEEP_ALIVE_MS);
         const connection = new FrameConnection({ socket, peer, decoder: new VaultDecoder("courier") });
         const isOfMemory = socket.alpnProtocol === VAULT_MEMORY_PROTOCOL;
-        const acceptsZeros = VAULT_PROTOCOLS.some((name) => name === socket.alpnProtocol && name !== VAULT_PROTOCOL_1);
+        const isVersion2 = VAULT_PROTOCOLS.some((name) => name === socket.alpnProtocol && name !== VAULT_PROTOCOL_1);
         const talk = new PeerTalk(connection, {
           host,
           isOfMemory,
-          acceptsZeros,
+          isVersion2,
           log: log.child({ peer: encodePeerUri(peer) }),
         });
         talks.add(talk);
@@ -121,7 +121,7 @@ export class VaultServer {
 type PeerOptions = {
   readonly host: VaultHost;
   readonly isOfMemory: boolean;
-  readonly acceptsZeros: boolean;
+  readonly isVersion2: boolean;
   readonly log: Log;
 };
 
@@ -130,7 +130,7 @@ class PeerTalk implements ActiveCourier {
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #host: VaultHost;
   readonly #isOfMemory: boolean;
-  readonly #acceptsZeros: boolean;
+  readonly #isVersion2: boolean;
   readonly #log: Log;
   readonly #turns: FrameQueue;
   readonly #silence: NodeJS.Timeout;
@@ -140,11 +140,11 @@ class PeerTalk implements ActiveCourier {
   #failure: unknown;
   #ending: Promise<void> | undefined;
 
-  constructor(connection: FrameConnection<VaultFrame>, { host, isOfMemory, acceptsZeros, log }: PeerOptions) {
+  constructor(connection: FrameConnection<VaultFrame>, { host, isOfMemory, isVersion2, log }: PeerOptions) {
     this.#connection = connection;
     this.#host = host;
     this.#isOfMemory = isOfMemory;
-    this.#acceptsZeros = acceptsZeros;
+    this.#isVersion2 = isVersion2;
     this.#log = log;
     this.#turns = new FrameQueue(connection, (frame) => this.#take(frame));
     this.#silence = setTimeout(() => {
@@ -206,7 +206,7 @@ class PeerTalk implements ActiveCourier {
     if (frame.message.tag === "hello") {
       return this.#greet(frame.message);
     }
-    this.#reader ??= new ReaderSession(this.#host.readerOf(this.#connection.peer), async (parts) => {
+    this.#reader ??= new ReaderSession(this.#host.readerOf(this.#connection.peer), this.#isVersion2, async (parts) => {
       this.#connection.send(parts);
       await this.#connection.drained();
     });
@@ -230,7 +230,7 @@ class PeerTalk implements ActiveCourier {
       hello,
       courier: this,
       isOfMemory: this.#isOfMemory,
-      acceptsZeros: this.#acceptsZeros,
+      acceptsZeros: this.#isVersion2,
       send,
     };
     this.#courier = await CourierSession.begin(this.#host, greeting);

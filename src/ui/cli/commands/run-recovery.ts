@@ -17,6 +17,7 @@ import { printSiteCredentials } from "./recovery-credentials.ts";
 import { moveRecovery, startRecovery, testRecovery } from "./recovery-requests.ts";
 import { returnRecovery } from "./recovery-return.ts";
 import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+import { LISTED_POINTS_MAX } from "../../../api/recovery-schemas.ts";
 
 /** The names of the command line are those after the word. */
 const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>> = {
@@ -58,6 +59,9 @@ async function showPoints(session: Session): Promise<number> {
   }
   const headless = invocation.switches.has("no-headers");
   terminal.print(writeTable(listPointColumns(Date.now()), points, { paint: terminal.paint, headless }));
+  if (points.length >= LISTED_POINTS_MAX) {
+    terminal.say("Some older points may be omitted. To list all, run `twinrun vault points` at the vault.");
+  }
   return 0;
 }
 

@@ -363,7 +363,7 @@ const commandTable = {
     details: [
       "At the site that sends recovery points:",
       "points lists the newest recovery points of a protected VM, as the vault told them within the last minutes. The " +
-        "vault may have older ones.",
+        "vault may have more.",
       "report says for how much of the time the newest point was as new as the DRPolicy wants, how often and for how " +
         "long it was not, and how old it became. It has what this cluster saw: NOT KNOWN is the time in which nobody " +
         "looked or the guest did not run, and of each guest the latest 32 lapses are kept. LAST TEST is the latest test " +

@@ -94,7 +94,7 @@ function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
       {points.length > 0 && (
         <>
           <ColumnTable says="Table of the points" columns={listPointColumns(nowMs)} rows={points} />
-          <p>The vault may have older ones. A point is tested or started at the site of the vault.</p>
+          <p>The vault may have more points than these. A point is tested or started at the site of the vault.</p>
           <OtherSites vm={vm} />
         </>
       )}
