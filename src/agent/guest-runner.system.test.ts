@@ -33,7 +33,7 @@ const ignore = (): void => undefined;
 function createRunner(launcher: Partial<GuestLauncher>): GuestRunner {
   const tls = { certPath: "", keyPath: "", caPath: "" };
   return new GuestRunner(buildAssignment(), {
-    settings: { node: "host-a", runDirectory: directory, quorum: [], tls },
+    settings: { node: "host-a", runDirectory: directory, stateDirectory: directory, quorum: [], tls },
     program: { path: ENGINE, cacheDirectory: join(directory, "cache"), logLevel: "silent" },
     launcher: { ownsGuests: false, kill: () => Promise.resolve(), ...launcher } as GuestLauncher,
     migration: { migratorPath: "", findSource: () => undefined },

@@ -68,6 +68,7 @@ import { isFromFuture } from "../lib/elapsed.ts";
 export type NodeSettings = {
   readonly node: string;
   readonly runDirectory: string;
+  readonly stateDirectory: string;
   readonly quorum: readonly Endpoint[];
   readonly tls: TlsFiles;
   readonly traceDirectory?: string | undefined;
@@ -543,7 +544,7 @@ export class GuestRunner {
   }
 
   #configOf(): EngineConfig {
-    const { node, tls, traceDirectory } = this.#options.settings;
+    const { node, tls, stateDirectory, traceDirectory } = this.#options.settings;
     return {
       ...this.#assignment,
       ...this.#supply.pinOrigin(),
@@ -551,6 +552,7 @@ export class GuestRunner {
       quorum: this.#assignment.quorums?.preferred ?? this.#quorum,
       tls,
       runDirectory: this.#runDirectory,
+      stateDirectory,
       traceFile: traceDirectory === undefined ? "" : join(traceDirectory, `${this.#guest}.${node}.jsonl`),
     };
   }

@@ -7,6 +7,7 @@
  *   GET  /figures?guests=A,B         JSON: the figures of every layer below these guests (node-stats.ts); 400 for a bad list
  *   POST /guests/NAME/switchover     planned hand-over; 202 accepted, 409 refused with the reason, 404 no such guest
  *   POST /guests/NAME/start          starts a guest that shut itself down; 202, 409 when it has not
+ *   POST /guests/NAME/force-owner?reason=TEXT    makes this replica the owner, and overwrites the other one; 202, 400, 409
  *
  * Nothing listens without authentication. The unix socket RUN/agent.sock belongs to the agent's user and has mode 0600:
  * whoever may open it may already do everything. Over TCP there is only mutual TLS, TLS 1.3, certificates of Twinrun's
@@ -32,7 +33,7 @@ export interface NodeControl {
   readStatus(): unknown;
   readFigures(guests: readonly string[]): Promise<NodeStats>;
   /** Undefined when there is no such guest. */
-  findGuest(guest: string): Pick<GuestRunner, "requestSwitchover" | "startEnded"> | undefined;
+  findGuest(guest: string): Pick<GuestRunner, "requestSwitchover" | "startEnded" | "force"> | undefined;
 }
 
 type Answer = { readonly code: number; readonly type: string; readonly body: string };
@@ -44,6 +45,7 @@ const GUESTS_MAX = 1_024;
 const GUEST_NAME = /^[-a-z0-9.]{1,63}$/;
 /** Room for the longest list of guests, with its commas escaped, and for the usual headers. */
 const HEADER_BYTES_MAX = GUESTS_MAX * (63 + "%2C".length) + 16 * 1024;
+const REASON_LENGTH_MAX = 512;
 const TIMEOUT_MS = 15_000;
 const CONNECTIONS_MAX = 64;
 
@@ -138,10 +140,12 @@ export class LocalEndpoint {
     if (access === "figures" && path !== "/figures") {
       return Promise.resolve(say(403, "the operator may read /figures only; use a monitor's certificate"));
     }
-    const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start)$/.exec(path);
+    const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|force-owner)$/.exec(path);
     if (action !== null) {
       const refusal = refuseAction(method, access === "change");
-      return refusal === undefined ? this.#press(action[1] ?? "", action[2] ?? "") : Promise.resolve(refusal);
+      return refusal === undefined
+        ? this.#press(action[1] ?? "", action[2] ?? "", url.slice(path.length))
+        : Promise.resolve(refusal);
     }
     return this.#answerReading(method, path, url.slice(path.length));
   }
@@ -174,10 +178,13 @@ export class LocalEndpoint {
     };
   }
 
-  async #press(guest: string, verb: string): Promise<Answer> {
+  async #press(guest: string, verb: string, query: string): Promise<Answer> {
     const runner = this.#control.findGuest(guest);
     if (runner === undefined) {
       return say(404, `no guest ${guest} is assigned to this node`);
+    }
+    if (verb === "force-owner") {
+      return forceOwner(runner, new URLSearchParams(query).get("reason")?.trim() ?? "");
     }
     const { accepted, message } = verb === "start" ? runner.startEnded() : await runner.requestSwitchover();
     return say(accepted ? 202 : 409, message);
@@ -196,9 +203,24 @@ export class LocalEndpoint {
           body: `${JSON.stringify(this.#control.readStatus(), null, 2)}\n`,
         };
       default:
-        return say(404, "there is /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover or /start");
+        return say(
+          404,
+          "there is /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start or /force-owner",
+        );
     }
   }
+}
+
+function forceOwner(runner: Pick<GuestRunner, "force">, why: string): Answer {
+  if (why === "" || why.length > REASON_LENGTH_MAX) {
+    return say(
+      400,
+      `reason: give 1 to ${REASON_LENGTH_MAX} characters for the quorum's record, as in ?reason=quorum+lost`,
+    );
+  }
+  return runner.force({ who: "the host's administrator", why, at: new Date().toISOString(), term: 0 })
+    ? say(202, "the override is requested; /status shows it as report.override once the quorum has recorded it")
+    : say(409, "no engine runs for this VM: start the VM if it is shut down, or see /status");
 }
 
 function isOperator(socket: TLSSocket): boolean {

@@ -251,6 +251,7 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
     settings: {
       node,
       runDirectory,
+      stateDirectory: config.stateDirectory ?? "/var/lib/twinrun",
       quorum,
       tls,
       traceDirectory: config.traceDirectory === undefined ? undefined : resolve(config.traceDirectory),

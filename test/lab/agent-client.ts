@@ -45,6 +45,11 @@ export async function requestStart(runDirectory: string, guest: string): Promise
   return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };
 }
 
+export async function requestOverride(runDirectory: string, guest: string, reason: string): Promise<SwitchoverAnswer> {
+  const answer = await ask(runDirectory, "POST", `/guests/${guest}/force-owner?reason=${encodeURIComponent(reason)}`);
+  return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };
+}
+
 function ask(runDirectory: string, method: string, path: string): Promise<Answer | undefined> {
   return new Promise((resolve) => {
     const asking = request(

@@ -300,6 +300,7 @@ export class PodCluster {
     const config = {
       node: nodeName(host),
       runDirectory: this.lab.runDirectory(host),
+      stateDirectory: join(this.lab.diskDirectory(host), "state"),
       assignments: "kubernetes",
       kubernetes: { namespace, kubeconfig: this.plane.kubeconfigPath },
       quorum: [{ host: addressOf("q", "management"), port: quorumPort }],

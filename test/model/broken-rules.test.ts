@@ -42,6 +42,14 @@ function runAloneUnasked(done: Step): Step {
 }
 
 const brokenRules: readonly Broken[] = [
+  ...(["lost", "restored"] as const).map((store): Broken => ({
+    rule: `the quorum's store is ${store}, and replicas do not store their generation`,
+    store,
+    mayBootCold: true,
+    faults: ["hostCrash"],
+    rules: { step: (side, event) => step(side, event.tag === "started" ? { ...event, generation: undefined } : event) },
+    finds: /is overwritten/,
+  })),
   {
     rule: "the quorum grants a takeover to a standby that is stale",
     rules: {

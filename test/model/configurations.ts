@@ -15,6 +15,8 @@ export type Configuration = {
   /** Where so much is broken at once that a guest may lose its memory. */
   readonly mayBootCold?: boolean;
   readonly faults: readonly Fault[];
+  /** In addition to the budget, the quorum's store is lost once, or restored to what it held at the start. */
+  readonly store?: "lost" | "restored";
 };
 
 const crashes: readonly Fault[] = ["linkLost", "engineCrash", "guestCrash", "hostCrash"];
@@ -160,13 +162,28 @@ export const configurations: readonly Configuration[] = [
     budget: { faults: 0, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 1 },
     faults: [],
   },
+  ...(["FaultTolerant", "HighAvailability"] as const).flatMap((mode) =>
+    (["lost", "restored"] as const).map((store): Configuration => ({
+      name: `${mode}, the quorum's store is ${store}`,
+      from: "protected",
+      mode,
+      store,
+      mayBootCold: true,
+      links: 1,
+      budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
+      faults: ["linkLost", "hostCrash"],
+    })),
+  ),
 ];
 
 export function runConfiguration(configuration: Configuration, rules: Rules = productionRules): Explored {
-  const { from, links, budget, faults, mode, mayBootCold = false } = configuration;
+  const { from, links, budget, faults, mode, store, mayBootCold = false } = configuration;
   const none = { faults: 0, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 };
-  const start =
+  const start: World =
     from === "nothing" ? createWorld(links, budget, mode) : { ...startProtected(links, none, mode), budget };
+  if (store !== undefined) {
+    start.storeLoss = { replacement: store === "lost" ? null : start.record, hasHappened: false };
+  }
   return explore({ start, faults: new Set(faults), rules, worldsMax: 4_000_000, mayBootCold });
 }
 

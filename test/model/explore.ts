@@ -2,7 +2,7 @@
  * Explores every world of a pair that can be reached. From each of them the pair must be able to become protected again without
  * another fault. A world from which it cannot is a deadlock.
  */
-import { checkWorld, type Rules } from "./shell.ts";
+import { checkWorld, hasConflict, type Rules } from "./shell.ts";
 import { type Fault, listMoves, makeMove, type Move } from "./moves.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
 import { type Finding, Search, type Searched, Violation } from "./search.ts";
@@ -43,9 +43,12 @@ export function isProtected({ hosts, record, mode }: World): boolean {
   );
 }
 
-/** Where it may end: protected, or the guest switched itself off. */
+/** Where it may end: protected, the guest switched itself off, or a replica reports that it needs an override. */
 function isGoal(world: World): boolean {
-  return isProtected(world) || world.hosts.some(({ resting }) => resting);
+  return (
+    isProtected(world) ||
+    world.hosts.some(({ resting, engine }) => resting || (engine !== null && hasConflict(engine.side)))
+  );
 }
 
 export function explore({ start, faults, rules, worldsMax, mayBootCold }: Exploration): Explored {

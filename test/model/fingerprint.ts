@@ -168,12 +168,26 @@ function writeWorld({ mode, record, hosts, links, calls, released, livesCount, b
   return `${head}#${net}#${lifeMarks(released)}#${livesCount === 0 ? "0" : "+"}#${left}`;
 }
 
+/**
+ * Generations decide nothing while the store is intact (shell.ts checks that), so they count only where it can be lost. Their numbers
+ * are not renamed, because a restored record counts through the same versions again.
+ */
+function writeStoreLoss({ storeLoss, record, hosts, links }: World): string {
+  if (storeLoss === undefined) {
+    return "";
+  }
+  const replicas = hosts.map(({ generation, engine }) => [generation, engine?.side.recordConflict]);
+  const sent = links.flatMap(({ queues }) => queues.flat()).map((item) => "generation" in item && item.generation);
+  const unshared = hosts.map((host) => lifeMarks(host.unshared ?? "")).join();
+  return JSON.stringify([storeLoss.hasHappened, record?.version, record?.term, replicas, sent]) + unshared;
+}
+
 /** Of each class, by value: what the value is called in this world. */
 const names = Array.from({ length: CLASSES_COUNT }, () => new Int32Array(4096));
 const seen: number[][] = Array.from({ length: CLASSES_COUNT }, () => []);
 
 export function fingerprintWorld(world: World): Fingerprint {
-  const text = writeWorld(world);
+  const text = writeWorld(world) + writeStoreLoss(world);
   rename(text);
   return hashText(text);
 }

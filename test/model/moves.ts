@@ -5,6 +5,7 @@
  * Nothing here knows of time: any armed timer may fire before anything else happens.
  */
 import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
+import { findRecordConflict } from "../../src/replication/core/generation.ts";
 import { type Holding } from "../../src/replication/core/messages.ts";
 import { startSide } from "../../src/replication/core/side.ts";
 import { type QuorumRecord, type QuorumRequest, type QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
@@ -92,6 +93,7 @@ export function listMoves(world: World, faults: ReadonlySet<Fault>): Move[] {
       storeRecord(shell.world, { ...record, version, lastRequestId: `move:${version}` });
     });
   }
+  addStoreLossMoves(moves, world);
   const eager = moves.find(({ isEager }) => isEager === true);
   // A QEMU that does not start is the one alternative to a move that is eager.
   return eager === undefined ? moves : [eager, ...moves.filter(({ isInstead }) => isInstead === true)];
@@ -242,7 +244,12 @@ function startEngine(shell: Shell, host: HostIndex): void {
   };
   const found = foundState(world, host);
   shell.putEngine(host, engine);
-  shell.post(host, { tag: "started", found, shape: found === "none" ? null : SHAPE });
+  shell.post(host, {
+    tag: "started",
+    found,
+    shape: found === "none" ? null : SHAPE,
+    generation: world.hosts[host].generation,
+  });
 }
 
 /** A nonce that nothing in the world remembers is as good as one that never was. */
@@ -658,6 +665,35 @@ function describeItem(item: Item): string {
 
 // The quorum.
 
+function addStoreLossMoves(moves: Move[], { storeLoss, calls, hosts, record }: World): void {
+  // The service is stopped for this, so no request is under way.
+  if (storeLoss?.hasHappened === false && calls.length === 0 && record !== storeLoss.replacement) {
+    const make = (shell: Shell): void => {
+      shell.world.record = storeLoss.replacement;
+      shell.world.storeLoss = { ...storeLoss, hasHappened: true };
+    };
+    const says = `FAULT: the quorum's store is replaced (${describeRecord(storeLoss.replacement)})`;
+    const withPowerLoss = (shell: Shell): void => {
+      for (const host of HOSTS) {
+        shell.dropEngine(host);
+        shell.setGuest(host, null);
+      }
+      make(shell);
+    };
+    moves.push(
+      { says, isFair: false, make },
+      { says: `${says}, and both hosts die`, isFair: false, make: withPowerLoss },
+    );
+  }
+  for (const host of storeLoss?.hasHappened === true ? HOSTS : []) {
+    if (["alone", "protected"].includes(hosts[host].engine?.side.state.tag ?? "")) {
+      fair(moves, `${NODES[host]}: polls ${describeRecord(record)}`, (shell) => {
+        shell.post(host, { tag: "recordRead", record });
+      });
+    }
+  }
+}
+
 function addCallMoves(moves: Move[], world: World, index: number, faults: ReadonlySet<Fault>): void {
   const call = world.calls[index];
   if (call === undefined) {
@@ -689,7 +725,10 @@ type CallOf<Tag extends Call["tag"]> = {
 
 function addReadMoves(moves: Move[], world: World, { call, index, faults }: CallOf<"read">): void {
   const { host, records, twice } = call;
-  for (const record of records) {
+  // An engine repeats a read that its own generation has overtaken.
+  const isDelivered = (record: QuorumRecord | null): boolean =>
+    record === world.record || findRecordConflict(world.hosts[host].generation, record, NODES[host]) === undefined;
+  for (const record of records.filter(isDelivered)) {
     fair(moves, `${NODES[host]}: reads ${describeRecord(record)}`, (shell) => {
       setCall(shell, index, twice ? { ...call, twice: false } : null);
       shell.post(host, { tag: "recordRead", record });

@@ -36,6 +36,12 @@ export type Rules = {
 
 export const productionRules: Rules = { step, decide: decideQuorumRequest };
 
+export const hasConflict = ({ recordConflict, state }: Side): boolean =>
+  recordConflict !== undefined || state.tag === "diverged";
+
+/** From then on the record cannot prevent a second history. What remains is that neither history is overwritten. */
+export const isStoreLost = ({ storeLoss }: World): boolean => storeLoss?.hasHappened === true;
+
 export class Shell {
   readonly world: World;
   readonly #rules: Rules;
@@ -57,7 +63,10 @@ export class Shell {
     if (side.epoch < engine.side.epoch) {
       throw new Violation(`epoch of ${NODES[host]} goes back from ${engine.side.epoch} to ${side.epoch}`);
     }
-    this.setEngine(host, { side });
+    if (hasConflict(side) && !isStoreLost(this.world)) {
+      throw new Violation(`${NODES[host]} finds a conflict of generations, although the quorum has lost nothing`);
+    }
+    this.#setHost(host, { engine: { ...engine, side }, generation: side.generation });
     for (const effect of effects) {
       perform(Shell.#performers, effect, this, host);
     }
@@ -170,6 +179,12 @@ export class Shell {
     this.changeGuest(host, { gone: length });
     const { record, released } = this.world;
     const past = guest.past.slice(0, length);
+    if (by === "gate" && this.world.storeLoss !== undefined) {
+      this.#setHost(host, { unshared: past });
+    }
+    if (isStoreLost(this.world)) {
+      return;
+    }
     const isOwner = record?.owner === NODES[host];
     const isAlone = isOwner && record.peerState === "Stale";
     if (by === "gate" && !isAlone) {
@@ -413,6 +428,10 @@ export class Shell {
   }
 
   #beginReceiving(host: HostIndex, { session, ram }: EffectOf<"beginReceiving">): void {
+    const { unshared } = this.world.hosts[host];
+    if (unshared !== undefined) {
+      throw new Violation(`${NODES[host]} is overwritten, although only its disks have "${unshared}"`);
+    }
     const holds = this.#content(host);
     if (ram.tag === "delta" && (holds?.session !== ram.session || holds.epoch !== ram.epoch)) {
       throw new Violation(`${NODES[host]} is sent the difference to an epoch that it does not hold`);
@@ -434,7 +453,11 @@ export class Shell {
     }
     this.changeGuest(host, { holds: staged });
     this.setEngine(host, { reception: { ...reception, staged: null } });
-    const { engine } = this.world.hosts[other(host)];
+    const { engine, unshared } = this.world.hosts[other(host)];
+    // Unless the epoch is older, it continues that past, or a boot from the same disks.
+    if (unshared !== undefined && (unshared === staged.past || !unshared.startsWith(staged.past))) {
+      this.#setHost(other(host), { unshared: undefined });
+    }
     if (engine?.replication?.session === staged.session) {
       this.setReplication(other(host), { heldPast: staged.past });
     }
@@ -450,6 +473,10 @@ export class Shell {
     if (holds?.epoch !== epoch) {
       throw new Violation(`${NODES[host]} activates epoch ${epoch} and holds ${holds?.epoch ?? "nothing complete"}`);
     }
+    this.setEngine(host, { activating: true });
+    if (isStoreLost(this.world)) {
+      return;
+    }
     if (record?.owner !== NODES[host] || record.term !== term) {
       throw new Violation(
         `${NODES[host]} activates for term ${term}; the record is ${record?.owner}'s at ${record?.term}`,
@@ -460,15 +487,19 @@ export class Shell {
         `${NODES[host]} takes over at "${holds.past}" after "${released}" was seen: output is taken back`,
       );
     }
-    this.setEngine(host, { activating: true });
   }
 }
 
 /** What has to be true at rest, between any two steps. */
 export function checkWorld(world: World): void {
   for (const host of HOSTS) {
-    checkGate(world, host);
     checkClaim(world, host);
+  }
+  if (isStoreLost(world)) {
+    return;
+  }
+  for (const host of HOSTS) {
+    checkGate(world, host);
   }
   if (HOSTS.every((host) => isSeen(world, host))) {
     throw new Violation("two guests are seen");

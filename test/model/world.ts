@@ -7,6 +7,7 @@
  * letter of its own. What has been seen outside is such a string too. "Nothing seen outside may be taken back" then reads: what
  * was seen is a prefix of the past of whatever runs later.
  */
+import { type Generation } from "../../src/replication/core/generation.ts";
 import { type AvailabilityMode, type Message } from "../../src/replication/core/messages.ts";
 import {
   type QuorumDecision,
@@ -77,6 +78,9 @@ export type Host = {
   readonly guest: Guest | null;
   /** The guest switched itself off: nothing is started any more. */
   readonly resting: boolean;
+  readonly generation?: Generation | undefined;
+  /** A past that was seen outside and is on these disks only. */
+  readonly unshared?: string | undefined;
   /** What fingerprint.ts writes for it, once written. */
   text: string;
 };
@@ -133,6 +137,8 @@ export type World = {
   /** What the assignments say now. */
   mode: AvailabilityMode;
   record: QuorumRecord | null;
+  /** Set where the quorum's store may be replaced once: by an empty one (null), or by a backup. */
+  storeLoss?: { readonly replacement: QuorumRecord | null; readonly hasHappened: boolean };
   hosts: [Host, Host];
   links: readonly Link[];
   calls: readonly Call[];

@@ -7,6 +7,7 @@
  *   had not written yet. One fault alone never costs a protected guest its memory.
  * - The standby equals the primary at every epoch it holds, and at the takeover.
  * - Terms and epochs never go back; no term is activated twice; each term has one owner.
+ * - A conflict of generations is reported only after the quorum's store was lost, and then the newer replica is not overwritten.
  */
 import { type SyncBasis } from "../../src/replication/core/messages.ts";
 import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
@@ -57,6 +58,9 @@ const CAPTURES_KEPT = 1_000;
 
 export class Checks {
   readonly counts: Counts = { ...zeroCounts };
+  /** After a loss of the store this replica may run on its old disks, until it is overwritten. Its history is not checked. */
+  staleNode: NodeName | undefined;
+  #wasStoreLost = false;
   readonly #world: World;
   /** The newest entry that anybody outside has seen. */
   #seen: History | undefined;
@@ -103,8 +107,26 @@ export class Checks {
     return this.#forgiven.has(entry);
   }
 
+  noteStoreLoss(staleNode: NodeName): void {
+    this.staleNode = staleNode;
+    this.#wasStoreLost = true;
+  }
+
+  #checkGeneration({ node, state, recordConflict }: Side, event: SideEvent): void {
+    const refusal = event.tag === "received" && event.message.tag === "refuse" ? event.message.code : undefined;
+    const conflict = refusal === "Diverged" || refusal === "PrimaryOutdated" ? refusal : recordConflict;
+    if (conflict !== undefined && !this.#wasStoreLost) {
+      this.fail(`${node} finds the conflict ${conflict}, although the quorum has lost nothing`);
+    }
+    if (state.tag === "receiving" && this.staleNode !== undefined) {
+      this.expect(node === this.staleNode, `the newer replica on ${node} is overwritten`);
+      this.staleNode = undefined;
+    }
+  }
+
   noteStep(node: NodeName, before: Side, after: Side, event: SideEvent): void {
     const who = `${node} (${event.tag})`;
+    this.#checkGeneration(after, event);
     this.expect(after.epoch >= before.epoch, `the epoch went back from ${before.epoch} to ${after.epoch} at ${who}`);
     if (before.record !== null) {
       const newer = after.record;
@@ -118,9 +140,16 @@ export class Checks {
   }
 
   noteRecord(record: QuorumRecord): void {
+    if (this.#wasStoreLost && record.override === undefined) {
+      return;
+    }
     const before = this.#record;
+    const isForced = record.override?.term !== before?.override?.term;
     this.expect(before === undefined || record.term >= before.term, "the term of the record went back");
-    this.expect(before === undefined || record.version === before.version + 1, "the record skipped a version");
+    this.expect(
+      before === undefined || isForced || record.version === before.version + 1,
+      "the record skipped a version",
+    );
     const owner = this.#owners.get(record.term) ?? record.owner;
     this.expect(owner === record.owner, `term ${record.term} has two owners`);
     this.#owners.set(record.term, record.owner);
@@ -131,6 +160,9 @@ export class Checks {
   afterEvent(): void {
     if (this.#broken !== undefined) {
       throw this.#broken as Error;
+    }
+    if (this.staleNode !== undefined) {
+      return;
     }
     const { a, b } = this.#world.hosts;
     this.#checkGate(a);
@@ -179,6 +211,9 @@ export class Checks {
 
   /** A guest begins to run that did not before. */
   noteStart(host: SimHost, guest: SimGuest, how: "boot" | "takeover" | "bootOfStandby"): void {
+    if (host.node === this.staleNode) {
+      return;
+    }
     const record = this.#record;
     this.expect(
       record?.owner === host.node,

@@ -79,7 +79,16 @@ export class SimEngine {
       ends: new SimSessionEnds({ world, host, process }, this.#attached, this.#links),
     });
     const seats = world.quorum.openSeats(host, process);
-    this.#quorum = new QuorumRequests({ ...common, guest: GUEST, peerNode: peerOf(host.node), seats });
+    this.#quorum = new QuorumRequests({
+      ...common,
+      guest: GUEST,
+      peerNode: peerOf(host.node),
+      seats,
+      storeGeneration: (generation) => {
+        host.generation = generation;
+        return Promise.resolve();
+      },
+    });
     this.#takeover = this.#planTakeover(common.log);
     this.#timers = this.#planTimers();
     this.#machine = this.#planMachine();
@@ -145,6 +154,7 @@ export class SimEngine {
       disks: { obstacle: undefined, restMs: 0, heal: ignore, takeAsTheyAre: ignore, noteStandbyDisks: ignore },
       watch: { stopForDisks: () => Promise.resolve() },
       received: () => this.#sessions.lastReception,
+      flushGeneration: () => Promise.resolve(),
       onActivated: () => {
         this.#sessions.endReception();
       },
@@ -194,6 +204,9 @@ export class SimEngine {
 
   #whenDecided({ before, side, event }: Taken): void {
     const { node } = this.#host;
+    if (side.generation !== before.generation) {
+      this.#host.generation = side.generation;
+    }
     if (before.state.tag !== side.state.tag) {
       this.#world.log(() => `${node}: ${before.state.tag} -> ${side.state.tag} (${describe(event)})`);
     }
@@ -252,10 +265,12 @@ export class SimEngine {
 
   start(): void {
     this.#process.time.after(5 + this.#world.random.below(60), () => {
+      this.#tick();
+      const { generation } = this.#host;
       const { guest } = this.#attached;
       if (guest?.isAlive !== true) {
         this.#attached.guest = undefined;
-        this.post({ tag: "started", found: "none", shape: null });
+        this.post({ tag: "started", found: "none", shape: null, generation });
         return;
       }
       if (guest.mode === "leased") {
@@ -265,8 +280,20 @@ export class SimEngine {
       if (guest.mode === "open" && found === "running") {
         this.#world.log(() => `${this.#host.node}: found its guest with open output`);
       }
-      this.post({ tag: "started", found, shape: SHAPE });
+      this.post({ tag: "started", found, shape: SHAPE, generation });
     });
+  }
+
+  #tick(): void {
+    this.#process.time.after(1_000, () => {
+      this.#quorum.tick();
+      this.#tick();
+    });
+  }
+
+  /** A person makes this side the owner. */
+  force(): void {
+    void this.#takeover.force({ who: "admin", why: "the quorum was lost", at: "now", term: 0 });
   }
 
   /** Runs `work` unless this process is dead; not before it thaws. */

@@ -2,6 +2,7 @@
  * A host: power, its disk, the agent with its rules for restarting engines, the QEMU of the guest, the ways to quorum and clients.
  */
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
+import { type Generation } from "../../src/replication/core/generation.ts";
 import { type Holding } from "../../src/replication/core/messages.ts";
 import { type ExitReason } from "../../src/replication/core/side-state.ts";
 import { type Cell } from "./history.ts";
@@ -18,6 +19,8 @@ export class SimHost {
   /** How long a second of this host's clock takes. */
   readonly clockRate: number;
   readonly trace: string[] | undefined;
+  /** Stored with the disk. */
+  generation: Generation | undefined;
   isOn = true;
   isAgentUp = false;
   /** Extra time for a write. */

@@ -11,6 +11,7 @@ import { isMainThread, parentPort, Worker, workerData } from "node:worker_thread
 import { parseArgs } from "node:util";
 import { type Counts, zeroCounts } from "./checks.ts";
 import { PointWorld } from "./point-world.ts";
+import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
 import { simulateSwitch, type SwitchLife } from "./switch-life.ts";
 import { type Outcome, World, type WorldOptions } from "./world.ts";
 
@@ -26,10 +27,17 @@ type Batch = {
 };
 type Range = { readonly from: number; readonly count: number };
 
+/** Each kind of loss of the quorum's store comes once in this many seeds. */
+const QUORUM_LOSS_PERIOD = 200;
+
 /** Two of three seeds are of FaultTolerant alone; of the others half are of HighAvailability, half of both in turn. */
 function worldOf(seed: number, options: WorldOptions = {}): World {
   const isHighlyAvailable = seed % 3 === 0;
   const mode = isHighlyAvailable ? "HighAvailability" : "FaultTolerant";
+  const loss = quorumLosses[seed % QUORUM_LOSS_PERIOD];
+  if (loss !== undefined) {
+    return new World(seed, { ...options, mode, ...planQuorumLoss(loss) });
+  }
   return new World(seed, { ...options, mode, changesMode: isHighlyAvailable && seed % 2 === 0 });
 }
 

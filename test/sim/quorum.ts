@@ -27,6 +27,7 @@ export class SimQuorum {
   slowMs = 0;
   /** Chance that a question reaches the store twice, the second time late. */
   duplicateChance = 0.03;
+  #storesCount = 1;
   readonly #world: World;
 
   constructor(world: World) {
@@ -64,8 +65,18 @@ export class SimQuorum {
         return record === undefined ? { tag: "unreachable", failure } : { tag: "read", record: record ?? undefined };
       },
       move: () => Promise.resolve("there is one quorum only"),
-      force: () => Promise.resolve({ tag: "unreachable", failure }),
+      force: (guest, change) => {
+        const expectedVersion = this.record?.version ?? 0;
+        const requestId = `force:${expectedVersion}`;
+        return Promise.resolve(this.#decide({ guest, by: host.node, requestId, expectedVersion, change }));
+      },
     };
+  }
+
+  /** The service restarts on another store. Repeated requests end with its connections. */
+  replaceStore(record: QuorumRecord | undefined): void {
+    this.record = record;
+    this.#storesCount += 1;
   }
 
   #ask(host: SimHost, request: QuorumRequest, answer: (outcome: QuorumOutcome) => void): void {
@@ -77,8 +88,11 @@ export class SimQuorum {
     }
     this.#deliver(host, request, answer);
     if (this.#world.random.chance(this.duplicateChance)) {
+      const store = this.#storesCount;
       this.#world.clock.after(this.#world.random.below(8_000), () => {
-        this.#deliver(host, request, () => undefined);
+        if (store === this.#storesCount) {
+          this.#deliver(host, request, () => undefined);
+        }
       });
     }
   }

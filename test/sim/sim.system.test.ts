@@ -1,6 +1,7 @@
 /** The simulator itself: that the protocol holds for a few seeds (main.ts runs thousands) and that broken rules do not. */
 import { describe, expect, test } from "@jest/globals";
 import { highAvailabilityMutants, highAvailabilityPlans, mutants, plans } from "./mutants.ts";
+import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
 import { type Outcome, PRODUCTION, World, type WorldOptions } from "./world.ts";
 
 const SMOKE_SEEDS = 100;
@@ -76,6 +77,24 @@ describe("a pair of HighAvailability", () => {
       expect(await findViolation({ mode, plan }, MUTANT_SEEDS_MAX)).toBeUndefined();
     },
     TIMEOUT_MS,
+  );
+});
+
+describe("the quorum's store", () => {
+  test.each(quorumLosses)("is $store ($moment), and no acknowledged write is lost", async (loss) => {
+    for (const mode of ["FaultTolerant", "HighAvailability"] as const) {
+      expect(await findViolation({ mode, ...planQuorumLoss(loss) }, 2)).toBeUndefined();
+    }
+  });
+
+  test.each(["lost", "restored"] as const)(
+    "is %s, and without generations the newer replica is overwritten",
+    async (store) => {
+      const step: typeof PRODUCTION.step = (side, event) =>
+        PRODUCTION.step(side, event.tag === "started" ? { ...event, generation: undefined } : event);
+      const options = { rules: { ...PRODUCTION, step }, ...planQuorumLoss({ store, moment: "bothOff" }) };
+      expect((await findViolation(options, 1))?.violation).toMatch(/newer replica on b is overwritten/);
+    },
   );
 });
 

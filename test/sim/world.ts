@@ -36,6 +36,8 @@ export type WorldOptions = {
   readonly changesMode?: boolean;
   /** What goes wrong, instead of what the seed says. */
   readonly plan?: (world: World) => void;
+  /** Runs the world itself, instead of a plan. The faults are over when it returns. */
+  readonly script?: (world: World) => Promise<void>;
   /** When everything is healed, and how far apart the hosts are, instead of what the seed says. */
   readonly healedMs?: number;
   readonly roundTripMs?: number;
@@ -73,6 +75,7 @@ export class World {
   readonly #changesMode: boolean;
   readonly #ways: Readonly<Record<string, Way>>;
   readonly #plan: ((world: World) => void) | undefined;
+  readonly #script: WorldOptions["script"];
   readonly #log: ((line: string) => void) | undefined;
   readonly #healedMs: number | undefined;
   #ids = 0;
@@ -89,7 +92,8 @@ export class World {
     this.timing = planTiming(this.random.chance(0.7) ? undefined : 200 + this.random.below(2_000));
     this.keepsTraces = keepsTraces;
     this.#log = log;
-    this.#plan = plan;
+    this.#script = options.script;
+    this.#plan = options.script === undefined ? plan : () => undefined;
     this.checks = new Checks(this);
     this.quorum = new SimQuorum(this);
     this.hosts = { a: new SimHost(this, "a"), b: new SimHost(this, "b") };
@@ -126,6 +130,9 @@ export class World {
   }
 
   expose(host: SimHost, packet: Packet): void {
+    if (host.node === this.checks.staleNode) {
+      return;
+    }
     this.checks.noteExposed(host, packet);
     this.client.carry(host.node, packet);
   }
@@ -155,10 +162,10 @@ export class World {
       this.faults.plan(startMs, endMs);
     }
     try {
-      await this.#runUntil(endMs, () => false);
+      await (this.#script?.(this) ?? this.runUntil(endMs, () => false));
       this.faults.end();
       this.log(() => "all faults are healed");
-      recoveredMs = await this.#runToProtection(endMs);
+      recoveredMs = await this.#runToProtection(this.#script === undefined ? endMs : clock.nowMs);
     } catch (error) {
       violation = error instanceof Error ? (error.stack ?? error.message) : String(error);
       this.log(() => `VIOLATION ${error instanceof Error ? error.message : String(error)}`);
@@ -195,7 +202,7 @@ export class World {
   async #runToProtection(healedMs: number): Promise<number | undefined> {
     let protectedMs: number | undefined;
     let repliesBefore = 0;
-    await this.#runUntil(healedMs + LIVENESS_MS, () => {
+    await this.runUntil(healedMs + LIVENESS_MS, () => {
       if (this.#isAtRest()) {
         return true;
       }
@@ -234,7 +241,7 @@ export class World {
     return a.isAtRest || b.isAtRest;
   }
 
-  async #runUntil(untilMs: number, isOver: () => boolean): Promise<void> {
+  async runUntil(untilMs: number, isOver: () => boolean): Promise<void> {
     while (this.clock.nowMs < untilMs && !isOver()) {
       if (!this.clock.step()) {
         this.checks.fail("nothing is left to happen");

@@ -123,7 +123,7 @@ async function startAgent(): Promise<void> {
     },
   });
   runner = new GuestRunner(assignment, {
-    settings: { node, runDirectory, quorum: [], tls },
+    settings: { node, runDirectory, stateDirectory: runDirectory, quorum: [], tls },
     program: programOf("../../../test/fixtures/replication/fake-engine.ts"),
     launcher,
     migration: { migratorPath: "", findSource: () => undefined },

@@ -139,6 +139,8 @@ export type EngineConfig = GuestAssignment & {
   readonly node: string;
   /** A directory for this guest alone, on tmpfs if possible. */
   readonly runDirectory: string;
+  /** A directory of the node that survives a reboot. */
+  readonly stateDirectory: string;
   readonly quorum: readonly Endpoint[];
   readonly tls: TlsFiles;
   /** JSON lines with what the engine saw and did, for the trace checker; empty when nobody asked for one. */

@@ -19,6 +19,7 @@ import {
   orNull,
   parseJsonText,
 } from "../../lib/message-parsers.ts";
+import { type Generation } from "./generation.ts";
 import {
   type CpuLayout,
   type Holding,
@@ -56,6 +57,15 @@ const aLayout = anObject<MachineLayout>({
   cpu: optional(aCpu),
 });
 
+export const aGeneration = anObject<Generation>({
+  term: aNumber,
+  isOwner: aBoolean,
+  recordVersion: aNumber,
+  termStartVersion: aNumber,
+  syncedVersion: aNumber,
+  overrideTerm: aNumber,
+});
+
 const aBasis = aVariant<SyncBasis>({
   delta: { session: aName, epoch: aNumber },
   hashes: {},
@@ -72,10 +82,19 @@ const aRefusalCode = aWord<RefusalCode>({
   DiskTooSmall: true,
   NotStandby: true,
   TakeoverPending: true,
+  Diverged: true,
+  PrimaryOutdated: true,
 });
 
 const aMessage = aVariant<Message>({
-  hello: { version: aNumber, guest: aName, node: aName, term: aNumber, shape: aLayout },
+  hello: {
+    version: aNumber,
+    guest: aName,
+    node: aName,
+    term: aNumber,
+    shape: aLayout,
+    generation: optional(aGeneration),
+  },
   welcome: {
     version: aNumber,
     node: aName,
@@ -87,7 +106,7 @@ const aMessage = aVariant<Message>({
   heartbeat: { sequence: aNumber, echo: aNumber, waitedUs: optional(aNumber) },
   syncBegin: { session: aName, ram: aBasis, disks: aBasis },
   ack: { session: aName, epoch: aNumber },
-  inSync: { session: aName, epoch: aNumber, version: aNumber },
+  inSync: { session: aName, epoch: aNumber, version: aNumber, generation: optional(aGeneration) },
   resume: { session: aName },
   resumed: { session: aName, epoch: aNumber },
   stale: { session: aName, reason: aText },

@@ -19,6 +19,7 @@
  *     | <------           standbyReady {session}  |
  *     | expectGuest, handOver {epoch} / guestDied / guestShutDown -> |
  */
+import { type Generation, type PeerConflict } from "./generation.ts";
 
 /** A frame format or a meaning changed: other numbers do not talk to one another. */
 export const PROTOCOL_VERSION = 4;
@@ -67,7 +68,8 @@ export type RefusalCode =
   | "RamMismatch"
   | "DiskTooSmall"
   | "NotStandby"
-  | "TakeoverPending";
+  | "TakeoverPending"
+  | PeerConflict;
 
 /** Where the copy starts from: `delta` is what changed since the epoch the standby holds. */
 export type SyncBasis =
@@ -85,6 +87,8 @@ export type Message =
       readonly node: NodeName;
       readonly term: number;
       readonly shape: MachineLayout;
+      /** Peers of an older revision send none (revision.ts). */
+      readonly generation?: Generation;
     }
   | {
       readonly tag: "welcome";
@@ -100,7 +104,14 @@ export type Message =
   | { readonly tag: "heartbeat"; readonly sequence: number; readonly echo: number; readonly waitedUs?: number }
   | { readonly tag: "syncBegin"; readonly session: SessionId; readonly ram: SyncBasis; readonly disks: SyncBasis }
   | { readonly tag: "ack"; readonly session: SessionId; readonly epoch: number }
-  | { readonly tag: "inSync"; readonly session: SessionId; readonly epoch: number; readonly version: number }
+  /** `generation` is sent only if the primary has stored it, so that the standby's is never ahead. */
+  | {
+      readonly tag: "inSync";
+      readonly session: SessionId;
+      readonly epoch: number;
+      readonly version: number;
+      readonly generation?: Generation;
+    }
   /** The link that carried the session is lost; it is to go on over the one on which this comes. */
   | { readonly tag: "resume"; readonly session: SessionId }
   /** The standby holds `epoch` of it whole, and has thrown away what it had of later ones. */

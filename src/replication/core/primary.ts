@@ -9,6 +9,8 @@
  *                 |                                                                v                                    v
  *   coldWaiting --+------------------ granted runAlone ------------------- arbitrating --owner is another--> ended(fenced)
  *
+ * From `alone` a primary becomes `diverged` if its peer has writes that it lacks; see generation-conflict.ts.
+ *
  * A side that is to be released gives a standby up as if it were lost, and from `alone` ends: its output is open, and nobody else
  * may take over until an engine of this side declares again.
  *
@@ -28,6 +30,8 @@
  * The change of mind is safe because every request names the version it was made on: of the two, one is refused.
  */
 import { unreachable } from "../../lib/assert.ts";
+import { refuseDuringConflict } from "./generation-conflict.ts";
+import { advanceAsOwner } from "./generation.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import {
   type EpochProgress,
@@ -89,6 +93,8 @@ export function stepPrimary(side: PrimarySide, event: SideEvent): Draft {
       return whileHandingOver(draft, event, state);
     case "coldWaiting":
       return whileColdWaiting(draft, event, state);
+    case "diverged":
+      return whileDiverged(draft, event, state);
     case "booting":
       return whileBooting(draft, event);
     default:
@@ -110,6 +116,9 @@ function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft 
     case "linkUp":
       return greet(draft, event.link);
     case "received":
+      if (event.message.tag === "hello" && draft.side.recordConflict !== undefined) {
+        return refuseDuringConflict(draft, event.link, event.message);
+      }
       return event.message.tag === "refuse" ? whenRefused(draft, event.link, event.message) : undefined;
     case "recordRead":
       return draft.side.record?.owner === draft.side.node ? undefined : fence(draft);
@@ -137,7 +146,9 @@ function greet(draft: Draft, link: string): Draft {
   if (shape === null || record === null) {
     return draft.add({ tag: "closeLink", link });
   }
-  return draft.send(link, { tag: "hello", version: PROTOCOL_VERSION, guest, node, term: record.term, shape });
+  const hello = { tag: "hello", version: PROTOCOL_VERSION, guest, node, term: record.term, shape } as const;
+  const generation = record.owner === node ? advanceAsOwner(draft.side.generation, record) : draft.side.generation;
+  return draft.send(link, generation === undefined ? hello : { ...hello, generation });
 }
 
 function whenRefused(draft: Draft, link: string, message: Extract<Message, { tag: "refuse" }>): Draft {
@@ -145,7 +156,20 @@ function whenRefused(draft: Draft, link: string, message: Extract<Message, { tag
   if (message.code === "StaleTerm") {
     draft.add({ tag: "readRecord" });
   }
+  if (message.code === "Diverged" && draft.side.state.tag === "alone") {
+    draft.becomePrimary({ tag: "diverged", overrideTerm: draft.side.generation?.overrideTerm ?? 0 });
+    draft.add({ tag: "holdOutput" }, { tag: "pauseGuest" });
+  }
   return draft.add({ tag: "closeLink", link });
+}
+
+/** Only this side can declare the peer in sync, so it still has the quorum's permission to run alone. */
+function whileDiverged(draft: Draft, event: SideEvent, state: In<"diverged">): Draft {
+  const isForced = (draft.side.record?.override?.term ?? 0) > state.overrideTerm && ownsStill(draft);
+  if (isForced || (event.tag === "received" && event.message.tag === "welcome")) {
+    return enterAlone(draft, null).add({ tag: "resumeGuest" });
+  }
+  return event.tag === "stopAsked" ? draft.end("stopped", "asked to stop") : draft;
 }
 
 /** Our term is over: whatever runs here must not run, whatever waits must not leave. */
@@ -173,6 +197,7 @@ function whenReleaseAsked(draft: Draft, state: PrimaryState): Draft {
       return whenLostInSession(draft, state, true);
     case "arbitrating":
     case "handingOver":
+    case "diverged":
     case "coldWaiting":
     case "booting":
       return draft;
@@ -354,9 +379,14 @@ function whenDeclareAnswered(draft: Draft, event: Answer, state: In<"declaring">
       const { session, link, mode, epochs } = state;
       const { version } = event.outcome.record;
       const next = { tag: "protected", session, link, mode, epochs, isResuming: false } as const;
-      draft.forgetAsk().becomePrimary(next).send(link, { tag: "inSync", session, epoch: epochs.acked, version });
+      const generation = {
+        ...advanceAsOwner(draft.side.generation, draft.side.record ?? event.outcome.record),
+        syncedVersion: version,
+      };
+      draft.forgetAsk().set({ generation }).becomePrimary(next);
+      draft.send(link, { tag: "inSync", session, epoch: epochs.acked, version, generation });
       draft.add({ tag: "announceGuest" });
-      return followMode(draft, next);
+      return isDeclared(draft) ? followMode(draft, next) : whenLostInSession(draft, next, true);
     }
     case "refused":
       return ownsStill(draft) ? draft.askFor({ tag: "declareInSync", epoch: state.epochs.acked }) : fence(draft);
@@ -375,6 +405,8 @@ function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">):
       return whenCaptured(draft, event, state);
     case "received":
       return whenTold(draft, event, state, (epochs) => draft.becomePrimary({ ...state, epochs, isResuming: false }));
+    case "recordRead":
+      return isDeclared(draft) ? draft : whenLostInSession(draft, state, true);
     case "modeAsked":
       return followMode(draft, state);
     case "copied":
@@ -389,6 +421,9 @@ function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">):
       return draft;
   }
 }
+
+/** An override marks the standby as stale, also one that is in sync. It cannot take over until a new session declares it again. */
+const isDeclared = ({ side }: Draft): boolean => side.record?.peerState !== "Stale";
 
 /** What was copied before the first epoch is not sent again: it has to be there. */
 function isResumable({ mode, epochs }: In<"protected">): boolean {

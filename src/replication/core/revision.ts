@@ -12,11 +12,12 @@
  *   3  the frame recoveryPoint, and `session` in guestDied
  *   4  the frame guestFreeze
  *   5  `cpu` in the layout of hello, and the messages probeStandby and standbyReady
+ *   6  `generation` in hello and inSync; only a hello with one is refused as Diverged or PrimaryOutdated
  */
 import { type Message } from "./messages.ts";
 import { REVISION_PREFIX } from "../../lib/alpn.ts";
 
-export const PROTOCOL_REVISION = 5;
+export const PROTOCOL_REVISION = 6;
 
 /** The first revision in which a standby can be asked what it holds. */
 export const VERIFICATION_REVISION = 1;
@@ -33,8 +34,24 @@ const CPU_REVISION = 5;
 /** The first revision in which a standby replies to probeStandby. */
 export const STANDBY_PROBE_REVISION = 5;
 
+/** The first revision in which the replicas compare their generations. */
+const GENERATION_REVISION = 6;
+
+export function withoutGeneration(message: Message): Message {
+  if (message.tag === "hello") {
+    const { tag, version, guest, node, term, shape } = message;
+    return { tag, version, guest, node, term, shape };
+  }
+  if (message.tag === "inSync") {
+    const { tag, session, epoch, version } = message;
+    return { tag, session, epoch, version };
+  }
+  return message;
+}
+
 /** The message as a peer of that revision knows it: it refuses fields that it has never heard of. */
-export function fitMessage(message: Message, revision: number): Message {
+export function fitMessage(full: Message, revision: number): Message {
+  const message = revision < GENERATION_REVISION ? withoutGeneration(full) : full;
   if (message.tag === "heartbeat" && revision < ROUND_TRIP_REVISION) {
     const { tag, sequence, echo } = message;
     return { tag, sequence, echo };

@@ -5,6 +5,7 @@
  * The machine has no clock. Time comes in as `timerFired` of a timer it started, so that the exhaustive model may let any
  * armed timer fire at any moment; liveness.ts, which has the clock, turns heartbeats into `linkUp` and `linkDown`.
  */
+import { type Generation, type RecordConflict } from "./generation.ts";
 import {
   type AvailabilityMode,
   type Holding,
@@ -86,6 +87,8 @@ export type PrimaryState =
     })
   /** Owner of the last term, its guest gone, the record InSync: a standby that holds the memory goes first. */
   | { readonly tag: "coldWaiting"; readonly asking: boolean }
+  /** The peer has writes that these disks lack. The VM is paused until an override later than `overrideTerm` selects a replica. */
+  | { readonly tag: "diverged"; readonly overrideTerm: number }
   /** Starting the guest from its own disks. */
   | { readonly tag: "booting" };
 
@@ -132,6 +135,10 @@ export type Side = {
   readonly nonce: string;
   /** The newest record this side has seen. */
   readonly record: QuorumRecord | null;
+  /** Undefined until the VM has run on these disks or was copied to them. The shell stores each change with the disks. */
+  readonly generation?: Generation | undefined;
+  /** Set while the quorum's record is behind `generation`; see generation-conflict.ts. */
+  readonly recordConflict?: RecordConflict | undefined;
   readonly ask: Ask | null;
   /** Links with a connection, in the order they came up. */
   readonly links: readonly string[];
@@ -150,7 +157,13 @@ export type Side = {
 
 export type SideEvent =
   /** First event, once: what the engine found. With "running" the guest is attached and its output is held. */
-  | { readonly tag: "started"; readonly found: FoundGuestState; readonly shape: MachineLayout | null }
+  | {
+      readonly tag: "started";
+      readonly found: FoundGuestState;
+      readonly shape: MachineLayout | null;
+      readonly generation?: Generation | undefined;
+    }
+  /** The shell repeats a read during which the generation changed: the result could look outdated. */
   | { readonly tag: "recordRead"; readonly record: QuorumRecord | null }
   /** The quorum could not be read. */
   | { readonly tag: "recordUnread" }

@@ -15,6 +15,7 @@
  * - Otherwise output leaves only up to an epoch that the standby acknowledged in this session.
  * - A standby asks for the guest only with a complete state, and drops that claim before its first byte is overwritten.
  * - Terms and epochs never go back.
+ * - A replica whose generation is ahead of the record or of the primary is not overwritten without an override (generation.ts).
  *
  * A session of HighAvailability copies disks and no memory. Its epochs are the guest's writes as they come, and what waits for an
  * acknowledgement is the answer to a write, not what the guest sends. What it rests on:
@@ -26,6 +27,8 @@
  * - A standby with the disks alone has a claim like any other, and boots the guest instead of letting it go on.
  */
 import { unreachable } from "../../lib/assert.ts";
+import { refuseDuringConflict, screenRecord } from "./generation-conflict.ts";
+import { advanceAsOwner, advanceToTerm, type Generation } from "./generation.ts";
 import { type QuorumRecord } from "./quorum-record.ts";
 import { enterOwner, stepPrimary } from "./primary.ts";
 import { enterStandby, stepStandby } from "./standby.ts";
@@ -55,6 +58,28 @@ export function step(side: Side, event: SideEvent): Step {
   if (side.state.tag === "ended") {
     return { side, effects: [] };
   }
+  const draft = new Draft(side);
+  const screened = screenRecord(draft, event);
+  const stepped = stepRole(draft.side, screened);
+  const generation = advanceGeneration(stepped.side);
+  return {
+    side: generation === stepped.side.generation ? stepped.side : { ...stepped.side, generation },
+    effects: draft.add(...stepped.effects).finish().effects,
+  };
+}
+
+/** The first generation begins when the VM runs, because the operator may discard the record of a VM that has never run. */
+function advanceGeneration({ generation, record, node, state }: Side): Generation | undefined {
+  if (record?.owner === node && (generation !== undefined || state.tag === "alone" || state.tag === "arbitrating")) {
+    return advanceAsOwner(generation, record);
+  }
+  return state.tag === "activating" && generation !== undefined ? advanceToTerm(generation, state.term) : generation;
+}
+
+function stepRole(side: Side, event: SideEvent): Step {
+  if (side.state.tag === "ended") {
+    return { side, effects: [] };
+  }
   const noted = note(side, event);
   if (!("role" in noted.state)) {
     return whileStarting(new Draft(noted), event).finish();
@@ -78,7 +103,7 @@ function note(side: Side, event: SideEvent): Side {
     case "guestReady":
       return { ...side, shape: event.shape };
     case "started":
-      return { ...side, shape: event.shape };
+      return { ...side, shape: event.shape, generation: event.generation };
     case "recordRead":
       return { ...side, record: newer(side.record, event.record) };
     case "quorumAnswered":
@@ -119,6 +144,8 @@ function whileStarting(draft: Draft, event: SideEvent): Draft {
       return event.record === null ? withoutRecord(draft) : enterRole(draft, event.record);
     case "quorumAnswered":
       return whenCreateAnswered(draft, event);
+    case "received":
+      return event.message.tag === "hello" ? refuseDuringConflict(draft, event.link, event.message) : draft;
     case "guestDied":
       return state.tag === "starting" ? draft.become({ tag: "starting", found: "none" }) : draft;
     case "stopAsked":

@@ -21,6 +21,8 @@
  * of half a copy.
  */
 import { unreachable } from "../../lib/assert.ts";
+import { decideGenerationRefusal } from "./generation-conflict.ts";
+import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { compareLayouts } from "./machine-layout.ts";
 import { type Holding, type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
 import { enterAlone, lookForOwnRecord } from "./primary.ts";
@@ -117,7 +119,12 @@ function whenGreeted(draft: Draft, link: string, hello: Hello, state: StandbySta
     becomeHolding(draft, state);
   }
   draft.disarm("grace", "retry", "look");
-  const { node } = draft.side;
+  const { node, record, generation } = draft.side;
+  // For a primary of an older release, which sends no generation, the record is all that is known.
+  const primary = hello.generation ?? (record?.owner === hello.node ? advanceAsOwner(undefined, record) : undefined);
+  if (primary !== undefined) {
+    draft.set({ generation: advanceAsStandby(generation, primary, false) });
+  }
   const disksKnown = holds !== null;
   return draft.send(link, { tag: "welcome", version: PROTOCOL_VERSION, node, term, holds, disksKnown });
 }
@@ -148,8 +155,12 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
     const terms = `term ${hello.term.toString()} ended, the record is at term ${record.term.toString()}`;
     return { code: "StaleTerm", message: `${terms}: read the record and come back as the standby` };
   }
+  // During a session, a hello on another link can be older than what the session has delivered.
+  const conflict = "link" in state && state.link !== null ? undefined : decideGenerationRefusal(draft.side, hello);
   // A cause that lasts comes first, or the one that passes would replace it in the status each time the standby reads the record.
-  return (shape === null ? undefined : compareLayouts(hello.shape, shape)) ?? decideRefusalForNow(draft, state);
+  return (
+    conflict ?? (shape === null ? undefined : compareLayouts(hello.shape, shape)) ?? decideRefusalForNow(draft, state)
+  );
 }
 
 function decideRefusalForNow({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
@@ -305,6 +316,10 @@ function whenToldWhileHolding(draft: Draft, link: string, message: Message, stat
   switch (message.tag) {
     case "syncBegin":
       return whenSyncBegins(draft, link, message);
+    case "inSync":
+      return message.session === state.session && message.generation !== undefined
+        ? draft.set({ generation: advanceAsStandby(draft.side.generation, message.generation, true) })
+        : draft;
     case "expectGuest":
       return message.session === state.session
         ? draft.becomeStandby({ ...state, expectsGuest: true }).add({ tag: "announceGuest" })

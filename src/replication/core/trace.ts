@@ -9,7 +9,7 @@
  * are not of a side before its first event are refused. Messages inside are checked as they are on the wire.
  */
 import { Failure } from "../../lib/failure.ts";
-import { parseMessageText } from "./message-codec.ts";
+import { aGeneration, parseMessageText } from "./message-codec.ts";
 import { startSide } from "./side.ts";
 import { type Effect, type Side, type SideEvent } from "./side-state.ts";
 
@@ -230,9 +230,26 @@ const eventChecks: { readonly [Tag in SideEvent["tag"]]: Checks } = {
   timerFired: { timer: isOneOf("retry", "look", "grace", "yield", "ackOverdue", "heldTooLong", "coldGrace") },
 };
 
+const isGeneration: Check = (value, path) => {
+  try {
+    aGeneration(value, path);
+  } catch (error) {
+    throw bad(path, "is no generation", error);
+  }
+};
+
+/** `started` has a generation only if the replica had stored one. */
+const isEvent: Check = (value, path) => {
+  const hasGeneration = Object.hasOwn(parseFields(value, path), "generation");
+  isVariantOf(hasGeneration ? { started: { ...eventChecks.started, generation: isGeneration } } : eventChecks)(
+    value,
+    path,
+  );
+};
+
 const isEventLine = isObjectOf({
   atMs: isTime,
-  event: isVariantOf(eventChecks),
+  event: isEvent,
   state: isText,
   epoch: isCount,
   effects: isListOf(isText, EFFECTS_MAX),

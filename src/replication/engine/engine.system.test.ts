@@ -9,6 +9,8 @@ import { record } from "../../../test/fixtures/replication/protocol-side.ts";
 import { QuorumSeats, type SeatConnection } from "../quorum/client/quorum-seats.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { type FoundGuest } from "../core/assignment.ts";
+import { type QuorumRecord } from "../core/quorum-record.ts";
+import { GenerationStore } from "./disks/generation-store.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { Engine } from "./engine.ts";
 import { AttachedGuest } from "./guest/attached-guest.ts";
@@ -21,11 +23,14 @@ let quorum: { reachable: boolean };
 let steps: string[];
 
 function playQuorum(): void {
-  const alone = { ...record, peerState: "Stale" } as const;
+  let alone: QuorumRecord = { ...record, peerState: "Stale" };
   const preferred = {
     reachable: true,
     read: () => Promise.resolve({ tag: "read", record: alone }),
-    ask: () => Promise.resolve({ tag: "granted", record: { ...alone, version: alone.version + 1 } }),
+    ask: () => {
+      alone = { ...alone, version: alone.version + 1 };
+      return Promise.resolve({ tag: "granted", record: alone });
+    },
     close: () => undefined,
   };
   quorum = preferred;
@@ -40,6 +45,7 @@ beforeEach(async () => {
   jest.useFakeTimers();
   steps = [];
   playQuorum();
+  jest.spyOn(GenerationStore.prototype, "store").mockResolvedValue();
   jest.spyOn(Links.prototype, "open").mockReturnValue();
   jest.spyOn(Links.prototype, "close").mockImplementation(() => void steps.push("links end"));
   jest.spyOn(AttachedGuest.prototype, "attach").mockResolvedValue("running");
@@ -49,7 +55,15 @@ beforeEach(async () => {
   });
   const assignment = buildAssignment({ mode: "HighAvailability", peerNode: "b", firstPrimary: "a" });
   engine = new Engine({
-    config: { ...assignment, node: "a", quorum: [], tls, runDirectory: directory, traceFile: "" },
+    config: {
+      ...assignment,
+      node: "a",
+      quorum: [],
+      tls,
+      runDirectory: directory,
+      stateDirectory: directory,
+      traceFile: "",
+    },
     found: {} as FoundGuest,
     credentials,
     nonce: "n",

@@ -17,6 +17,7 @@ import {
   type OutputMode,
 } from "../core/assignment.ts";
 import { type Holding, type Message } from "../core/messages.ts";
+import { withoutGeneration } from "../core/revision.ts";
 import { isPrimary } from "../core/side.ts";
 import {
   type ExitReason,
@@ -33,6 +34,7 @@ import { QuorumSeats } from "../quorum/client/quorum-seats.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 import { monotonicMs, processTime } from "../../platform/telemetry/clock.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
+import { GenerationStore } from "./disks/generation-store.ts";
 import { DiskHealth } from "./guest/disk-health.ts";
 import { EngineRecovery } from "./engine-recovery.ts";
 import { FailPoints } from "./fail-point.ts";
@@ -108,6 +110,7 @@ export class Engine {
   readonly #problems: Problems;
   readonly #teller: FaultReporter;
   readonly #disks: DiskHealth;
+  readonly #generations: GenerationStore;
   readonly #attached: AttachedGuest;
   readonly #watch: GuestWatch;
   readonly #stall: PrimaryStall;
@@ -146,6 +149,7 @@ export class Engine {
     this.#problems = new Problems(log);
     this.#teller = new FaultReporter(options.sendToAgent);
     this.#disks = this.#planDisks();
+    this.#generations = new GenerationStore(config, log);
     this.#attached = this.#planAttached();
     this.#watch = this.#planWatch();
     this.#stall = this.#planStall();
@@ -164,7 +168,14 @@ export class Engine {
     this.#verification = this.#planVerification();
     this.#seats = QuorumSeats.open(config, credentials, nonce);
     const { guest, peerNode } = config;
-    this.#quorum = new QuorumRequests({ ...common, guest, peerNode, seats: this.#seats });
+    this.#quorum = new QuorumRequests({
+      ...common,
+      guest,
+      peerNode,
+      seats: this.#seats,
+      side: this.#readSide,
+      storeGeneration: (generation) => this.#generations.store(generation),
+    });
     this.#otherSite = this.#planOtherSite();
     this.#takeover = this.#planTakeover();
     this.#timers = this.#planTimers();
@@ -196,6 +207,10 @@ export class Engine {
 
   get #guest(): Guest | undefined {
     return this.#attached.guest;
+  }
+
+  get #canQuorumDecide(): boolean {
+    return this.#seats.reachable && this.#side.recordConflict === undefined;
   }
 
   get #timing(): Timing {
@@ -448,6 +463,7 @@ export class Engine {
       isOver: this.#isOver,
       leaveToNext: this.#leaveToNext,
       received: () => this.#sessions.lastReception,
+      flushGeneration: () => this.#generations.flush(),
       onActivated: () => {
         this.#sessions.endReception();
       },
@@ -476,6 +492,11 @@ export class Engine {
       perform: (effect) => {
         this.#failPoints.pass(effect.tag, this.#killGuestNow);
         perform(performers, effect);
+      },
+      onDecided: ({ before, side }) => {
+        if (side.generation !== before.generation) {
+          void this.#generations.store(side.generation);
+        }
       },
       onPerformed: (taken) => {
         this.#whenPerformed(taken);
@@ -540,6 +561,8 @@ export class Engine {
       });
     } else if (message.tag === "hello") {
       this.#links.send(link, { ...message, shape: this.#attached.withCpu(message.shape) });
+    } else if (message.tag === "inSync" && !this.#generations.isDurable) {
+      this.#links.send(link, withoutGeneration(message));
     } else {
       this.#links.send(link, message);
     }
@@ -565,6 +588,8 @@ export class Engine {
           disk.checkStall(monotonicMs());
         });
         this.#standbyHealth.tick();
+        this.#quorum.tick();
+        void this.#generations.flush();
         this.#sessions.observe();
         this.#followWishes();
         this.#verification.look({
@@ -588,6 +613,7 @@ export class Engine {
       }, ANNOUNCE_MS),
     );
     const { found } = this.#options;
+    const [loaded] = await Promise.allSettled([this.#generations.load()]);
     let state: FoundGuestState = "none";
     if (found !== null) {
       try {
@@ -598,7 +624,13 @@ export class Engine {
         }
       }
     }
-    this.#post({ tag: "started", found: state, shape: this.#attached.layout() });
+    // Disks of an unknown generation are neither booted nor overwritten. A VM that runs on them is not interrupted.
+    if (loaded.status === "rejected" && state !== "running") {
+      this.#end("failed", messageOf(loaded.reason));
+      return;
+    }
+    const generation = loaded.status === "fulfilled" ? loaded.value : undefined;
+    this.#post({ tag: "started", found: state, shape: this.#attached.layout(), generation });
   }
 
   /**
@@ -689,7 +721,7 @@ export class Engine {
       return;
     }
     this.#isReleasing = true;
-    if (this.#seats.reachable) {
+    if (this.#canQuorumDecide) {
       this.#post({ tag: "stayAsked" });
     }
   }
@@ -712,7 +744,7 @@ export class Engine {
    * moment, and a healthy guest would stand still if the quorum could not let it run alone.
    */
   #followWishes(): void {
-    if (this.#machine.isOver || !this.#seats.reachable) {
+    if (this.#machine.isOver || !this.#canQuorumDecide) {
       return;
     }
     const { mode } = this.#config;
@@ -758,7 +790,7 @@ export class Engine {
    * Asks for the release only while the quorum is reachable; otherwise the pair would split and rejoin over and over.
    */
   #askRelease(): void {
-    if (this.#isReleasing && this.#seats.reachable) {
+    if (this.#isReleasing && this.#canQuorumDecide) {
       this.#post({ tag: "releaseAsked" });
     }
   }
@@ -783,6 +815,9 @@ export class Engine {
     if (stateName(this.#side) !== "protected") {
       return `this side is ${stateName(this.#side)}; a switchover needs a protected guest: wait until it is in sync`;
     }
+    if (this.#side.recordConflict !== undefined) {
+      return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";
+    }
     const { problem } = this.#seats;
     const { obstacle } = this.#otherSite;
     return problem === undefined ? obstacle : `a switchover needs the quorum, which does not answer: ${problem}`;
@@ -793,6 +828,13 @@ export class Engine {
   #whenPerformed({ before, event }: Taken): void {
     this.#failPoints.pass(event.tag, this.#killGuestNow);
     this.#recovery.followSide(before);
+    const { recordConflict, generation } = this.#side;
+    if (recordConflict !== undefined && before.recordConflict === undefined) {
+      this.#log.error({ recordConflict, generation }, "the quorum's record is behind the disks of this replica");
+    }
+    if (generation?.overrideTerm !== before.generation?.overrideTerm) {
+      this.#problems.delete("generation");
+    }
     const hasChanged = stateName(before) !== stateName(this.#side);
     if (hasChanged) {
       this.#whenStateChanged(before, event);
@@ -1016,6 +1058,8 @@ export class Engine {
       peerRevision: this.#links.peerRevision,
       quorums: this.#seats.figures(),
       quorumProblem: this.#quorumProblem,
+      isInCluster: this.#config.qemu.tag === "pod",
+      generationProblem: this.#generations.problem,
       takeoversCount: this.#takeover.count,
       verification: isPrimary(this.#side) ? this.#verification.report : undefined,
       recovery: this.#recovery.report,

@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
+import { buildSide, holding } from "../../../test/fixtures/replication/protocol-side.ts";
 import { type QuorumRecord } from "../core/quorum-record.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { QuorumRequests, type QuorumRequestsOptions } from "./quorum-requests.ts";
@@ -29,6 +30,8 @@ test.each([
     seats,
     log: silentLog,
     problems,
+    side: () => buildSide("b", holding, [], 8),
+    storeGeneration: () => Promise.resolve(),
     post: ({ tag }) => did.push(tag),
   });
   await talk.force(order, () => did.push("the disks are accepted"));

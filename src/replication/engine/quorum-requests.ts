@@ -1,8 +1,10 @@
 /** Sends this side's requests to its quorums; the protocol machine gets every answer as an event. */
 import { type OverrideOrder } from "../core/assignment.ts";
 import { type QuorumRecord, type QuorumRequest, type QuorumSeat } from "../core/quorum-record.ts";
-import { type Performers, type SideEvent } from "../core/side-state.ts";
-import { type RequestOutcome } from "../quorum/client/quorum-connection.ts";
+import { findRecordConflict, type Generation } from "../core/generation.ts";
+import { type Performers, type Side, type SideEvent } from "../core/side-state.ts";
+import { step } from "../core/side.ts";
+import { type QuorumReading, type RequestOutcome } from "../quorum/client/quorum-connection.ts";
 import { type QuorumSeats } from "../quorum/client/quorum-seats.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
@@ -11,12 +13,18 @@ export type QuorumRequestsOptions = {
   readonly peerNode: string;
   readonly seats: Pick<QuorumSeats, "ask" | "read" | "move" | "force">;
   readonly log: Log;
+  readonly side: () => Side;
+  readonly storeGeneration: (generation: Generation | undefined) => Promise<void>;
   readonly post: (event: SideEvent) => void;
   /** What stands in the way, by component. */
   readonly problems: Map<string, string>;
 };
 
 type SentOverride = { readonly override: Omit<OverrideOrder, "term">; readonly onGranted: () => void };
+
+/** A settled primary sends no requests, so only polling finds a record that was lost, restored or overridden. */
+const POLL_TICKS = 10;
+const POLLED_STATES: ReadonlySet<string> = new Set(["alone", "syncing", "protected"]);
 
 export class QuorumRequests {
   readonly #options: QuorumRequestsOptions;
@@ -25,6 +33,8 @@ export class QuorumRequests {
   #undecidedWhy: string | undefined;
   /** An override whose answer was lost. A later record tells whether it was carried out. */
   #unanswered: SentOverride | undefined;
+  #ticks = 0;
+  #isPolling = false;
 
   constructor(options: QuorumRequestsOptions) {
     this.#options = options;
@@ -50,35 +60,88 @@ export class QuorumRequests {
   async ask(request: QuorumRequest): Promise<void> {
     const outcome = await this.#options.seats.ask(request);
     const isDecided = outcome.tag === "granted" || outcome.tag === "refused";
-    this.#attempts = isDecided ? 0 : this.#attempts;
+    if (isDecided) {
+      this.#resetBackoff();
+    }
     this.#undecidedWhy = isDecided ? undefined : sayUndecided(outcome);
     this.#lookForOverride(isDecided ? outcome.record : undefined);
     const plain = isDecided ? outcome : { tag: outcome.tag };
-    this.#options.post({ tag: "quorumAnswered", requestId: request.requestId, outcome: plain });
+    const event = { tag: "quorumAnswered", requestId: request.requestId, outcome: plain } as const;
+    // The generation must be durable before the VM runs alone. A takeover waits for that while it activates the VM.
+    if (outcome.tag === "granted" && request.change.tag !== "takeOver") {
+      await this.#options.storeGeneration(step(this.#options.side(), event).side.generation);
+    }
+    this.#options.post(event);
+  }
+
+  /** Call this once a second. */
+  tick(): void {
+    const side = this.#options.side();
+    this.#ticks += 1;
+    const isDue = awaitsOverride(side) || (this.#ticks % POLL_TICKS === 0 && POLLED_STATES.has(side.state.tag));
+    if (isDue && !this.#isPolling) {
+      void this.#poll();
+    }
+  }
+
+  async #poll(): Promise<void> {
+    this.#isPolling = true;
+    await this.#read((reading) => {
+      if (reading.tag === "read" && isPollRelevant(this.#options.side(), reading.record ?? null)) {
+        this.#postRecord(reading.record);
+      }
+    });
+    this.#isPolling = false;
+  }
+
+  /** A record counts as outdated only if the read began after the generation was reached. */
+  async #read(use: (reading: QuorumReading) => void): Promise<void> {
+    const { seats, guest, side } = this.#options;
+    const before = side().generation;
+    const reading = await seats.read(guest);
+    const { generation, node } = side();
+    const isBehind =
+      reading.tag === "read" && findRecordConflict(generation, reading.record ?? null, node) !== undefined;
+    if (isBehind && generation !== before) {
+      await this.#read(use);
+    } else {
+      use(reading);
+    }
+  }
+
+  #postRecord(record: QuorumRecord | undefined): void {
+    this.#lookForOverride(record);
+    this.#options.post({ tag: "recordRead", record: record ?? null });
   }
 
   async #readRecord(): Promise<void> {
-    const { seats, guest, post } = this.#options;
-    const reading = await seats.read(guest);
-    if (reading.tag === "read") {
+    await this.#read((reading) => {
+      if (reading.tag === "read") {
+        this.#resetBackoff();
+        this.#postRecord(reading.record);
+      } else {
+        this.#options.post({ tag: "recordUnread" });
+      }
+    });
+  }
+
+  /** A conflict lasts until a person acts, so its retries back off as if the quorum did not answer. */
+  #resetBackoff(): void {
+    if (this.#options.side().recordConflict === undefined) {
       this.#attempts = 0;
-      this.#lookForOverride(reading.record);
-      post({ tag: "recordRead", record: reading.record ?? null });
-    } else {
-      post({ tag: "recordUnread" });
     }
   }
 
   /** Puts the other quorum in force. The record is read in any case, so that the next request is made on its new version. */
   async move(to: QuorumSeat): Promise<void> {
-    const { seats, guest, log, post } = this.#options;
+    const { seats, guest, log } = this.#options;
     const trouble = await seats.move(guest, to);
     log[trouble === undefined ? "info" : "warn"]({ to }, trouble ?? `the ${to} quorum is in force`);
-    const reading = await seats.read(guest);
-    if (reading.tag === "read" && reading.record !== undefined) {
-      this.#lookForOverride(reading.record);
-      post({ tag: "recordRead", record: reading.record });
-    }
+    await this.#read((reading) => {
+      if (reading.tag === "read" && reading.record !== undefined) {
+        this.#postRecord(reading.record);
+      }
+    });
   }
 
   /**
@@ -86,8 +149,9 @@ export class QuorumRequests {
    * goes on from the state that it holds. `onGranted` is called before the machine hears of it, also if only a later
    * record shows that the quorum has recorded it.
    */
-  async force({ term, ...override }: OverrideOrder, onGranted: () => void): Promise<void> {
-    const { seats, guest, peerNode, log, post, problems } = this.#options;
+  async force({ term: reportedTerm, ...override }: OverrideOrder, onGranted: () => void): Promise<void> {
+    const { seats, guest, peerNode, log, post, problems, side } = this.#options;
+    const term = Math.max(reportedTerm, side().generation?.term ?? 0);
     const outcome = await seats.force(guest, { tag: "force", peer: peerNode, term, override });
     if (outcome.tag === "granted") {
       this.#takeOverride({ override, onGranted }, outcome.record);
@@ -123,6 +187,15 @@ export class QuorumRequests {
     this.#options.problems.delete("override");
     this.#options.log.warn({ override, record }, "this side owns the guest now, because a person said so");
   }
+}
+
+const awaitsOverride = ({ recordConflict, state }: Side): boolean =>
+  recordConflict !== undefined || state.tag === "diverged";
+
+/** If a request has been sent meanwhile, its answer brings the record. */
+function isPollRelevant(side: Side, record: QuorumRecord | null): boolean {
+  const isChanged = record?.version !== side.record?.version || record?.term !== side.record?.term;
+  return awaitsOverride(side) || (isChanged && side.ask === null && POLLED_STATES.has(side.state.tag));
 }
 
 function sayUndecided(outcome: Extract<RequestOutcome, { tag: "unreachable" | "unknown" }>): string {

@@ -17,6 +17,7 @@ test.each([
     attached: { ...attached, isWaiting: true, keepInput: done, tellSizes: done },
     disks: {},
     received: () => ({ isBootOnly: false, isTorn }),
+    flushGeneration: done,
     onActivated: () => undefined,
     post: posted.resolve,
     time: processTime,

@@ -42,6 +42,8 @@ export type GuestTakeoverOptions<Received> = {
   readonly watch: Pick<GuestWatch, "stopForDisks">;
   /** What was received and the guest could go on from. */
   readonly received: () => Received | undefined;
+  /** Resolves when the generation of the new term is durable. Output is held until then. */
+  readonly flushGeneration: () => Promise<void>;
   /** Called when the guest runs: nothing more is to be received for it. */
   readonly onActivated: () => void;
   readonly isOver: () => boolean;
@@ -120,7 +122,7 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
       while (!(await this.#completeDisks(received.isBootOnly))) {
         await pause(time, DISKS_RETRY_MS);
       }
-      const phases = await attached.activate(received);
+      const [phases] = await Promise.all([attached.activate(received), this.#options.flushGeneration()]);
       this.#count += 1;
       log.info({ epoch, ...phases, totalMs: time.nowMs() - startedAtMs }, "the guest runs here now");
       this.#options.onActivated();

@@ -19,6 +19,7 @@ export class Problems extends Map<string, string> {
       this.noteRefusal(message.code, message.message);
     } else if (message.tag === "welcome" || message.tag === "syncBegin") {
       this.delete("refusal");
+      this.delete("generation");
     }
   }
 
@@ -31,6 +32,9 @@ export class Problems extends Map<string, string> {
   }
 
   noteRefusal(code: string, message: string): void {
+    if (code === "Diverged" || code === "PrimaryOutdated") {
+      this.set("generation", message);
+    }
     if (this.get("refusal") !== message) {
       this.set("refusal", message);
       this.#log.warn({ code }, message);

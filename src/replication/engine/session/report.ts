@@ -1,5 +1,6 @@
 /** What the engine tells its agent, put together from what it knows: pure. */
 import { type CheckpointContract, type EngineCondition, type EngineReport } from "../../core/assignment.ts";
+import { describeGeneration } from "../../core/generation.ts";
 import { type Side } from "../../core/side-state.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type DiskFault, isOfDisk } from "../disks/disk-faults.ts";
@@ -42,6 +43,10 @@ export type EngineSnapshot = {
   readonly quorums: EngineReport["quorums"];
   /** Why no quorum answers; undefined while one does. */
   readonly quorumProblem: string | undefined;
+  /** Decides which command a message recommends. */
+  readonly isInCluster?: boolean;
+  /** Why the generation cannot be stored. */
+  readonly generationProblem?: string | undefined;
   readonly takeoversCount: number;
   readonly verification?: EngineReport["verification"];
   readonly recovery?: EngineReport["recovery"];
@@ -67,7 +72,7 @@ export function planReport(snapshot: EngineSnapshot): EngineReport {
     role: snapshot.role,
     state: snapshot.state,
     guestState: snapshot.role === "primary" ? snapshot.guestState : undefined,
-    term: side.record?.term ?? 0,
+    term: termOf(side),
     epoch: side.epoch,
     primaryNode: side.record?.owner ?? "",
     syncPercent: inSync ? 100 : snapshot.syncPercent,
@@ -90,13 +95,46 @@ export function planReport(snapshot: EngineSnapshot): EngineReport {
     ...(snapshot.verification === undefined ? {} : { verification: snapshot.verification }),
     ...(snapshot.recovery === undefined ? {} : { recovery: snapshot.recovery }),
     conditions: [
-      planInSync(snapshot, inSync),
-      planQuorum(snapshot),
+      (inSync ? undefined : planPeerConflict(snapshot)) ?? planInSync(snapshot, inSync),
+      planRecordConflict(snapshot) ?? planQuorum(snapshot),
       planLatency(snapshot),
       planDisks(snapshot),
       planLinks(snapshot),
     ],
   };
+}
+
+/** An override has to exceed the terms of both replicas, also those that the quorum has lost. */
+const termOf = ({ record, recordConflict, generation }: Side): number =>
+  (recordConflict === undefined ? record : generation)?.term ?? 0;
+
+function planRecordConflict(snapshot: EngineSnapshot): EngineCondition | undefined {
+  const { recordConflict, generation, node } = snapshot.side;
+  if (recordConflict === undefined || generation === undefined) {
+    return undefined;
+  }
+  const found = recordConflict === "Missing" ? "has no record for" : "has a record that is older than";
+  const message =
+    `the quorum ${found} the disks on ${node} (${describeGeneration(generation)}), so the VM cannot start or fail over; ` +
+    describeOverride(snapshot);
+  return { type: "QuorumReachable", status: "False", reason: "RecordLost", message };
+}
+
+function planPeerConflict(snapshot: EngineSnapshot): EngineCondition | undefined {
+  const conflict = snapshot.problems.get("generation");
+  if (conflict === undefined) {
+    return undefined;
+  }
+  const effect = snapshot.state === "diverged" ? "the VM is paused" : "nothing is copied";
+  const message = `${conflict}, so ${effect}; ${describeOverride(snapshot)}`;
+  return { type: "InSync", status: "False", reason: "GenerationConflict", message };
+}
+
+function describeOverride({ isInCluster = false, side }: EngineSnapshot): string {
+  const command = isInCluster
+    ? "kubectl twinrun failover NAME --force-owner NODE --reason TEXT --i-know-the-other-side-is-down"
+    : `POST /guests/${side.guest}/force-owner?reason=TEXT to the agent of its host`;
+  return `select the newer replica, which overwrites the other one: ${command}`;
 }
 
 /** A standby whose primary has gone on alone is not in sync: it keeps its state, but may not take over from it. */
@@ -226,7 +264,7 @@ function sayLateness({ isThrottled, linkShare, isLimitedToShare }: EngineSnapsho
 }
 
 /** Covers the standby's disks too, because people read the primary's report. */
-function planDisks({ problems, diskFaults, slowDisks }: EngineSnapshot): EngineCondition {
+function planDisks({ problems, diskFaults, slowDisks, generationProblem }: EngineSnapshot): EngineCondition {
   const mirrors = [...problems].filter(([component]) => component.startsWith("mirror"));
   const peer = problems.get("standby") ?? "";
   const failed = [
@@ -234,6 +272,9 @@ function planDisks({ problems, diskFaults, slowDisks }: EngineSnapshot): EngineC
     ...mirrors.map(([component, why]) => ({ message: `${component}: ${why}`, isFull: false })),
     ...(isOfDisk(peer) ? [{ message: `the standby's ${peer}`, isFull: peer.includes("ENOSPC") }] : []),
   ];
+  if (failed.length + slowDisks.length === 0 && generationProblem !== undefined) {
+    return { type: "DisksHealthy", status: "False", reason: "GenerationNotStored", message: generationProblem };
+  }
   if (failed.length === 0) {
     return slowDisks.length === 0
       ? { type: "DisksHealthy", status: "True", reason: "Healthy", message: "no disk has failed" }

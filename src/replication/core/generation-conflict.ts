@@ -1,0 +1,80 @@
+/**
+ * What a replica does while the quorum's record is behind its generation (generation.ts).
+ *
+ * It treats the quorum as unreachable: a VM that runs continues, and nothing boots or fails over. The peer may not know that it is
+ * stale, and boot its old disks. So a replica that has no session listens for the peer, and its refusal pauses that VM.
+ */
+import { describeGeneration, findPeerConflict, findRecordConflict } from "./generation.ts";
+import { type Message, type RefusalCode } from "./messages.ts";
+import { type QuorumRecord } from "./quorum-record.ts";
+import { type Side, type SideEvent } from "./side-state.ts";
+import { type Draft } from "./step.ts";
+
+type Hello = Extract<Message, { readonly tag: "hello" }>;
+
+/** Returns the event as the state machine is to see it: without a record that is behind this replica. */
+export function screenRecord(draft: Draft, event: SideEvent): SideEvent {
+  if (event.tag === "recordRead") {
+    return acceptRecord(draft, event.record) ? event : { tag: "recordUnread" };
+  }
+  // The answer to an abandoned request may be older than the generation, although the quorum has lost nothing.
+  if (event.tag !== "quorumAnswered" || event.requestId !== draft.side.ask?.request.requestId) {
+    return event;
+  }
+  const { outcome } = event;
+  const isRejected = outcome.tag === "refused" && !acceptRecord(draft, outcome.record ?? null);
+  return isRejected ? { ...event, outcome: { tag: "unknown" } } : event;
+}
+
+function acceptRecord(draft: Draft, record: QuorumRecord | null): boolean {
+  const { generation, node, recordConflict: before } = draft.side;
+  const recordConflict = findRecordConflict(generation, record, node);
+  if (recordConflict !== undefined) {
+    listenForStalePeer(draft.set({ recordConflict }), record);
+  } else if (before !== undefined) {
+    endConflict(draft.set({ recordConflict }), record);
+  }
+  return recordConflict === undefined;
+}
+
+function listenForStalePeer(draft: Draft, record: QuorumRecord | null): void {
+  const { state, peer } = draft.side;
+  if (state.tag === "starting" || (state.tag === "alone" && record?.owner === peer)) {
+    draft.add({ tag: "openLinks", as: "listen" });
+  }
+}
+
+function endConflict(draft: Draft, record: QuorumRecord | null): void {
+  const { tag } = draft.side.state;
+  if (tag === "starting") {
+    // Every role begins without links, and this engine has been listening.
+    draft.set({ record }).end("restart", "the quorum's record is valid again");
+  } else if (tag === "alone" || tag === "syncing") {
+    draft.add({ tag: "openLinks", as: "dial" });
+  }
+}
+
+/** The refusal of a primary that is behind this replica. A primary of an older release sends no generation. */
+export function decideGenerationRefusal(
+  { generation: own, node, guest }: Side,
+  { generation: primary, node: peer, guest: peersGuest }: Hello,
+): { readonly code: RefusalCode; readonly message: string } | undefined {
+  if (own === undefined || primary === undefined || guest !== peersGuest) {
+    return undefined;
+  }
+  const code = findPeerConflict(own, primary);
+  const message = `${node} (${describeGeneration(own)}) has data that ${peer} (${describeGeneration(primary)}) may lack`;
+  return code && { code, message };
+}
+
+/** Answers the peer's hello on a replica that listens only because of a conflict. */
+export function refuseDuringConflict(draft: Draft, link: string, hello: Hello): Draft {
+  const { node, generation } = draft.side;
+  const { code, message } = decideGenerationRefusal(draft.side, hello) ?? {
+    code: "NotStandby",
+    message: `${node} is waiting for a valid quorum record: see its status`,
+  };
+  return draft
+    .send(link, { tag: "refuse", code, message, term: generation?.term ?? 0 })
+    .add({ tag: "closeLink", link });
+}

@@ -1,0 +1,101 @@
+/**
+ * A replica's generation: how far the VM's history had come when its disks were last written. It is stored with the disks, so it
+ * survives a quorum store that is lost or restored from a backup.
+ *
+ * Every rule here detects something that cannot happen while the quorum retains its records. A generation that is missing or out of
+ * date, as after a rollback to a release without generations, therefore causes no conflict with the record.
+ *
+ * An override that a replica has not seen yet is a person's consent to overwrite it.
+ */
+import { type QuorumRecord } from "./quorum-record.ts";
+
+export type Generation = {
+  readonly term: number;
+  /** Whether this replica owned the VM in that term. If so, it may have writes that no other replica has. */
+  readonly isOwner: boolean;
+  /** The latest version of the record that the owner was known to have seen. */
+  readonly recordVersion: number;
+  /** The first version that the owner saw in this term; 0 while unknown. */
+  readonly termStartVersion: number;
+  /** The version that last declared both replicas in sync in this term; 0 if none did. */
+  readonly syncedVersion: number;
+  /** The term of the latest override; 0 if there was none. */
+  readonly overrideTerm: number;
+};
+
+/** The quorum has no record of a VM that has run, or one that is behind the replica. */
+export type RecordConflict = "Missing" | "Outdated";
+
+/**
+ * `Diverged`: the replica ran the VM, and the primary did not take over from that state.
+ * `PrimaryOutdated`: the replica holds a copy that is newer than the primary's disks.
+ */
+export type PeerConflict = "Diverged" | "PrimaryOutdated";
+
+const overrideTermOf = (record: QuorumRecord): number => record.override?.term ?? 0;
+
+export function findRecordConflict(
+  own: Generation | undefined,
+  record: QuorumRecord | null,
+  node: string,
+): RecordConflict | undefined {
+  if (own === undefined) {
+    return undefined;
+  }
+  if (record === null) {
+    return "Missing";
+  }
+  const continues =
+    record.term === own.term
+      ? record.version >= own.recordVersion && (record.owner === node) === own.isOwner
+      : record.term > own.term && record.version > own.recordVersion;
+  return continues || overrideTermOf(record) > own.overrideTerm ? undefined : "Outdated";
+}
+
+/** Why the primary must not overwrite this replica. A restored record can catch up with a replica, so checking it is not enough. */
+export function findPeerConflict(own: Generation, primary: Generation): PeerConflict | undefined {
+  if (primary.overrideTerm > own.overrideTerm) {
+    return undefined;
+  }
+  if (primary.term > own.term) {
+    const isFork = primary.termStartVersion !== 0 && primary.termStartVersion <= own.recordVersion;
+    return own.isOwner && isFork ? "Diverged" : undefined;
+  }
+  if (own.isOwner) {
+    return "Diverged";
+  }
+  return primary.term < own.term || primary.syncedVersion < own.syncedVersion ? "PrimaryOutdated" : undefined;
+}
+
+/** The generation of the record's owner. Returns `own` itself if nothing changes. */
+export function advanceAsOwner(own: Generation | undefined, record: QuorumRecord): Generation {
+  const { term, version } = record;
+  if (own?.term === term && own.isOwner && own.termStartVersion !== 0) {
+    return version > own.recordVersion ? { ...own, recordVersion: version, overrideTerm: overrideTermOf(record) } : own;
+  }
+  return {
+    term,
+    isOwner: true,
+    recordVersion: version,
+    termStartVersion: version,
+    syncedVersion: 0,
+    overrideTerm: overrideTermOf(record),
+  };
+}
+
+/** In a switchover the standby runs the VM before it has read the record of the new term. */
+export function advanceToTerm(own: Generation, term: number): Generation {
+  return own.term >= term ? own : { ...own, term, isOwner: true, termStartVersion: 0, syncedVersion: 0 };
+}
+
+/** The generation of a standby that has accepted the primary. A delayed message changes nothing. */
+export function advanceAsStandby(own: Generation | undefined, primary: Generation, isInSync: boolean): Generation {
+  if (own !== undefined && primary.recordVersion < own.recordVersion + (isInSync ? 0 : 1)) {
+    return own;
+  }
+  const syncedBefore = own?.term === primary.term && own.overrideTerm === primary.overrideTerm ? own.syncedVersion : 0;
+  return { ...primary, isOwner: false, syncedVersion: isInSync ? primary.syncedVersion : syncedBefore };
+}
+
+export const describeGeneration = ({ term, isOwner, recordVersion }: Generation): string =>
+  `${isOwner ? "primary" : "standby"} in term ${term}, version ${recordVersion}`;

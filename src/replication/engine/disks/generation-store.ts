@@ -1,0 +1,156 @@
+/**
+ * Stores a replica's generation (replication/core/generation.ts) beside its disk images. Block devices have no room for it, and the
+ * volumes of a pod are out of reach until its QEMU runs, so their generation is in the node's state directory.
+ *
+ * The file is one sector of JSON, overwritten in place. That is atomic, works on a full volume, and does not wait for the file
+ * system's journal during a failover.
+ */
+import { constants } from "node:fs";
+import { mkdir, open, readFile, stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { firstWithin } from "../../../platform/telemetry/sleep.ts";
+import { type EngineConfig } from "../../core/assignment.ts";
+import { type Generation } from "../../core/generation.ts";
+import { aGeneration } from "../../core/message-codec.ts";
+
+type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;
+
+const SECTOR_BYTES = 512;
+/** A failover does not wait longer for storage that stalls: the quorum's record still protects the disks. */
+const FLUSH_TIMEOUT_MS = 1_000;
+
+class GenerationFailure extends Failure<{ readonly code: "GenerationUnreadable"; readonly path: string }> {}
+
+export class GenerationStore {
+  readonly #replica: Replica;
+  readonly #log: Log;
+  #paths: readonly string[] = [];
+  #wanted: string | undefined;
+  #stored: string | undefined;
+  #writing: Promise<void> | undefined;
+  #problem: string | undefined;
+
+  constructor(replica: Replica, log: Log) {
+    this.#replica = replica;
+    this.#log = log;
+  }
+
+  /** Why the last write failed, with the fix. */
+  get problem(): string | undefined {
+    return this.#problem;
+  }
+
+  get isDurable(): boolean {
+    return this.#stored === this.#wanted;
+  }
+
+  get #fallbackDirectory(): string {
+    return join(this.#replica.stateDirectory, "generations");
+  }
+
+  /** Returns the newest copy, or undefined if there is none. Call it before `store`. */
+  async load(): Promise<Generation | undefined> {
+    const { guest, node } = this.#replica;
+    const directories = await listImageDirectories(this.#replica);
+    this.#paths = (directories.length > 0 ? directories : [this.#fallbackDirectory]).map((directory) =>
+      join(directory, `${guest}@${node}.generation`),
+    );
+    const copies = (await Promise.all(this.#paths.map(readGeneration))).filter((copy) => copy !== undefined);
+    return copies.sort((one, other) => other.recordVersion - one.recordVersion || other.term - one.term)[0];
+  }
+
+  /** Resolves when the generation is durable, the write has failed, or the timeout has passed. Never rejects. */
+  async store(generation: Generation | undefined): Promise<void> {
+    this.#wanted = generation && `${JSON.stringify({ version: 1, generation }).padEnd(SECTOR_BYTES - 1)}\n`;
+    await this.flush();
+  }
+
+  /** The same for the generation that was passed last; retries a write that has failed. */
+  async flush(): Promise<void> {
+    if (this.#wanted !== undefined && !this.isDurable) {
+      this.#writing ??= this.#writeLatest(this.#wanted);
+      await firstWithin(FLUSH_TIMEOUT_MS, [this.#writing]);
+    }
+  }
+
+  async #writeLatest(text: string): Promise<void> {
+    const results = await Promise.allSettled(this.#paths.map((path) => this.#write(path, text)));
+    const errors = results.flatMap((result) => (result.status === "rejected" ? [messageOf(result.reason)] : []));
+    // One copy is enough: the directory of a CD image may be read-only.
+    const isStored = errors.length < results.length;
+    const problem = `the generation cannot be stored (${errors.join("; ")}): make ${this.#paths.join(" or ")} writable`;
+    if (!isStored && this.#problem === undefined) {
+      this.#log.error({}, problem);
+    }
+    this.#stored = isStored ? text : undefined;
+    this.#problem = isStored ? undefined : problem;
+    if (this.#wanted !== undefined && this.#wanted !== text) {
+      return this.#writeLatest(this.#wanted);
+    }
+    this.#writing = undefined;
+  }
+
+  async #write(path: string, text: string): Promise<void> {
+    const directory = dirname(path);
+    // The directory of an image is never created: it may be on a volume that is not mounted yet.
+    if (
+      directory === this.#fallbackDirectory &&
+      (await mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined
+    ) {
+      await syncDirectory(dirname(directory));
+    }
+    const { O_CREAT, O_DSYNC, O_NOFOLLOW, O_WRONLY } = constants;
+    const file = await open(path, O_WRONLY | O_CREAT | O_DSYNC | O_NOFOLLOW, 0o600);
+    await file.writeFile(text).finally(() => file.close());
+    if (this.#stored === undefined) {
+      await syncDirectory(directory);
+    }
+  }
+}
+
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path, "r");
+  await directory.sync().finally(() => directory.close());
+}
+
+async function listImageDirectories({ disks }: Replica): Promise<readonly string[]> {
+  const directories = new Set<string>();
+  for (const disk of disks) {
+    if ("path" in disk && (await isImageFile(disk.path))) {
+      directories.add(dirname(disk.path));
+    }
+  }
+  return [...directories];
+}
+
+const isImageFile = (path: string): Promise<boolean> =>
+  stat(path).then(
+    (found) => found.isFile(),
+    () => !path.startsWith("/dev/"),
+  );
+
+async function readGeneration(path: string): Promise<Generation | undefined> {
+  try {
+    const text = await readFile(path, "utf8");
+    // A power loss or a full volume can interrupt the very first write.
+    return text.replaceAll("\0", "") === "" ? undefined : parseFile(text);
+  } catch (error) {
+    if (hasErrorCode(error, "ENOENT")) {
+      return undefined;
+    }
+    const fix = "repair the volume, or remove the file if the quorum's record is current";
+    const message = `${path} cannot be read (${messageOf(error)}): ${fix}`;
+    throw new GenerationFailure({ code: "GenerationUnreadable", path }, message, { cause: error });
+  }
+}
+
+function parseFile(text: string): Generation {
+  try {
+    const { version, generation } = JSON.parse(text) as Record<string, unknown>;
+    return aGeneration(version === 1 ? generation : undefined, "generation");
+  } catch (cause) {
+    throw new Error("it is not a generation file of version 1", { cause });
+  }
+}

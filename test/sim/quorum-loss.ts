@@ -1,0 +1,65 @@
+/**
+ * A run in which the quorum's store is lost, or restored from a backup that is older than a failover. The conflict has to be
+ * reported, and nothing may overwrite the newer replica. A person then selects that replica, and no acknowledged write may be missing.
+ */
+import { peerOf } from "./network.ts";
+import { type World, type WorldOptions } from "./world.ts";
+
+/** What the replicas do when the store changes. */
+const quorumLossMoments = ["protected", "newerRunsAlone", "bothOff", "newerReturnsLate"] as const;
+
+export type QuorumLoss = {
+  readonly store: "lost" | "restored";
+  readonly moment: (typeof quorumLossMoments)[number];
+};
+
+export const quorumLosses: readonly QuorumLoss[] = quorumLossMoments.flatMap((moment) => [
+  { store: "lost", moment },
+  { store: "restored", moment },
+]);
+
+const STEP_TIMEOUT_MS = 30_000;
+
+export const planQuorumLoss = (loss: QuorumLoss): WorldOptions => ({ script: (world) => runQuorumLoss(world, loss) });
+
+async function runQuorumLoss(world: World, { store, moment }: QuorumLoss): Promise<void> {
+  const { hosts, quorum, checks, client, clock, random } = world;
+  const pass = (ms: number): Promise<void> => world.runUntil(clock.nowMs + ms, () => false);
+  const until = async (what: string, holds: () => boolean): Promise<void> => {
+    await world.runUntil(clock.nowMs + STEP_TIMEOUT_MS, holds);
+    checks.expect(holds(), `timed out waiting until ${what}`);
+  };
+  await until("the VM is protected", () => world.isProtected());
+  const backup = quorum.record;
+  const stale = backup?.owner === "a" ? hosts.a : hosts.b;
+  const newer = hosts[peerOf(stale.node)];
+  stale.powerOff();
+  await until("the standby has taken over", () => newer.engine?.state === "alone");
+  const { taken } = client;
+  await until("it has acknowledged writes", () => client.taken > taken + 5);
+  if (moment === "protected") {
+    stale.powerOn();
+    await until("the VM is protected again", () => world.isProtected());
+  } else if (moment !== "newerRunsAlone") {
+    newer.powerOff();
+  }
+
+  world.log(() => `FAULT the quorum's store is ${store} (${moment})`);
+  checks.noteStoreLoss(stale.node);
+  quorum.replaceStore(store === "lost" ? undefined : backup);
+  stale.powerOn();
+  await pass(moment === "newerReturnsLate" ? 8_000 : 0);
+  newer.powerOn();
+  await pass(random.below(8_000));
+  if (random.chance(0.3)) {
+    (random.chance(0.5) ? stale : newer).killEngine();
+  }
+  await until("the conflict is reported", () => newer.engine?.side.recordConflict !== undefined);
+  if (store === "restored" && moment !== "protected") {
+    await until("the stale VM is paused", () => stale.engine?.state === "diverged" && stale.guest?.isRunning === false);
+  }
+
+  newer.engine?.force();
+  await until("the override is recorded", () => quorum.record?.override !== undefined);
+  await until("the standby is declared in sync", () => quorum.record?.peerState === "InSync");
+}
