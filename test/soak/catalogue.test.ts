@@ -21,8 +21,12 @@ describe("rounds", () => {
 
   test("all come in a soak of a thousand faults, and in many short ones", () => {
     expect(new Set(drawMany(1, 700))).toEqual(new Set(roundNames));
-    const short = Array.from({ length: 400 }, (_, seed) => drawMany(seed, 15));
+    const short = Array.from({ length: 400 }, (_, seed) => drawMany(seed, 25));
     expect(new Set(short.flat())).toEqual(new Set(roundNames));
+  });
+
+  test("include every loss of the quorum's store in a soak of a hundred faults", () => {
+    expect(new Set(drawMany(1, 50).filter((name) => name.includes("QuorumStore"))).size).toBe(4);
   });
 
   test("are only the chosen ones when some are chosen", () => {

@@ -5,6 +5,7 @@ import { type SoakFault, type FaultName } from "./fault.ts";
 import { failPointFaults } from "./fail-points.ts";
 import { plainFaults } from "./faults.ts";
 import { type FaultPair, standstillPairs, type StandstillPair, nameOfPair, survivedPairs } from "./pairs.ts";
+import { quorumLossFaults, quorumLossRestarts } from "./quorum-loss.ts";
 import { restarts, type Restart } from "./restarts.ts";
 
 export type Round =
@@ -29,13 +30,23 @@ const standstill = standstillPairs.map((pair): Entry => ({
   weight: 1,
   round: { tag: "standstill", name: nameOfPair(pair), pair },
 }));
-const ends = Object.entries(restarts).map(([name, restart]): Entry => ({
+const restarting = ([name, restart]: readonly [string, Restart]): Entry => ({
   weight: restart.weight,
   round: { tag: "restart", name, restart },
-}));
+});
+const ends = Object.entries(restarts).map(restarting);
+const quorumLosses = [
+  ...Object.entries(quorumLossFaults).map(single),
+  ...Object.entries(quorumLossRestarts).map(restarting),
+];
+/** These rounds are slow, so short soaks have none. They have fixed places, so that a soak of 100 faults has all of them. */
+const QUORUM_LOSS_ROUNDS: readonly number[] = [22, 30, 38, 46];
 
 const all = new Map(
-  [...plain, ...failPoints, ...survived, ...standstill, ...ends].map(({ round }) => [round.name, round]),
+  [...plain, ...failPoints, ...survived, ...standstill, ...ends, ...quorumLosses].map(({ round }) => [
+    round.name,
+    round,
+  ]),
 );
 
 export const roundNames: readonly FaultName[] = [...all.keys()];
@@ -75,6 +86,7 @@ const deckOf = (random: Random, entries: readonly Entry[]): Deck<Round> =>
 export class RoundChoice {
   readonly #tables: Deck<Deck<Round>>;
   readonly #failPoints: Deck<Round>;
+  readonly #quorumLosses: Deck<Round>;
   readonly #chosen: Deck<Round> | undefined;
   #roundsCount = 0;
 
@@ -88,6 +100,7 @@ export class RoundChoice {
             names.map((name) => [findRound(name), 1] as const),
           );
     this.#failPoints = deckOf(random, failPoints);
+    this.#quorumLosses = deckOf(random, quorumLosses);
     this.#tables = new Deck(random, [
       [deckOf(random, plain), 36],
       [deckOf(random, survived), 16],
@@ -100,6 +113,9 @@ export class RoundChoice {
     this.#roundsCount += 1;
     if (this.#chosen !== undefined) {
       return this.#chosen.draw();
+    }
+    if (QUORUM_LOSS_ROUNDS.includes(this.#roundsCount % 100)) {
+      return this.#quorumLosses.draw();
     }
     return (this.#roundsCount % 2 === 0 ? this.#failPoints : this.#tables.draw()).draw();
   }

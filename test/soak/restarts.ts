@@ -5,14 +5,14 @@
 import { type Problem } from "../lab/cluster.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { label, type Situation, type Struck } from "./fault.ts";
+import { type FaultName, label, type Situation, type Struck } from "./fault.ts";
 import { plainFaults, type PlainFaultName } from "./faults.ts";
 
 export type Restart = {
   readonly weight: number;
   readonly level: "FaultTolerant" | "HighAvailability";
   /** Of which it consists, in order. */
-  readonly faults: readonly PlainFaultName[];
+  readonly faults: readonly FaultName[];
   readonly says: (primary: PairHost) => string;
   readonly strike: (situation: Situation) => Promise<Struck>;
   /** Before it is healed. */

@@ -11,7 +11,7 @@
  * comes through after the second, it conflicts itself. Only when the time is up with an answer missing is the outcome unknown.
  *
  * A Lease must never be deleted or restored from a backup while its guest is protected: the record is what keeps the guest
- * from running twice.
+ * from running twice. If that happens, the VM waits for an override (replication/core/generation.ts).
  */
 import { createHash } from "node:crypto";
 import { recordLeaseName } from "../../api/guest-names.ts";

@@ -1,0 +1,81 @@
+import { describe, expect, test } from "@jest/globals";
+import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
+import { present } from "../../lib/assert.ts";
+import { advanceAsOwner, findPeerConflict, findRecordConflict, type Generation } from "./generation.ts";
+import { encodeMessageText, parseMessageText } from "./message-codec.ts";
+import { type Message, PROTOCOL_VERSION } from "./messages.ts";
+import { fitMessage } from "./revision.ts";
+import { type Side, type Step } from "./side-state.ts";
+import { step } from "./side.ts";
+
+/** Of node a, in term 2 at version 4. */
+const owner: Generation = { ...advanceAsOwner(undefined, record), termStartVersion: 3, syncedVersion: 4 };
+const standby: Generation = { ...owner, isOwner: false };
+const override = { who: "ann", why: "restored", at: "2026-03-01T10:00:00Z", term: 2 };
+
+test.each([
+  ["the same", {}, undefined],
+  ["advanced by a release without generations", { term: 5, version: 20, owner: "b" }, undefined],
+  ["of an earlier version", { version: 3 }, "Outdated"],
+  ["of an earlier term, and has counted past the replica", { term: 1, version: 9 }, "Outdated"],
+  ["of the same term with another owner", { owner: "b", version: 9 }, "Outdated"],
+  ["taken over from an earlier version", { owner: "b", term: 3 }, "Outdated"],
+  ["overridden", { owner: "b", version: 2e9, override }, undefined],
+])("a record that is %s", (_what, change, conflict) => {
+  expect(findRecordConflict(owner, { ...record, ...change }, "a")).toBe(conflict);
+});
+
+test("an override from before the backup is no consent", () => {
+  const later = { ...owner, term: 3, overrideTerm: 2 };
+  expect(findRecordConflict(later, { ...record, override }, "a")).toBe("Outdated");
+  expect(findPeerConflict(later, { ...owner, overrideTerm: 2 })).toBe("Diverged");
+});
+
+test.each([
+  ["took over", owner, { term: 3, termStartVersion: 5 }, undefined],
+  ["took over on a restored record", owner, { term: 3, termStartVersion: 4, recordVersion: 9 }, "Diverged"],
+  ["ran in the same term", owner, {}, "Diverged"],
+  ["ran alone", standby, { recordVersion: 9 }, undefined],
+  ["has restored or blank disks", standby, { recordVersion: 9, syncedVersion: 0 }, "PrimaryOutdated"],
+  ["was selected by a person", owner, { overrideTerm: 2, syncedVersion: 0 }, undefined],
+])("a primary that %s", (_what, own, change, conflict) => {
+  expect(findPeerConflict(own, { ...owner, ...change })).toBe(conflict);
+});
+
+describe("the state machine", () => {
+  const waiting = buildSide("b", { role: "standby", tag: "waiting", ready: true, holds: null }, ["one"], 0);
+  const shape = present(waiting.shape, "a layout");
+  const hello = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 2, shape } as const;
+  const inSync = { tag: "inSync", session, epoch: 8, version: 4 } as const;
+  const receive = (side: Side, message: Message): Step => step(side, { tag: "received", link: "one", message });
+
+  test("refuses a primary that is behind the last complete copy", () => {
+    const { generation } = receive(buildSide("b", holding, ["one"], 8), { ...inSync, generation: owner }).side;
+    const restored = { ...owner, recordVersion: 9, syncedVersion: 0 };
+    const { side, effects } = receive({ ...waiting, generation }, { ...hello, generation: restored });
+    expect(effects[0]).toMatchObject({ message: { tag: "refuse", code: "PrimaryOutdated" } });
+    expect(side.generation).toEqual(standby);
+  });
+
+  test("accepts a primary of an older release, and accepts it again after its upgrade", () => {
+    const first = receive(waiting, hello);
+    expect(first.side.generation).toMatchObject({ term: 2, isOwner: false });
+    const second = receive(first.side, { ...hello, generation: advanceAsOwner(undefined, record) });
+    expect([...first.effects, ...second.effects]).toMatchObject([
+      { message: { tag: "welcome" } },
+      { message: { tag: "welcome" } },
+    ]);
+  });
+
+  test.each([hello, inSync])("sends $tag to an older release without the generation", (old) => {
+    const message = { ...old, generation: owner };
+    expect(fitMessage(message, 5)).toStrictEqual(old);
+    expect(parseMessageText(encodeMessageText(fitMessage(message, 6)))).toEqual(message);
+  });
+
+  test("has no generation before the VM has run, so that the operator can place it again", () => {
+    const booting = { ...buildSide("a", { role: "primary", tag: "booting" }, [], 0), generation: undefined };
+    expect(step(booting, { tag: "recordRead", record }).side.generation).toBeUndefined();
+    expect(step(booting, { tag: "guestReady", shape, holds: null }).side.generation).toMatchObject({ isOwner: true });
+  });
+});
