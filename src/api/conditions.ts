@@ -142,6 +142,14 @@ export const PROTECTED_VM_REASONS = {
     "VirtualMachineReplaced",
     /** Somebody deleted the GuestPair of a guest that has run. */
     "PairLost",
+    /** The VM comes from a backup, and one of its objects is missing. */
+    "RestoreIncomplete",
+    /** The VM comes from a backup, and a user has to confirm which replica boots. */
+    "RestoreUnconfirmed",
+    /** A GuestPair or volumes of another VM name this ProtectedVM. */
+    "IdentityConflict",
+    /** The deletion waits for consent, because it may destroy the last copy of a disk. */
+    "LastCopy",
     /** The VirtualMachine cannot be protected while it runs; its owner has to allow one restart, or do what the message says. */
     "RestartNeeded",
     /** The guest has something that cannot be copied, such as a passed-through device; the message names it. */

@@ -17,6 +17,9 @@ export const sideMark = (uid: string, node: string): string => sha256(uid + node
 
 export const sideName = (name: string, mark: string): string => `${shorten(name, NAME_LENGTH_MAX - 7)}-${mark}`;
 
+/** The mark in a name that {@link sideName} made. */
+export const readSideMark = (name: string): string | undefined => /-([0-9a-f]{6})$/.exec(name)?.[1];
+
 export const isOfSide = (name: string, mark: string): boolean => name.endsWith(`-${mark}`);
 
 /** A name has to end with a letter or digit. */

@@ -77,7 +77,7 @@ export const FULL_RESYNC_ANNOTATION = "twinrun.dev/full-resync";
 export const VERIFY_ANNOTATION = "twinrun.dev/verify";
 
 /**
- * On a ProtectedVM that has a template and is being deleted, "true": it need not wait until its owner's claims have what the guest
+ * On a ProtectedVM that is being deleted, "true": it need not wait until its owner's claims have what the guest
  * wrote last. That is lost then; and so is what the claims had before, if a copy into them was under way.
  */
 export const DISCARD_DISKS_ANNOTATION = "twinrun.dev/discard-disks";

@@ -8,7 +8,8 @@
  *                                                 before it is upgraded (hook pre-upgrade): fails if a node has no room for a
  *                                                 second agent with these requests
  *   node src/main/preflight.ts cleanup --namespace NAMESPACE --remove KIND/NAME...
- *                                                 after it was removed (hook post-delete): what its processes made there goes
+ *                                                 after it was removed (hook post-delete): what its processes made there goes,
+ *                                                 unless there is a ProtectedVM
  *   node src/main/preflight.ts installation --namespace NAMESPACE [--quorum-service NAME] [--quorum HOST:PORT]... [--patience-ms MS]
  *       --cert FILE --key FILE --ca FILE          `helm test`: operator, agents and the Deployment NAME are ready, every replica
  *                                                 of the quorum answers this certificate and reaches its store
@@ -81,8 +82,8 @@ function readArguments() {
 const openCluster = ({ kubeconfig }: Flags): Cluster =>
   kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(kubeconfig);
 
-async function checkUninstall(flags: Flags): Promise<Finding[]> {
-  const cluster = openCluster(flags);
+/** The names of the first few ProtectedVMs; undefined if there is none. */
+async function nameProtectedVms(cluster: Cluster): Promise<string | undefined> {
   const kind = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
   const items = await cluster.list<KubeObject>(kind).then(
     (list) => list.items,
@@ -93,18 +94,23 @@ async function checkUninstall(flags: Flags): Promise<Finding[]> {
       throw error;
     },
   );
-  if (items.length === 0) {
+  const names = items.map(({ metadata: { namespace = "", name } }) => `${namespace}/${name}`);
+  return names.length === 0 ? undefined : names.slice(0, 5).join(", ") + (names.length > 5 ? ", ..." : "");
+}
+
+async function checkUninstall(flags: Flags): Promise<Finding[]> {
+  const names = await nameProtectedVms(openCluster(flags));
+  if (names === undefined) {
     return [{ isGood: true, says: "there is no ProtectedVM" }];
   }
-  const names = items.map(({ metadata: { namespace = "", name } }) => `${namespace}/${name}`);
   const keepBy = flags["keep-by"];
   const remedy =
     "delete them first (kubectl delete protectedvms --all --namespace ...): adopted VirtualMachines run on, guests from a " +
-    `template end${keepBy === undefined ? "" : `; to keep the chart instead: ${keepBy}`}`;
+    `template end and lose their disks${keepBy === undefined ? "" : `; to keep the chart instead: ${keepBy}`}`;
   return [
     {
       isGood: false,
-      says: `ProtectedVMs are still there: ${names.slice(0, 5).join(", ")}${names.length > 5 ? ", ..." : ""}; ${remedy}`,
+      says: `ProtectedVMs are still there: ${names}; ${remedy}`,
     },
   ];
 }
@@ -159,6 +165,11 @@ async function cleanUp(flags: Flags): Promise<Finding[]> {
     }
     return { kind, namespace, name };
   });
+  const names = await nameProtectedVms(cluster);
+  if (names !== undefined) {
+    const says = `nothing was removed, because ProtectedVMs need the certificates and the quorum's records: ${names}; install the chart again`;
+    return [{ isGood: false, says }];
+  }
   for (const ref of refs) {
     await cluster.remove(ref);
   }

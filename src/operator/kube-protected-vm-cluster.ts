@@ -7,7 +7,7 @@ import { GUEST_LABEL } from "../api/vmi-contract.ts";
 import { type ObjectName, type Vmi } from "../cluster/core/objects/cluster-objects.ts";
 import { listIsolatedNodes } from "../cluster/core/faults/component-faults.ts";
 import { isFree, listUsedPorts } from "../cluster/core/objects/engine-ports.ts";
-import { guestNameOf, recordLeaseName } from "../api/guest-names.ts";
+import { recordLeaseName } from "../api/guest-names.ts";
 import {
   type Action,
   type DeletableKind,
@@ -21,7 +21,6 @@ import { findPlaceTaken } from "../cluster/core/pair/misplacement.ts";
 import { type Neighbour } from "../cluster/core/objects/neighbours.ts";
 import { summarizePair } from "../cluster/core/objects/pair-brief.ts";
 import { isNamedQuorum } from "../cluster/core/pair/pair-quorum.ts";
-import { FINALIZER } from "./core/protected-vm.ts";
 import { viewRecovered } from "../recovery/core/plan/recovered-view.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { type EventRecorder } from "../platform/kube/event-recorder.ts";
@@ -31,12 +30,16 @@ import { type SchemaFit } from "../platform/kube/crd-compatibility.ts";
 import { Failure } from "../lib/failure.ts";
 import { type Json } from "../lib/json-merge.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
-import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
+import { cachedKinds, type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
 import { type Remembered, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
 import { type Recoveries } from "../recovery/operator/recoveries.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
+import { FINALIZER } from "../cluster/core/sides/protected-vm-deletion.ts";
+import { newGuestName } from "../cluster/core/objects/vm-identity.ts";
+import { chooseGuestName } from "../cluster/core/guest/guest-choice.ts";
+import { takeOverFields } from "../platform/kube/field-ownership.ts";
 
 /** Something that has to be copied is not there. */
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
@@ -84,8 +87,13 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     }
     const given = parseProtectedVm(stored, key);
     const protectedVm = viewRecovered(given);
-    const { name, uid = "" } = protectedVm.metadata;
-    const guest = guestNameOf(name, uid);
+    const { uid } = protectedVm.metadata;
+    const previous = remembered.previous ?? protectedVm.status;
+    const namesakes = {
+      pairs: caches.pairs.listBy("owner", key),
+      volumes: [...caches.dataVolumes.listBy("owner", key), ...caches.claims.listBy("owner", key)],
+    };
+    const guest = chooseGuestName({ protectedVm, previous, namesakes }, (name) => this.#findNewest(name));
     const machineKey = this.#machineKeyOf(protectedVm);
     const own = machineKey === undefined ? undefined : caches.vmis.get(machineKey);
     const find = ({ namespace, name: of }: ObjectName): string => keyOf({ namespace, name: of });
@@ -93,7 +101,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const others = (): readonly GuestPair[] => this.#listPairs().filter((pair) => pair.metadata.name !== guest);
     return {
       protectedVm,
-      previous: remembered.previous ?? protectedVm.status,
+      previous,
+      guest,
+      namesakes,
       settings,
       virtualMachine: machineKey === undefined ? undefined : caches.machines.get(machineKey),
       rivals: this.#listRivals(protectedVm, machineKey),
@@ -169,12 +179,14 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const neighbours = this.#options.caches.protectedVms
       .listBy(mindsOthers ? "namespace" : "apart", namespace)
       .filter(({ metadata }) => metadata.uid !== own);
-    const find = (guest: string): GuestPair | undefined => this.#findNewest(guest);
+    const { caches, settings } = this.#options;
+    const find = (vm: KubeObject["metadata"]): GuestPair | undefined =>
+      this.#findNewest(findCachedPair(caches, settings.namespace, vm)?.metadata.name ?? newGuestName(vm));
     return neighbours.map((protectedVm) => ({
       protectedVm,
       // The pair is read only when it is asked for, because most neighbours matter by their spec alone.
       get pair() {
-        return find(guestNameOf(protectedVm.metadata.name, protectedVm.metadata.uid ?? ""));
+        return find(protectedVm.metadata);
       },
     }));
   }
@@ -242,9 +254,12 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const { protectedVm, pair } = observed;
     switch (action.tag) {
       case "applyFinalizer":
-        return this.#applyFinalizers(protectedVm, [FINALIZER]);
+        return ignore(
+          "NotFound",
+          this.#applyMetadata(protectedVm, { finalizers: [FINALIZER], annotations: action.annotations }),
+        );
       case "removeFinalizer":
-        return this.#applyFinalizers(protectedVm, []);
+        return ignore("NotFound", this.#removeFinalizer(protectedVm));
       case "applyPair":
         return this.#applyPair(action.pair, observed);
       case "createObject":
@@ -315,14 +330,20 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   }
 
   /** The patch names the uid: without it a ProtectedVM that is gone would be created anew. */
-  async #applyFinalizers({ apiVersion, kind, metadata }: ProtectedVm, finalizers: readonly string[]): Promise<void> {
+  #applyMetadata({ apiVersion, kind, metadata }: ProtectedVm, fields: Json): Promise<KubeObject> {
     const { namespace, name, uid } = metadata;
-    const intent = {
-      apiVersion,
-      kind,
-      metadata: { namespace, name, uid, ...(finalizers.length === 0 ? {} : { finalizers }) },
-    };
-    await ignore("NotFound", this.#options.cluster.apply<KubeObject>(intent, OPERATOR_FIELD_MANAGER));
+    const intent = { apiVersion, kind, metadata: { ...fields, namespace, name, uid } };
+    return this.#options.cluster.apply<KubeObject>(intent, OPERATOR_FIELD_MANAGER);
+  }
+
+  /** A restored finalizer belongs to whoever restored it, so that an apply does not remove it. */
+  async #removeFinalizer(protectedVm: ProtectedVm): Promise<void> {
+    const { metadata } = await this.#applyMetadata(protectedVm, {});
+    const { namespace, name, resourceVersion, finalizers = [] } = metadata;
+    if (finalizers.includes(FINALIZER)) {
+      const patch = { metadata: { resourceVersion, finalizers: finalizers.filter((each) => each !== FINALIZER) } };
+      await this.#options.cluster.patch({ kind: cachedKinds.protectedVm, namespace, name }, patch);
+    }
   }
 
   async #applyPair(pair: DesiredPair, observed: Observed): Promise<void> {
@@ -347,7 +368,12 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     this.#applied.set(name, before ?? { pair, atMs: nowMs });
     try {
       const { cluster, schemaFit } = this.#options;
-      const stored = await schemaFit.apply(pair, (fitted) => cluster.apply<KubeObject>(fitted, OPERATOR_FIELD_MANAGER));
+      const apply = (): Promise<KubeObject> =>
+        schemaFit.apply(pair, (fitted) => cluster.apply<KubeObject>(fitted, OPERATOR_FIELD_MANAGER));
+      const applied = await apply();
+      // `spec.guest` cannot change, so only the pair's creator has written it.
+      const wasRestored = await takeOverFields(cluster, applied, { field: "guest", manager: OPERATOR_FIELD_MANAGER });
+      const stored = wasRestored ? await apply() : applied;
       this.#applied.set(name, { pair: parseGuestPair(stored, name), atMs: nowMs });
     } catch (error) {
       this.#applied.delete(name);

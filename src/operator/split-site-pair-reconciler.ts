@@ -1,13 +1,11 @@
 /** Keeps the status of SplitSitePairs; there is nothing else to be done for one. */
 import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseSplitSitePair, type SplitSitePairStatus } from "../api/split-site-pair.ts";
-import { guestNameOf } from "../api/guest-names.ts";
 import { planSplitSiteStatus, withoutSiteFigures } from "./core/split-sites.ts";
 import { decideStatusWrite } from "../cluster/core/objects/status-write.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { hasKubeCode } from "../platform/kube/kube-failure.ts";
-import { keyOf } from "../platform/kube/kube-object.ts";
-import { type ObjectCaches } from "../cluster/informers/object-caches.ts";
+import { type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
 
 export type SplitSiteReconcilerOptions = {
@@ -66,9 +64,8 @@ export class SplitSitePairReconciler {
   #listPairs(sites: string): readonly GuestPair[] {
     const { caches, namespace } = this.#options;
     return caches.protectedVms.listBy("sites", sites).flatMap(({ metadata }) => {
-      const guest = guestNameOf(metadata.name, metadata.uid ?? "");
-      const stored = caches.pairs.get(keyOf({ namespace, name: guest }));
-      return stored === undefined ? [] : [parseGuestPair(stored, guest)];
+      const stored = findCachedPair(caches, namespace, metadata);
+      return stored === undefined ? [] : [parseGuestPair(stored, stored.metadata.name)];
     });
   }
 

@@ -232,6 +232,7 @@ async function waitForPolicies(): Promise<void> {
       "guest-migrations",
       "guest-snapshots",
       "guest-starts",
+      "machine-deletion",
       "one-protection",
       "guest-records",
       "guest-template",
@@ -942,6 +943,42 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "DELETE", `${records}/guest-gone`));
       expectDone(await send(operator, "DELETE", `${records}/guest-shop.web`));
     });
+  });
+
+  test("an adopted VirtualMachine is restored only by those who may restore GuestPairs, and its deletion warns", async () => {
+    const labels = { "velero.io/restore-name": "test" };
+    const metadata = { name: "restored", labels, annotations: { "twinrun.dev/original": "{}" } };
+    const spec = { template: { metadata: guestMarks, spec: {} } };
+    const body = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata, spec };
+    const kubectl = (...args: readonly string[]): string => {
+      const program = present(findPrograms().get("kubectl"), "kubectl");
+      return spawnSync(program, ["--kubeconfig", plane.kubeconfigPath, "-n", shop, ...args], { encoding: "utf8" })
+        .stderr;
+    };
+    kubectl("create", "role", "vms", "--verb=create", "--resource=virtualmachines.kubevirt.io");
+    kubectl("create", "rolebinding", "vms", "--role=vms", "--user=vm-owner");
+    expectDone(await send(administrator, "POST", vms, { body }));
+    expect(kubectl("delete", "virtualmachine", "restored")).toContain(byPolicy("machine-deletion"));
+    expectRefused(await send({ user: "vm-owner" }, "POST", vms, { body }), byPolicy("guest-marks"));
+  });
+
+  test("the cleanup after removal deletes nothing while there is a ProtectedVM", async () => {
+    const secrets = `/api/v1/namespaces/${systemNamespace}/secrets`;
+    const cleanUp = async (): Promise<readonly unknown[]> => {
+      const flags = [
+        `--namespace=${systemNamespace}`,
+        "--remove=Secret/authority",
+        "--kubeconfig",
+        plane.kubeconfigPath,
+      ];
+      const { status } = spawnSync(process.execPath, ["src/main/preflight.ts", "cleanup", ...flags], { cwd: root });
+      return [status, (await plane.admin.send("GET", `${secrets}/authority`)).status];
+    };
+    await ask("POST", secrets, { metadata: { name: "authority" } });
+    await ask("POST", `${twinrun}/namespaces/${shop}/protectedvms`, buildProtectedVm());
+    expect(await cleanUp()).toEqual([1, 200]);
+    await ask("DELETE", `${twinrun}/namespaces/${shop}/protectedvms/web`);
+    expect(await cleanUp()).toEqual([0, 404]);
   });
 
   test("the check before removal refuses while there is a ProtectedVM, and names it", async () => {

@@ -14,6 +14,8 @@ import { type QuorumSeat } from "../../src/replication/core/quorum-record.ts";
 import { nameOf, type SimulatedCluster } from "./cluster.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
+import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
+import { present } from "../../src/lib/assert.ts";
 
 type Record = {
   term: number;
@@ -153,13 +155,21 @@ export class SimulatedAgents {
   #override(pair: GuestPair): void {
     const { metadata, spec } = pair;
     const override = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
-    const record = this.#records.get(spec.guest);
-    if (override === undefined || record === undefined || record.override?.at === override.at) {
+    const known = this.#records.get(spec.guest);
+    // While a guest migrates, its migrators carry the override out.
+    if (
+      override === undefined ||
+      known?.override?.at === override.at ||
+      (known === undefined && spec.liveProtection !== undefined)
+    ) {
       return;
     }
     const { node } = override;
     if (!this.#cluster.isOff(node)) {
       const peer = spec.sides.find((side) => side.node !== node)?.node ?? "";
+      const record =
+        known ?? encodeRecord(pair, { term: Math.max(1, assign(pair, node).wish.latestTerm), owner: node, peer });
+      this.#records.set(spec.guest, record);
       Object.assign(record, { term: record.term + 1, owner: node, peer, isInSync: false, syncSeconds: 0, override });
       this.#cluster.say(node, `owns the guest, because ${override.who} said so`);
       this.#kill(pair, node);
@@ -287,7 +297,7 @@ export class SimulatedAgents {
   }
 
   #begin(pair: GuestPair, node: string, side: Side): void {
-    const isFirst = pair.spec.roles.primary === node;
+    const isFirst = assign(pair, node).assignment.firstPrimary === node;
     const shape = isFirst ? "primary" : "standby";
     if (!this.#isFresh(pair, node, shape)) {
       Object.assign(side, { role: "starting", state: "starting", wanted: shape });
@@ -532,6 +542,13 @@ export class SimulatedAgents {
       healthy("LinksHealthy", "Healthy"),
     ].map((condition) => ({ lastTransitionTime: "2026-11-27T12:00:00Z", ...condition }));
   }
+}
+
+/** What the real agent of `node` makes of the pair. */
+function assign(pair: GuestPair, node: string): PlannedGuest {
+  const { annotations = {} } = pair.metadata;
+  const object = { ...nameOf(pair), generation: 1 };
+  return present(planPair(pair, { object, annotations, recoveryDirectory: "" }, node), "a side on this node");
 }
 
 const outputModeOf = (record: Record | undefined): string => (record?.mode === "HighAvailability" ? "leased" : "held");

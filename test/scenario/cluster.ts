@@ -20,7 +20,6 @@ import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/c
 import { type Action, type Observed, type PlannedEvent } from "../../src/cluster/core/guest/plan-types.ts";
 import { listLinkUses } from "../../src/cluster/core/objects/link-capacity.ts";
 import { summarizePair } from "../../src/cluster/core/objects/pair-brief.ts";
-import { FINALIZER } from "../../src/operator/core/protected-vm.ts";
 import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-places.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import {
@@ -39,6 +38,9 @@ import { describe, type Remembered, type ProtectedVmCluster } from "../../src/op
 
 import { parseOnce } from "./parse-once.ts";
 import { SimulatedRecoverySite } from "./recovery-site.ts";
+import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
+import { isCreatedFor } from "../../src/cluster/core/objects/vm-identity.ts";
+import { chooseGuestName } from "../../src/cluster/core/guest/guest-choice.ts";
 
 export class RefusedBySimulation extends Error {}
 
@@ -265,16 +267,25 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
     const given = readProtectedVm(object, key);
     const protectedVm = viewRecovered(given);
-    const guest = guestNameOf(name, protectedVm.metadata.uid ?? "");
+    const pairs = this.listPairs();
+    const previous = remembered.previous ?? protectedVm.status;
+    const claims = this.#listKept("PersistentVolumeClaim", keepClaim);
+    const dataVolumes = this.#listKept("DataVolume", keepDataVolume);
+    const isNamesake = (each: Pick<ClusterObject, "metadata">): boolean => isCreatedFor(each, protectedVm.metadata);
+    const namesakes = { pairs: pairs.filter(isNamesake), volumes: [...dataVolumes, ...claims].filter(isNamesake) };
+    const guest = chooseGuestName({ protectedVm, previous, namesakes }, (each) =>
+      pairs.find(({ metadata }) => metadata.name === each),
+    );
     const vmName = { namespace, name: protectedVm.spec.virtualMachineRef?.name ?? "" };
     const isOfGuest = ({ metadata }: Pick<ClusterObject, "metadata">): boolean =>
       metadata.labels?.[GUEST_LABEL] === guest;
     const vmis = this.#listKept("VirtualMachineInstance", keepVmi);
     const findVmi = (each: ObjectName): Vmi | undefined => this.#keep("VirtualMachineInstance", each, keepVmi);
-    const pairs = this.listPairs();
     return {
       protectedVm,
-      previous: remembered.previous ?? protectedVm.status,
+      previous,
+      guest,
+      namesakes,
       settings: {
         namespace: SYSTEM,
         guestsNamespace: GUESTS,
@@ -298,8 +309,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
       ),
       findVmi,
       launchers: this.#listKept("Pod", keepLauncher).filter(isOfGuest),
-      claims: this.#listKept("PersistentVolumeClaim", keepClaim).filter(isOfGuest),
-      dataVolumes: this.#listKept("DataVolume", keepDataVolume).filter(isOfGuest),
+      claims: claims.filter(isOfGuest),
+      dataVolumes: dataVolumes.filter(isOfGuest),
       findClaim: (each) => this.#keep("PersistentVolumeClaim", each, keepClaim),
       findVolume: (each) => this.#keep("PersistentVolume", { name: each }, keepAffinity),
       findDataVolume: (each) => this.#keep("DataVolume", each, keepDataVolume),
@@ -452,16 +463,17 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return error instanceof RefusedBySimulation ? error.message : undefined;
   }
 
-  async perform(action: Action, { protectedVm }: Observed): Promise<void> {
+  async perform(action: Action, { protectedVm, guest }: Observed): Promise<void> {
     const told = describe(action);
     this.lastAct = [told.action, told.object ?? "", this.#detail(action)].join(" ").trim();
     if (told.action !== "readFilledBytes") {
       this.say("operator", this.lastAct);
     }
-    const own = this.get("ProtectedVM", protectedVm.metadata);
     switch (action.tag) {
       case "applyFinalizer":
-        this.#setFinalizers(own, [FINALIZER]);
+        this.patch("ProtectedVM", nameOf(protectedVm), {
+          metadata: { finalizers: [FINALIZER], annotations: action.annotations },
+        });
         return;
       case "removeFinalizer":
         this.erase("ProtectedVM", protectedVm.metadata);
@@ -492,7 +504,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         this.annotate(protectedVm.metadata.name, action.annotation, undefined);
         return;
       case "forgetReports":
-        this.#forgetReports(protectedVm, action.nodes);
+        this.#forgetReports(guest, action.nodes);
         return;
       case "recover":
         this.recoverySite.perform(action.step, protectedVm);
@@ -535,12 +547,6 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  #setFinalizers(object: Stored | undefined, finalizers: readonly string[]): void {
-    if (object !== undefined) {
-      object.metadata = { ...object.metadata, finalizers };
-    }
-  }
-
   patch(kind: string, name: ObjectName, patch: Json): void {
     const object = this.get(kind, name);
     if (object !== undefined) {
@@ -570,8 +576,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  #forgetReports({ metadata }: ProtectedVm, nodes: readonly string[]): void {
-    const pair = this.get("GuestPair", { namespace: SYSTEM, name: guestNameOf(metadata.name, metadata.uid ?? "") });
+  #forgetReports(guest: string, nodes: readonly string[]): void {
+    const pair = this.get("GuestPair", { namespace: SYSTEM, name: guest });
     if (pair !== undefined) {
       const sides = readObjects(pair.status, "sides").filter((side) => !nodes.includes(readText(side, "node") ?? ""));
       pair.status = { sides };

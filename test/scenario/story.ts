@@ -198,6 +198,10 @@ export class Story {
     this.#isDeadly = isDeadly;
   }
 
+  get cluster(): SimulatedCluster {
+    return this.#cluster;
+  }
+
   get lines(): readonly string[] {
     return this.#cluster.lines;
   }

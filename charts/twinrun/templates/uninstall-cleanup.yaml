@@ -2,6 +2,7 @@
 {{- if .Values.uninstallCleanup.enabled }}
 {{- /*
   After the chart is removed: what the operator made goes, and the volumes of etcd, which name addresses of Services that are gone.
+  Nothing is deleted while there is a ProtectedVM: Argo CD runs this hook without the pre-delete guard.
 */}}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $hook = merge $hook .Values.commonAnnotations }}
@@ -55,6 +56,36 @@ metadata:
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
+  name: twinrun-cleanup
+subjects:
+  - { kind: ServiceAccount, name: twinrun-cleanup, namespace: {{ .Namespace | quote }} }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: twinrun-cleanup
+  labels:
+    {{- include "twinrun.labels" (list . "cleanup") | nindent 4 }}
+  annotations:
+    {{- toYaml $hook | nindent 4 }}
+    helm.sh/hook-weight: "-2"
+rules:
+  - apiGroups: [twinrun.dev]
+    resources: [protectedvms]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: twinrun-cleanup
+  labels:
+    {{- include "twinrun.labels" (list . "cleanup") | nindent 4 }}
+  annotations:
+    {{- toYaml $hook | nindent 4 }}
+    helm.sh/hook-weight: "-2"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
   name: twinrun-cleanup
 subjects:
   - { kind: ServiceAccount, name: twinrun-cleanup, namespace: {{ .Namespace | quote }} }

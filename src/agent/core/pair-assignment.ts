@@ -14,6 +14,7 @@ import { qemuDeviceOf } from "../../api/vmi-contract.ts";
 import { type GuestAssignment, type Link, type Quorums } from "../../replication/core/assignment.ts";
 import { type QuorumSeat } from "../../replication/core/quorum-record.ts";
 import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { parseNotes, readNotedTerm } from "../../cluster/core/objects/guest-notes.ts";
 
 /** The object that a guest comes from, as far as an agent writes to it. */
 export type PairObject = {
@@ -70,7 +71,10 @@ export function planPair(
     return undefined;
   }
   const { guest, mode, port, checkpoint, failover, roles } = spec;
-  const hadRecord = status?.sides?.some((side) => side.node === node && side.term > 0) === true;
+  // A pair that was restored from a backup has no status, but its notes show that the guest has run.
+  const notedTerm = readNotedTerm(parseNotes({ metadata: { annotations } }));
+  const reports = status?.sides ?? [];
+  const hadRecord = notedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
   const links = own.links.map(({ name, host }, index): Link => ({
     name,
     localHost: host,
@@ -109,7 +113,7 @@ export function planPair(
       failoverFrom: annotations[requestAnnotations.failoverFrom],
       isStartAsked: annotations[requestAnnotations.start] === "true",
       override: findOverride(annotations, node),
-      latestTerm: Math.max(0, ...(status?.sides ?? []).map(({ term }) => term)),
+      latestTerm: Math.max(notedTerm, ...reports.map(({ term }) => term)),
       quorumSeat: spec.quorum?.inForce,
     },
   };

@@ -162,13 +162,16 @@ function keepContainer({ name, state }: ContainerStatus): Every<ContainerStatus>
   };
 }
 
+const keepOwners = ({ metadata: { ownerReferences } }: Given): Pick<Given["metadata"], "ownerReferences"> =>
+  ownerReferences?.some(({ kind }) => kind === "ProtectedVM") === true ? { ownerReferences } : {};
+
 export function keepClaim(object: Given): Kept<Claim> {
   const { volumeMode, storageClassName, resources, volumeName } = (object as Claim).spec ?? {};
   const { phase, capacity } = (object as Claim).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object, { annotations: [SELECTED_NODE_ANNOTATION] }),
+    metadata: { ...keepMarks(object, { annotations: [SELECTED_NODE_ANNOTATION] }), ...keepOwners(object) },
     spec: { volumeMode, storageClassName, resources, volumeName },
     status: { phase, capacity },
   };
@@ -179,7 +182,7 @@ export function keepDataVolume(object: Given): Kept<DataVolume> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object),
+    metadata: { ...keepMarks(object), ...keepOwners(object) },
     status: { phase, restartCount },
   };
 }

@@ -41,6 +41,7 @@ import {
   keepVmi,
   keepWhole,
 } from "./cache-transforms.ts";
+import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
 
 export const cachedKinds = {
   protectedVm: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
@@ -124,7 +125,7 @@ export class ObjectCaches {
       kind: cachedKinds.pair,
       scope: { namespace },
       keep: keepWhole,
-      indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node) },
+      indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node), owner: listOwners },
       onChange: this.#pairChanged,
     });
     this.splitSitePairs = this.#open<StoredSites, StoredSites>({
@@ -134,7 +135,7 @@ export class ObjectCaches {
       onChange: this.#sitesChanged,
     });
     this.drPolicies = this.#openPolicies();
-    const perGuest = { indexes: { guest: guestOf }, onChange: this.#ownedChanged };
+    const perGuest = { indexes: { guest: guestOf, owner: listOwners }, onChange: this.#ownedChanged };
     this.vmis = this.#open<Given, Vmi>({
       kind: cachedKinds.vmi,
       isOptional: true,
@@ -408,6 +409,16 @@ export class ObjectCaches {
 
 const ownerOf = (object: Marked | undefined): string | undefined =>
   object?.metadata.annotations?.[vmiAnnotations.protectedVm];
+
+const listOwners = (object: Marked): readonly string[] => [ownerOf(object) ?? []].flat();
+
+/** The GuestPair of a ProtectedVM, also of a restored one. `namespace` is that of all GuestPairs. */
+export const findCachedPair = (
+  { pairs }: Pick<ObjectCaches, "pairs">,
+  namespace: string,
+  vm: Marked["metadata"],
+): (KubeObject & GuestPair) | undefined =>
+  pairs.get(keyOf({ namespace, name: newGuestName(vm) })) ?? choosePair(pairs.listBy("owner", keyOf(vm)), vm);
 
 function listMachines(object: StoredVm | undefined): readonly string[] {
   const name = object && machineNameOf(object);

@@ -7,7 +7,6 @@
 import { type MonitoringStatus } from "../../api/monitoring-status.ts";
 import { type NodeStats } from "../api/node-stats.ts";
 import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
-import { guestNameOf } from "../../api/guest-names.ts";
 import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { ROUND_MS } from "../core/slowdown/monitoring-round.ts";
 import { listDependencies, type ProberAnswer, sortDependenciesFirst } from "../core/probing/guest-round.ts";
@@ -18,7 +17,7 @@ import { keyOf } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import { type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
+import { type ObjectCaches, type StoredVm, findCachedPair } from "../../cluster/informers/object-caches.ts";
 import { GuestFindings } from "./guest-findings.ts";
 import { type ProbeMetrics } from "./probe-metrics.ts";
 import { type GuestsByNamespace, ProberController, type ProberControllerOptions } from "./prober-controller.ts";
@@ -123,7 +122,7 @@ export class MonitoringLoop {
       const { metadata, status } = protectedVm;
       return viewProbedGuest({
         protectedVm,
-        pair: caches.pairs.get(keyOf({ namespace, name: guestNameOf(metadata.name, metadata.uid ?? "") })),
+        pair: findCachedPair(caches, namespace, metadata),
         findVmi: (name) => caches.vmis.get(keyOf(name)),
         known: (this.#findings.readNewest(metadata.namespace ?? "", metadata.name) ?? status?.monitoring)?.target,
       });

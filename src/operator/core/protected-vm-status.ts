@@ -107,9 +107,9 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   return { ...status, ...encodeHistory(observed, view, status) };
 }
 
-/** The condition Stalled is all that remembers a lost pair, so an earlier refusal must not take its place. */
+/** The condition Stalled is all that remembers a lost pair, a last copy or a restore, so an earlier refusal must not take its place. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {
-  return refusal === undefined || findings.stalled?.reason === "PairLost"
+  return refusal === undefined || ["PairLost", "LastCopy", "RestoreIncomplete"].includes(findings.stalled?.reason ?? "")
     ? findings
     : { ...findings, stalled: { reason: "Refused", message: refusal } };
 }

@@ -13,7 +13,6 @@
  * them the places to work in: two nodes, two sets of volumes, two instances, and new ones when they are gone.
  */
 import { type ObjectMeta } from "../../api/object-meta.ts";
-import { guestNameOf } from "../../api/guest-names.ts";
 import { type ClusterNode, isGoing, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import {
@@ -71,7 +70,7 @@ import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-
 import { isMeant } from "../../cluster/core/objects/placement-rule.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { planReturnHome, type ReturnPlan } from "../../recovery/core/plan/plan-return.ts";
-import { planDeletion } from "../../cluster/core/sides/protected-vm-deletion.ts";
+import { planDeletion, FINALIZER } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import {
   type Action,
   deleteInstance,
@@ -88,8 +87,8 @@ import { type SidePlan } from "../../cluster/core/sides/side-template.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
-
-export const FINALIZER = "twinrun.dev/protection";
+import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { findIdentityConflict, planRestore } from "./restore.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -98,6 +97,12 @@ const STALLED_RECHECK_MS = 30_000;
 
 export function planProtectedVm(observed: Observed): Plan {
   const view = observed.pair === undefined ? undefined : viewPair(observed, observed.pair);
+  const restore = planRestore(observed, identify(observed), view);
+  if (restore !== undefined) {
+    // The pair's reports are left out, because they may be those of the backup.
+    const findings = { guest: observed.guest, view: undefined, faults: [], ...restore.findings };
+    return conclude(observed, restore.actions, findings, restore.events);
+  }
   const migration = view && viewMigration(view);
   return migration === undefined || hasArrived(migration)
     ? planGuest(observed, view)
@@ -113,7 +118,7 @@ function planMigrating(observed: Observed, migration: Migration): Plan {
   const says = `waiting for ${findings.waitsFor ?? "the end of the migration"}`;
   const deleting = isGoing(observed.protectedVm) ? says : undefined;
   const all = { guest: identity.guest, view: undefined, faults: listFaults(observed, []), deleting, ...findings };
-  const plan = conclude(observed, [...planFinalizer(observed.protectedVm.metadata), ...actions], all, events);
+  const plan = conclude(observed, [...planFinalizer(observed.protectedVm.metadata, identity), ...actions], all, events);
   return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, RECHECK_MS) };
 }
 
@@ -126,7 +131,7 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
     identity,
   });
   const faults = view?.faults ?? listFaults(observed, []);
-  const finalizer = planFinalizer(metadata);
+  const finalizer = planFinalizer(metadata, identity);
   const recovery = planRecovery(observed, identity);
   if (recovery !== undefined) {
     const findings = { guest: identity.guest, view, faults, ...recovery.findings };
@@ -191,13 +196,20 @@ function findLostPair(observed: Observed, guest: string): SourceChoice | undefin
 }
 
 /** No finalizer can be added to an object that is being deleted. */
-const planFinalizer = ({ finalizers = [], deletionTimestamp }: ObjectMeta): readonly Action[] =>
-  finalizers.includes(FINALIZER) || deletionTimestamp !== undefined ? [] : [{ tag: "applyFinalizer" }];
+function planFinalizer(metadata: ObjectMeta, { uid }: GuestIdentity): readonly Action[] {
+  const { finalizers = [], annotations = {}, deletionTimestamp } = metadata;
+  const id = encodeId(metadata, uid);
+  const isDone = finalizers.includes(FINALIZER) && annotations[ID_ANNOTATION] === id;
+  return isDone || deletionTimestamp !== undefined
+    ? []
+    : [{ tag: "applyFinalizer", annotations: { [ID_ANNOTATION]: id } }];
+}
 
 /** A ProtectedVM that an API server gave out has a name, a namespace and a uid. */
-function identify({ protectedVm: { metadata } }: Observed): GuestIdentity {
-  const { name, namespace = "", uid = "" } = metadata;
-  return { name, namespace, uid, guest: guestNameOf(name, uid) };
+function identify({ protectedVm: { metadata }, pair, guest }: Observed): GuestIdentity {
+  const { name, namespace = "", uid: objectUid = "" } = metadata;
+  const uid = findVmId(pair, metadata) ?? objectUid;
+  return { name, namespace, uid, objectUid, guest, series: findRestoredSeries(pair, metadata) };
 }
 
 function conclude(
@@ -244,9 +256,17 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
 
 function planPaired(subject: Subject, view: PairView): PartialPlan {
   const givingUp = planGivingUp(subject, view);
-  return givingUp === undefined
-    ? planUpkeep(subject, view)
-    : { actions: givingUp.actions, findings: { waitsFor: givingUp.waitsFor }, events: [] };
+  if (givingUp !== undefined) {
+    return { actions: givingUp.actions, findings: { waitsFor: givingUp.waitsFor }, events: [] };
+  }
+  // A VM in conflict keeps its standby, because it may be the right one.
+  const plan = planUpkeep(subject, view);
+  const stalled = findIdentityConflict(subject.observed);
+  if (stalled === undefined) {
+    return plan;
+  }
+  const ready = { status: "False", reason: "Stalled", message: stalled.message } as const;
+  return { ...plan, findings: { ...plan.findings, stalled, ready } };
 }
 
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */

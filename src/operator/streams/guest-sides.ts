@@ -1,10 +1,9 @@
 /** Which side runs a guest now, from the operator's copies of the cluster, which every replica keeps. */
 import { type GuestPair } from "../../api/guest-pair.ts";
-import { guestNameOf } from "../../api/guest-names.ts";
 import { summarizePair } from "../../cluster/core/objects/pair-brief.ts";
 import { type StreamSide } from "./core/stream-course.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
-import { type ObjectCaches } from "../../cluster/informers/object-caches.ts";
+import { type ObjectCaches, findCachedPair } from "../../cluster/informers/object-caches.ts";
 
 export type GuestPlace =
   | { readonly tag: "missing" }
@@ -34,8 +33,7 @@ export class GuestSides {
       return this.#caches.protectedVms.isSynced ? { tag: "missing" } : { tag: "nowhere" };
     }
     // The guest's name is not taken from the status, which others than the operator may write.
-    const guest = guestNameOf(name, protectedVm.metadata.uid ?? "");
-    const pair = this.#caches.pairs.get(keyOf({ namespace: this.#namespace, name: guest }));
+    const pair = findCachedPair(this.#caches, this.#namespace, protectedVm.metadata);
     const side = pair && this.#findSide(pair);
     return pair === undefined || side === undefined ? { tag: "nowhere" } : { tag: "runs", pair, side };
   }

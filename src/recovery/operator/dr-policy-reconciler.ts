@@ -1,6 +1,5 @@
 /** Keeps the status of DRPolicies, and the credentials for their vaults. */
 import { type DrPolicyStatus, parseDrPolicy } from "../../api/dr-policy.ts";
-import { guestNameOf } from "../../api/guest-names.ts";
 import {
   planDrPolicyStatus,
   type PolicyCredentials,
@@ -11,7 +10,7 @@ import { decideStatusWrite } from "../../cluster/core/objects/status-write.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
-import { type ObjectCaches } from "../../cluster/informers/object-caches.ts";
+import { type ObjectCaches, findCachedPair } from "../../cluster/informers/object-caches.ts";
 import { type RecoveryCredentials } from "./recovery-credentials.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
 
@@ -98,8 +97,7 @@ export class DrPolicyReconciler {
   #listGuests(policy: string): readonly PolicyGuest[] {
     const { caches, namespace } = this.#options;
     return caches.protectedVms.listBy("policy", policy).map(({ metadata, status }) => {
-      const guest = guestNameOf(metadata.name, metadata.uid ?? "");
-      return { name: keyOf(metadata), status, pair: caches.pairs.get(keyOf({ namespace, name: guest })) };
+      return { name: keyOf(metadata), status, pair: findCachedPair(caches, namespace, metadata) };
     });
   }
 

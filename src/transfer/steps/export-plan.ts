@@ -1,7 +1,7 @@
 /** Finds the volume that has the present content of a guest's disk, and decides whether it may be read. */
 import { completeInstance } from "../../api/kubevirt-defaults.ts";
 import { isWrittenDisk } from "../../api/written-disk.ts";
-import { isOfSide, sideMark, sideName } from "../../api/guest-names.ts";
+import { readSideMark, sideMark, sideName } from "../../api/guest-names.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
@@ -11,6 +11,7 @@ import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
 import { type Known, valueOr } from "../../lib/known.ts";
 import { findVmCondition, isAdopted, type ShownPair, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { type Question } from "../../lib/confirmation.ts";
+import { machineNameOf } from "../../api/recover-from.ts";
 
 export type CurrentSide = {
   readonly node: string;
@@ -114,7 +115,14 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): reado
     }
     const doubt = isOrigin || isWrittenDisk(attached) ? {} : { mayBeEmptyOn: side.node };
     return isMade(given)
-      ? [{ disk, claim: sideName(disk, sideMark(uid, side.node)), namespace: side.vmi.namespace, ...doubt }]
+      ? [
+          {
+            disk,
+            claim: sideName(disk, readSideMark(side.vmi.name) ?? sideMark(uid, side.node)),
+            namespace: side.vmi.namespace,
+            ...doubt,
+          },
+        ]
       : [{ disk, claim: given, namespace }];
   });
 }
@@ -131,8 +139,8 @@ const readClaim = (volume: Json): string | undefined =>
  * A side that replaced the origin is in that namespace, too. Only an adopted VirtualMachine's name tells them apart.
  */
 function isOriginSide({ node, vmi }: CurrentSide, pair: ShownPair | undefined, vm: ShownVm): boolean {
-  const { uid = "", namespace = "" } = vm.metadata;
-  const isReplacement = isAdopted(vm) && isOfSide(vmi.name, sideMark(uid, node));
+  const { namespace = "" } = vm.metadata;
+  const isReplacement = isAdopted(vm) && vmi.name !== machineNameOf(vm);
   const notes = pair === undefined ? undefined : parseNotes(pair);
   return notes === undefined ? vmi.namespace === namespace && !isReplacement : notes.origin === node;
 }

@@ -2,7 +2,7 @@
  * What a person can ask of a protected VM: whether it makes sense now, what will happen, and the change of the object that asks for
  * it. The command line and the web console ask with these words.
  */
-import { FULL_RESYNC_ANNOTATION } from "../../api/requests.ts";
+import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { isMeantBy } from "../../cluster/core/faults/component-faults.ts";
@@ -101,6 +101,39 @@ export function offerClear(vm: ShownVm, what: string): Offer {
   };
 }
 
+const isDiscarding = ({ metadata }: ShownVm): boolean => metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
+
+const WAITS_FOR_CONSENT = ["LastCopy", "PairLost"];
+const MACHINE_GONE = ["VirtualMachineNotFound", "VirtualMachineReplaced"];
+const RESTORING = ["RestoreIncomplete", "RestoreUnconfirmed"];
+const isStalledBy = (vm: ShownVm, reasons: readonly string[]): boolean =>
+  reasons.includes(findVmCondition(vm, "Stalled")?.reason ?? "");
+
+const hasOnlyLastCopy = (vm: ShownVm): boolean =>
+  isStalledBy(vm, [...WAITS_FOR_CONSENT, ...RESTORING]) ||
+  (isStalledBy(vm, MACHINE_GONE) && vm.status?.term !== undefined);
+
+/** What a deletion does to a VM that cannot simply run on unprotected. */
+function findUnusualEnd(vm: ShownVm): { readonly explains: readonly string[]; readonly result: string } | undefined {
+  const { name, namespace = "default" } = vm.metadata;
+  if (isStalledBy(vm, RESTORING) && !isDiscarding(vm)) {
+    const result = "its restored objects and volumes stay";
+    return { explains: [`The restore of ${name} is cancelled; ${result}.`], result };
+  }
+  if (hasOnlyLastCopy(vm)) {
+    const ends = `The guest of ${name} ENDS, and the volumes that were made for it are deleted. They may be the LAST COPY of its disks.`;
+    const waits = `The deletion waits for: kubectl annotate pvm -n ${namespace} ${name} ${DISCARD_DISKS_ANNOTATION}=true`;
+    return { explains: isDiscarding(vm) ? [ends] : [ends, waits], result: "the guest has ended" };
+  }
+  const result = "its VirtualMachine is left Halted, with stale disks";
+  return isAdopted(vm) && findVmCondition(vm, "RecoveryPointFresh")?.reason === "Superseded"
+    ? {
+        explains: [`${name} runs at another site, so it ends here; ${result}. Its copy on the other node is deleted.`],
+        result,
+      }
+    : undefined;
+}
+
 /** If data would be lost, the user has to type the name. */
 export function encodeFarewell(vm: ShownVm): Question {
   const { name } = vm.metadata;
@@ -109,6 +142,10 @@ export function encodeFarewell(vm: ShownVm): Question {
       explains: ["The guest of the test is deleted, with all that was made for it. The recovery point stays."],
       asks: `End the test ${name}?`,
     };
+  }
+  const unusual = findUnusualEnd(vm);
+  if (unusual !== undefined) {
+    return { explains: unusual.explains, asks: `Delete ProtectedVM ${name}?`, word: name };
   }
   if (isAdopted(vm)) {
     const reference = machineNameOf(vm) ?? name;
@@ -137,7 +174,14 @@ export function decideFarewell(now: ShownVm | undefined, before: ShownVm): WaitS
     const rest = isAdopted(before)
       ? `VirtualMachine ${machineNameOf(before) ?? name} is as it was before`
       : "the guest is gone, with the volumes that were made for it";
-    return { tag: "done", says: `${name} is not protected any more; ${rest}` };
+    return { tag: "done", says: `${name} is not protected any more; ${findUnusualEnd(before)?.result ?? rest}` };
+  }
+  return decideDeletionWait(now);
+}
+
+function decideDeletionWait(now: ShownVm): WaitStep {
+  if (isStalledBy(now, WAITS_FOR_CONSENT) && !isDiscarding(now)) {
+    return { tag: "refused", says: `the deletion waits: ${findVmCondition(now, "Stalled")?.message ?? ""}` };
   }
   const messages = [findVmCondition(now, "Stalled"), findVmCondition(now, "Reconciling"), findVmCondition(now, "Ready")]
     .filter((condition) => condition?.status === "True" || condition?.reason === "Deleting")

@@ -13,6 +13,7 @@ import {
 import { type Json } from "../../lib/json-merge.ts";
 import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
+import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 
 const LEFT_OUT = new Set<string>([
   "kubectl.kubernetes.io/last-applied-configuration",
@@ -23,6 +24,7 @@ const LEFT_OUT = new Set<string>([
   CHANGING_LABEL,
   DISCARD_DISKS_ANNOTATION,
   FULL_RESYNC_ANNOTATION,
+  ID_ANNOTATION,
   LAST_OVERRIDE_ANNOTATION,
   ORIGINAL_ANNOTATION,
   RECOVERY_ASKED_BY_ANNOTATION,

@@ -28,6 +28,12 @@ spec:
       expression: >-
         !(request.userInfo.username == '{{ $controller }}' && request.operation == 'CREATE'
         && request.resource.resource == 'virtualmachineinstances')
+    # A backup has an adopted VirtualMachine with its marks. Whoever may restore GuestPairs may restore that too.
+    - name: not-a-restore
+      expression: >-
+        !(request.operation == 'CREATE' && request.resource.resource == 'virtualmachines'
+        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, object.metadata.?labels[?key].hasValue())
+        && authorizer.group('twinrun.dev').resource('guestpairs').namespace('{{ .Namespace }}').check('create').allowed())
   variables:
     # Of the VirtualMachineInstance, or of the one that is made from the template.
     - name: after

@@ -5,17 +5,22 @@
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { type Observed } from "./plan-types.ts";
+import { type StalledReason } from "../../../api/conditions.ts";
 
-export type PairLoss = { readonly reason: "PairLost"; readonly message: string };
+type PairLoss = { readonly reason: "PairLost"; readonly message: string };
+
+type PairAndStatus = Pick<Observed, "pair" | "previous">;
+
+export const wasStalled = ({ previous }: Pick<Observed, "previous">, ...reasons: readonly StalledReason[]): boolean =>
+  previous?.conditions?.some(({ type, reason }) => type === "Stalled" && reasons.some((each) => each === reason)) ===
+  true;
 
 /** The status remembers the loss, because its term goes with the pair. */
-export const isPairLost = ({ pair, previous }: Observed, guest: string): boolean =>
-  pair === undefined &&
-  previous?.guest === guest &&
-  previous.conditions?.some(({ type, reason }) => type === "Stalled" && reason === "PairLost") === true;
+export const isPairLost = ({ pair, previous }: PairAndStatus, guest: string): boolean =>
+  pair === undefined && previous?.guest === guest && wasStalled({ previous }, "PairLost");
 
 /** Whether the last status was that of a guest with a pair and a record in the quorum. A guest that migrated may have moved since. */
-export const hasJustLostPair = ({ pair, previous }: Observed, guest: string): boolean =>
+export const hasJustLostPair = ({ pair, previous }: PairAndStatus, guest: string): boolean =>
   pair === undefined &&
   previous?.guest === guest &&
   (previous.term ?? previous.liveProtection?.targetNode) !== undefined;

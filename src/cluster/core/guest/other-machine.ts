@@ -7,6 +7,9 @@ import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { type ClusterObject } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import { type Observed } from "./plan-types.ts";
+import { awaitsResume } from "../objects/vm-identity.ts";
+import { readText } from "../../../lib/json-merge.ts";
+import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 
 /** On the ProtectedVM: the uid of the VirtualMachine that may take the adopted one's place. It says nothing about a later one. */
 const OVERWRITE_ANNOTATION = "twinrun.dev/overwrite-virtual-machine";
@@ -16,11 +19,18 @@ export function isOtherMachine(observed: Observed): boolean {
   if (pair === undefined || virtualMachine === undefined) {
     return false;
   }
+  // A restored VirtualMachine has a new uid, but its template still names the guest.
+  if (awaitsResume(pair, protectedVm.metadata) && readAdoptingGuest(virtualMachine) === pair.spec.guest) {
+    return false;
+  }
   const { uid } = virtualMachine.metadata;
   const noted = parseNotes(pair)?.virtualMachineUid;
   const isOther = noted === undefined ? seemsOther(observed, pair, virtualMachine) : noted !== uid;
   return isOther && protectedVm.metadata.annotations?.[OVERWRITE_ANNOTATION] !== uid;
 }
+
+export const readAdoptingGuest = (machine: ClusterObject | undefined): string | undefined =>
+  readText(machine?.spec, "template", "metadata", "annotations", vmiAnnotations.guest);
 
 const madeAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata.creationTimestamp ?? "");
 
@@ -41,6 +51,7 @@ export function sayOtherMachine({ virtualMachine }: Observed): string {
   return (
     `VirtualMachine ${name} is not the one that was adopted, and is left alone. To make it a side of the guest, which ` +
     `overwrites its disks with the guest's, annotate the ProtectedVM with ${OVERWRITE_ANNOTATION}=${uid}. To keep ` +
-    "its disks delete the ProtectedVM, which deletes the protected guest with the volumes that were made for it"
+    `its disks, annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true and delete it, which deletes the ` +
+    "protected guest with the volumes that were made for it"
   );
 }

@@ -8,8 +8,8 @@ import { OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
 import { isGoing, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
 import { mergeFaults } from "../faults/component-faults.ts";
-import { type GuestNotes, parseNotes } from "../objects/guest-notes.ts";
-import { sideMark } from "../../../api/guest-names.ts";
+import { type GuestNotes, parseNotes, readNotedTerm } from "../objects/guest-notes.ts";
+import { sideMark, readSideMark } from "../../../api/guest-names.ts";
 import { findLackToMove } from "../objects/hand-over-needs.ts";
 import { findMaintenance } from "../objects/maintenance.ts";
 import { LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-fitness.ts";
@@ -87,7 +87,7 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
   const term = Math.max(0, ...reports.map((report) => report.term));
   const primary = sides.find((side) => runsIn(side, term));
   const isInSync = saysInSync(primary);
-  const isNew = term === 0;
+  const isNew = Math.max(term, readNotedTerm(notes)) === 0;
   const isStandbyGoing = sides.some((side) => side !== primary && side.vmi !== undefined && isGoing(side.vmi));
   const hasEnded = primary === undefined && reports.some(({ role, term: at }) => role === "ended" && at === term);
   return {
@@ -191,7 +191,7 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
   return {
     node,
     place: notes.first === node ? "first" : "second",
-    mark: sideMark(protectedVm.metadata.uid ?? "", node),
+    mark: markOf(protectedVm, node, vmiName),
     vmiName,
     ...viewInstance(observed, { vmi: observed.findVmi(vmiName), state, drained: notes.drained }),
     report,
@@ -200,6 +200,12 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
     isVirtualMachine: isOrigin && protectedVm.spec.virtualMachineRef !== undefined,
     isSilent: isAwayFor(state, nowMs, HEARD_WITHIN_MS) && reportAgeMs > SILENT_AFTER_MS,
   };
+}
+
+/** The instance's name has the mark that the side was created with, also after a restore that has changed the uid. */
+function markOf({ metadata, spec }: Observed["protectedVm"], node: string, { name }: ObjectName): string {
+  const named = name === spec.virtualMachineRef?.name ? undefined : readSideMark(name);
+  return named ?? sideMark(metadata.uid ?? "", node);
 }
 
 type Instance = Pick<PairSide, "vmi" | "isEvacuated" | "isDrainCancelled" | "isOutdated">;

@@ -45,6 +45,10 @@ export type Observed = {
   readonly protectedVm: ProtectedVm;
   /** The status as last written; what is in the object may be older. */
   readonly previous: ProtectedVmStatus | undefined;
+  /** The name of the VM's GuestPair, and the label of its objects; see guest-choice.ts. */
+  readonly guest: string;
+  /** What was created for any ProtectedVM with this namespace and name, whatever its uid was. */
+  readonly namesakes: { readonly pairs: readonly GuestPair[]; readonly volumes: readonly (DataVolume | Claim)[] };
   readonly settings: OperatorSettings;
   /** The VirtualMachine that virtualMachineRef names. */
   readonly virtualMachine: VirtualMachine | undefined;
@@ -107,7 +111,8 @@ export type DeletableKind = "VirtualMachineInstance" | "PersistentVolumeClaim" |
  * Every action may be repeated without harm. A plan has at most one action that deletes something that may be missed, as its last.
  */
 export type Action =
-  | { readonly tag: "applyFinalizer" }
+  /** Also writes the annotation with the VM's id. */
+  | { readonly tag: "applyFinalizer"; readonly annotations: Marks["annotations"] }
   | { readonly tag: "removeFinalizer" }
   | { readonly tag: "applyPair"; readonly pair: DesiredPair }
   /** An object that is there already counts as made. */

@@ -3,7 +3,7 @@
  * it, for a cluster. It leaves the site, so nothing that is secret or runs a program may be in it.
  *
  * A guest keeps its uid when its protection ends and begins again, so that its points go on. That is the uid of the VirtualMachine; a
- * guest that exists only under protection has that of its ProtectedVM.
+ * guest that exists only under protection has that of its ProtectedVM. A restored guest keeps the one from before the backup.
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { completeInstance } from "../../../api/kubevirt-defaults.ts";
@@ -24,7 +24,7 @@ const MIB = 2 ** 20;
 export function encodeRecoveredGuest(source: GuestSource, identity: GuestIdentity): KeptGuest {
   const manifest = JSON.stringify(sortFields(encodeManifest(source, identity)));
   return {
-    uid: source.virtualMachine?.metadata.uid ?? identity.uid,
+    uid: identity.series ?? source.virtualMachine?.metadata.uid ?? identity.uid,
     name: `${identity.namespace}/${identity.name}`,
     machine: encodeMachine(source, identity),
     ...(manifest.length > KEPT_MACHINE_LENGTH_MAX ? {} : { manifest }),

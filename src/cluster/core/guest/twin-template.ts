@@ -28,7 +28,12 @@ export type TwinTemplate = {
 /** What every object that is made for a guest says about it. */
 export type GuestIdentity = {
   readonly guest: string;
+  /** The VM's id, which survives a restore; see vm-identity.ts. */
   readonly uid: string;
+  /** The ProtectedVM's present uid. Default: the VM's id. */
+  readonly objectUid?: string | undefined;
+  /** Only after a restore: the uid by which the vault knows the VM. */
+  readonly series?: string | undefined;
   readonly name: string;
   readonly namespace: string;
 };
@@ -71,11 +76,11 @@ export function encodeMarks({ guest, namespace, name }: GuestIdentity): Marks {
 
 /** An owner in another namespace would be taken for one that is gone, and the object for garbage. */
 export function ownedIn(
-  { namespace, name, uid }: GuestIdentity,
+  { namespace, name, uid, objectUid = uid }: GuestIdentity,
   place: string,
 ): { readonly ownerReferences?: readonly OwnerReference[] } & Partial<ObjectMeta> {
   return place === namespace
-    ? { ownerReferences: [{ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name, uid }] }
+    ? { ownerReferences: [{ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name, uid: objectUid }] }
     : {};
 }
 
@@ -191,7 +196,7 @@ function encodeNetworks(
   };
 }
 
-/** The address that the device names, else a stable one derived from `uid`, the uid of the ProtectedVM. */
+/** The address that the device names, else a stable one derived from `uid`, the VM's id. */
 export const macAddressOf = (device: Json, uid: string): string =>
   readText(device, "macAddress") ?? macOf(uid, readText(device, "name") ?? "");
 

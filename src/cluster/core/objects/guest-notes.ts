@@ -6,6 +6,8 @@ import { isJson, type Json, readObject, readPath, readText } from "../../../lib/
 import { parseTscFrequency } from "../../../lib/tsc.ts";
 import { type MachineModel } from "./common-machine.ts";
 import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningNote } from "./migration-notes.ts";
+import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { recoveryStatus } from "../../../api/recover-from.ts";
 
 /** Where a group of guests was last together, and which of them were there. */
 export type GroupNote = { readonly node: string; readonly guests: readonly string[] };
@@ -13,6 +15,16 @@ export type GroupNote = { readonly node: string; readonly guests: readonly strin
 export const NOTES_ANNOTATION = "twinrun.dev/notes";
 
 export type GuestNotes = {
+  /** The VM's id; see vm-identity.ts. */
+  readonly id?: string | undefined;
+  /** Only after a restore: the uid by which the vault knows the VM. */
+  readonly series?: string | undefined;
+  /** Only after a restore: the uid of the ProtectedVM that has resumed the VM. */
+  readonly resumedBy?: string | undefined;
+  /** The node that ran the VM last. A restore drops the status, and the quorum may be lost too. */
+  readonly owner?: { readonly node: string; readonly term: number } | undefined;
+  /** A copy of `status.recovery`, without which a restored VM could not return to its former site. */
+  readonly recovered?: RecoveryStatus | undefined;
   /** The node of the side whose objects are in the ProtectedVM's namespace. */
   readonly first: string;
   /** The node whose volumes the guest was started from; absent once it was replaced. Volumes elsewhere are made empty. */
@@ -66,7 +78,13 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
   }
   const machine = readObject(parsed, "machine");
   const [term, port] = [readPath(parsed, "inSyncTerm"), readPath(parsed, "port")];
+  const recovered = readPath(parsed, "recovered");
   return {
+    id: readText(parsed, "id"),
+    series: readText(parsed, "series"),
+    resumedBy: readText(parsed, "resumedBy"),
+    owner: parseOwner(parsed),
+    recovered: recovered === undefined ? undefined : recoveryStatus.safeParse(recovered).data,
     first,
     origin: readText(parsed, "origin"),
     port: typeof port === "number" ? port : undefined,
@@ -93,6 +111,17 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     migration: parseMigrationNote(readPath(parsed, "migration")),
     running: parseRunningNote(readPath(parsed, "running")),
   };
+}
+
+/** The latest term in which the VM is known to have had data on both sides or to have moved; 0 if there is none. */
+export function readNotedTerm(notes: GuestNotes | undefined): number {
+  const { owner, inSyncTerm = 0, takeover } = notes ?? {};
+  return owner?.term ?? Math.max(inSyncTerm, takeover?.term ?? 0);
+}
+
+function parseOwner(parsed: unknown): GuestNotes["owner"] {
+  const [node, term] = [readText(parsed, "owner", "node"), readPath(parsed, "owner", "term")];
+  return node !== undefined && typeof term === "number" ? { node, term } : undefined;
 }
 
 function parseTakeover(parsed: unknown): GuestNotes["takeover"] {

@@ -73,7 +73,7 @@ export function planRoles(observed: Observed, view: PairView, { handBackTo, leav
 }
 
 /** Nobody asks for a change of sides. A change that has begun goes on. */
-function keepRoles(view: PairView): RolePlan {
+export function keepRoles(view: PairView): RolePlan {
   const { pair, notes } = view;
   const kept = isMovingAsAsked(view)
     ? { roles: pair.spec.roles, rolesAt: notes.rolesAt }

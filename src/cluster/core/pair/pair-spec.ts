@@ -15,7 +15,7 @@ import { listIsolatedLinks } from "../faults/component-faults.ts";
 import { findFreePort } from "../objects/engine-ports.ts";
 import { planFledNote } from "./degraded-nodes.ts";
 import { planGroupNote, viewGroup } from "./guest-group.ts";
-import { type GuestNotes, encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
+import { type GuestNotes, encodeNotes, NOTES_ANNOTATION, readNotedTerm } from "../objects/guest-notes.ts";
 import { sideMark, sideName } from "../../../api/guest-names.ts";
 import { type GuestSource, listCopiedDisks } from "../guest/guest-source.ts";
 import { readLinkCapacity } from "../objects/link-capacity.ts";
@@ -32,6 +32,7 @@ import { planMachineNotes } from "../guest/running-twin.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-order.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
+import { recoveryStatus } from "../../../api/recover-from.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
@@ -132,7 +133,14 @@ export function encodeNewPair(subject: Subject, { first, second, machine }: Plac
     ],
     intent: "Protect",
     port,
-    notes: { first: nodes[0], origin: nodes[0], port, machine, virtualMachineUid: readMachineUid(subject) },
+    notes: {
+      id: subject.identity.uid,
+      first: nodes[0],
+      origin: nodes[0],
+      port,
+      machine,
+      virtualMachineUid: readMachineUid(subject),
+    },
     failoverFrom: undefined,
     isStartAsked: false,
     quorum: planNewQuorum(observed.splitSitePair),
@@ -177,6 +185,7 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
     intent,
     port,
     notes: {
+      ...planIdentityNotes(subject, view),
       first: replacement?.lost.place === "first" ? replacement.node.metadata.name : notes.first,
       origin: replacement?.lost.isOrigin === true ? undefined : notes.origin,
       port,
@@ -200,6 +209,31 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
     override: rolePlan.override,
     settledFor: work.settledFor,
   });
+}
+
+/** What a restore needs from the GuestPair. */
+function planIdentityNotes(
+  { identity, observed }: Subject,
+  view: PairView,
+): Pick<GuestNotes, "id" | "series" | "resumedBy" | "owner" | "recovered"> {
+  const { resumedBy, recovered } = view.notes;
+  const recovery = observed.previous?.recovery;
+  // Parsing puts the fields in a fixed order, so that the text of the notes does not change with the next plan.
+  const completed =
+    recovery?.completedAt === undefined ? undefined : recoveryStatus.safeParse({ ...recovery, return: undefined }).data;
+  return {
+    id: identity.uid,
+    series: identity.series,
+    resumedBy,
+    owner: planOwnerNote(view),
+    recovered: recovered ?? completed,
+  };
+}
+
+/** The owner in an earlier term comes from a restored quorum, and counts only when both replicas are equal again. */
+function planOwnerNote({ primary, term, isInSync, notes }: PairView): GuestNotes["owner"] {
+  const isCurrent = isInSync || (term > 1 && term >= readNotedTerm(notes));
+  return primary !== undefined && isCurrent ? { node: primary.node, term } : notes.owner;
 }
 
 /** The port that the guest was given first, even if somebody has changed the GuestPair. */

@@ -21,8 +21,21 @@ export function planMarks(subject: Subject, side: PairSide): readonly Action[] {
     ...(vmi === undefined || isStranger
       ? []
       : planPatch(vmi, { labels, annotations: { ...annotations, [vmiAnnotations.guest]: guest } })),
-    ...listOwnVolumes(subject, side).flatMap((volume) => planPatch(volume, { labels, annotations })),
+    ...listOwnVolumes(subject, side).flatMap((volume) => [
+      ...planDisowning(volume),
+      ...planPatch(volume, { labels, annotations }),
+    ]),
   ];
+}
+
+/** Earlier releases made the ProtectedVM the owner of its volumes, which lets the garbage collector delete the last copy. */
+function planDisowning(volume: DataVolume | Claim): readonly Action[] {
+  const { namespace = "", name, ownerReferences: owners = [] } = volume.metadata;
+  const ownerReferences = owners.filter(({ kind }) => kind !== "ProtectedVM");
+  const kind = volume.kind as "DataVolume" | "PersistentVolumeClaim";
+  return ownerReferences.length === owners.length
+    ? []
+    : [{ tag: "patchObject", kind, name: { namespace, name }, patch: { metadata: { ownerReferences } } }];
 }
 
 function listOwnVolumes({ observed, source, identity }: Subject, side: PairSide): readonly (DataVolume | Claim)[] {

@@ -14,7 +14,7 @@ import { listSideVolumes } from "./volumes.ts";
 /** `uid` is undefined for a claim that is gone, is going, or has lost its volume. */
 type WrittenClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
 
-function listWrittenClaims({ observed, source, identity }: Subject, side: PairSide): readonly WrittenClaim[] {
+export function listWrittenClaims({ observed, source, identity }: Subject, side: PairSide): readonly WrittenClaim[] {
   const written = listWrittenVolumes(source).map((volume) => readText(volume, "name"));
   return listSideVolumes(source, side, identity.namespace)
     .filter(({ volume }) => written.includes(volume))
@@ -56,9 +56,7 @@ export function findLostVolume(subject: Subject, view: PairView, side: PairSide)
   const known = all.filter(({ volume }) => noted?.[volume] !== undefined);
   // A disk that was added to the guest since has nothing to lose.
   const claims = known.length === 0 && !hadNoClaim(noted) ? all : known;
-  const force = (node: string): string =>
-    `kubectl twinrun failover ${subject.identity.name} -n ${subject.identity.namespace} --force-owner ${node} ` +
-    "--reason TEXT --i-know-the-other-side-is-down";
+  const force = (node: string): string => sayForceOwner(subject.identity, node);
   const { node: peer } = peerOf(view, side);
   const elsewhere = `run it from the copy on ${peer}, which may be older (${force(peer)})`;
   const gone = claims.find(({ uid }) => uid === undefined);
@@ -71,6 +69,9 @@ export function findLostVolume(subject: Subject, view: PairView, side: PairSide)
     : `volume ${other.name} is not the one that the guest wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
         `volume, which overwrites that copy (${force(side.node)})`;
 }
+
+export const sayForceOwner = ({ name, namespace }: Subject["identity"], node: string): string =>
+  `kubectl twinrun failover ${name} -n ${namespace} --force-owner ${node} --reason TEXT --i-know-the-other-side-is-down`;
 
 const hadNoClaim = (noted: object | undefined): boolean => noted !== undefined && Object.keys(noted).length === 0;
 

@@ -13,13 +13,13 @@
  *
  * Each pass takes away one thing, and the next one when that is gone.
  */
-import { DISCARD_DISKS_ANNOTATION, requestAnnotations } from "../../../api/requests.ts";
-import { isStranger, isToBeHalted, mayHaveGuest, planHalt, planNoRestart, planReturn } from "./adoption.ts";
+import { DISCARD_DISKS_ANNOTATION, requestAnnotations, parseOverrideRequest } from "../../../api/requests.ts";
+import { isStranger, isToBeHalted, mayHaveGuest, planHalt, planNoRestart, planReturn, isReserved } from "./adoption.ts";
 import { isGoing, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { findAnySource, listWrittenVolumes } from "../guest/guest-source.ts";
 import { findCourier, findReturnOrder, isSuperseded } from "../guest/courier-view.ts";
-import { isPairLost, type PairLoss, sayPairLost } from "../guest/lost-pair.ts";
-import { isOtherMachine } from "../guest/other-machine.ts";
+import { hasJustLostPair, isPairLost, sayPairLost, wasStalled } from "../guest/lost-pair.ts";
+import { isOtherMachine, readAdoptingGuest } from "../guest/other-machine.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../objects/node-fitness.ts";
 import { findMoveLack, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
@@ -27,7 +27,11 @@ import { type Action, deleteInstance, type Observed, type PlannedEvent } from ".
 import { listOriginalClaims } from "../pair/volume-places.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
-import { deleteVolume } from "./volumes.ts";
+import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
+import { type StalledReason } from "../../../api/conditions.ts";
+import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, sayLastCopy } from "./last-copy.ts";
+
+export const FINALIZER = "twinrun.dev/protection";
 
 export type DeletionStep =
   /** The guest has to be back on its own side first: the pair is looked after until then. */
@@ -39,7 +43,7 @@ export type DeletionStep =
       readonly actions: readonly Action[];
       readonly says: string;
       readonly events?: readonly PlannedEvent[];
-      readonly stalled?: PairLoss;
+      readonly stalled?: { readonly reason: StalledReason; readonly message: string };
     };
 
 /** `subject` is undefined when there is nothing any more that the guest could be made from. */
@@ -52,10 +56,47 @@ export function planDeletion(
   if (view === undefined) {
     return planWithLostPair(observed, guest) ?? planRemovalAndReturn(observed, guest);
   }
-  if (hasLeftInReturn(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
-    return planSuperseded(observed, view);
+  if (isToBeHalted(observed) && isDiscarded(observed)) {
+    return giveUp(observed, view);
   }
-  return (subject && keepOnlyCopy(subject, view)) ?? planWayBack(observed, guest, view);
+  if (hasLeftInReturn(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
+    return keepUncopiedWrites(observed, view) ?? planSuperseded(observed, view);
+  }
+  return planLastCopy(observed, view, subject) ?? planWayBack(observed, guest, view);
+}
+
+function awaitConsent(observed: Observed, why: string): DeletionStep {
+  const stalled = sayLastCopy(observed, why);
+  return { tag: "remove", actions: [], says: stalled.message, stalled };
+}
+
+function keepUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
+  const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || isDiscarded(observed);
+  const why = isSafe || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
+  return why === undefined ? undefined : awaitConsent(observed, why);
+}
+
+/** Undefined if the disks that stay have the guest's data, or can receive it. */
+function planLastCopy(observed: Observed, view: PairView, subject: Subject | undefined): DeletionStep | undefined {
+  const kept = subject && keepOnlyCopy(subject, view);
+  const why =
+    findMissingOriginal(observed, view, subject) ?? (hasOwnDisks(observed) ? findOutdatedRecord(view) : undefined);
+  if (kept !== undefined || why === undefined) {
+    return kept;
+  }
+  if (isDiscarded(observed)) {
+    return giveUp(observed, view);
+  }
+  // A user who names the owner repairs the record.
+  const forced = parseOverrideRequest(observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
+  return forced === undefined ? awaitConsent(observed, why) : { tag: "handBack", node: forced.node, says: why };
+}
+
+/** The VirtualMachine must not boot from disks that are stale, or that KubeVirt creates anew. */
+function giveUp(observed: Observed, view: PairView): DeletionStep {
+  const says = "the guest's newest disks are discarded";
+  const actions = isOtherMachine(observed) ? [] : planHalt(observed, says);
+  return { tag: "remove", actions: actions.length === 0 ? [deletePair(view)] : actions, says };
 }
 
 /** The disks that stay are not the guest's any more, so the other side's volumes are all that is left of it. */
@@ -111,7 +152,7 @@ function planSuperseded(observed: Observed, view: PairView): DeletionStep {
  * lets the packets of its instance out any more. Undefined when the rest can be removed.
  */
 function planWithLostPair(observed: Observed, guest: string): DeletionStep | undefined {
-  if (!isPairLost(observed, guest) || !hasOwnDisks(observed)) {
+  if (!isPairLost(observed, guest) && !isPairDeletedByOther(observed, guest)) {
     return undefined;
   }
   const stalled = sayPairLost(observed, guest);
@@ -123,6 +164,14 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
   return actions.length === 0 ? undefined : { tag: "remove", actions, says, stalled };
 }
 
+/** The operator deletes the pair only after the status has said Deleting, and never while it waits for consent. */
+function isPairDeletedByOther(observed: Observed, guest: string): boolean {
+  const wasDeleting = observed.previous?.conditions?.some(({ reason }) => reason === "Deleting") === true;
+  return (
+    wasStalled(observed, "LastCopy") || (hasJustLostPair(observed, guest) && !wasDeleting && !isReserved(observed))
+  );
+}
+
 /** The ordinary instance from which the guest was to migrate still runs, and no other one does. Then its disks are not stale. */
 function hasNeverLeft(observed: Observed): boolean {
   const { phase, instanceUid } = observed.previous?.liveProtection ?? {};
@@ -131,7 +180,7 @@ function hasNeverLeft(observed: Observed): boolean {
   return isSource && others.length === 0 && phase !== "Moved" && !isToBeHalted(observed);
 }
 
-const isDiscarded = ({ protectedVm }: Observed): boolean =>
+export const isDiscarded = ({ protectedVm }: Observed): boolean =>
   protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
 function planReturnToMachine(observed: Observed, guest: string, view: PairView): DeletionStep {
@@ -142,7 +191,7 @@ function planReturnToMachine(observed: Observed, guest: string, view: PairView):
   }
   if (view.hasEnded) {
     const last = findLastOwner(view);
-    return last === own.node ? letGo(view) : keepNewerDisks(own, last);
+    return last === own.node ? letGo(view) : keepNewerDisks(observed, view, own);
   }
   return view.isNew || isUnstarted(view, own) ? planUnstarted(machine, view, { own, guest }) : planRelease(view, own);
 }
@@ -189,10 +238,14 @@ const findLastOwner = ({ sides, term }: PairView): string | undefined =>
   sides.find(({ report }) => report?.term === term)?.report?.primaryNode;
 
 /** The guest ran on without its VirtualMachine's own side, so deleting the other side's volumes would lose what it wrote. */
-function keepNewerDisks(own: PairSide, last = "the other node"): DeletionStep {
+function keepNewerDisks(observed: Observed, view: PairView, own: PairSide): DeletionStep {
+  if (isDiscarded(observed)) {
+    return giveUp(observed, view);
+  }
+  const last = findLastOwner(view) ?? "the other node";
   const says =
     `the guest shut itself down on ${last}, whose disks may be newer than those of its VirtualMachine: annotate the ` +
-    `ProtectedVM with ${requestAnnotations.start}=true, and it moves back; or delete the VirtualMachine as well`;
+    `ProtectedVM with ${requestAnnotations.start}=true, and it moves back; or with ${DISCARD_DISKS_ANNOTATION}=true, and they are lost`;
   return { tag: "handBack", node: own.node, says };
 }
 
@@ -255,8 +308,11 @@ export function deletePair({ pair: { metadata } }: PairView, why = DELETED): Act
 }
 
 /** The VirtualMachine is given back at once: a standby's QEMU that never ran may take half a minute to end. */
-function planRemovalAndReturn(observed: Observed, guest: string): DeletionStep {
-  const returned = observed.protectedVm.spec.virtualMachineRef === undefined ? [] : planReturn(observed, guest);
+export function planRemovalAndReturn(observed: Observed, guest: string): Removal {
+  // A copied or half-restored ProtectedVM must not release the VirtualMachine of another guest, which would boot stale disks.
+  const isAdopted = (readAdoptingGuest(observed.virtualMachine) ?? guest) === guest;
+  const returned =
+    isAdopted || (isToBeHalted(observed) && observed.rivals.length === 0) ? planReturn(observed, guest) : [];
   const { actions, says } = planRemoval(observed, guest);
   return { tag: "remove", actions: [...returned, ...actions], says };
 }
@@ -285,7 +341,7 @@ export function planClearance(observed: Observed, why = DELETED): Removal | unde
   if (awaited !== undefined) {
     return { tag: "remove", actions: [], says: `waiting for the end of instance ${awaited.metadata.name}` };
   }
-  const [volume] = [...observed.dataVolumes, ...observed.claims].filter((object) => !isGoing(object));
+  const [volume] = listOwnedVolumes(observed).filter((object) => !isGoing(object));
   return volume === undefined ? undefined : remove(deleteVolume(volume), `volume ${volume.metadata.name} is deleted`);
 }
 

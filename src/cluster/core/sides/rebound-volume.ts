@@ -14,6 +14,7 @@ import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { deletePair, isUnstarted, planClearance } from "./protected-vm-deletion.ts";
 import { type Action, deleteInstance } from "../guest/plan-types.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-places.ts";
+import { readNotedTerm } from "../objects/guest-notes.ts";
 
 type Step = { readonly actions: readonly Action[]; readonly waitsFor: string };
 
@@ -51,7 +52,7 @@ export function planGivingUp(subject: Subject, view: PairView): Step | undefined
 }
 
 const hasNeverRun = (view: PairView, own: PairSide): boolean =>
-  (view.isNew || isUnstarted(view, own)) && view.term <= 1 && view.notes.inSyncTerm === undefined;
+  (view.isNew || isUnstarted(view, own)) && view.term <= 1 && readNotedTerm(view.notes) === 0;
 
 /** Removes what is left of a pair that was given up. Only while the VirtualMachine is reserved is it certain that nobody uses it. */
 export function planRemains({ observed, source }: Subject): Step | undefined {

@@ -4,7 +4,7 @@
  * A CD or a read-only disk is not copied, so that side fetches it if it can (cluster/core/objects/fetched-disks.ts).
  */
 import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
-import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
+import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readPath, readText } from "../../../lib/json-merge.ts";
 import {
@@ -14,13 +14,14 @@ import {
   isGoing,
   type ObjectName,
 } from "../objects/cluster-objects.ts";
-import { isOfSide, sideName } from "../../../api/guest-names.ts";
+import { isOfSide, sideName, readSideMark } from "../../../api/guest-names.ts";
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { FETCHED_ANNOTATION } from "../guest/fetch-notes.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, type Observed } from "../guest/plan-types.ts";
-import { encodeMarks, type GuestIdentity, ownedIn } from "../guest/twin-template.ts";
+import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
+import { isCreatedFor } from "../objects/vm-identity.ts";
 
 export type SideVolume = {
   readonly volume: string;
@@ -172,8 +173,9 @@ function readSize({ spec, status }: Claim, policy: SideStorage["sizePolicy"]): s
 
 type SideStorage = ProtectedVmSpec["storage"]["first"];
 
+/** No owner reference: in a foreground deletion the garbage collector would not wait for the finalizer. */
 function encodeMetadata({ claim }: SideVolume, identity: GuestIdentity): ClusterObject["metadata"] {
-  return { ...claim, ...encodeMarks(identity), ...ownedIn(identity, claim.namespace) };
+  return { ...claim, ...encodeMarks(identity) };
 }
 
 function encodeFilled(volume: SideVolume, storage: SideStorage, identity: GuestIdentity): ClusterObject {
@@ -248,9 +250,27 @@ function encodeClaim(receiver: Receiver, identity: GuestIdentity): ClusterObject
 export function planVolumeGarbage(observed: Observed, sides: PairView["sides"]): readonly Action[] {
   const isKept = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
     sides.some(({ vmiName, mark }) => vmiName.namespace === namespace && isOfSide(name, mark));
-  return [...observed.dataVolumes, ...observed.claims]
+  return listOwnedVolumes(observed)
     .filter((object) => !isKept(object) && object.metadata.deletionTimestamp === undefined)
     .map((object) => deleteVolume(object));
+}
+
+/** Whether the name and the namespace are those of a side's volume. */
+export const isReplicaVolume = ({ protectedVm, settings }: Observed, { metadata }: ClusterObject): boolean =>
+  [protectedVm.metadata.namespace, settings.guestsNamespace].includes(metadata.namespace) &&
+  readSideMark(metadata.name) !== undefined;
+
+/**
+ * The volumes that the operator may delete. The label alone is no proof: a clone, or a backup that is restored into another
+ * namespace, has it too. Volumes that are filled from the vault are in the operator's own namespace.
+ */
+export function listOwnedVolumes(observed: Observed): readonly (DataVolume | Claim)[] {
+  const { dataVolumes, claims, protectedVm, settings } = observed;
+  return [...dataVolumes, ...claims].filter((volume) => {
+    const { namespace, annotations = {} } = volume.metadata;
+    const isOfOther = vmiAnnotations.protectedVm in annotations && !isCreatedFor(volume, protectedVm.metadata);
+    return !isOfOther && (namespace === settings.namespace || isReplicaVolume(observed, volume));
+  });
 }
 
 export function deleteVolume({ kind, metadata }: ClusterObject, why = "no side of the guest uses it any more"): Action {

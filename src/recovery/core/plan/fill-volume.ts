@@ -94,7 +94,7 @@ const readContainer = (pod: LauncherPod | undefined): ContainerStatus | undefine
 function judgeClaim(claim: Claim, { disk, origin }: FillSpec, { filler, target, source, pod }: Seen): Filling {
   if (!isOfRecovery(claim, origin)) {
     const trouble =
-      `PersistentVolumeClaim ${target.namespace}/${target.name} is there already, and is none of this recovery: delete it, or ` +
+      `PersistentVolumeClaim ${target.namespace}/${target.name} is there already, and is none of this recovery: delete it if you do not need its data, or ` +
       "recover the guest with a ProtectedVM of another name";
     return { actions: [], filledBytes: 0, trouble };
   }

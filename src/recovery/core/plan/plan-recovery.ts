@@ -44,6 +44,8 @@ import {
 import { encodeTestInstance, judgeTest, planTestReport } from "./recovery-test.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
+import { newGuestName } from "../../../cluster/core/objects/vm-identity.ts";
 
 type RecoveryRequest = NonNullable<ProtectedVmSpec["recoverFrom"]>;
 type Trouble = { readonly reason: StalledReason; readonly message: string };
@@ -96,14 +98,19 @@ export function planRecovery(observed: Observed, identity: GuestIdentity): Recov
 }
 
 /** Its VirtualMachine was made, and is protected like any other. */
-function isRecovered({ protectedVm, previous, virtualMachine }: Observed, { uid }: GuestIdentity): boolean {
-  const isMade = virtualMachine?.metadata.annotations?.[RECOVERED_ANNOTATION]?.endsWith(` for ${uid}`) === true;
+function isRecovered({ protectedVm, previous, virtualMachine }: Observed, { uid, guest }: GuestIdentity): boolean {
+  const isRestored = guest !== newGuestName(protectedVm.metadata);
+  const isMade =
+    isRestored || virtualMachine?.metadata.annotations?.[RECOVERED_ANNOTATION]?.endsWith(` for ${uid}`) === true;
   return protectedVm.spec.recoverFrom?.use === "Takeover" && (isMade || previous?.recovery?.completedAt !== undefined);
 }
 
 /** What the status says of a recovery that is over; undefined where there was none. */
-export function keepRecovery({ protectedVm, previous, nowMs }: Observed): RecoveryStatus | undefined {
-  const known = protectedVm.spec.recoverFrom === undefined ? undefined : previous?.recovery;
+export function keepRecovery({ protectedVm, previous, pair, nowMs }: Observed): RecoveryStatus | undefined {
+  const known =
+    protectedVm.spec.recoverFrom === undefined
+      ? undefined
+      : (previous?.recovery ?? (pair && parseNotes(pair)?.recovered));
   const completedAt = encodeTime(nowMs);
   return known?.use === "Takeover" && known.completedAt === undefined
     ? { ...known, completedAt, disks: known.disks.map((disk) => ({ ...disk, filledBytes: disk.bytes })) }
@@ -225,7 +232,7 @@ const NO_NODE =
 
 const sayTaken = ({ kind, metadata: { namespace = "", name } }: Pick<ClusterObject, "kind" | "metadata">): Trouble => ({
   reason: "RecoveryFailed",
-  message: `there is a ${kind} ${namespace}/${name} already: delete it, or recover the guest with a ProtectedVM of another name`,
+  message: `there is a ${kind} ${namespace}/${name} already, which may have newer data: protect it with virtualMachineRef, or recover the guest with a ProtectedVM of another name`,
 });
 
 type Chosen = Found & { readonly generation: number | undefined };

@@ -57,7 +57,7 @@ export function draftRecovery(
 /** The names of the command line are those after the word. */
 export async function testRecovery(session: Session): Promise<number> {
   const draft = await readDraft(session, "test");
-  await create(session, draft);
+  const uid = await create(session, draft);
   const { name, namespace = "" } = draft.metadata;
   if (!isToWait(session) || session.invocation.switches.has("dry-run")) {
     return 0;
@@ -71,7 +71,7 @@ export async function testRecovery(session: Session): Promise<number> {
   } finally {
     // A test that is not over yet is left for the user to end.
     if (result !== undefined && result.tag !== "waiting") {
-      await session.cluster.remove({ kind: kinds.protectedVm, namespace, name });
+      await session.cluster.remove({ kind: kinds.protectedVm, namespace, name }, { uid });
     }
   }
   return 0;
@@ -115,13 +115,15 @@ async function readDraft(session: Session, verb: RecoveryDeed): Promise<Draft> {
   return draftRecovery(session.invocation, { guest, namespace: await readNamespace(session), verb });
 }
 
-async function create({ cluster, terminal, invocation, call }: Session, draft: Draft): Promise<void> {
+/** Returns the uid of the new ProtectedVM. */
+async function create({ cluster, terminal, invocation, call }: Session, draft: Draft): Promise<string | undefined> {
   const dryRun = invocation.switches.has("dry-run");
-  await cluster.create(draft, { ...call, fieldManager: CLI_FIELD_MANAGER, dryRun });
+  const { metadata } = await cluster.create<KubeObject>(draft, { ...call, fieldManager: CLI_FIELD_MANAGER, dryRun });
   if (dryRun) {
     terminal.print([encodeOutput(draft, "yaml")]);
     terminal.say("dry run: nothing was made");
   } else {
     terminal.say(`protectedvm.twinrun.dev/${draft.metadata.name} created`);
   }
+  return metadata.uid;
 }

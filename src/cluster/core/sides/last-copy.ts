@@ -1,0 +1,60 @@
+/**
+ * Ending the protection of a VirtualMachine deletes the second replica's volumes. That needs consent when they are more than a copy.
+ */
+import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
+import { isOtherMachine } from "../guest/other-machine.ts";
+import { type PairView } from "../guest/pair-view.ts";
+import { type Observed } from "../guest/plan-types.ts";
+import { isGoing } from "../objects/cluster-objects.ts";
+import { readNotedTerm } from "../objects/guest-notes.ts";
+import { type Subject } from "../pair/pair-spec.ts";
+import { listWrittenClaims } from "./owner-volumes.ts";
+import { listOwnedVolumes } from "./volumes.ts";
+
+/** Why the adopted VirtualMachine will not have the VM's disks afterwards; undefined if it will. */
+export function findMissingOriginal(
+  observed: Observed,
+  view: PairView,
+  subject: Subject | undefined,
+): string | undefined {
+  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
+  if (own === undefined || !hasSecondCopy(view)) {
+    return undefined;
+  }
+  const { virtualMachine } = observed;
+  if (virtualMachine === undefined || isGoing(virtualMachine) || isOtherMachine(observed)) {
+    return `VirtualMachine ${own.vmiName.name} was deleted`;
+  }
+  const lost = subject && listWrittenClaims(subject, own).find(({ uid }) => uid === undefined);
+  return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
+}
+
+/** The second replica was complete once, and the VM has not been released from it. */
+const hasSecondCopy = ({ sides, term, isInSync, notes }: PairView): boolean =>
+  (isInSync || term > 1 || readNotedTerm(notes) > 0) && !sides.some(({ report }) => report?.role === "released");
+
+/** A quorum that was lost or restored may name the stale replica as the owner. */
+export const findOutdatedRecord = ({ term, notes }: PairView): string | undefined =>
+  term < readNotedTerm(notes) ? "the quorum's record of the VM is missing or outdated" : undefined;
+
+/** A VM that was started at another site does not move back, and the vault may lack its last writes. */
+export function findUncopiedWrites({ sides, notes }: PairView): string | undefined {
+  const { owner, inSyncTerm = 0 } = notes;
+  const isElsewhere = sides.some(({ node, isOrigin }) => node === owner?.node && !isOrigin);
+  return owner !== undefined && isElsewhere && inSyncTerm < owner.term
+    ? `the VM ran on ${owner.node} alone before it was started at another site`
+    : undefined;
+}
+
+export function sayLastCopy(
+  observed: Observed,
+  why: string,
+): { readonly reason: "LastCopy"; readonly message: string } {
+  const names = new Set(
+    listOwnedVolumes(observed).map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
+  );
+  const message =
+    `${why}, so the deletion may destroy the last copy of the VM's disks (${[...names].join(", ") || "in its pod"}). Copy ` +
+    `what you need, then annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, which ends the VM and deletes them`;
+  return { reason: "LastCopy", message };
+}
