@@ -163,6 +163,7 @@ const long: readonly Shard[] = [
   onCluster("cluster-live", ["long/live-protection{,-faults}"]),
   onCluster("cluster-monitoring", ["long/{monitoring,watchdog}"], ["for-prometheus"]),
   onCluster("cluster-recovery", ["long/{disaster-recovery,chart-vault}"], ["for-images"]),
+  onCluster("cluster-restore", ["long/backup-restore"]),
   onCluster("cluster-sites", ["long/split-site", "../lab/kubernetes/lab-command"], ["for-demo", "for-prometheus"]),
   onCluster("cluster-chart", ["long/{chart,hook-plugin}"]),
   onCluster("cluster-console", ["long/{console,newcomer}"], ["for-browser"], notInProduct),

@@ -951,7 +951,7 @@ async function waitForPolicies(): Promise<void> {
     const spec = { template: { metadata: guestMarks, spec: {} } };
     const body = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata, spec };
     const kubectl = (...args: readonly string[]): string => {
-      const program = present(findPrograms().get("kubectl"), "kubectl");
+      const program = present(findPrograms(["kubectl"]).get("kubectl"), "kubectl");
       return spawnSync(program, ["--kubeconfig", plane.kubeconfigPath, "-n", shop, ...args], { encoding: "utf8" })
         .stderr;
     };

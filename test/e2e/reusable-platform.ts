@@ -5,6 +5,8 @@ import { kubectl } from "./kubectl.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
 import type { SharedOptions } from "./shared-cluster.ts";
 import { waitUntil } from "./wait-until.ts";
+import { DISCARD_DISKS_ANNOTATION } from "../../src/api/requests.ts";
+import { isGoing } from "../../src/cluster/core/objects/cluster-objects.ts";
 
 const nodeKind = kindOf("v1", "Node");
 const vmNamespaces = [tenantNamespace, `${systemNamespace}-guests`];
@@ -58,6 +60,12 @@ export class ReusablePlatform {
   async #deleteVms(): Promise<void> {
     const deleteAll = (kinds: string): Promise<string> =>
       kubectl(this.#platform, "delete", kinds, "--all", "--namespace", tenantNamespace, "--timeout=3m");
+    const { cluster } = this.#platform;
+    const kind = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
+    const consent = { metadata: { annotations: { [DISCARD_DISKS_ANNOTATION]: "true" } } };
+    for (const { metadata } of (await cluster.list(kind)).items.filter((vm) => !isGoing(vm))) {
+      await cluster.patch({ kind, namespace: metadata.namespace, name: metadata.name }, consent);
+    }
     // First, because the operator releases an adopted VM and would recreate the rest.
     await deleteAll("protectedvms");
     await deleteAll("virtualmachines,datavolumes,pods,persistentvolumeclaims");

@@ -24,6 +24,8 @@ import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
 import { buildDrPolicy, buildSeenFault, courierStatus } from "../fixtures/cluster/resources.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
+import { encodeOverrideRequest } from "../../src/api/requests.ts";
+import { asRestored } from "../fixtures/cluster/restored-object.ts";
 
 const root = resolve(import.meta.dirname, "../..");
 const startMsMax = 300_000;
@@ -413,6 +415,41 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await expectGone("web", guest.guest);
       expect(await cluster.read(record)).toBeUndefined();
       expect(await stopOperator()).toBe(0);
+    },
+    startMsMax,
+  );
+
+  test(
+    "resumes a restored VM, and can remove the fields and the finalizer that the restore wrote",
+    async () => {
+      startOperator();
+      const sample = await applySample("back");
+      await bringUp("back", sample);
+      const readAnnotations = async (): Promise<string> =>
+        JSON.stringify((await read(pairs, "twinrun", sample.guest))?.metadata.annotations);
+      await until(async () => (await readAnnotations()).includes("inSyncTerm"));
+      const [vm, pair] = [await waitFor(protectedVms, "shop", "back"), await waitFor(pairs, "twinrun", sample.guest)];
+      expect(vm.metadata.annotations).toMatchObject({ "twinrun.dev/id": `shop/back/${vm.metadata.uid ?? ""}` });
+      const ref = { kind: protectedVms, namespace: "shop", name: "back" };
+      await cluster.remove(ref);
+      await expectGone("back", sample.guest);
+
+      await cluster.create(asRestored(vm), { fieldManager: "restore" });
+      await waitForCondition("back", "Stalled", "RestoreIncomplete");
+      const annotations = { ...pair.metadata.annotations, "twinrun.dev/start": "true" };
+      await cluster.create(asRestored({ ...pair, metadata: { ...pair.metadata, annotations } }), {
+        fieldManager: "restore",
+      });
+      await waitForCondition("back", "Stalled", "RestoreUnconfirmed");
+      await until(async () => !(await readAnnotations()).includes("twinrun.dev/start"));
+      const override = { who: "admin", why: "restore", at: "2026-11-27T12:00:00Z" };
+      const request = encodeOverrideRequest({ ...override, node: "node-a", isCertain: true });
+      await cluster.patch(ref, { metadata: { annotations: { "twinrun.dev/force-owner": request } } });
+      await report(sample.guest, "node-a", { role: "primary", term: 2, override: { ...override, term: 2 } });
+      await waitForCondition("back", "Stalled", "NotStalled");
+      await until(async () => (await readAnnotations()).includes("resumedBy"));
+      await cluster.remove(ref);
+      await expectGone("back", sample.guest);
     },
     startMsMax,
   );

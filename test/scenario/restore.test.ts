@@ -227,6 +227,13 @@ describe("the last copy of a disk", () => {
     expect(story.names().filter((name) => /twinrun|ProtectedVM/.test(name))).toEqual([]);
   });
 
+  test("moves into a new VirtualMachine while the deletion waits", async () => {
+    const story = await start(`${VMS.adopted}; delete-vm web; wait 3; delete web; wait 2`);
+    await run(story, "vm web stopped lan; overwrite web; wait 20");
+    expect(story.lines.join()).toContain("hands over to node-a");
+    expect(story.ends()).toEqual([]);
+  });
+
   test("stays if it is a clone with the VM's label", async () => {
     const story = await start(VMS.template);
     const volume = find(story, "DataVolume");

@@ -6920,6 +6920,12 @@ spec:
       expression: >-
         !(request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' && request.operation == 'CREATE'
         && request.resource.resource == 'virtualmachineinstances')
+    # A backup has an adopted VirtualMachine with its marks. Whoever may restore GuestPairs may restore that too.
+    - name: not-a-restore
+      expression: >-
+        !(request.operation == 'CREATE' && request.resource.resource == 'virtualmachines'
+        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, object.metadata.?labels[?key].hasValue())
+        && authorizer.group('twinrun.dev').resource('guestpairs').namespace('twinrun').check('create').allowed())
   variables:
     # Of the VirtualMachineInstance, or of the one that is made from the template.
     - name: after
@@ -7154,6 +7160,34 @@ spec:
         spec.virtualMachineTemplate: cannot change while the guest runs, for both its sides have to be the same machine: shut it
         down from inside, change the template, then start it again (kubectl annotate pvm NAME twinrun.dev/start=true)
       reason: Forbidden
+---
+# Source: twinrun/templates/policies/machine-deletion.yaml
+# Deleting a protected VirtualMachine deletes one replica, and the other one runs on. This only warns, because a refusal would block
+# the deletion of namespaces and of GitOps applications. The operator guards the last copy.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-machine-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [kubevirt.io]
+        apiVersions: ["*"]
+        resources: [virtualmachines]
+        operations: [DELETE]
+  validations:
+    - expression: oldObject == null || !oldObject.metadata.?annotations[?'twinrun.dev/original'].hasValue()
+      message: >-
+        this VirtualMachine is protected, and the VM may run on from its second replica: to delete that too, annotate its
+        ProtectedVM with twinrun.dev/discard-disks=true and delete it
 ---
 # Source: twinrun/templates/policies/one-protection.yaml
 # A VirtualMachine has one ProtectedVM. Asked for each ProtectedVM there is in the namespace; of two that are made in the same
@@ -7523,6 +7557,22 @@ metadata:
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/machine-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-machine-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  policyName: twinrun-machine-deletion
+  validationActions: [Warn]
 ---
 # Source: twinrun/templates/policies/one-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

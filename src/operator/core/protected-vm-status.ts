@@ -107,7 +107,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   return { ...status, ...encodeHistory(observed, view, status) };
 }
 
-/** The condition Stalled is all that remembers a lost pair, a last copy or a restore, so an earlier refusal must not take its place. */
+/** Only the condition Stalled remembers these states, so an earlier refusal must not take its place. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {
   return refusal === undefined || ["PairLost", "LastCopy", "RestoreIncomplete"].includes(findings.stalled?.reason ?? "")
     ? findings

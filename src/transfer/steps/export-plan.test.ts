@@ -153,18 +153,16 @@ const list = (side: Omit<CurrentSide, "isRunning">, of: ShownVm, pair?: ShownPai
   listGuestDisks({ vm: of, pair, side: { ...side, isRunning: true }, machine }).map(
     ({ disk, namespace, claim }) => `${disk} ${namespace}/${claim}`,
   );
-const [markA, markB] = ["node-a", "node-b"].map((node) => sideMark("u-1", node));
+/** The second mark is not derived from the uid, as after a restore. */
+const [markA, markB] = [sideMark("u-1", "node-a"), "abcdef"];
 
 describe("the volumes of its disks", () => {
   test("on the side it was started from: those made for it, and those that were there", () => {
-    expect(list(first, vm)).toEqual([`system shop/system-${markA ?? ""}`, "data shop/archive"]);
+    expect(list(first, vm)).toEqual([`system shop/system-${markA}`, "data shop/archive"]);
   });
 
   test("on the other side all were made", () => {
-    expect(list(second, vm)).toEqual([
-      `system twinrun-guests/system-${markB ?? ""}`,
-      `data twinrun-guests/data-${markB ?? ""}`,
-    ]);
+    expect(list(second, vm)).toEqual([`system twinrun-guests/system-${markB}`, `data twinrun-guests/data-${markB}`]);
   });
 
   test("of an adopted VirtualMachine they are its own", () => {
@@ -179,12 +177,12 @@ describe("the volumes of its disks", () => {
       ],
       { first: "node-a" },
     );
-    expect(list(first, vm, pair)).toEqual([`system shop/system-${markA ?? ""}`, `data shop/data-${markA ?? ""}`]);
+    expect(list(first, vm, pair)).toEqual([`system shop/system-${markA}`, `data shop/data-${markA}`]);
   });
 
   test("who may not read the notes knows the replacement of an adopted VirtualMachine by its name", () => {
-    const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${markB ?? ""}` } };
-    expect(list(replacement, adopted)).toEqual([`system shop/system-${markB ?? ""}`, `data shop/data-${markB ?? ""}`]);
+    const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${markB}` } };
+    expect(list(replacement, adopted)).toEqual([`system shop/system-${markB}`, `data shop/data-${markB}`]);
   });
 
   test("a read-only one is exported only from the side it was started from, because the other may have zeros", () => {

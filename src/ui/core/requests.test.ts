@@ -101,6 +101,18 @@ describe("the end of a protection", () => {
     expect(decideFarewell(undefined, adopted)).toMatchObject({ tag: "done" });
     expect(decideFarewell(buildShownVm({ uid: "2" }), adopted)).toMatchObject({ tag: "done" });
   });
+
+  test("without its VirtualMachine the VM ends, and its last copy needs consent", () => {
+    const stalledBy = (reason: string): typeof adopted => ({
+      ...adopted,
+      status: { term: 2, conditions: [{ type: "Stalled", status: "True", reason }] },
+    });
+    const before = stalledBy("VirtualMachineNotFound");
+    const { word, explains } = encodeFarewell(before);
+    expect([word, explains.join()]).toEqual(["web", expect.stringContaining("twinrun.dev/discard-disks=true")]);
+    expect(decideFarewell(stalledBy("LastCopy"), before).tag).toBe("refused");
+    expect(decideFarewell(undefined, before).says).not.toContain("VirtualMachine");
+  });
 });
 
 describe("the beginning of a protection", () => {

@@ -39,7 +39,7 @@ type Claim = {
 };
 type Volume = {
   readonly metadata: { readonly name: string; readonly annotations?: Readonly<Record<string, string>> };
-  readonly spec: { readonly local?: { readonly path: string } };
+  readonly spec: { readonly local?: { readonly path: string }; readonly persistentVolumeReclaimPolicy?: string };
   readonly status?: { readonly phase?: string };
 };
 
@@ -181,5 +181,7 @@ const isWaiting = ({ metadata, spec }: Claim): boolean =>
   (spec.volumeName ?? "") === "" &&
   metadata.annotations?.[selectedNode] !== undefined;
 
-const isReleased = ({ metadata, status }: Volume): boolean =>
-  status?.phase === "Released" && metadata.annotations?.["pv.kubernetes.io/provisioned-by"] === provisioner;
+const isReleased = ({ metadata, spec, status }: Volume): boolean =>
+  status?.phase === "Released" &&
+  spec.persistentVolumeReclaimPolicy !== "Retain" &&
+  metadata.annotations?.["pv.kubernetes.io/provisioned-by"] === provisioner;

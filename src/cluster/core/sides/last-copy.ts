@@ -29,21 +29,24 @@ export function findMissingOriginal(
   return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
 }
 
+const isReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => report?.role === "released");
+
 /** The second replica was complete once, and the VM has not been released from it. */
-const hasSecondCopy = ({ sides, term, isInSync, notes }: PairView): boolean =>
-  (isInSync || term > 1 || readNotedTerm(notes) > 0) && !sides.some(({ report }) => report?.role === "released");
+const hasSecondCopy = (view: PairView): boolean =>
+  (view.isInSync || view.term > 1 || readNotedTerm(view.notes) > 0) && !isReleased(view);
 
 /** A quorum that was lost or restored may name the stale replica as the owner. */
-export const findOutdatedRecord = ({ term, notes }: PairView): string | undefined =>
-  term < readNotedTerm(notes) ? "the quorum's record of the VM is missing or outdated" : undefined;
+export const findOutdatedRecord = (view: PairView): string | undefined =>
+  view.term < readNotedTerm(view.notes) && !isReleased(view)
+    ? "the quorum's record of the VM is missing or outdated"
+    : undefined;
 
 /** A VM that was started at another site does not move back, and the vault may lack its last writes. */
-export function findUncopiedWrites({ sides, notes }: PairView): string | undefined {
-  const { owner, inSyncTerm = 0 } = notes;
-  const isElsewhere = sides.some(({ node, isOrigin }) => node === owner?.node && !isOrigin);
-  return owner !== undefined && isElsewhere && inSyncTerm < owner.term
-    ? `the VM ran on ${owner.node} alone before it was started at another site`
-    : undefined;
+export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView): string | undefined {
+  const last = primary ?? sides.find(({ node }) => node === notes.owner?.node);
+  return last === undefined || last.isOrigin || isInSync
+    ? undefined
+    : `the VM was started at another site, and its last writes here may be on ${last.node} only`;
 }
 
 export function sayLastCopy(

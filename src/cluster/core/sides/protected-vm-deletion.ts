@@ -72,7 +72,7 @@ function awaitConsent(observed: Observed, why: string): DeletionStep {
 
 function keepUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
   const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || isDiscarded(observed);
-  const why = isSafe || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
+  const why = isSafe || isToBeHalted(observed) || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
   return why === undefined ? undefined : awaitConsent(observed, why);
 }
 
