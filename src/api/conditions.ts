@@ -174,6 +174,8 @@ export const PROTECTED_VM_REASONS = {
     "StorageUnusable",
     /** A volume that the guest is to boot from is gone, or is not the one that it wrote to. */
     "VolumeLost",
+    /** A replica is ahead of the quorum's record or of its peer; a person has to select the one that continues. */
+    "GenerationConflict",
     /** There is no vault of recovery points, or it does not answer. */
     "VaultUnreachable",
     /** The vault does not have the guest, or no such recovery point of it. */
@@ -194,6 +196,8 @@ export const PROTECTED_VM_REASONS = {
     "NotConverging",
     /** There is no standby, or it is stale. */
     "Unprotected",
+    /** The other replica has data that the primary may lack, so it is not overwritten. */
+    "GenerationConflict",
     NOT_REPORTED,
   ],
   QuorumReachable: [
@@ -201,6 +205,8 @@ export const PROTECTED_VM_REASONS = {
     "Reachable",
     /** The quorum does not answer: a healthy pair goes on, and no failover is possible. */
     "Unreachable",
+    /** The quorum has no record of the VM, or an outdated one: the VM cannot start or fail over. */
+    "RecordLost",
     NOT_REPORTED,
   ],
   LatencyWithinBound: [
@@ -221,6 +227,8 @@ export const PROTECTED_VM_REASONS = {
     "VolumeFull",
     /** Requests take far longer than is usual for that disk. */
     "DiskSlow",
+    /** The replica's generation cannot be written. */
+    "GenerationNotStored",
     NOT_REPORTED,
   ],
   LinksHealthy: [

@@ -88,6 +88,7 @@ import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findIdentityConflict, planRestore } from "./restore.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
@@ -261,7 +262,7 @@ function planPaired(subject: Subject, view: PairView): PartialPlan {
   }
   // A VM in conflict keeps its standby, because it may be the right one.
   const plan = planUpkeep(subject, view);
-  const stalled = findIdentityConflict(subject.observed);
+  const stalled = findIdentityConflict(subject.observed) ?? findGenerationConflict(view);
   if (stalled === undefined) {
     return plan;
   }
@@ -352,6 +353,10 @@ type Moves = {
 const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined };
 
 function planMoves(subject: Subject, view: PairView): Moves {
+  // A replica that is replaced loses its volumes, which may be the newer ones.
+  if (findGenerationConflict(view) !== undefined) {
+    return noMoves;
+  }
   const { observed } = subject;
   const group = viewGroup(observed);
   const misplaced = findMisplacement(observed, view, group);
