@@ -574,7 +574,6 @@ describe("a nearly full volume", () => {
   test("[vault-nearly-full] merges what fits, also behind points that do not", () =>
     onVolume(24, async () => {
       await openStore(options);
-      await store.zero(0, 0, 4 * MIB); // The layer has all of the disk then, but no room for any of it.
       await keep();
       await expireLargePoint();
       expect(numbers()).toEqual([4, 3, 1]);
@@ -593,7 +592,7 @@ describe("a nearly full volume", () => {
       expect(await listChanged()).toEqual([]);
     }));
 
-  test("refuses zeros before their tables use the room that merging needs", () =>
+  test("refuses zeros, whose tables may take room, once only the reserves are free", () =>
     onVolume(128, async () => {
       await openStore({ reserveBytes: 126 * MIB, disks: [{ id: "root", bytes: 2 ** 40 }] });
       expect(await refusalOf(store.zero(0, 0, 2 ** 40))).toEqual(textWith("StoreFull", varying(/\d+/)));

@@ -1,0 +1,83 @@
+import { afterEach, expect, test } from "@jest/globals";
+import { execFileSync } from "node:child_process";
+import { globSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { zstdDecompressSync } from "node:zlib";
+import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
+import { helloOf } from "../../../test/fixtures/recovery/vault-peer.ts";
+import { hashDisk, readPoint } from "../../../test/fixtures/recovery/vault-writer.ts";
+import type { OldVault } from "../../../test/fixtures/recovery/write-old-vault.ts";
+import { present } from "../../lib/assert.ts";
+import { encodeBlocks, encodeZeros } from "../core/wire/vault-wire.ts";
+import { type GuestStore } from "./store/guest-store.ts";
+
+const archive = new URL("../../../test/fixtures/recovery/vault-377fd027.tar.zst", import.meta.url);
+let bench: VaultBench;
+
+afterEach(() => bench.remove());
+
+function extract(kind: string): OldVault {
+  const input = zstdDecompressSync(readFileSync(archive));
+  execFileSync("tar", ["-x", "-C", bench.directory, "--strip-components=1", kind], { input });
+  const old = JSON.parse(readFileSync(join(bench.directory, "expected.json"), "utf8")) as OldVault;
+  // An upgrade leaves the vault where it is, so its absolute paths stay valid.
+  for (const path of globSync(join(bench.directory, "points/**/*.json"))) {
+    writeFileSync(path, readFileSync(path, "utf8").replaceAll(old.directory, bench.directory));
+  }
+  return old;
+}
+
+async function hashPoints(store: GuestStore): Promise<OldVault["points"]> {
+  await store.tidy();
+  expect((await store.verify(() => undefined)).badPoints).toEqual([]);
+  const hashes: Record<string, readonly string[]> = {};
+  for (const { id, number } of store.points) {
+    hashes[id] = (await readPoint(store, number)).map(hashDisk);
+  }
+  return hashes;
+}
+
+test.each(["plain", "encrypted"])(
+  "[vault-of-377fd027] a vault of that commit opens whole, also after new points and merges: %s",
+  async (kind) => {
+    bench = await VaultBench.create([{ service: "site", name: "here" }]);
+    const old = extract(kind);
+    const encryption = kind === "plain" ? {} : { encryptionKeyPath: join(bench.directory, "key") };
+    const config = { sites: { here: { memory: true } }, retention: { recentMax: 5 }, ...encryption };
+    const vault = await bench.start(config);
+    const guest = present(vault.guests[0], "the VM");
+    expect(guest.history.events).toMatchObject([{ tag: "started", reason: "drill" }]);
+    expect(Object.values(guest.history.days)[0]?.outsideSeconds).toBeGreaterThanOrEqual(30);
+    expect(guest.points.at(-1)?.lockedUntil).toBeDefined();
+    expect(readdirSync(join(guest.directory, "store/checksums"))).toHaveLength(10);
+    expect(await guest.store.use(hashPoints)).toEqual(old.points);
+    expect(await guest.memory.store.use(hashPoints)).toEqual({ "old-8": old.memory });
+
+    await vault.starts.keepStopped(guest);
+    const ofRun = present(guest.points[0], "the run's point");
+    const disks = await guest.store.use((store) => readPoint(store, ofRun.number));
+    expect(disks.map(hashDisk)).toEqual(old.run);
+    await vault.starts.stop(guest, { by: "admin", isForced: false, patienceMs: 0, givesBack: true });
+    rmSync(join(guest.directory, "runs"), { recursive: true });
+
+    const courier = await bench.connect("site", "here");
+    await courier.ask(helloOf("web", 0, { disks: ofRun.disks }), "welcome");
+    const expected: Record<string, unknown> = { "old-1": old.points["old-1"], "old-8": old.points["old-8"] };
+    for (const count of [1, 2, 3]) {
+      const run = { offset: count * 66_048, bytes: 8192 };
+      disks[0]?.fill(count, run.offset, run.offset + run.bytes);
+      disks[1]?.fill(0, run.offset, run.offset + run.bytes);
+      await courier.send(encodeBlocks(0, [run], Buffer.alloc(run.bytes, count)));
+      await courier.send(encodeZeros(1, [run]));
+      courier.endPoint(`new-${count}`);
+      await courier.expect("pointKept");
+      expected[`new-${count}`] = disks.map(hashDisk);
+    }
+    courier.close();
+    await guest.store.use((store) => store.tidy());
+    await bench.stop();
+    expect(await (await bench.start(config)).guests[0]?.store.use(hashPoints)).toEqual(expected);
+    expect(readdirSync(join(guest.directory, "store/layers"))).toHaveLength(2 * 6);
+  },
+  180_000,
+);
