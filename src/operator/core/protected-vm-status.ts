@@ -380,12 +380,12 @@ function judgeDistance(
 type PairStatus = Omit<ProtectedVmStatus, "observedGeneration" | "conditions" | "guest">;
 
 function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefined): PairStatus {
-  const { primary } = view;
+  const report = view.primary?.report;
   const lastFailover = encodeLastFailover(view) ?? previous?.lastFailover;
   return {
     ...encodeRoles(view),
-    ...(primary?.report === undefined ? {} : encodeReport(primary.report)),
-    ...encodeVerification(primary?.report?.verification, previous?.verification, primary?.report?.reportedAt),
+    ...(report === undefined ? {} : encodeReport(report)),
+    ...encodeVerification(report?.verification, previous?.verification, report?.reportedAt),
     ...(lastFailover === undefined ? {} : { lastFailover }),
   };
 }
