@@ -139,7 +139,7 @@ const long: readonly Shard[] = [
   },
   {
     name: "s3",
-    setup: ["host-tools", "minio"],
+    setup: ["for-minio"],
     ignores: notOnHosts,
     steps: [
       { name: "store quirks and proxies", files: [s3Stores], env: { TWINRUN_S3: "minio" } },

@@ -44,12 +44,13 @@ list_members() {
     for-browser) echo pages chromium openssl qemu-utils ;;
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
     for-s3) echo host-tools seaweedfs ;;
+    for-minio) echo host-tools minio ;;
     for-kvm) echo for-hosts kvm ;;
     for-release) echo modules shim git npm buildah crun helm ;;
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-qemu10 for-browser for-prometheus strace ;;
-    for-all) echo for-bench for-lint for-system for-contract for-s3 minio for-oldest-api ;;
+    for-all) echo for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
