@@ -7,10 +7,14 @@ import { buildIncidentReport, findStaleness, writeIncidents } from "./core/incid
 import { Failure } from "../../lib/failure.ts";
 import { type Paint } from "../../lib/colors.ts";
 import { type DeliveryOutcome, deliverTest, silence } from "./delivery.ts";
-import { readWatchFile } from "./watch-file.ts";
+import { readWatchFile, type StoredWatch } from "./watch-file.ts";
 import { type WatchdogCommand } from "./watchdog-command.ts";
+import { startWatch } from "./core/watch-state.ts";
+import { listKnownSubjects } from "./core/known-subjects.ts";
 
 export class NoWatchdogFailure extends Failure<{ readonly code: "NotRunning" }> {}
+
+class WatchdogVerbFailure extends Failure<{ readonly code: "NoSuchIncident" | "StateUnreadable" }> {}
 
 export type VerbOutput = {
   readonly paint: Paint;
@@ -27,17 +31,51 @@ export async function runWatchdogVerb(verb: Verb, config: WatchdogConfig, output
       return showIncidents(config, verb.isForPrograms, output);
     case "ack": {
       const { incident, forMs, by } = verb;
+      if (config.webhook === undefined) {
+        assertKnown(config, incident, output);
+      }
       const outcome = await silence(config, incident, { by, forMs });
       const until = new Date(Date.now() + forMs).toISOString().slice(0, 16).replace("T", " ");
       return tell(outcome, `no notices of ${incident} until ${until} UTC`, output);
     }
-    case "notifyTest":
-      return tell(await deliverTest(config, Date.now()), "a test message is on its way to people", output);
+    case "notifyTest": {
+      const status = tell(await deliverTest(config, Date.now()), "a test message is on its way to people", output);
+      if (status !== 0 && config.webhook !== undefined) {
+        output.say(
+          "note: a webhook must accept a JSON list of alerts; to notify a chat, configure alertmanagers instead",
+        );
+      }
+      return status;
+    }
+  }
+}
+
+function readState({ stateDirectory }: WatchdogConfig): StoredWatch["found"] {
+  const { found, unreadable } = readWatchFile(stateDirectory);
+  const [first] = unreadable;
+  if (found === undefined && first !== undefined) {
+    const message = `${first.path} cannot be read (${first.why}): run this command as the watchdog's user and with its version`;
+    throw new WatchdogVerbFailure({ code: "StateUnreadable" }, message);
+  }
+  return found;
+}
+
+/** An Alertmanager accepts a silence for any name, so a typing error would look like a success. */
+function assertKnown(config: WatchdogConfig, incident: string, { say }: VerbOutput): void {
+  const state = readState(config)?.record.state ?? startWatch(0);
+  const open = state.incidents.filter(({ openedAtMs }) => openedAtMs !== undefined).map(({ subject }) => subject);
+  if (!listKnownSubjects(state, config.sites).includes(incident)) {
+    const listed = open.length === 0 ? "none" : open.join(", ");
+    const message = `no incident ${incident} is open, and nothing of that name is watched; open incidents: ${listed}`;
+    throw new WatchdogVerbFailure({ code: "NoSuchIncident" }, message);
+  }
+  if (!open.includes(incident)) {
+    say(`no incident ${incident} is open; it is silenced in advance`);
   }
 }
 
 function showIncidents(config: WatchdogConfig, isForPrograms: boolean, { paint, print, say }: VerbOutput): number {
-  const found = readWatchFile(config.stateDirectory);
+  const found = readState(config);
   if (found === undefined) {
     const says = `there is nothing in ${config.stateDirectory}: start the watchdog, or name its own configuration`;
     throw new NoWatchdogFailure({ code: "NotRunning" }, says);

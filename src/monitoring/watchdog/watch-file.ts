@@ -1,11 +1,13 @@
 /**
- * What the watchdog knows, for the next process and for the verbs: one file of JSON, written whole, and on the disk before
- * anything is said. Without it a watchdog that was restarted would forget what is open, and nobody would be told of its end.
+ * What the watchdog knows, for the next process and for the verbs: a JSON file and a copy, each written whole, and on the disk
+ * before anything is said. Without it a watchdog that was restarted would forget what is open, and nobody would be told of its end.
  */
-import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { z } from "zod";
 import { type Notified } from "./core/notices.ts";
 import { type WatchState } from "./core/watch-state.ts";
+import { messageOf } from "../../lib/failure.ts";
 
 export type WatchRecord = {
   readonly version: 1;
@@ -14,24 +16,59 @@ export type WatchRecord = {
   readonly notices: readonly Notified[];
 };
 
-const FILE = "watchdog.json";
+export type StoredWatch = {
+  readonly found: { readonly record: WatchRecord; readonly writtenAtMs: number } | undefined;
+  /** Files that exist but are damaged, inaccessible or of an unknown version. */
+  readonly unreadable: readonly { readonly path: string; readonly why: string }[];
+};
+
+const FILES = ["watchdog.json", "watchdog.copy.json"];
+
+const incident = z.object({ subject: z.string(), startedAtMs: z.number(), notice: z.object({}) });
+/** Only this program writes the files, so their outline is enough to recognize them. */
+const outline = z.object({
+  version: z.literal(1),
+  state: z.object({
+    sources: z.array(z.object({ name: z.string() })),
+    incidents: z.array(incident),
+    past: z.array(incident),
+    everRan: z.array(z.string()),
+    steppedAtMs: z.number(),
+  }),
+  notices: z.array(z.object({ incident })),
+});
 
 export function writeWatchFile(directory: string, record: WatchRecord): void {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  const path = join(directory, FILE);
-  writeFileSync(`${path}.new`, `${JSON.stringify(record)}\n`, { mode: 0o600, flush: true });
-  renameSync(`${path}.new`, path);
+  const text = `${JSON.stringify(record)}\n`;
+  for (const path of FILES.map((file) => join(directory, file))) {
+    writeFileSync(`${path}.new`, text, { mode: 0o600, flush: true });
+    renameSync(`${path}.new`, path);
+  }
 }
 
-/** Undefined where there is none, or one of a version that this program does not know. */
-export function readWatchFile(
-  directory: string,
-): { readonly record: WatchRecord; readonly writtenAtMs: number } | undefined {
-  const path = join(directory, FILE);
-  try {
-    const record = JSON.parse(readFileSync(path, "utf8")) as WatchRecord; // Only this program writes there.
-    return (record.version as number) === 1 ? { record, writtenAtMs: statSync(path).mtimeMs } : undefined;
-  } catch {
-    return undefined;
+/** Reads the first file that is usable. */
+export function readWatchFile(directory: string): StoredWatch {
+  const unreadable: StoredWatch["unreadable"][number][] = [];
+  for (const path of FILES.map((file) => join(directory, file))) {
+    try {
+      const record: unknown = JSON.parse(readFileSync(path, "utf8"));
+      if (outline.safeParse(record).success) {
+        return { found: { record: record as WatchRecord, writtenAtMs: statSync(path).mtimeMs }, unreadable };
+      }
+      unreadable.push({ path, why: "it is not a state file of version 1" });
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
+        unreadable.push({ path, why: messageOf(error) });
+      }
+    }
+  }
+  return { found: undefined, unreadable };
+}
+
+/** Renames the files, so that the next write does not destroy what an administrator or a newer version could still read. */
+export function preserveUnreadable(files: StoredWatch["unreadable"], nowMs: number): void {
+  for (const { path } of files.filter((file) => existsSync(file.path))) {
+    renameSync(path, `${path}.unreadable-${nowMs}`);
   }
 }

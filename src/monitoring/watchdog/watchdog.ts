@@ -18,7 +18,7 @@ import {
 import { present } from "../../lib/assert.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { deliverNotices, findOpenIncidents } from "./delivery.ts";
-import { readWatchFile, writeWatchFile } from "./watch-file.ts";
+import { preserveUnreadable, readWatchFile, type StoredWatch, writeWatchFile } from "./watch-file.ts";
 import { WatchdogMetrics } from "./watchdog-metrics.ts";
 import { askWeb } from "../../platform/net/web-request.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
@@ -53,6 +53,7 @@ export class Watchdog {
   #notices: readonly Notified[];
   /** There was no file of an earlier process, as in a pod on another node. */
   readonly #isNew: boolean;
+  #unreadable: StoredWatch["unreadable"];
   #keptAtMs = 0;
   #saying: Promise<void> = Promise.resolve();
   #failingSinceMs: number | undefined;
@@ -68,7 +69,13 @@ export class Watchdog {
     this.#config = config;
     this.#log = log;
     this.#timing = { ...TIMING, ...timing };
-    const kept = readWatchFile(config.stateDirectory)?.record;
+    const { found, unreadable } = readWatchFile(config.stateDirectory);
+    const kept = found?.record;
+    this.#unreadable = unreadable;
+    if (unreadable.length > 0) {
+      const next = kept === undefined ? "only Alertmanagers can restore open incidents" : "its copy is used";
+      log.error({ unreadable }, `the state file cannot be read and is preserved as *.unreadable-TIME; ${next}`);
+    }
     this.#state = kept === undefined ? startWatch(this.#nowMs()) : resumeWatch(kept.state, this.#nowMs());
     this.#notices = kept?.notices ?? [];
     this.#isNew = kept === undefined;
@@ -156,6 +163,8 @@ export class Watchdog {
   #keep(): void {
     this.#keptAtMs = this.#nowMs();
     try {
+      preserveUnreadable(this.#unreadable, this.#keptAtMs);
+      this.#unreadable = [];
       writeWatchFile(this.#config.stateDirectory, { version: 1, state: this.#state, notices: this.#notices });
     } catch (error) {
       const says =

@@ -20,6 +20,8 @@ export type WebTarget = {
 export class WebFailure extends Failure<{ readonly code: "NotTaken" }> {}
 
 const TIMEOUT_MS = 5_000;
+const QUOTE_LENGTH_MAX = 200;
+const SECRET_LENGTH_MIN = 4;
 const ANSWER_BYTES_MAX = 1024 * 1024;
 
 /** The URL may be a secret: only its origin may be shown. Throws a {@link WebFailure} if its file cannot be used. */
@@ -51,21 +53,40 @@ export async function askWeb(target: WebTarget, path: string, body?: unknown): P
   const url = extendUrl(readTargetUrl(target), path);
   const agent = await createProxyAgent(url, { timeout: TIMEOUT_MS });
   const sending = openRequest(url, target, agent, body === undefined ? undefined : JSON.stringify(body));
+  let remedy = "see whether it runs, and whether its address is right";
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       sending.once("response", resolve).on("error", reject);
     });
     const answer = await readAll(response);
     const { statusCode = 0 } = response;
+    if (statusCode >= 400 && statusCode < 500) {
+      remedy = "it runs but rejects the request; check the URL, the credentials and the format that it expects";
+      throw new Error(`it answers ${statusCode} ${quoteResponse(answer, url, sending)}`);
+    }
     if (statusCode < 200 || statusCode > 299) {
       throw new Error(`it answers ${statusCode}`);
     }
     return answer;
   } catch (cause) {
     const reason = messageOf(cause);
-    const says = `${url.origin} does not take it (${reason}): see whether it runs, and whether its address is right`;
+    const says = `${url.origin} does not take it (${reason}): ${remedy}`;
     throw new WebFailure({ code: "NotTaken" }, says, { cause });
   }
+}
+
+/** The start of a response, on one line. Servers may echo the request, whose URL and headers can be secrets. */
+function quoteResponse(body: string, url: URL, sent: ClientRequest): string {
+  const headers = Object.entries(sent.getHeaders()).filter(([name]) => !/^(host|content-.*)$/.test(name));
+  const secrets = [url.pathname, url.search, ...url.searchParams.values(), ...headers.map(([, value]) => String(value))]
+    .flatMap((text) => text.split(/[\s/?&=]/))
+    .filter(({ length }) => length >= SECRET_LENGTH_MIN)
+    .toSorted((one, other) => other.length - one.length);
+  const redacted = secrets.reduce((text, secret) => text.replaceAll(secret, "***"), body);
+  return `"${redacted
+    .replaceAll(/[\s\p{C}]+/gu, " ")
+    .trim()
+    .slice(0, QUOTE_LENGTH_MAX)}"`;
 }
 
 /** A query of the path takes the place of the URL's own. */

@@ -1,0 +1,16 @@
+/** What can be acknowledged: an incident, or, ahead of planned work, something that the watchdog watches. */
+import { type WatchState } from "./watch-state.ts";
+import { type WatchedSites } from "./watched-nodes.ts";
+
+export function listKnownSubjects(state: WatchState, sites: WatchedSites = {}): readonly string[] {
+  const { incidents, past, sources, everRan } = state;
+  const configured = Object.entries(sites).flatMap(([site, names]) => names.map((name) => ({ name, site })));
+  const nodes = [...configured, ...sources.flatMap(({ news }) => news?.nodes ?? [])];
+  return [
+    ...["everything", "quorum"],
+    ...[...incidents, ...past].map(({ subject }) => subject),
+    ...sources.map(({ name }) => name),
+    ...nodes.flatMap(({ name, site }) => [`node/${name}`, `site/${site}`]),
+    ...everRan.map((guest) => `guest/${guest}`),
+  ];
+}
