@@ -75,6 +75,9 @@ guests:
 operator:
   replicas: 2
   logLevel: info
+  # Groups that may read the operator's Lease, and nothing else.
+  # For a user who cannot, the CLI and the console show every VM as Unknown.
+  leaseReaderGroups: ["system:authenticated"]
   # The leading replica used 60 MiB and 6 m with one guest, and 137 MiB and 12 m with 200 idle guests.
   resources:
     requests: { cpu: 50m, memory: 160Mi }

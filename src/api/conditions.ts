@@ -53,6 +53,7 @@ export const PROTECTED_VM_CONDITION_TYPES = [
   "RecoveryPointFresh",
   /** Only a guest with probes has this condition. */
   "ObjectiveMet",
+  "Running",
 ] as const;
 export type ProtectedVmConditionType = (typeof PROTECTED_VM_CONDITION_TYPES)[number];
 
@@ -114,6 +115,8 @@ export const PROTECTED_VM_REASONS = {
     "TestUnproven",
     /** The guest of a recovery test has not booted. */
     "TestFailed",
+    /** Unknown: the primary's last report may no longer be true. */
+    NOT_REPORTED,
   ],
   /** Whether the operator still has something to do. */
   Reconciling: [
@@ -129,6 +132,8 @@ export const PROTECTED_VM_REASONS = {
     "ChangingSides",
     /** The pair is being taken apart. */
     "Deleting",
+    /** The operator waits for the primary to report. */
+    NOT_REPORTED,
   ],
   /** Whether the operator has to wait for a person. */
   Stalled: [
@@ -293,6 +298,18 @@ export const PROTECTED_VM_REASONS = {
     "Failing",
     /** A probe is not measured; the message says why. */
     "NotMeasured",
+  ],
+  /** Whether the VM runs, with or without protection. */
+  Running: [
+    /** The primary reports that it runs the VM. */
+    "Running",
+    /** The VM should run, and does not. */
+    "Down",
+    /** The VM was shut down, or runs at another site. */
+    "Stopped",
+    /** Unknown: no replica runs the VM yet, or any more. It may run as an ordinary instance of KubeVirt. */
+    "Unmanaged",
+    NOT_REPORTED,
   ],
 } as const satisfies Readonly<Record<ProtectedVmConditionType, readonly string[]>>;
 

@@ -120,3 +120,6 @@ function encodeRoot({ description, spec, status }: CustomResource): SchemaNode {
 }
 
 export const OPERATOR_FIELD_MANAGER = "twinrun-operator";
+
+/** The Lease that the leading operator renews every second. */
+export const OPERATOR_LEASE = "twinrun-operator";

@@ -234,6 +234,9 @@ const status = struct({
   conditions: listByKey(condition, "type", { max: 32 })
     .optional()
     .describe(`What there is to know: ${PROTECTED_VM_CONDITION_TYPES.join(", ")}.`),
+  operatorNamespace: shortName()
+    .optional()
+    .describe("The namespace of the Lease twinrun-operator. This status is current only while that Lease is renewed."),
   guest: shortName()
     .optional()
     .describe("The name of the guest for agents, engines and the quorum, and the name of its GuestPair."),
@@ -418,6 +421,12 @@ export const protectedVmResource: CustomResource = {
       description: "Whether the guest's services answer their probes in time.",
       jsonPath: conditionStatus("ObjectiveMet"),
       priority: 1,
+    },
+    {
+      name: "Running",
+      type: "string",
+      description: "Whether the VM runs, is down or was stopped.",
+      jsonPath: '.status.conditions[?(@.type=="Running")].reason',
     },
   ],
 };

@@ -71,6 +71,8 @@ const CHANGEABLE: Readonly<Record<DeletableKind | "VirtualMachine", ResourceKind
 };
 
 export class KubeProtectedVmCluster implements ProtectedVmCluster {
+  /** Each leadership creates a new instance. */
+  readonly #leadingSinceMs = Date.now();
   readonly #options: KubeClusterOptions;
   /** Pairs as the server has them since we applied them: the copy may be a moment behind. */
   readonly #applied = new Map<string, Applied>();
@@ -145,6 +147,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       monitoring: this.#options.readMonitoring?.(protectedVm),
       refusal: remembered.refusal,
       nowMs,
+      leadingSinceMs: this.#leadingSinceMs,
     };
   }
 

@@ -50,6 +50,7 @@ const primary = { node: runsOn, vmi: { namespace: "shop", name: "web" } };
 test.each<[string, Partial<OperatorView>, readonly string[]]>([
   ["runs", buildGuest({ runsOn }, "Protected", { primary }), ["shop web web-0a1b2c3d node-a 1"]],
   ["runs alone", buildGuest({ runsOn }, "Unprotected", { primary }), ["shop web web-0a1b2c3d node-a 1"]],
+  ["is not reported from a dead node", { ...buildGuest({ runsOn }, "NotReported", { primary }), nodes: [] }, []],
   ["has lost both nodes", buildGuest({ runsOn }, "Stalled"), ["shop web web-0a1b2c3d node-a 0"]],
   ["is not started anew yet", buildGuest({ runsOn }, "NotRunning", { primary }), ["shop web web-0a1b2c3d node-a 0"]],
   ["shut itself down", buildGuest({ rests: true }, "NotRunning"), []],

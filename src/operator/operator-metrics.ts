@@ -6,7 +6,7 @@ import { type DrPolicyStatus } from "../api/dr-policy.ts";
 import { type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { type ClusterNode, type Pod } from "../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
-import { findNodeObstacle, type NodeObstacle } from "../cluster/core/objects/node-fitness.ts";
+import { findNodeObstacle, type NodeObstacle, isNodeReady } from "../cluster/core/objects/node-fitness.ts";
 import { listLatest, type PairLike, summarizePair } from "../cluster/core/objects/pair-brief.ts";
 import { findToldMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
@@ -74,8 +74,8 @@ export class OperatorMetrics {
   readonly #running = this.#registry.gauge({
     name: "twinrun_protected_vm_running",
     help:
-      "1 while a node runs the guest, 0 while none does; absent before its first start and after it shut itself down. The node " +
-      "is where the guest runs, or ran last.",
+      "1 while a node runs the guest, 0 while none does; absent before its first start, after it shut itself down, and " +
+      "while its node is not Ready but not yet considered lost. The node is where the guest runs, or ran last.",
     labelNames: ["namespace", "name", "guest", "node"],
   });
   readonly #nodeSides = this.#registry.gauge({
@@ -142,13 +142,13 @@ export class OperatorMetrics {
     }
   }
 
-  #setRunning({ protectedVms, pairs }: OperatorView): void {
+  #setRunning({ protectedVms, pairs, nodes }: OperatorView): void {
     const byGuest = new Map(pairs.map((pair) => [pair.metadata.name, pair]));
     this.#running.remove({});
     for (const { metadata, status = {} } of protectedVms) {
       const pair = byGuest.get(status.guest ?? "");
       const found = pair && findRunning(status, pair);
-      if (found !== undefined) {
+      if (found !== undefined && !isPrimaryUnreachable(status, nodes)) {
         const { namespace = "", name } = metadata;
         this.#running.set(found.runs ? 1 : 0, { namespace, name, guest: status.guest ?? "", node: found.node });
       }
@@ -236,6 +236,11 @@ function findRunning(status: ProtectedVmStatus, pair: PairLike): { runs: boolean
   }
   return isToRun(status, pair) ? { runs: isRunning(status), node: findLastNode(status, pair) } : undefined;
 }
+
+/** On a Ready node the gauge stays even without reports, because the alerts on the VM's services depend on it. */
+const isPrimaryUnreachable = (status: ProtectedVmStatus, nodes: readonly ClusterNode[]): boolean =>
+  findReason(status) === "NotReported" &&
+  !isNodeReady(nodes.find(({ metadata }) => metadata.name === status.primary?.node));
 
 /** A guest that was never started has no term yet, and one that shut itself down is to stay so. */
 function isToRun(status: ProtectedVmStatus, pair: PairLike): boolean {

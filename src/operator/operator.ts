@@ -31,6 +31,7 @@ import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.t
 import { SplitSitePairReconciler } from "./split-site-pair-reconciler.ts";
 import { GuestSides } from "./streams/guest-sides.ts";
 import { type CertificateWatch } from "../platform/net/certificate-watch.ts";
+import { OPERATOR_LEASE } from "../api/custom-resource.ts";
 
 export type OperatorOptions = {
   readonly certificateWatch?: CertificateWatch | undefined;
@@ -55,7 +56,6 @@ export type OperatorOptions = {
   readonly log: Log;
 };
 
-const LEASE = "twinrun-operator";
 /** Shorter than usual: if the leader is lost together with its node, nothing is reconciled for this long. */
 const LEASE_TIMING = { leaseMs: 7_000, renewMs: 5_000, retryMs: 1_000 };
 /** A ProtectedVM is looked at now and then though nothing seems to have changed. */
@@ -111,7 +111,7 @@ export class Operator {
     try {
       await Promise.race([this.#caches.start(), stopped]);
       this.#isReady = !stop.aborted;
-      const lease = { namespace: settings.namespace, name: LEASE, timing: LEASE_TIMING };
+      const lease = { namespace: settings.namespace, name: OPERATOR_LEASE, timing: LEASE_TIMING };
       for (;;) {
         const election = new LeaderElection({ cluster, identity, log, ...lease });
         const end = await election.run((leadership) => this.#lead(leadership), stop);

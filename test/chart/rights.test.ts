@@ -345,6 +345,15 @@ async function waitForPolicies(): Promise<void> {
   describe("the quorum", () => {
     const lease = (name: string): Json => ({ apiVersion: "coordination.k8s.io/v1", kind: "Lease", metadata: { name } });
 
+    test("shares its namespace with the operator's Lease, the only one that a tenant may read", async () => {
+      const path = leases(systemNamespace);
+      // No operator runs here, so a permitted request finds nothing.
+      expect((await send(tenant, "GET", `${path}/twinrun-operator`)).status).toBe(404);
+      expectRefused(await send(tenant, "DELETE", `${path}/twinrun-operator`), rbac);
+      expectRefused(await send(tenant, "GET", `${path}/guest`), rbac);
+      expectRefused(await send(tenant, "GET", path), rbac);
+    });
+
     test("keeps records in Leases of its namespace", async () => {
       expectDone(await send(quorum, "POST", leases(systemNamespace), { body: lease("guest") }));
       const read = await send(quorum, "GET", `${leases(systemNamespace)}/guest`);

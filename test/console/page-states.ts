@@ -10,6 +10,7 @@ import { buildArrivals, buildImportedVm, changeSample, findSample } from "./samp
 import { ago, buildSites, condition } from "./sample-installation.ts";
 import { serviceStates } from "./service-states.ts";
 import { viewStates } from "./view-states.ts";
+import { outageStates } from "./outage-states.ts";
 
 export type PageState = {
   /** Below the cluster. */
@@ -440,6 +441,7 @@ export const pageStates = {
   ...formStates,
   ...viewStates,
   ...liveStates,
+  ...outageStates,
   ...serviceStates,
 };
 export type StateName = keyof typeof pageStates;

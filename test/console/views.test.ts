@@ -44,7 +44,7 @@ describePages("what the console's pages tell", (browser) => {
     const web = findSample(api, "ProtectedVM", "web");
     api.put({ ...web, status: {} } as typeof web);
     const { page } = await browser().openPage("machines/shop/web");
-    await see(page, "Not running");
+    await see(page, "It is not known whether web runs.");
     expect(await page.locator(".tw-hour").count()).toBe(0);
     api.put(web);
     await page.locator(".tw-hour svg").first().waitFor();

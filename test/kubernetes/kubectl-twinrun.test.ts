@@ -338,8 +338,11 @@ async function readMark(node: string): Promise<string> {
       const [heads = "", row = "", ...more] = table.out.split("\n");
       expect(heads.split(/ {2,}/)).toEqual([
         ...["NAMESPACE", "NAME", "READY", "REASON", "PRIMARY", "STANDBY", "IN-SYNC", "LAST-FAILOVER", "AGE"],
+        ...["MODE", "STATE"],
       ]);
-      expect(row).toMatch(/^shop +web +True +Protected +node-a +node-b +yes +never +[0-9ms]+$/);
+      expect(row).toMatch(
+        /^shop +web +True +Protected +node-a +node-b +yes +never +[0-9ms]+ +FaultTolerant +Protected$/,
+      );
       expect(more).toEqual([""]);
       expect(table.out).not.toContain("\u001b");
       const list = JSON.parse((await twinrun("status", "-n", "shop", "-o", "json")).out) as { items: Json[] };

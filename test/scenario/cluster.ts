@@ -444,7 +444,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   #sayStatus(before: Json | undefined, status: ProtectedVmStatus): void {
-    const types = [["Ready"], ["Stalled", "True"], ["PlacementMet", "False"], ["RecoveryPointFresh"]] as const;
+    const types = [
+      ["Ready"],
+      ["Stalled", "True"],
+      ["PlacementMet", "False"],
+      ["RecoveryPointFresh"],
+      ["Running", "False"],
+    ] as const;
     for (const [type, bad] of types) {
       const now = status.conditions?.find((condition) => condition.type === type);
       const old = readObjects(before, "conditions").find((condition) => condition["type"] === type);

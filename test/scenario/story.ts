@@ -211,6 +211,11 @@ export class Story {
     return this.#cluster.names();
   }
 
+  /** The ProtectedVMs as an API server would serve them now. */
+  listProtectedVms(): readonly ClusterObject[] {
+    return this.#cluster.listKind("ProtectedVM");
+  }
+
   /** What is said of each ProtectedVM in the end. */
   ends(): readonly unknown[] {
     return this.#cluster.listKind("ProtectedVM").map(({ metadata, status }) => ({

@@ -34,6 +34,8 @@ guests:
 operator:
   replicas: 2
   logLevel: info
+  leaseReaderGroups:
+    - system:authenticated
   resources:
     requests:
       cpu: 50m

@@ -2782,6 +2782,10 @@ spec:
           description: Whether the guest's services answer their probes in time.
           jsonPath: .status.conditions[?(@.type=="ObjectiveMet")].status
           priority: 1
+        - name: Running
+          type: string
+          description: Whether the VM runs, is down or was stopped.
+          jsonPath: .status.conditions[?(@.type=="Running")].reason
       schema:
         openAPIV3Schema:
           type: object
@@ -3544,7 +3548,7 @@ spec:
                 conditions:
                   description: "What there is to know: Ready, Reconciling, Stalled, InSync, QuorumReachable,
                     LatencyWithinBound, DisksHealthy, LinksHealthy, ComponentsHealthy, PlacementMet,
-                    RecoveryPointFresh, ObjectiveMet."
+                    RecoveryPointFresh, ObjectiveMet, Running."
                   maxItems: 32
                   type: array
                   items:
@@ -3590,6 +3594,13 @@ spec:
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type
+                operatorNamespace:
+                  description: The namespace of the Lease twinrun-operator. This status is current only while that
+                    Lease is renewed.
+                  type: string
+                  minLength: 1
+                  maxLength: 63
+                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                 guest:
                   description: The name of the guest for agents, engines and the quorum, and the name of its
                     GuestPair.
@@ -5634,6 +5645,27 @@ rules:
     resourceNames: [twinrun-ca]
     verbs: [get]
 ---
+# Source: twinrun/templates/operator/lease-reader.yaml
+# The CLI and the console read this Lease as the user, to find out whether a status is current. It holds a pod name and timestamps.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: twinrun-lease-reader
+  namespace: "twinrun"
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [twinrun-operator]
+    verbs: [get]
+---
 # Source: twinrun/templates/operator/rbac.yaml
 # What it does in its own namespace only.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -5724,6 +5756,27 @@ roleRef:
   name: twinrun-agent
 subjects:
   - { kind: ServiceAccount, name: twinrun-agent, namespace: "twinrun" }
+---
+# Source: twinrun/templates/operator/lease-reader.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: twinrun-lease-reader
+  namespace: "twinrun"
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: twinrun-lease-reader
+subjects:
+  - { apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated" }
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -36,6 +36,7 @@ test.each([
     nodes,
     agents,
     nowMs,
+    settings: { namespace: "twinrun" },
     findVmi: () => undefined,
     neighbours: [],
     others: [],

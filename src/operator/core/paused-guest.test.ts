@@ -38,6 +38,7 @@ test.each<{ guestState: GuestState | undefined; says: Names }>([
     nodes,
     agents: [],
     neighbours: [],
+    settings: { namespace: "twinrun" },
     findVmi: () => undefined,
     nowMs,
   } as unknown as Observed;

@@ -36,6 +36,8 @@ import { PLANNED } from "../../cluster/core/faults/takeover-track.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { type RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
+import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
+import { decideRunning } from "./running-condition.ts";
 
 /** What the plan has found out. */
 export type Findings = {
@@ -62,7 +64,7 @@ export type Findings = {
 };
 
 type Verdicts = {
-  readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet">]: Verdict<
+  readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet" | "Running">]: Verdict<
     ProtectedVmReason[Type]
   >;
 };
@@ -74,12 +76,13 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
   const given = addRefusal(findings, observed);
-  const ready = decideElsewhere(given, recovery) ?? decideReady(given, observed.protectedVm.spec.mode);
+  const stale = explainStaleReport(view, observed);
+  const { ready, running } = decideState(given, { recovery, stale, mode: observed.protectedVm.spec.mode });
   const verdicts: Verdicts = {
     Ready: ready,
     Reconciling: decideReconciling(given, ready.reason),
     Stalled: decideStalled(given),
-    ...listGuestVerdicts(view, observed),
+    ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
     ComponentsHealthy: addHardwareVerdict(judgeComponents(faults, observed.protectedVm), hardwareFaults),
     PlacementMet: judgePlacement(observed, view, group),
   };
@@ -92,8 +95,9 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...(generation === undefined ? {} : { observedGeneration: generation }),
     conditions: encodeConditions(
       { previous: previous?.conditions, generation, nowMs },
-      { ...verdicts, ...encodeRecoveryVerdict(recovery), ...monitoring.verdicts },
+      { ...verdicts, ...encodeRecoveryVerdict(recovery), ...monitoring.verdicts, Running: running },
     ),
+    operatorNamespace: observed.settings.namespace,
     guest,
     ...(quorum === undefined ? {} : { quorum }),
     ...(view === undefined ? {} : encodePairStatus(view, previous)),
@@ -142,6 +146,42 @@ const encodeRecoveryVerdict = (recovery: RecoveryReport | undefined): Readonly<R
 
 const encodeRecoveryStatus = (recovery: RecoveryReport | undefined): Pick<ProtectedVmStatus, "disasterRecovery"> =>
   recovery?.status === undefined ? {} : { disasterRecovery: recovery.status };
+
+/** The VM has run before, but the operator has no GuestPair whose reports it can use. */
+const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [
+  "PairLost",
+  "RestoreIncomplete",
+  "RestoreUnconfirmed",
+  "IdentityConflict",
+];
+
+type StateContext = {
+  readonly recovery: RecoveryReport | undefined;
+  /** Why the primary's report cannot be trusted. */
+  readonly stale: string | undefined;
+  readonly mode: ProtectedVmSpec["mode"];
+};
+
+function decideState(
+  findings: Findings,
+  { recovery, stale, mode }: StateContext,
+): { readonly ready: Verdict<ReadyReason>; readonly running: Verdict } {
+  const { view, stalled } = findings;
+  const elsewhere = decideElsewhere(findings, recovery);
+  const isElsewhere = elsewhere !== undefined || hasLeft(findings.recovery?.return);
+  const reported = elsewhere ?? decideReady(findings, mode);
+  const ready = isElsewhere ? reported : discardIfStale(reported, stale);
+  const unreported =
+    view === undefined && WITHOUT_REPORTS.includes(stalled?.reason)
+      ? "no agent reports on the VM; see the condition Stalled"
+      : stale;
+  return { ready, running: decideRunning({ view, ready, unreported, isElsewhere }) };
+}
+
+const discardIfStale = (ready: Verdict<ReadyReason>, stale: string | undefined): Verdict<ReadyReason> =>
+  stale === undefined || ready.reason === "Deleting" || ready.reason === "NotRunning"
+    ? ready
+    : { status: "Unknown", reason: "NotReported", message: stale };
 
 /** The sides of a guest that runs at another site try to boot it again and again, and are not allowed to. */
 function decideElsewhere(
@@ -298,7 +338,10 @@ function decideReconciling(findings: Findings, ready: ReadyReason): Verdict<Prot
   if (moving !== undefined) {
     return { status: "True", reason: "ChangingSides", message: moving };
   }
-  return decideProgress(findings, ready);
+  // Without Reconciling or Stalled, tools that follow kstatus would show the VM as settled.
+  return ready === "NotReported"
+    ? { status: "True", reason: ready, message: "waiting for the primary to report" }
+    : decideProgress(findings, ready);
 }
 
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
@@ -477,6 +520,7 @@ const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } 
   Unprotected: "Warning",
   NotConverging: "Warning",
   NotRunning: "Warning",
+  NotReported: "Warning",
   TestPassed: "Normal",
   TestUnproven: "Warning",
   TestFailed: "Warning",

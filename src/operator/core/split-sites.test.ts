@@ -189,3 +189,9 @@ describe("what is seen of links and quorums", () => {
     expect(status.sites?.[1]?.quorums).toBeUndefined();
   });
 });
+
+test("the last report of a dead primary does not keep links and round trip healthy", () => {
+  const conditions = sayConditions(observe({ pairs: [buildPair({ alive: true, rttMs: 1 })], nodes: [] }));
+  expect(conditions).toContain("LinksHealthy Unknown NotReported");
+  expect(conditions).toContain("RoundTripWithinBound Unknown NotMeasured");
+});

@@ -6,7 +6,7 @@ import { type SplitSitePairConditionType, type SplitSitePairReason } from "../..
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type SplitSitePair, type SplitSitePairStatus } from "../../api/split-site-pair.ts";
 import { type ClusterNode, type PairReport, type Pod } from "../../cluster/core/objects/cluster-objects.ts";
-import { readNodeState } from "../../cluster/core/objects/node-fitness.ts";
+import { readNodeState, isNodeReady } from "../../cluster/core/objects/node-fitness.ts";
 import { findSite, hasLabels } from "../../cluster/core/objects/placement-rule.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 
@@ -29,8 +29,9 @@ type SiteStatus = NonNullable<SplitSitePairStatus["sites"]>[number];
 export function planSplitSiteStatus(observed: ObservedSites): SplitSitePairStatus {
   const { splitSitePair, previous, pairs, nowMs } = observed;
   const sites = splitSitePair.spec.sites.map(({ name }) => encodeSite(observed, name));
-  const roundTripMs = findLongestRoundTrip(pairs);
-  const links = listLinks(pairs);
+  const primaries = listPrimaryReports(observed);
+  const roundTripMs = findLongestRoundTrip(primaries);
+  const links = listLinks(primaries);
   const wasBeyond = isBeyond(previous?.conditions, "RoundTripWithinBound");
   const verdicts: Verdicts = {
     Ready: judgeFitness(sites),
@@ -84,11 +85,16 @@ export const isTooFar = (roundTripMs: number, maxMs: number, wasTooFar: boolean)
 const isBeyond = (conditions: SplitSitePairStatus["conditions"], type: SplitSitePairConditionType): boolean =>
   conditions?.find((condition) => condition.type === type)?.status === "False";
 
-function findLongestRoundTrip(pairs: readonly GuestPair[]): number | undefined {
-  const known = pairs.flatMap(({ status }) => {
-    const roundTripMs = findRoundTrip(status?.sides?.find(({ role }) => role === "primary"));
-    return roundTripMs === undefined ? [] : [roundTripMs];
-  });
+/** A dead node's last report stays in the GuestPair, and would show its links as healthy indefinitely. */
+function listPrimaryReports({ pairs, nodes }: ObservedSites): readonly PairReport[] {
+  const ready = new Set(nodes.filter(isNodeReady).map(({ metadata }) => metadata.name));
+  return pairs.flatMap(
+    ({ status }) => status?.sides?.find(({ role, node }) => role === "primary" && ready.has(node)) ?? [],
+  );
+}
+
+function findLongestRoundTrip(primaries: readonly PairReport[]): number | undefined {
+  const known = primaries.flatMap((report) => findRoundTrip(report) ?? []);
   return known.length === 0 ? undefined : Math.max(...known);
 }
 
@@ -136,8 +142,8 @@ const toTenths = (value: number): number => Math.round(value * 10) / 10;
 type SiteLink = NonNullable<SplitSitePairStatus["links"]>[number];
 
 /** The links by name, as the primaries see them. */
-function listLinks(pairs: readonly GuestPair[]): SiteLink[] {
-  const seen = pairs.flatMap(({ status }) => status?.sides?.find(({ role }) => role === "primary")?.links ?? []);
+function listLinks(primaries: readonly PairReport[]): SiteLink[] {
+  const seen = primaries.flatMap(({ links }) => links);
   const names = [...new Set(seen.map(({ name }) => name))].sort().slice(0, LINKS_MAX);
   return names.map((name) => {
     const own = seen.filter((link) => link.name === name);

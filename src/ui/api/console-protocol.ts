@@ -33,7 +33,10 @@ export const BEAT_MS = 1_000;
 /** The page to which an identity provider sends the browser back; no cluster of a configuration can have this name. */
 export const SIGNED_IN_PATH = "/_signed-in";
 
-/** A ChangingMachine is a VirtualMachine with {@link CHANGING_LABEL}, and an AgentPod is a pod of an agent. */
+/**
+ * A ChangingMachine is a VirtualMachine with {@link CHANGING_LABEL}, and an AgentPod is a pod of an agent. OperatorHealth is one
+ * object, whose field `health` the server derives from the operator's Lease in the given namespace.
+ */
 export const WATCHED_KINDS = [
   "ProtectedVM",
   "GuestPair",
@@ -44,6 +47,7 @@ export const WATCHED_KINDS = [
   "DRPolicy",
   "ChangingMachine",
   "AgentPod",
+  "OperatorHealth",
 ] as const;
 export type WatchedKind = (typeof WATCHED_KINDS)[number];
 

@@ -19,10 +19,13 @@ import { ListLimiter } from "./list-limiter.ts";
 import { feedObjects } from "./object-feed.ts";
 import { PageBacklog } from "./page-backlog.ts";
 import { ConsoleRefusal, refuse, type Visitors } from "./authenticator.ts";
+import { feedOperatorHealth } from "./operator-feed.ts";
 
 const AGENTS = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
 
-const KINDS: Readonly<Record<WatchedKind, { readonly kind: ResourceKind; readonly scope: ListScope }>> = {
+type ListedKind = Exclude<WatchedKind, "OperatorHealth">;
+
+const KINDS: Readonly<Record<ListedKind, { readonly kind: ResourceKind; readonly scope: ListScope }>> = {
   ProtectedVM: { kind: kindOf(API_VERSION, "ProtectedVM"), scope: {} },
   GuestPair: { kind: kindOf(API_VERSION, "GuestPair"), scope: {} },
   Node: { kind: kindOf("v1", "Node"), scope: {} },
@@ -39,7 +42,7 @@ type Watch = Extract<WatchRequest, { tag: "watch" }>;
 /** A value must stay one value of a field selector. A name has no backslash. */
 const escapeValue = (value: string): string => value.replaceAll(/[,=]/g, "\\$&");
 
-function findScope({ kind, namespace, name, regarding }: Watch): ListScope {
+function findScope(kind: ListedKind, { namespace, name, regarding }: Watch): ListScope {
   const scope = { ...KINDS[kind].scope, namespace };
   if (kind === "Event" && regarding !== undefined) {
     const fieldSelector = `regarding.kind=${escapeValue(regarding.kind)},regarding.name=${escapeValue(regarding.name)}`;
@@ -133,24 +136,26 @@ class TabWatches {
   }
 
   async #watch(watch: Watch): Promise<void> {
-    const { id, cluster, kind } = watch;
+    const { id, cluster, kind, namespace = "default" } = watch;
     if (this.#watches.size >= WATCHES_MAX) {
       throw refuse(429, "TooManyWatches", `a page may watch ${WATCHES_MAX} things at most`);
     }
     const stopping = new AbortController();
     this.#watches.set(id, stopping);
-    await feedObjects({
+    const feed = {
       cluster: this.#openCluster(cluster),
-      kind: KINDS[kind].kind,
-      scope: findScope(watch),
       id,
       signal: stopping.signal,
-      backlog: this.#backlog,
-      turns: findTurns(cluster),
-      send: (message) => {
+      send: (message: FeedMessage): void => {
         this.send(message);
       },
-    });
+    };
+    if (kind === "OperatorHealth") {
+      await feedOperatorHealth({ ...feed, namespace });
+      return;
+    }
+    const scope = findScope(kind, watch);
+    await feedObjects({ ...feed, kind: KINDS[kind].kind, scope, backlog: this.#backlog, turns: findTurns(cluster) });
   }
 
   #openCluster(name: string): Cluster {

@@ -37,6 +37,10 @@ function findWorst(
   if (conditions === undefined) {
     return { tone: "mending", word: "Not looked at yet", sentence: "The operator has not seen it yet." };
   }
+  const ready = conditions.find(({ type }) => type === "Ready");
+  if (ready?.status === "Unknown") {
+    return { tone: "unknown", word: "Unknown", sentence: toSentence(ready.message ?? "") };
+  }
   return rules.flatMap(([type, bad, tone, word]) =>
     conditions
       .filter((each) => each.type === type && each.status === bad)

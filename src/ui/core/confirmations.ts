@@ -9,6 +9,7 @@ import { isMeantBy } from "../../cluster/core/faults/component-faults.ts";
 import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
 import { findVmCondition, isAdopted, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { type Question } from "../../lib/confirmation.ts";
+import { explainVmState, findVmState } from "./vm-state.ts";
 
 export type Offer =
   | { readonly tag: "refused"; readonly says: string }
@@ -30,6 +31,11 @@ export const askResync = ({ metadata }: ShownVm): Question => ({
 
 const refuse = (says: string): Offer => ({ tag: "refused", says });
 
+const refuseUnsynced = (vm: ShownVm, message: string): Offer =>
+  refuse(
+    findVmState(vm) === "Unknown" ? `the state of ${vm.metadata.name} is unknown: ${explainVmState(vm)}` : message,
+  );
+
 export function offerSwitchover(vm: ShownVm): Offer {
   const { name } = vm.metadata;
   const [from, to] = [vm.status?.primary?.node, vm.status?.standby?.node];
@@ -37,7 +43,7 @@ export function offerSwitchover(vm: ShownVm): Offer {
     return refuse(`${name} has no standby to switch over to`);
   }
   if (findVmCondition(vm, "InSync")?.status !== "True") {
-    return refuse(`the standby of ${name} does not have a whole copy yet`);
+    return refuseUnsynced(vm, `the standby of ${name} does not have a whole copy yet`);
   }
   return {
     tag: "possible",
@@ -61,7 +67,7 @@ export function offerFailover(vm: ShownVm): Offer {
   const standby = vm.status?.standby?.node;
   if (standby === undefined || findVmCondition(vm, "InSync")?.status !== "True") {
     const why = standby === undefined ? "it has no standby" : "its standby is not in sync";
-    return refuse(`${name} cannot fail over: ${why}, and killing its primary would only stop the guest`);
+    return refuseUnsynced(vm, `${name} cannot fail over: ${why}, and killing its primary would only stop the guest`);
   }
   return {
     tag: "possible",
@@ -153,6 +159,7 @@ export function encodeFarewell(vm: ShownVm): Question {
       explains: [
         `VirtualMachine ${reference} runs on where it is, unprotected, and gets back the settings it had before.`,
         "Its copy on the other node is deleted, with the volumes that were made for it.",
+        "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.",
       ],
       asks: `End the protection of ${name}?`,
     };

@@ -5,6 +5,7 @@ import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
 import { isStatusBehind, type ShownSide, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { findVmState } from "./vm-state.ts";
 
 /** A field without a value is left out. */
 export type DescribedField = readonly [name: string, value: string | undefined];
@@ -24,6 +25,7 @@ export function listHeadFields(vm: ShownVm, nowMs: number): readonly DescribedFi
     ["Term", status.term?.toString()],
     ["Primary", writeSide(status.primary)],
     ["Standby", writeSide(status.standby) ?? "<none>"],
+    ["State", findVmState(vm)],
   ];
 }
 

@@ -88,7 +88,8 @@ export const LEVEL_WORDS = {
   },
   HighAvailability: {
     word: "starts again",
-    means: "It boots on the other node with every write. Nothing is slowed down.",
+    means:
+      "It boots on the other node with every write. Each disk write waits for the other node; network replies do not.",
   },
 } as const;
 

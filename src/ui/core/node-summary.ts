@@ -3,6 +3,7 @@ import { isTrue } from "../../api/conditions.ts";
 import { findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
 import { type ShownMachine } from "./protection-summary.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
+import { warnOfUnknown } from "./vm-state.ts";
 
 export type NodeSummary = {
   readonly node: Node;
@@ -29,7 +30,7 @@ export function summarizeNode(node: Node, machines: readonly ShownMachine[]): No
     maintenance: findMaintenance(node),
     running: listNames(here),
     standingBy: listNames(machines.filter(({ vm }) => vm.status?.standby?.node === name)),
-    sentence: sayLoss(here.length, stopping),
+    sentence: warnOfUnknown(here.map(({ vm }) => vm)) ?? sayLoss(here.length, stopping),
   };
 }
 

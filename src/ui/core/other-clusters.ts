@@ -1,6 +1,6 @@
 /** Which other clusters the list of machines watches, and what it says of each. */
 import { type ConsoleClusters } from "../api/console-protocol.ts";
-import { type ShownMachine, type Tone } from "./protection-summary.ts";
+import { type ShownMachine, type Tone, TONES } from "./protection-summary.ts";
 
 /** Each takes one of the few watches of a tab, and has all its ProtectedVMs sent there. */
 const WATCHED_MAX = 8;
@@ -33,12 +33,14 @@ export function summarizeCluster(machines: readonly ShownMachine[]): { readonly 
   const count = (tone: Tone): number => machines.filter(({ summary }) => summary.tone === tone).length;
   const [needy, mending, good] = [count("needsYou"), count("mending"), count("good")];
   const parts = [
+    [count("down"), "down"],
+    [count("unknown"), "unknown"],
     [needy, needy === 1 ? "needs somebody" : "need somebody"],
     [mending, "not protected yet"],
     [count("off"), "not running"],
     [good, "protected"],
   ] as const;
   const said = parts.filter(([number]) => number > 0).map((part) => part.join(" "));
-  const tone = needy > 0 ? "needsYou" : mending > 0 ? "mending" : good > 0 ? "good" : "off";
+  const tone = TONES.find((each) => each !== "off" && count(each) > 0) ?? "off";
   return { tone, says: said.length === 0 ? "No machine is protected" : said.join(", ") };
 }

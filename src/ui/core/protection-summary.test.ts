@@ -63,7 +63,7 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
   [
     "a ProtectedVM that nobody has seen yet",
     { ...buildShownVm(), status: undefined } as unknown as ShownVm,
-    { tone: "mending", sentence: "No node says that it runs web.", since: undefined },
+    { tone: "unknown", word: "Unknown", since: undefined },
   ],
 ];
 
@@ -88,8 +88,8 @@ describe("what a person has to know", () => {
       return { vm: named, summary: summarizeProtection(named) };
     });
     const order = sortMachines(machines).map(({ vm }) => vm.metadata.name);
-    expect(order).toEqual(["vm-2", "vm-4", "vm-6", "vm-3", "vm-7", "vm-5", "vm-0", "vm-1"]);
-    expect(summarizeMachines(machines)).toEqual(textWith("5", "8"));
+    expect(order).toEqual(["vm-7", "vm-2", "vm-4", "vm-6", "vm-3", "vm-5", "vm-0", "vm-1"]);
+    expect(summarizeMachines(machines)).toEqual(textWith("1", "4", "8"));
     expect(summarizeMachines(machines.slice(0, 2))).toEqual(textWith());
   });
 

@@ -3,12 +3,14 @@ import { hasLeft } from "../../api/recovery-return.ts";
 import { writeAge } from "../../lib/age.ts";
 import { writeMigration } from "./live-progress.ts";
 import { findSyncPercent, findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { explainVmState, findVmState } from "./vm-state.ts";
 
 /**
  * `needsYou`: it would not survive a loss, and waits for a person. `mending`: it would not, and becomes whole by itself. `off`: it
- * runs nowhere. `good`: it would survive the loss of either node. In this order, the worst first, people want to see them.
+ * runs nowhere, on purpose. `good`: it would survive the loss of either node. `down`: it should run, and does not. `unknown`: there
+ * is no current report. The worst comes first.
  */
-export const TONES = ["needsYou", "mending", "off", "good"] as const;
+export const TONES = ["down", "unknown", "needsYou", "mending", "off", "good"] as const;
 export type Tone = (typeof TONES)[number];
 
 export type ProtectionSummary = {
@@ -30,7 +32,32 @@ export function summarizeProtection(vm: ShownVm): ProtectionSummary {
     // Ready says of a test that it has passed, and not that it would survive anything.
     return { ...common, tone: "off", word: "Recovery test", sentence: sayTest(vm) };
   }
-  return { ...common, ...(describeLeft(vm) ?? describeLive(vm, remedy) ?? describeGuest(vm, remedy)) };
+  return { ...common, ...describeVm(vm, remedy) };
+}
+
+const describeVm = (vm: ShownVm, remedy: string | undefined): Said =>
+  describeLeft(vm) ?? describeInactive(vm) ?? describeLive(vm, remedy) ?? describeGuest(vm, remedy);
+
+/** A VM that is not known to run. */
+function describeInactive(vm: ShownVm): (Said & Pick<ProtectionSummary, "since">) | undefined {
+  const { name } = vm.metadata;
+  const word = findVmState(vm);
+  const why = toSentence(explainVmState(vm));
+  const since = (findVmCondition(vm, "Running") ?? findVmCondition(vm, "Ready"))?.lastTransitionTime;
+  switch (word) {
+    case "Down": {
+      const isRemedy = explainVmState(vm) === findVmCondition(vm, "Stalled")?.message;
+      return { tone: "down", word, since, sentence: `No node runs ${name}.${isRemedy ? "" : ` ${why}`}` };
+    }
+    case "Unknown":
+      return { tone: "unknown", word, since, sentence: `It is not known whether ${name} runs. ${why}` };
+    case "Stopped":
+      return { tone: "off", word, since, sentence: why };
+    case "Protected":
+    case "Unprotected":
+    case "Test":
+      return undefined;
+  }
 }
 
 /** A guest that has gone back to its former site still has a primary here, which stands still. */
@@ -105,7 +132,7 @@ function describeAbsent(vm: ShownVm, needsYou: boolean): Said {
   if (needsYou) {
     return { tone: "needsYou", word: "Unprotected", sentence };
   }
-  return findVmCondition(vm, "Reconciling")?.status === "True" || vm.status === undefined
+  return findVmCondition(vm, "Reconciling")?.status === "True"
     ? { tone: "mending", word: "Not protected yet", sentence }
     : { tone: "off", word: "Not running", sentence };
 }
@@ -144,10 +171,15 @@ export function sortMachines(machines: readonly ShownMachine[]): readonly ShownM
   return machines.toSorted((one, other) => ((keys.get(one) ?? "") < (keys.get(other) ?? "") ? -1 : 1));
 }
 
-/** How many guests a loss would stop. */
+/** How many VMs are down or unknown, and how many a loss would stop. */
 export function summarizeMachines(machines: readonly ShownMachine[]): string {
-  const unsafe = machines.filter(({ summary: { tone } }) => tone === "needsYou" || tone === "mending").length;
-  return unsafe === 0
-    ? "All that run survive the loss of any one node."
-    : `${unsafe} of ${machines.length} would stop if their node failed now.`;
+  const count = (...tones: readonly Tone[]): number =>
+    machines.filter(({ summary }) => tones.includes(summary.tone)).length;
+  const [down, unknown, unsafe] = [count("down"), count("unknown"), count("needsYou", "mending")];
+  const sentences = [
+    ...(down === 0 ? [] : [`${down} of ${machines.length} ${down === 1 ? "is" : "are"} down.`]),
+    ...(unknown === 0 ? [] : [`The state of ${unknown} of ${machines.length} is unknown.`]),
+    ...(unsafe === 0 ? [] : [`${unsafe} of ${machines.length} would stop if their node failed now.`]),
+  ];
+  return sentences.length === 0 ? "All that run survive the loss of any one node." : sentences.join(" ");
 }

@@ -2,6 +2,7 @@
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { writeSize } from "../../lib/size.ts";
+import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
 
 type Recovery = NonNullable<NonNullable<ShownVm["status"]>["disasterRecovery"]>;
 
@@ -27,7 +28,8 @@ export function writeRecoveryPoint(vm: ShownVm, nowMs: number): string {
     return "<none>";
   }
   const age = recovery && writePointAge(vm, recovery, nowMs);
-  return age === undefined ? "none yet" : `${age}${hasFreshPoint(vm) ? "" : " (late)"}`;
+  const caveat = readOutageMessage(vm) === undefined ? " (late)" : " (unknown)";
+  return age === undefined ? "none yet" : `${age}${hasFreshPoint(vm) ? "" : caveat}`;
 }
 
 type Field = readonly [name: string, value: string | undefined];

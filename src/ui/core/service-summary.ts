@@ -8,6 +8,7 @@ import { judgeObjective } from "../../monitoring/core/slowdown/objective.ts";
 import { type ConditionSummary } from "./condition-summary.ts";
 import { toSentence } from "./protection-summary.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
 
 /**
  * The worst first. `Slower`: slower than usual, but within its objectives. `Stale`: the figures are too old to say anything of now.
@@ -46,8 +47,9 @@ export function findLastingSlowdown({ status }: ShownVm): Slowdown | undefined {
 /** The status of a guest whose figures do not move is written only every few minutes, so a lesser age proves nothing. */
 const STALE_AFTER_MS = 15 * 60_000;
 
-export const hasStaleProbes = ({ status }: ShownVm, nowMs: number): boolean =>
-  status?.monitoring !== undefined && nowMs - Date.parse(status.monitoring.at) > STALE_AFTER_MS;
+export const hasStaleProbes = (vm: ShownVm, nowMs: number): boolean =>
+  vm.status?.monitoring !== undefined &&
+  (readOutageMessage(vm) !== undefined || nowMs - Date.parse(vm.status.monitoring.at) > STALE_AFTER_MS);
 
 export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
   if (!isProbed(vm)) {

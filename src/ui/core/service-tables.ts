@@ -20,6 +20,8 @@ import { sayCauses } from "./slowdown-text.ts";
 const NONE = "<none>";
 
 export const TONE_PAINTS: Readonly<Record<Tone, keyof Paint>> = {
+  down: "bad",
+  unknown: "doubtful",
   needsYou: "bad",
   mending: "doubtful",
   off: "faint",

@@ -5,10 +5,12 @@ import { cannotTell, type FindingGroup, note } from "./core/findings.ts";
 import { checkGuest } from "./core/guest-checks.ts";
 import { checkNodes } from "./core/node-checks.ts";
 import { checkPolicies } from "./core/policy-checks.ts";
-import { type Known } from "../../lib/known.ts";
+import { type Known, valueOr } from "../../lib/known.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { type Inquiry } from "./inquiry.ts";
 import { readGuestFacts } from "./read-facts.ts";
+import { readOperatorOutage } from "../../cluster/informers/operator-health.ts";
+import { maskVm } from "../../cluster/core/objects/operator-outage.ts";
 
 /** So many VMs are read at the same time: enough for a large cluster, and little for its API server. */
 const AT_ONCE = 8;
@@ -19,7 +21,13 @@ export async function examine(
   facts: ClusterFacts,
   vms: Known<readonly ShownVm[]>,
 ): Promise<readonly FindingGroup[]> {
-  const groups: FindingGroup[] = [checkCluster(facts), ...checkNodes(facts), ...checkPolicies(facts)];
+  const outage = await readOperatorOutage(inquiry, valueOr(vms, []));
+  // The findings about DRPolicies only repeat their status.
+  const policies: readonly FindingGroup[] =
+    outage === undefined
+      ? checkPolicies(facts)
+      : [{ subject: "Status", findings: [{ level: "failure", check: "OperatorLease", message: outage.message }] }];
+  const groups: FindingGroup[] = [checkCluster(facts), ...checkNodes(facts), ...policies];
   if (vms.tag !== "known") {
     return [
       ...groups,
@@ -27,7 +35,7 @@ export async function examine(
     ];
   }
   for (let at = 0; at < vms.value.length; at += AT_ONCE) {
-    const some = vms.value.slice(at, at + AT_ONCE);
+    const some = vms.value.slice(at, at + AT_ONCE).map((vm) => maskVm(vm, outage));
     groups.push(
       ...(await Promise.all(some.map(async (vm) => checkGuest(facts, await readGuestFacts(inquiry, facts, vm))))),
     );

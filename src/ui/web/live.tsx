@@ -18,6 +18,15 @@ import { type Feed, type FeedName, type LiveStore } from "./live-store.ts";
 import { noteOpenedCluster } from "./opened-clusters.ts";
 import { type MachineAddress, type Place, writePath } from "./route.ts";
 import { call } from "./api-client.ts";
+import {
+  findOperatorNamespace,
+  findOperatorOutage,
+  maskConditions,
+  maskVm,
+  type OperatorHealth,
+  type OperatorOutage,
+} from "../../cluster/core/objects/operator-outage.ts";
+import { type ShownPolicy, type ShownSites } from "../../cluster/core/objects/object-views.ts";
 
 export type ConsoleState = {
   readonly store: LiveStore;
@@ -111,6 +120,51 @@ export function useFeedName(kind: WatchedKind): FeedName {
   return { cluster, kind, namespace: isOfCluster(kind) ? undefined : ofKind };
 }
 
+type OperatorCheck = { readonly isPending: boolean; readonly outage: OperatorOutage | undefined };
+
+function useOperatorCheck(vmFeed: FeedName): OperatorCheck {
+  const { systemNamespace } = useConsole().clusters;
+  const { objects: vms, phase } = useNamedFeed<ShownVm>(vmFeed);
+  const namespace = findOperatorNamespace(vms) ?? systemNamespace;
+  const feed = useNamedFeed<{ readonly health: OperatorHealth }>({
+    cluster: vmFeed.cluster,
+    kind: "OperatorHealth",
+    namespace,
+  });
+  return useMemo(() => {
+    const health: OperatorHealth = feed.objects[0]?.health ?? { tag: "unreadable", why: feed.says };
+    // A page that has lost the API server says so itself, and shows the last state with its age.
+    const isDisconnected = phase !== "live" && health.tag === "unreadable";
+    return {
+      isPending: feed.phase === "loading",
+      outage: isDisconnected ? undefined : findOperatorOutage(health, vms),
+    };
+  }, [feed, vms, phase]);
+}
+
+/** A feed counts as loading until the operator's health is known, so that a stale status is never shown as current. */
+function useMaskedFeed<T>(
+  feed: Feed<T>,
+  { isPending, outage }: OperatorCheck,
+  mask: (object: T, outage: OperatorOutage) => T,
+): Feed<T> {
+  return useMemo((): Feed<T> => {
+    if (isPending && feed.phase === "live") {
+      return { ...feed, objects: [], phase: "loading", liveAtMs: 0 };
+    }
+    return outage === undefined ? feed : { ...feed, objects: feed.objects.map((object) => mask(object, outage)) };
+  }, [feed, isPending, outage, mask]);
+}
+
+/** ProtectedVMs, whose status is Unknown while no operator runs. */
+export const useVmFeed = (name: FeedName): Feed<ShownVm> =>
+  useMaskedFeed(useNamedFeed<ShownVm>(name), useOperatorCheck(name), maskVm);
+
+/** The other objects whose status the operator writes. */
+export function useStatusFeed<T extends ShownPolicy | ShownSites>(kind: "DRPolicy" | "SplitSitePair"): Feed<T> {
+  return useMaskedFeed<T>(useFeed<T>(kind), useOperatorCheck(useFeedName("ProtectedVM")), maskConditions);
+}
+
 /** An object never changes: a change is another object. */
 const summaries = new WeakMap<ShownVm, ShownMachine>();
 
@@ -125,7 +179,7 @@ export function useMachines(): { readonly machines: readonly ShownMachine[]; rea
   useEffect(() => {
     noteOpenedCluster({ cluster, namespace });
   }, [cluster, namespace]);
-  const feed = useFeed<ShownVm>("ProtectedVM");
+  const feed = useVmFeed(useFeedName("ProtectedVM"));
   const machines = useMemo(() => feed.objects.map(toShownMachine), [feed.objects]);
   return { machines, feed };
 }

@@ -77,6 +77,10 @@ spec:
           description: Whether the guest's services answer their probes in time.
           jsonPath: .status.conditions[?(@.type=="ObjectiveMet")].status
           priority: 1
+        - name: Running
+          type: string
+          description: Whether the VM runs, is down or was stopped.
+          jsonPath: .status.conditions[?(@.type=="Running")].reason
       schema:
         openAPIV3Schema:
           type: object
@@ -839,7 +843,7 @@ spec:
                 conditions:
                   description: "What there is to know: Ready, Reconciling, Stalled, InSync, QuorumReachable,
                     LatencyWithinBound, DisksHealthy, LinksHealthy, ComponentsHealthy, PlacementMet,
-                    RecoveryPointFresh, ObjectiveMet."
+                    RecoveryPointFresh, ObjectiveMet, Running."
                   maxItems: 32
                   type: array
                   items:
@@ -885,6 +889,13 @@ spec:
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type
+                operatorNamespace:
+                  description: The namespace of the Lease twinrun-operator. This status is current only while that
+                    Lease is renewed.
+                  type: string
+                  minLength: 1
+                  maxLength: 63
+                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                 guest:
                   description: The name of the guest for agents, engines and the quorum, and the name of its
                     GuestPair.

@@ -7,6 +7,7 @@ import { type PairReport } from "../objects/cluster-objects.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
 import { type PairView, viewPair } from "./pair-view.ts";
 import { type Observed } from "./plan-types.ts";
+import { explainStaleReport } from "./stale-report.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");
 const at = (offsetMs: number): string => new Date(nowMs + offsetMs).toISOString();
@@ -120,4 +121,15 @@ test.each([
   } as unknown as Observed;
   const [side] = viewPair(observed, parseGuestPair(buildGuestPair(), "pair")).sides;
   expect(side).toMatchObject({ node: "node-a", isOutdated: true, isEvacuated });
+});
+
+test("the report from a node that is not Ready is current only if it was written since", () => {
+  const explain = (ageMs: number) => explainStaleReport(view([report("node-a", {}, ageMs)], false, 20_000), { nowMs });
+  expect(explain(5_000)).toBeUndefined();
+  expect(explain(30_000)).toContain("node-a");
+});
+
+test("a node that is marked as not Ready right after an outage of the API server does not make its report stale", () => {
+  const seen = view([report("node-a", {}, 90_000)], false, 2_000);
+  expect(explainStaleReport(seen, { nowMs, leadingSinceMs: nowMs - 5_000 })).toBeUndefined();
 });

@@ -94,6 +94,8 @@ export type Observed = {
   /** The last refusal by the API server, in its words; a person has to act on it. */
   readonly refusal: string | undefined;
   readonly nowMs: number;
+  /** When this operator became the leader. */
+  readonly leadingSinceMs?: number;
 };
 
 /** The GuestPair as the operator applies it: without the status, which the agents write. */
@@ -180,6 +182,7 @@ export function limitActions(actions: readonly Action[]): readonly Action[] {
 
 export type EventReason =
   | "Protected"
+  | "NotReported"
   | "Synchronising"
   | "Unprotected"
   | "NotConverging"

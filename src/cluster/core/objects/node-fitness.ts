@@ -37,7 +37,8 @@ export function readNodeState(name: string, nodes: readonly ClusterNode[], agent
   return { name, node, obstacle: sayObstacle(node, obstacle), lacksAgent, awaySinceMs };
 }
 
-const isNodeReady = (node: ClusterNode): boolean => findCondition(node, "Ready")?.status === "True";
+export const isNodeReady = (node: ClusterNode | undefined): boolean =>
+  node !== undefined && findCondition(node, "Ready")?.status === "True";
 const isOn = (pod: Pod, node: string): boolean => pod.spec?.nodeName === node;
 /** Whether the pod of an agent answers for its node: it is ready, and not being deleted. */
 export const isWorkingAgent = (pod: Pod): boolean => !isGoing(pod) && findCondition(pod, "Ready")?.status === "True";

@@ -7,6 +7,7 @@ import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { recordObjective } from "./objective-record.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 
 type RecoveryVerdict = Verdict<ProtectedVmReason["RecoveryPointFresh"]>;
 
@@ -71,18 +72,27 @@ function reportPause(situation: Situation): RecoveryReport {
   return { verdict, status: encodeStatus({ ...situation, courier: undefined }, verdict), settlesInMs: undefined };
 }
 
-function viewSituation({ drPolicy, previous, nowMs }: Observed, view: PairView | undefined, policy: string): Situation {
+function viewSituation(observed: Observed, view: PairView | undefined, policy: string): Situation {
+  const { drPolicy, previous, nowMs } = observed;
   const last = previous?.disasterRecovery;
   const isSame = last?.policy === policy;
   return {
     policy,
     objectiveSeconds: drPolicy?.spec.recoveryPointObjectiveSeconds ?? readKnownObjective(view),
     view,
-    courier: findCourier(view),
+    courier: findCurrentCourier(view, observed),
     previous: isSame ? last : undefined,
     said: isSame ? previous?.conditions?.find(({ type }) => type === "RecoveryPointFresh") : undefined,
     nowMs,
   };
+}
+
+/** A stale report says nothing about the age of the points, but a superseded VM remains superseded. */
+function findCurrentCourier(view: PairView | undefined, observed: Observed): Courier | undefined {
+  const courier = findCourier(view);
+  return courier !== undefined && (isSuperseded(courier) || explainStaleReport(view, observed) === undefined)
+    ? courier
+    : undefined;
 }
 
 const readKnownObjective = (view: PairView | undefined): number | undefined =>

@@ -10,7 +10,7 @@ import {
 } from "../../core/fault-table.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { sendRequest } from "./run-changes.ts";
-import { readNamespace, readScope, readVm, readVms, type Session } from "../shell/session.ts";
+import { readNamespace, readScope, readVm, readVerifiedVms, type Session } from "../shell/session.ts";
 import { writeTable } from "../../../lib/table.ts";
 import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
 
@@ -25,7 +25,7 @@ export async function runFaults(session: Session): Promise<number> {
 async function showFaults(session: Session): Promise<number> {
   const { invocation, terminal } = session;
   const namespace = await readScope(session);
-  const shown = listShownFaults(await readVms(session, namespace));
+  const shown = listShownFaults(await readVerifiedVms(session, namespace));
   const output = invocation.texts.get("output");
   if (output === "json" || output === "yaml") {
     terminal.print([encodeOutput(encodeFaults(shown), output)]);

@@ -17,6 +17,7 @@ import { type Json } from "../../../lib/json-merge.ts";
 import { plainPaint } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
 import { type Terminal } from "../shell/terminal.ts";
+import { buildOperatorLease } from "../../../../test/fixtures/cluster/operator-lease.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "twinrun-protect-"));
 const kubeconfig = join(directory, "config");
@@ -105,6 +106,15 @@ test("[protect-instance-type] a VM with an instance type is refused at once, and
 });
 
 describe("protect of a VM that runs", () => {
+  test("does not accept a Ready that no operator keeps current", async () => {
+    const { ended, see } = start(`${PROTECT} --wait`);
+    await see("protectedvm.twinrun.dev/billing created");
+    report({ phase: "Moved", pauseMs: 212 }, { conditions: ready, operatorNamespace: "twinrun" });
+    await see("twinrun/twinrun-operator");
+    api.put(buildOperatorLease(0));
+    expect((await ended).status).toBe(0);
+  });
+
   test("shows the progress, the pause, and the way back", async () => {
     const { ended, see } = start(`${PROTECT} --max-pause 1s --wait`, "--context", "my lab");
     await see("protectedvm.twinrun.dev/billing created");

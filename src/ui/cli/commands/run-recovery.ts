@@ -3,7 +3,7 @@ import { RECOVERY_VERBS, type RecoveryVerb } from "../shell/command-table.ts";
 import { type CsvRow, writeCsv } from "../../../lib/csv.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { readNamespace, readScope, readVm, readVms, type Session } from "../shell/session.ts";
+import { readNamespace, readScope, readVm, readVerifiedVms, type Session } from "../shell/session.ts";
 import { writeTable } from "../../../lib/table.ts";
 import {
   encodePoint,
@@ -18,6 +18,7 @@ import { moveRecovery, startRecovery, testRecovery } from "./recovery-requests.t
 import { returnRecovery } from "./recovery-return.ts";
 import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
 import { LISTED_POINTS_MAX } from "../../../api/recovery-schemas.ts";
+import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 
 /** The names of the command line are those after the word. */
 const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>> = {
@@ -45,7 +46,7 @@ export async function runRecovery(session: Session): Promise<number> {
 
 async function showPoints(session: Session): Promise<number> {
   const { invocation, terminal } = session;
-  const vm = await readOnlyVm(session);
+  const vm = await verifyVmStatus(session, await readOnlyVm(session));
   const { name } = vm.metadata;
   const { points = [], policy, objectiveSeconds } = vm.status?.disasterRecovery ?? {};
   const rows = points.map(encodePoint);
@@ -87,7 +88,7 @@ async function showReport(session: Session): Promise<number> {
   const { invocation, terminal } = session;
   const namespace = await readScope(session);
   const nowMs = Date.now();
-  const vms = (await readVms(session, namespace)).filter(hasPolicy);
+  const vms = (await readVerifiedVms(session, namespace)).filter(hasPolicy);
   const rows = summarizeVms(vms, { nowMs, sinceMs: invocation.numbers.get("since") });
   const encoded = rows.map(encodeLatenessRow);
   if (printForPrograms(session, { protectedVms: encoded }, encoded)) {

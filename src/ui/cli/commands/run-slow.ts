@@ -14,7 +14,9 @@ import {
   writeServiceNotes,
   writeServiceReport,
 } from "../display/slow-report.ts";
-import { ask, kinds, listObjects, readScope, readVms, type Session } from "../shell/session.ts";
+import { ask, kinds, listObjects, readScope, readVerifiedVms, type Session } from "../shell/session.ts";
+import { maskConditions } from "../../../cluster/core/objects/operator-outage.ts";
+import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 
 type Asked = {
   readonly namespace: string | undefined;
@@ -26,7 +28,7 @@ type Asked = {
 
 async function readAsked(session: Session): Promise<Asked> {
   const namespace = await readScope(session);
-  const vms = await readVms(session, namespace);
+  const vms = await readVerifiedVms(session, namespace);
   const style = { paint: session.terminal.paint, nowMs: Date.now(), withNamespace: namespace === undefined };
   return { namespace, vms, named: session.invocation.names.length > 0 ? vms[0] : undefined, style };
 }
@@ -81,7 +83,9 @@ async function showService(session: Session, vm: ShownVm, { namespace, style }: 
   }
   // A user who may read only this guest still sees what its own status says of its dependencies.
   const all = await ask(listObjects<ShownVm>(session, kinds.protectedVm, { namespace }));
-  const map = buildServiceMap(valueOr(all, [vm]), { nowMs, isComplete: all.tag === "known" });
+  const outage = await readOperatorOutage(session, [vm]);
+  const vms = valueOr(all, [vm]).map((each) => maskConditions(each, outage));
+  const map = buildServiceMap(vms, { nowMs, isComplete: all.tag === "known" });
   session.terminal.print(writeServiceReport(service, map, style));
 }
 

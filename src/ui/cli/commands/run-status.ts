@@ -15,6 +15,7 @@ import {
   kinds,
   readNamespace,
   readScope,
+  readVerifiedVms,
   readVm,
   readVms,
   type Session,
@@ -24,6 +25,8 @@ import { hasPolicy } from "../../core/recovery-text.ts";
 import { isProbed } from "../../core/service-summary.ts";
 import { listStatusColumns, type StatusTable } from "../display/status-table.ts";
 import { type Column, measureTable, writeTable } from "../../../lib/table.ts";
+import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
+import { followVerifiedVms } from "../shell/follow-vms.ts";
 
 const formOf = ({ invocation }: Session): ObjectForm | undefined => {
   const output = invocation.texts.get("output");
@@ -37,7 +40,7 @@ export async function runStatus(session: Session): Promise<number> {
     await watchStatus(session, namespace);
     return 0;
   }
-  const vms = await readVms(session, namespace);
+  const vms = await readVerifiedVms(session, namespace);
   const form = formOf(session);
   if (form !== undefined) {
     terminal.print([encodeOutput(encodeObjects(vms, invocation.names.length === 1), form)]);
@@ -115,8 +118,7 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
     shown.set(keyOf(vm.metadata), text);
     return before !== text || formOf(session) !== undefined;
   };
-  await followObjects<ShownVm>(session, {
-    kind: kinds.protectedVm,
+  await followVerifiedVms(session, {
     scope: { namespace },
     onFirst: (vms) => {
       const first = sortObjects(vms.filter(isWanted));
@@ -141,7 +143,7 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
 
 export async function runDescribe(session: Session): Promise<number> {
   const [name = ""] = session.invocation.names;
-  const vm = await readVm(session, await readNamespace(session), name);
+  const vm = await verifyVmStatus(session, await readVm(session, await readNamespace(session), name));
   const [pair, events] = await Promise.all([askPair(session, vm), ask(listEvents(session, [vm]))]);
   session.terminal.print(writeDescription({ vm, pair, events, nowMs: Date.now() }, session.terminal.paint));
   return 0;

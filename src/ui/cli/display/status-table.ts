@@ -13,6 +13,8 @@ import { round } from "../../../lib/round.ts";
 import { type Column } from "../../../lib/table.ts";
 import { writeRecoveryPoint } from "../../core/recovery-text.ts";
 import { writeVerified } from "../../core/verification-text.ts";
+import { findVmState } from "../../core/vm-state.ts";
+import { readOutageMessage } from "../../../cluster/core/objects/operator-outage.ts";
 
 export type StatusTable = {
   readonly withNamespace: boolean;
@@ -32,6 +34,9 @@ const ready = (vm: ShownVm): string => findVmCondition(vm, "Ready")?.status ?? "
 /** Red is for a person to mend; yellow mends itself. */
 function paintReady(vm: ShownVm): keyof Paint | undefined {
   if (findVmCondition(vm, "Stalled")?.status === "True" || findVmCondition(vm, "QuorumReachable")?.status === "False") {
+    return "bad";
+  }
+  if (findVmState(vm) === "Down") {
     return "bad";
   }
   return ready(vm) === "True" ? "good" : "doubtful";
@@ -87,6 +92,8 @@ export function listStatusColumns(table: StatusTable): readonly Column<ShownVm>[
           { head: "MESSAGE", cell: writeMessage },
         ]
       : []),
+    { head: "MODE", cell: ({ spec }) => orNone(spec?.mode) },
+    { head: "STATE", cell: findVmState, paint: paintReady },
   ];
 }
 
@@ -96,6 +103,10 @@ const writeRate = (perSecond: number | undefined): string => (perSecond === unde
 
 /** What a person has to do is shown before the state of the guest. */
 function writeMessage(vm: ShownVm): string {
+  return readOutageMessage(vm) ?? writeReportedMessage(vm);
+}
+
+function writeReportedMessage(vm: ShownVm): string {
   const stalled = findVmCondition(vm, "Stalled");
   const state = writeMigration(vm) ?? findVmCondition(vm, "Ready")?.message;
   return (stalled?.status === "True" ? stalled.message : state) ?? none;

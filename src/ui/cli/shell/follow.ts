@@ -11,6 +11,8 @@ import { type WaitStep } from "../../core/requests.ts";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { writeAge } from "../../../lib/age.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
+import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
+import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
 
 export type Followed<T extends KubeObject> = {
   readonly kind: ResourceKind;
@@ -81,7 +83,7 @@ export async function waitForVm(session: Session, wait: Wait): Promise<string> {
     for (;;) {
       signal.throwIfAborted();
       const step: WaitStep = reflector.isSynced
-        ? await wait.decide(reflector.get(`${namespace}/${name}`))
+        ? await decideVerified(session, wait, reflector.get(`${namespace}/${name}`))
         : { tag: "waiting", says: "the API server does not answer" };
       if (isDone(step, { stays: wait.stays, timeoutMs, untilMs })) {
         return step.says;
@@ -92,6 +94,13 @@ export async function waitForVm(session: Session, wait: Wait): Promise<string> {
   } finally {
     await reflector.stop();
   }
+}
+
+/** A status that a dead operator left behind must not end the wait. */
+async function decideVerified(session: Session, { decide }: Wait, vm: ShownVm | undefined): Promise<WaitStep> {
+  const outage = vm && (await readOperatorOutage(session, [vm]));
+  const step = await decide(vm && maskVm(vm, outage));
+  return step.tag === "waiting" && outage !== undefined ? { tag: "waiting", says: outage.message } : step;
 }
 
 type Look = Pick<Wait, "stays"> & { readonly look: () => Promise<WaitStep> };

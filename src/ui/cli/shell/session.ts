@@ -7,6 +7,8 @@ import { askPair, readVm } from "../../../cluster/informers/guest-reading.ts";
 import { type Invocation } from "./command-line.ts";
 import { type Terminal } from "./terminal.ts";
 import { usageWrong } from "../../../lib/cli-failure.ts";
+import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
+import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
 
 export { ask, askPair, findObject, kinds, listObjects, readVm };
 
@@ -48,6 +50,16 @@ export async function readVms(session: Session, namespace: string | undefined): 
     return Promise.all(names.map((name) => readVm(session, namespace ?? "default", name)));
   }
   return sortObjects(await listObjects<ShownVm>(session, kinds.protectedVm, { namespace }));
+}
+
+/** For commands that show a status: without an operator it is Unknown, and a warning says why. */
+export async function readVerifiedVms(session: Session, namespace: string | undefined): Promise<readonly ShownVm[]> {
+  const vms = await readVms(session, namespace);
+  const outage = await readOperatorOutage(session, vms);
+  if (outage !== undefined) {
+    session.terminal.say(`Warning: ${outage.message}`);
+  }
+  return vms.map((vm) => maskVm(vm, outage));
 }
 
 export function sortObjects<T extends KubeObject>(objects: readonly T[]): readonly T[] {

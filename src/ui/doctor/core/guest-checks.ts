@@ -31,11 +31,13 @@ import { findVmCondition, isAdopted, type ShownVm } from "../../../cluster/core/
 import { checkPlacement, checkQuorumPlaces } from "./placement-checks.ts";
 import { checkTracking } from "./tracking-checks.ts";
 import { checkVolumeLocality } from "./volume-checks.ts";
+import { explainVmState, findVmState } from "../../core/vm-state.ts";
 
 const keyOf = ({ namespace = "", name }: ShownVm["metadata"]): string => `${namespace}/${name}`;
 
 export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGroup {
   const findings = [
+    ...checkState(guest.vm),
     ...checkConditions(guest.vm),
     ...checkFaults(guest.vm),
     ...checkSides(guest, cluster.nowMs),
@@ -53,6 +55,20 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkMonitoring(guest.vm, guest.monitoring),
   ];
   return { subject: `ProtectedVM ${keyOf(guest.vm.metadata)}`, findings };
+}
+
+/** A draft has no conditions, and so no state. */
+function checkState(vm: ShownVm): readonly Finding[] {
+  const state = findVmState(vm);
+  return findVmCondition(vm, "Ready") !== undefined && (state === "Down" || state === "Unknown")
+    ? [
+        {
+          level: state === "Down" ? "failure" : "warning",
+          check: "Running",
+          message: `${state}: ${explainVmState(vm)}`,
+        },
+      ]
+    : [];
 }
 
 type ConditionRule = {

@@ -27,7 +27,8 @@ function AwayNotice({ feed: { says, liveAtMs } }: Pick<FeedNoticeProps, "feed">)
   return (
     <NoticeBox tone="danger" title={`${says}${sayAge(liveAtMs, nowMs)}`}>
       <p>
-        Guests do not depend on it: they run on, and fail over, without it.
+        VMs keep running without it. Failover needs the API server only if the quorum stores its records there
+        (quorum.store=lease).
         {waitMs > 0 && ` The next attempt is in ${writeAge(waitMs)}.`}
       </p>
       {waitMs > 0 && (

@@ -2,10 +2,9 @@
 import { memo, type ReactNode, useEffect, useRef, useState } from "react";
 import { listOtherClusters, type OtherCluster, summarizeCluster } from "../../core/other-clusters.ts";
 import { type Tone } from "../../core/protection-summary.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { writeAge } from "../../../lib/age.ts";
 import { type Feed } from "../live-store.ts";
-import { PageLink, toShownMachine, useConsole, useNamedFeed, useNow } from "../live.tsx";
+import { PageLink, toShownMachine, useConsole, useVmFeed, useNow } from "../live.tsx";
 import { listOpenedClusters, noteOpenedCluster, type OpenedCluster } from "../opened-clusters.ts";
 import { Button } from "./button.tsx";
 import { sayWhere } from "./page-head.tsx";
@@ -82,7 +81,7 @@ export const OtherClusters = memo(function OtherClusters({ isBehind }: { readonl
 
 function Watched({ cluster, namespace }: OpenedCluster): ReactNode {
   const nowMs = useNow();
-  const feed = useNamedFeed<ShownVm>({ cluster, kind: "ProtectedVM", namespace });
+  const feed = useVmFeed({ cluster, kind: "ProtectedVM", namespace });
   const { tone, says } = summarizeCluster(feed.objects.map(toShownMachine));
   const sentence = `${says}${sayWhere(namespace)}.`;
   if (feed.phase === "live") {
@@ -114,7 +113,7 @@ function Row({
 }): ReactNode {
   return (
     <p className={tone === undefined ? "tw-cluster tw-cluster--unseen" : "tw-cluster"}>
-      <StateMark tone={tone ?? "off"} />
+      <StateMark tone={tone ?? "unknown"} />
       <span>
         <PageLink to={{ tag: "machines" }} cluster={cluster}>
           {cluster}

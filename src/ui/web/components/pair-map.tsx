@@ -8,16 +8,18 @@ import {
   type ShownVm,
   type SideLink,
 } from "../../../cluster/core/objects/vm-views.ts";
-import { type ShownMachine } from "../../core/protection-summary.ts";
+import { type ShownMachine, type Tone } from "../../core/protection-summary.ts";
 import { round } from "../../../lib/round.ts";
 
 export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
+  if (tone === "unknown" || tone === "down" || tone === "off") {
+    return <InactiveMap vm={vm} tone={tone} />;
+  }
   const migration = findMigration(vm);
   if (migration !== undefined) {
     return <MigrationMap name={vm.metadata.name} migration={migration} />;
   }
-  const isWhole =
-    vm.status?.standby !== undefined && (tone === "good" || vm.status.resync === undefined) && isInSync(vm);
+  const isWhole = hasWholeCopy(vm, tone);
   return (
     <section
       className={`tw-pair${isWhole ? "" : " tw-pair--copying"}`}
@@ -26,6 +28,28 @@ export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
       <PrimarySide vm={vm} isWhole={isWhole} />
       <Between vm={vm} isWhole={isWhole} />
       <StandbySide vm={vm} isWhole={isWhole} />
+    </section>
+  );
+}
+
+const hasWholeCopy = (vm: ShownVm, tone: Tone): boolean =>
+  vm.status?.standby !== undefined && (tone === "good" || vm.status.resync === undefined) && isInSync(vm);
+
+/** The status may still name a primary and a standby, but neither is known to be active. */
+function InactiveMap({ vm, tone }: { readonly vm: ShownVm; readonly tone: Tone }): ReactNode {
+  const { primary, standby } = vm.status ?? {};
+  const isUnknown = tone === "unknown";
+  const fact = isUnknown ? "no current report" : "not running";
+  return (
+    <section
+      className={tone === "down" ? "tw-pair" : "tw-pair tw-pair--inactive"}
+      aria-label={`The two sides of ${vm.metadata.name}`}
+    >
+      <EmptySide role="Primary" node={primary?.node} fact={fact} />
+      <div className="tw-between">
+        <p className="tw-between__none">{isUnknown ? "Replication unknown" : "Nothing is copied"}</p>
+      </div>
+      <EmptySide role="Standby" node={standby?.node} fact={fact} />
     </section>
   );
 }
@@ -134,11 +158,13 @@ function CopyingSide({ role, node, percent }: CopyingProps): ReactNode {
   );
 }
 
-function EmptySide({ role, fact }: { readonly role: string; readonly fact: string }): ReactNode {
+type EmptyProps = { readonly role: string; readonly node?: string | undefined; readonly fact: string };
+
+function EmptySide({ role, node = "—", fact }: EmptyProps): ReactNode {
   return (
     <div className="tw-side tw-side--none">
       <p>{role}</p>
-      <p className="tw-side__node">—</p>
+      <p className="tw-side__node">{node}</p>
       <p className="tw-side__fact">{fact}</p>
     </div>
   );

@@ -21,6 +21,18 @@ const SHAPES: Readonly<Record<Tone, ReactNode>> = {
       <path d="M9 6.2v4.4M9 12.6v1" />
     </>
   ),
+  down: (
+    <>
+      <circle cx="9" cy="9" r="8" />
+      <path d="M6 6l6 6m0-6l-6 6" />
+    </>
+  ),
+  unknown: (
+    <>
+      <circle cx="9" cy="9" r="8" />
+      <path d="M6.7 7a2.3 2.3 0 1 1 3.4 2c-.7.4-1.1.7-1.1 1.4M9 13v.2" />
+    </>
+  ),
   off: (
     <>
       <rect x="1.5" y="1.5" width="15" height="15" rx="2" />

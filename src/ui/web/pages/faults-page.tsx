@@ -4,6 +4,7 @@ import { FaultList } from "../components/fault-list.tsx";
 import { FeedNotice } from "../components/feed-notice.tsx";
 import { OperationProgress, type SentOperation } from "../components/operation-button.tsx";
 import { classOfFeeds, sayIfLive, sayWhere } from "../components/page-head.tsx";
+import { warnOfUnknown } from "../../core/vm-state.ts";
 
 export function FaultsPage(): ReactNode {
   useTitle("Faults");
@@ -20,7 +21,9 @@ export function FaultsPage(): ReactNode {
       <header className="tw-head">
         <div>
           <h1>Faults</h1>
-          <p className="tw-head__sentence">{sayIfLive(feed, sayCount(faults.length, open, sayWhere(namespace)))}</p>
+          <p className="tw-head__sentence">
+            {sayIfLive(feed, warnOfUnknown(vms) ?? sayCount(faults.length, open, sayWhere(namespace)))}
+          </p>
         </div>
       </header>
       <FeedNotice feed={feed} kind="ProtectedVM" />

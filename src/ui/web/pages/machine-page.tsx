@@ -44,8 +44,7 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
             <>
               <ArrivalNotice vm={machine.vm} nowMs={nowMs} />
               <PairMap {...machine} />
-              <GuestFigures vm={machine.vm} nowMs={nowMs} />
-              <FiguresAge vm={machine.vm} nowMs={nowMs} />
+              <CurrentFigures machine={machine} nowMs={nowMs} />
               <LastHour vm={machine.vm} nowMs={isOld ? feed.liveAtMs : nowMs} isLive={!isOld} />
               <MachineServices vm={machine.vm} nowMs={nowMs} onSent={setSent} />
             </>
@@ -62,6 +61,16 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
         </>
       )}
     </div>
+  );
+}
+
+/** The last figures of a VM in an unknown state, such as its disks in sync, would read as current. */
+function CurrentFigures({ machine: { vm, summary }, nowMs }: Pick<HeadProps, "machine" | "nowMs">): ReactNode {
+  return summary.tone === "unknown" ? null : (
+    <>
+      <GuestFigures vm={vm} nowMs={nowMs} />
+      <FiguresAge vm={vm} nowMs={nowMs} />
+    </>
   );
 }
 

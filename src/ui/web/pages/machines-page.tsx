@@ -15,9 +15,11 @@ import { PairGlyph } from "../components/pair-glyph.tsx";
 /** More rows than anybody reads would make every change slow; the worst are the first. */
 const ROWS_AT_FIRST = 50;
 const STATES: Readonly<Record<Tone, string>> = {
+  down: "Down",
+  unknown: "Unknown",
   needsYou: "Needs somebody",
   mending: "Not protected yet",
-  off: "Not running",
+  off: "Stopped",
   good: "Protected",
 };
 
@@ -160,6 +162,7 @@ function MachineTable({ machines }: { readonly machines: readonly ShownMachine[]
             <th scope="col" className="tw-table__number">
               Added latency
             </th>
+            <th scope="col">Mode</th>
           </tr>
         </thead>
         <tbody>
@@ -216,6 +219,7 @@ const MachineRow = memo(function MachineRow({ machine: { vm, summary }, nowMs }:
       <td className="tw-table__wide">{primary?.node ?? "—"}</td>
       <td className="tw-table__wide">{standby?.node ?? "—"}</td>
       <td className="tw-table__wide tw-table__number">{writeLatency({ vm, summary })}</td>
+      <td className="tw-table__wide">{vm.spec?.mode ?? "—"}</td>
     </tr>
   );
 });

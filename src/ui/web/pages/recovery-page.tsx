@@ -9,7 +9,7 @@ import { type ShownPolicy } from "../../../cluster/core/objects/object-views.ts"
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { writeAge } from "../../../lib/age.ts";
 import { writeCsv } from "../../../lib/csv.ts";
-import { PageLink, useConsole, useFeed, useMachines, useNow } from "../live.tsx";
+import { PageLink, useConsole, useStatusFeed, useMachines, useNow } from "../live.tsx";
 import { endProtection } from "../machine-operations.ts";
 import { Button } from "../components/button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
@@ -23,15 +23,16 @@ import { SiteCredentials } from "../components/site-secret-button.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { SummaryHead } from "../components/summary-head.tsx";
 import { saveFile } from "../save-file.ts";
+import { warnOfUnknown } from "../../core/vm-state.ts";
 
 export function RecoveryPage(): ReactNode {
   const { machines, feed } = useMachines();
-  const policies = useFeed<ShownPolicy>("DRPolicy");
+  const policies = useStatusFeed<ShownPolicy>("DRPolicy");
   const vms = machines.map(({ vm }) => vm);
   const sending = vms.filter(hasPolicy);
   return (
     <div className={classOfFeeds(feed, policies)}>
-      <PageHead title="Recovery" sentence={sayIfLive(feed, saySending(sending))}>
+      <PageHead title="Recovery" sentence={sayIfLive(feed, warnOfUnknown(sending) ?? saySending(sending))}>
         <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
           Bring a guest here
         </PageLink>

@@ -5,7 +5,7 @@ import { encodeManifest } from "../../core/manifests.ts";
 import { listQuorumUses, type QuorumUse } from "../../core/quorum-summary.ts";
 import { type ShownSites } from "../../../cluster/core/objects/object-views.ts";
 import { round } from "../../../lib/round.ts";
-import { PageLink, useFeed, useMachines } from "../live.tsx";
+import { PageLink, useStatusFeed, useMachines } from "../live.tsx";
 import { FeedNotice } from "../components/feed-notice.tsx";
 import { Figure } from "../components/guest-figures.tsx";
 import { FoldedManifest } from "../components/manifest-box.tsx";
@@ -15,7 +15,7 @@ import { StateMark } from "../components/state-mark.tsx";
 import { SummaryHead } from "../components/summary-head.tsx";
 
 export function SitesPage(): ReactNode {
-  const feed = useFeed<ShownSites>("SplitSitePair");
+  const feed = useStatusFeed<ShownSites>("SplitSitePair");
   const pairs = sortWorstFirst(feed.objects, summarizeSites);
   return (
     <div className={classOfFeeds(feed)}>
@@ -42,7 +42,7 @@ function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
   const { links = [], guestsCount = 0 } = object.status ?? {};
   const [first, second] = object.spec?.sites ?? [];
   return (
-    <section className="tw-section" aria-label={`Sites ${name}`}>
+    <section className={summary.tone === "unknown" ? "tw-section tw-old" : "tw-section"} aria-label={`Sites ${name}`}>
       <SummaryHead name={name} summary={summary} />
       <div className="tw-pair tw-pair--sites">
         <Site pair={object} site={first} />

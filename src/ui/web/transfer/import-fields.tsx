@@ -6,6 +6,7 @@ import { type OvfMachine } from "../../../transfer/core/ovf.ts";
 import { type ChosenImages } from "./chosen-files.ts";
 import { FIELD_LABELS } from "./page-words.ts";
 import { FileField, type FilledForm, PodFields, TransferRadios, TransferField } from "./transfer-fields.tsx";
+import { LEVEL_WORDS } from "../../core/guest-changes.ts";
 
 const MAKES = [
   ["machine", "a protected machine", "Each disk becomes a volume, and the machine boots from the first."],
@@ -18,7 +19,7 @@ const MODES = [
     "keeps running",
     "Clients notice nothing. Its answers wait for the other node, some milliseconds each.",
   ],
-  ["HighAvailability", "starts again", "It boots on the other node with every write. Nothing is slowed down."],
+  ["HighAvailability", "starts again", LEVEL_WORDS.HighAvailability.means],
 ] as const;
 
 type MainFieldsProps = { readonly form: FilledForm; readonly images: ChosenImages; readonly nodes: readonly string[] };

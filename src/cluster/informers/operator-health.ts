@@ -1,0 +1,64 @@
+/** Finds out from its Lease whether an operator runs. */
+import { OPERATOR_LEASE } from "../../api/custom-resource.ts";
+import { encodeTime } from "../../lib/encode-time.ts";
+import { ask, type ClusterReading, findObject, kinds } from "../../platform/kube/cluster-reading.ts";
+import { type LeaseSpec } from "../../platform/kube/election-state.ts";
+import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { sleep } from "../../platform/telemetry/sleep.ts";
+import {
+  findOperatorNamespace,
+  findOperatorOutage,
+  maskVm,
+  type OperatorHealth,
+  type OperatorOutage,
+} from "../core/objects/operator-outage.ts";
+import { type ShownVm } from "../core/objects/vm-views.ts";
+
+/** How often a reader that keeps running checks the Lease. */
+export const OPERATOR_CHECK_MS = 5_000;
+/** Longer than a change of the leader takes. */
+const EXPIRED_AFTER_MS = 30_000;
+/** A leader renews its Lease at least once in this time. */
+const RENEWAL_MS = 2_500;
+
+type Lease = KubeObject & { readonly spec?: LeaseSpec };
+type Reading = ClusterReading & { readonly systemNamespace: string };
+
+export async function readOperatorHealth(reading: ClusterReading, namespace: string): Promise<OperatorHealth> {
+  const first = await readByClock(reading, namespace);
+  if (first.tag !== "expired") {
+    return first;
+  }
+  // Either clock may be wrong, so the Lease has expired only if it also stands still.
+  await sleep(RENEWAL_MS, reading.call.signal ?? new AbortController().signal);
+  const second = await readByClock(reading, namespace);
+  return second.tag === "expired" && second.renewedAt !== first.renewedAt ? { tag: "alive" } : second;
+}
+
+async function readByClock(reading: ClusterReading, namespace: string): Promise<OperatorHealth> {
+  const lease = await ask(findObject<Lease>(reading, { kind: kinds.lease, namespace, name: OPERATOR_LEASE }));
+  if (lease.tag !== "known") {
+    return { tag: "unreadable", why: lease.tag === "absent" ? "it does not exist" : lease.why };
+  }
+  const renewedMs = Date.parse(lease.value.spec?.renewTime ?? "");
+  if (Number.isNaN(renewedMs)) {
+    return { tag: "unreadable", why: "it was never renewed" };
+  }
+  return Math.abs(Date.now() - renewedMs) < EXPIRED_AFTER_MS
+    ? { tag: "alive" }
+    : { tag: "expired", renewedAt: encodeTime(renewedMs) };
+}
+
+export async function readOperatorOutage(
+  reading: Reading,
+  vms: readonly ShownVm[],
+): Promise<OperatorOutage | undefined> {
+  return findOperatorOutage(
+    await readOperatorHealth(reading, findOperatorNamespace(vms) ?? reading.systemNamespace),
+    vms,
+  );
+}
+
+/** The VM as it may be shown: Unknown unless an operator keeps its status current. */
+export const verifyVmStatus = async (reading: Reading, vm: ShownVm): Promise<ShownVm> =>
+  maskVm(vm, await readOperatorOutage(reading, [vm]));

@@ -1,0 +1,57 @@
+/** The condition Running, which tells a VM that is down from one that was stopped, and both from one that nobody reports on. */
+import { type ProtectedVmReason, type ReadyReason } from "../../api/conditions.ts";
+import { isCold, type PairView } from "../../cluster/core/guest/pair-view.ts";
+import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import { isNodeReady } from "../../cluster/core/objects/node-fitness.ts";
+
+type Running = Verdict<ProtectedVmReason["Running"]>;
+
+type RunningFacts = {
+  readonly view: PairView | undefined;
+  readonly ready: Verdict<ReadyReason>;
+  /** Why the agents' reports are stale or missing. */
+  readonly unreported: string | undefined;
+  /** Another site has taken the VM over. */
+  readonly isElsewhere: boolean;
+};
+
+const unknown = (message: string): Running => ({ status: "Unknown", reason: "NotReported", message });
+const down = (message: string): Running => ({ status: "False", reason: "Down", message });
+
+const UNMANAGED: Running = {
+  status: "Unknown",
+  reason: "Unmanaged",
+  message: "the VM does not run under Twinrun; see the condition Ready",
+};
+
+export function decideRunning({ view, ready, unreported, isElsewhere }: RunningFacts): Running {
+  if (isElsewhere || view?.hasEnded === true) {
+    return { status: "False", reason: "Stopped", message: ready.message };
+  }
+  if (unreported !== undefined) {
+    return unknown(unreported);
+  }
+  return view === undefined || view.isNew || ready.reason === "Creating" ? UNMANAGED : decideStarted(view, ready);
+}
+
+function decideStarted(view: PairView, ready: Verdict<ReadyReason>): Running {
+  const { primary } = view;
+  if (primary !== undefined && !isCold(primary)) {
+    return { status: "True", reason: "Running", message: `the VM runs on ${primary.node}` };
+  }
+  if (ready.reason === "Deleting") {
+    return UNMANAGED;
+  }
+  return primary === undefined ? decideWithoutPrimary(view, ready.message) : down(ready.message);
+}
+
+function decideWithoutPrimary({ sides, isBetween }: PairView, message: string): Running {
+  if (isBetween) {
+    return unknown("the VM is moving to its other node, or its engine is restarting");
+  }
+  // A VM outlives the agent of its node, so a missing agent does not prove that the VM is down.
+  const unheard = sides.find(({ isSilent, state }) => isSilent && isNodeReady(state.node));
+  return unheard === undefined
+    ? down(message)
+    : unknown(`${unheard.node} is Ready and may run the VM, but its agent does not report; check the agent's pod`);
+}
