@@ -134,6 +134,7 @@ test("a recovery point's age, what the vault lacks and why; the bytes of one cou
     sentBytes: 1000,
     neededMiBPerSecond: 0.5,
     clockSkewMs: -20,
+    comparison: { completedAtMs: 5_000, mismatchedBytes: 65_536 },
     trouble: { reason: "LinkTooSlow", message: "" },
   };
   const recovery: GuestRecovery = { guest: "web", order: buildRecoveryOrder(), courierPid: process.pid, report };
@@ -145,6 +146,8 @@ test("a recovery point's age, what the vault lacks and why; the bytes of one cou
   expect(valueOf(families, "twinrun_recovery_backlog_bytes", web)).toBe(4096);
   expect(valueOf(families, "twinrun_recovery_needed_bytes_per_second", web)).toBe(512 * 1024);
   expect(valueOf(families, "twinrun_recovery_clock_skew_seconds", web)).toBe(-0.02);
+  expect(valueOf(families, "twinrun_recovery_compared_timestamp_seconds", web)).toBe(5);
+  expect(valueOf(families, "twinrun_recovery_mismatched_bytes", web)).toBe(65_536);
   expect(valueOf(families, "twinrun_recovery_sent_bytes_total", web)).toBe(1300);
   expect(valueOf(families, "twinrun_recovery_trouble", { ...web, reason: "LinkTooSlow" })).toBe(1);
   expect(valueOf(families, "twinrun_recovery_trouble", { ...web, reason: "VaultFull" })).toBe(0);

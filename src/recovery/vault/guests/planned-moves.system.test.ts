@@ -153,6 +153,15 @@ test("a guest starts at the vault from its last point, and one that is called of
   leaving.abort();
   await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Cancelled"));
   expect(await courier.expect("site")).toMatchObject({ elsewhere: null });
+  // A host that missed the cancellation is released, but not one that was stopped by a start that this vault has no record of.
+  await bench.vault?.guests[0]?.change((record) => record);
+  const agent = await bench.connect("site", "hamburg");
+  const { generation, at } = present(former, "the move");
+  const query = { tag: "siteWanted", guest: uid, takesBack: false } as const;
+  expect(await agent.ask({ ...query, superseded: { generation, at } }, "site")).toMatchObject({ elsewhere: null });
+  const unknown = { generation, at: "2026-01-31T08:30:00.000Z" };
+  expect(await agent.ask({ ...query, superseded: unknown }, "refused")).toMatchObject({ code: "NotFound" });
+  agent.close();
 
   const moved = ask(move);
   const { elsewhere } = await courier.expect("site");

@@ -8,6 +8,7 @@
  * then.
  */
 import { randomUUID } from "node:crypto";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { encodeRecoveryPoint, type FrameParts } from "../../core/frames.ts";
 import { type FoundGuest, type RecoverySourceReport } from "../../core/assignment.ts";
@@ -238,6 +239,10 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#disks = disks;
     this.#endTalk("the disks were opened anew");
     removeFinalPoint(this.#options.runDirectory); // The next point includes it.
+    if (this.#order !== undefined) {
+      // The log outlasts a reboot of the host, unlike the run directory that refers to it.
+      rm(this.#finalLogPath(this.#order), { force: true }).catch(() => undefined);
+    }
     if (this.#lack !== undefined && before !== undefined && layoutOf(before) === layoutOf(disks)) {
       this.#file?.setUse(this.#lack, { writer: disks.writer, standby: disks.standby });
     } else {
@@ -331,12 +336,16 @@ export class RecoverySource implements DiskWriteWatcher {
     });
   }
 
+  #finalLogPath({ directory }: RecoveryOrder): string {
+    return join(directory, `${this.#options.guest}.final.log`);
+  }
+
   async #saveFinalPoint(opened: readonly ReadableDisk[], isComplete: boolean): Promise<void> {
     const [order, lack, disks] = [this.#order, this.#lack, this.#disks?.disks];
     if (order === undefined || lack === undefined || disks === undefined) {
       return;
     }
-    const { guest, runDirectory, term, log } = this.#options;
+    const { runDirectory, term, log } = this.#options;
     const [id, atMs, points, marks] = [randomUUID(), Date.now(), lack.points, lack.sum()];
     const stats = await Promise.all(opened.map(({ file }) => file.stat({ bigint: true })));
     const stamps = Object.fromEntries(stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(each)]));
@@ -347,7 +356,7 @@ export class RecoverySource implements DiskWriteWatcher {
     if (!this.#side.maySend) {
       return; // The other side may have taken over.
     }
-    const path = join(order.directory, `${guest}.final.log`);
+    const path = this.#finalLogPath(order);
     const saved =
       isComplete && points.length > 0
         ? await writeFinalLog(path, opened, marks, AbortSignal.timeout(FINAL_LOG_MS)).catch((error: unknown) => {
