@@ -7,7 +7,7 @@ import { CourierFailure } from "./courier-failure.ts";
 import { readNow } from "./courier-status.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { shipLog } from "./log-shipping.ts";
-import { copyDisks, openPointStream, type PointProducer } from "./point-producer.ts";
+import { shipDisks, openPointStream, type PointProducer } from "./point-producer.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 
 export type FinalPointSending = Pick<PointProducer, "vault" | "disks" | "status"> & {
@@ -38,7 +38,7 @@ export async function sendFinalPoint(sending: FinalPointSending): Promise<void> 
     assertUnmodified(point);
     status.state = "comparing";
     status.whenCut(0, readNow());
-    await copyDisks(sending, "everything", stream);
+    await shipDisks(sending, "everything", stream);
     assertUnmodified(point);
   }
   const kept = await vault.endPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...stream.takeTotals() });

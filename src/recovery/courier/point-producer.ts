@@ -138,10 +138,10 @@ async function catchUp(
   status.whenCopyBegins(status.backlog.markedBytes);
   await sendPiece(mustCompare ? { ...first, marks: null } : first);
   if (mustCompare) {
-    await copyDisks(making, "everything", stream, drainLog);
+    await shipDisks(making, "everything", stream, drainLog);
   }
   for (let marks = pending.pop(); marks !== undefined; marks = pending.pop()) {
-    await copyDisks(making, marks, stream, drainLog);
+    await shipDisks(making, marks, stream, drainLog);
   }
 }
 
@@ -186,7 +186,7 @@ function findFreezePatience({ status, order }: PointProducer): number | undefine
     : decideFreezePatienceMs({ ...status.viewFreeze(readNow()), consistency, objectiveSeconds });
 }
 
-export async function copyDisks(
+export async function shipDisks(
   { vault, disks, status }: Pick<PointProducer, "vault" | "disks" | "status">,
   copied: Copied,
   stream: PointStream,

@@ -79,11 +79,12 @@ function startCourier(config: Partial<CourierConfig> = {}): void {
 }
 
 async function runUntil(isDone: () => boolean, step?: () => Promise<void>): Promise<void> {
-  for (const endMs = Date.now() + TIMEOUT_MS; !isDone(); await sleep(20)) {
+  for (const endMs = Date.now() + TIMEOUT_MS; !isDone();) {
     if (Date.now() > endMs) {
       throw new Error(`timeout; the last report is ${JSON.stringify({ ...courier.report, points: undefined })}`);
     }
     await step?.();
+    await sleep(20);
   }
 }
 
