@@ -227,6 +227,15 @@ describe("the last copy of a disk", () => {
     expect(story.names().filter((name) => /twinrun|ProtectedVM/.test(name))).toEqual([]);
   });
 
+  test("stays if a restored quorum names the stale replica as the owner", async () => {
+    const story = await start(`${VMS.adopted}; ${RUN_ALONE_ON_B}; mute node-b`);
+    const pair = find(story, "GuestPair");
+    const sides = readObjects(pair, "status", "sides").map((side) => ({ ...side, term: 2, primaryNode: "node-a" }));
+    story.cluster.setStatus(pair.kind, pair.metadata, { sides });
+    await run(story, "wait 1; delete web; wait 1");
+    expect(readStalled(story)).toBe("LastCopy");
+  });
+
   test("moves into a new VirtualMachine while the deletion waits", async () => {
     const story = await start(`${VMS.adopted}; delete-vm web; wait 3; delete web; wait 2`);
     await run(story, "vm web stopped lan; overwrite web; wait 20");

@@ -15,7 +15,7 @@ import { listIsolatedLinks } from "../faults/component-faults.ts";
 import { findFreePort } from "../objects/engine-ports.ts";
 import { planFledNote } from "./degraded-nodes.ts";
 import { planGroupNote, viewGroup } from "./guest-group.ts";
-import { type GuestNotes, encodeNotes, NOTES_ANNOTATION, readNotedTerm } from "../objects/guest-notes.ts";
+import { type GuestNotes, encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
 import { sideMark, sideName } from "../../../api/guest-names.ts";
 import { type GuestSource, listCopiedDisks } from "../guest/guest-source.ts";
 import { readLinkCapacity } from "../objects/link-capacity.ts";
@@ -230,9 +230,9 @@ function planIdentityNotes(
   };
 }
 
-/** The owner in an earlier term comes from a restored quorum, and counts only when both replicas are equal again. */
+/** Another owner without a later term comes from a restored quorum, and counts only when both replicas are equal again. */
 function planOwnerNote({ primary, term, isInSync, notes }: PairView): GuestNotes["owner"] {
-  const isCurrent = isInSync || (term > 1 && term >= readNotedTerm(notes));
+  const isCurrent = isInSync || term > (notes.owner?.term ?? 1);
   return primary !== undefined && isCurrent ? { node: primary.node, term } : notes.owner;
 }
 

@@ -35,11 +35,17 @@ const isReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => 
 const hasSecondCopy = (view: PairView): boolean =>
   (view.isInSync || view.term > 1 || readNotedTerm(view.notes) > 0) && !isReleased(view);
 
-/** A quorum that was lost or restored may name the stale replica as the owner. */
-export const findOutdatedRecord = (view: PairView): string | undefined =>
-  view.term < readNotedTerm(view.notes) && !isReleased(view)
+/** A quorum that was lost or restored may name the stale replica as the owner. Agents go on reporting the highest term then. */
+export function findOutdatedRecord(view: PairView): string | undefined {
+  const { term, notes, sides, isInSync } = view;
+  const { owner } = notes;
+  const namesOther = sides.some(
+    ({ report }) => owner?.term === term && report?.term === term && (report.primaryNode ?? owner.node) !== owner.node,
+  );
+  return (term < readNotedTerm(notes) || namesOther) && !isInSync && !isReleased(view)
     ? "the quorum's record of the VM is missing or outdated"
     : undefined;
+}
 
 /** A VM that was started at another site does not move back, and the vault may lack its last writes. */
 export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView): string | undefined {
