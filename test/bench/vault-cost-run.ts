@@ -88,8 +88,9 @@ async function keepSmall(count: number, afterMs?: number): Promise<void> {
 async function measureCpuMs(act: () => Promise<void>): Promise<number> {
   const beforeMs = readCpuMs();
   await act();
-  for (let seconds = -1; seconds !== readProcessorSeconds(daemon); await sleep(500)) {
+  for (let seconds = -1; seconds !== readProcessorSeconds(daemon);) {
     seconds = readProcessorSeconds(daemon);
+    await sleep(500);
   }
   return readCpuMs() - beforeMs;
 }

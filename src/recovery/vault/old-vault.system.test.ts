@@ -64,7 +64,7 @@ test.each(["plain", "encrypted"])(
     await courier.ask(helloOf("web", 0, { disks: ofRun.disks }), "welcome");
     const expected: Record<string, unknown> = { "old-1": old.points["old-1"], "old-8": old.points["old-8"] };
     for (const count of [1, 2, 3]) {
-      const run = { offset: count * 66_048, bytes: 8192 };
+      const run = { offset: count * 31_744, bytes: 8192 };
       disks[0]?.fill(count, run.offset, run.offset + run.bytes);
       disks[1]?.fill(0, run.offset, run.offset + run.bytes);
       await courier.send(encodeBlocks(0, [run], Buffer.alloc(run.bytes, count)));

@@ -319,7 +319,8 @@ export class Housekeeping {
     const moved = new Map([[plan.top, plan.base]]);
     for (const { number, disks } of points.all) {
       if (disks.some(({ layer }) => layer === plan.top)) {
-        await points.change(number, (point) => moveLayers(point, moved));
+        // With the old manifest the base would seem to hold no point, and the next merge would overwrite it.
+        await layers.orAbort(() => points.change(number, (point) => moveLayers(point, moved)));
         await rebaseOverlays(this.#parts.directory, points.find(number));
       }
     }

@@ -244,6 +244,11 @@ export class StoreLayers {
     await this.#removeFiles(files);
   }
 
+  /** See {@link StorageDaemon.orAbort}. */
+  orAbort(change: () => Promise<void>): Promise<void> {
+    return this.#daemon.orAbort(change);
+  }
+
   async removeMerged(files: readonly string[]): Promise<void> {
     await this.#removeFiles(files);
   }
