@@ -39,7 +39,11 @@ function findWorst(
   }
   const ready = conditions.find(({ type }) => type === "Ready");
   if (ready?.status === "Unknown") {
-    return { tone: "unknown", word: "Unknown", sentence: toSentence(ready.message ?? "") };
+    return {
+      tone: "unknown",
+      word: "Unknown",
+      sentence: `${toSentence(ready.message ?? "")} The figures below may be out of date.`,
+    };
   }
   return rules.flatMap(([type, bad, tone, word]) =>
     conditions

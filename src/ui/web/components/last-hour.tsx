@@ -5,6 +5,7 @@ import { findLatencyAt, type LatencySample } from "../../core/latency-samples.ts
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import { CURVE_HEIGHT, LatencyCurve, LatencyLegend, useLatencySamples } from "./latency-curve.tsx";
+import { findVmState } from "../../core/vm-state.ts";
 
 const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
@@ -23,7 +24,7 @@ const SAYS: Readonly<Record<LanePart, string>> = {
 type LastHourProps = { readonly vm: ShownVm; readonly nowMs: number; readonly isLive: boolean };
 
 export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
-  const samples = useLatencySamples(vm, isLive);
+  const samples = useLatencySamples(vm, isLive && findVmState(vm) !== "Unknown");
   const [ref, width] = useWidth();
   const [atMs, setAt] = useState<number | undefined>();
   const span = { fromMs: nowMs - HOUR_MS, toMs: nowMs };
