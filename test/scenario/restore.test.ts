@@ -227,10 +227,21 @@ describe("the last copy of a disk", () => {
     expect(story.names().filter((name) => /twinrun|ProtectedVM/.test(name))).toEqual([]);
   });
 
-  test("stays if a restored quorum names the stale replica as the owner", async () => {
+  const conflict = {
+    type: "InSync",
+    status: "False",
+    reason: "GenerationConflict",
+    message: "",
+    lastTransitionTime: "2026-11-27T12:00:00Z",
+  };
+
+  test.each([
+    ["a restored quorum names the stale replica as the owner", { term: 2, primaryNode: "node-a", conditions: [] }],
+    ["the replicas report a conflict of generations", { conditions: [conflict] }],
+  ])("stays if %s", async (_, report) => {
     const story = await start(`${VMS.adopted}; ${RUN_ALONE_ON_B}; mute node-b`);
     const pair = find(story, "GuestPair");
-    const sides = readObjects(pair, "status", "sides").map((side) => ({ ...side, term: 2, primaryNode: "node-a" }));
+    const sides = readObjects(pair, "status", "sides").map((side) => ({ ...side, ...report }));
     story.cluster.setStatus(pair.kind, pair.metadata, { sides });
     await run(story, "wait 1; delete web; wait 1");
     expect(readStalled(story)).toBe("LastCopy");

@@ -10,6 +10,7 @@ import { readNotedTerm } from "../objects/guest-notes.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { listWrittenClaims } from "./owner-volumes.ts";
 import { listOwnedVolumes } from "./volumes.ts";
+import { findGenerationConflict } from "../guest/replica-conflict.ts";
 
 /** Why the adopted VirtualMachine will not have the VM's disks afterwards; undefined if it will. */
 export function findMissingOriginal(
@@ -42,7 +43,8 @@ export function findOutdatedRecord(view: PairView): string | undefined {
   const namesOther = sides.some(
     ({ report }) => owner?.term === term && report?.term === term && (report.primaryNode ?? owner.node) !== owner.node,
   );
-  return (term < readNotedTerm(notes) || namesOther) && !isInSync && !isReleased(view)
+  const isOutdated = term < readNotedTerm(notes) || namesOther || findGenerationConflict(view) !== undefined;
+  return isOutdated && !isInSync && !isReleased(view)
     ? "the quorum's record of the VM is missing or outdated"
     : undefined;
 }
