@@ -2,8 +2,7 @@
  * Records the hashes of points in the background, one point at a time. The first verification may be days away, and would take
  * damage from before it for good data.
  *
- * Only hourly and daily points are hashed: finding what a layer holds goes through the tables of the whole disk, which is too dear
- * for every point, and the others are merged into these anyway.
+ * Only points that are kept for long are hashed. The others are soon merged into these.
  */
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { listChecksumFiles } from "./checksums.ts";
