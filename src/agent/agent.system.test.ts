@@ -150,6 +150,11 @@ describe("a guest that is assigned", () => {
     await host.start();
     const before = await untilRunning(host);
     expect((await host.ask("POST", "/guests/web/start"))?.code).toBe(409);
+    expect((await host.ask("POST", "/guests/web/force-owner"))?.code).toBe(400);
+    expect((await host.ask("POST", "/guests/web/force-owner?reason=quorum+lost"))?.code).toBe(202);
+    expect(await untilHeard(host, "force", before.enginePid)).toMatchObject({
+      message: { override: { why: "quorum lost" } },
+    });
     await host.say("web", { tag: "exiting", reason: "ended", message: "the guest powered itself off" });
     await gone(before.qemu.pid);
     await host.end("SIGTERM");
@@ -159,6 +164,7 @@ describe("a guest that is assigned", () => {
       return status?.supervision === "ended" ? status : undefined;
     });
     expect([resting.enginePid, resting.qemu]).toEqual([null, null]);
+    expect((await host.ask("POST", "/guests/web/force-owner?reason=late"))?.code).toBe(409);
     expect((await host.ask("POST", "/guests/web/start"))?.code).toBe(202);
     await untilRunning(host);
   });

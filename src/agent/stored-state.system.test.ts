@@ -5,6 +5,7 @@
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { gunzipSync } from "node:zlib";
 import { startEtcd } from "../../test/fixtures/quorum/etcd-members.ts";
 import { type FakeLease, FakeLeases } from "../../test/fixtures/quorum/fake-leases.ts";
 import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts";
@@ -22,7 +23,9 @@ import { FaultRecorder } from "./fault-recorder.ts";
 type Files = Readonly<Record<string, string>>;
 
 const stored = JSON.parse(
-  readFileSync(new URL("../../test/fixtures/replication/state-377fd027.json", import.meta.url), "utf8"),
+  gunzipSync(
+    readFileSync(new URL("../../test/fixtures/replication/state-377fd027.json.gz", import.meta.url)),
+  ).toString(),
 ) as {
   readonly records: readonly QuorumRecord[];
   readonly fileStore: Files;

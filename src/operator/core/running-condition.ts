@@ -36,7 +36,7 @@ export function decideRunning({ view, ready, unreported, isElsewhere }: RunningF
 
 function decideStarted(view: PairView, ready: Verdict<ReadyReason>): Running {
   const { primary } = view;
-  if (primary !== undefined && !isCold(primary)) {
+  if (primary !== undefined && !isCold(primary) && primary.report?.state !== "diverged") {
     return { status: "True", reason: "Running", message: `the VM runs on ${primary.node}` };
   }
   if (ready.reason === "Deleting") {

@@ -32,7 +32,7 @@ function acceptRecord(draft: Draft, record: QuorumRecord | null): boolean {
   if (recordConflict !== undefined) {
     listenForStalePeer(draft.set({ recordConflict }), record);
   } else if (before !== undefined) {
-    endConflict(draft.set({ recordConflict }), record);
+    endConflict(draft.set({ recordConflict, isRefusing: undefined }), record);
   }
   return recordConflict === undefined;
 }
@@ -40,7 +40,7 @@ function acceptRecord(draft: Draft, record: QuorumRecord | null): boolean {
 function listenForStalePeer(draft: Draft, record: QuorumRecord | null): void {
   const { state, peer } = draft.side;
   if (state.tag === "starting" || (state.tag === "alone" && record?.owner === peer)) {
-    draft.add({ tag: "openLinks", as: "listen" });
+    draft.set({ isRefusing: true }).add({ tag: "openLinks", as: "listen" });
   }
 }
 

@@ -73,6 +73,15 @@ describe("the state machine", () => {
     expect(parseMessageText(encodeMessageText(fitMessage(message, 6)))).toEqual(message);
   });
 
+  test("refuses a stale peer while it runs alone, unless it is the side that dials", () => {
+    const alone = buildSide("a", { role: "primary", tag: "alone", last: null }, ["one"], 0);
+    const stale = { ...hello, node: "b", generation: { ...owner, term: 1 } };
+    const restored = step(alone, { tag: "recordRead", record: { ...record, term: 1, owner: "b", peer: "a" } });
+    expect(restored.effects).toEqual([{ tag: "openLinks", as: "listen" }]);
+    expect(receive(restored.side, stale).effects[0]).toMatchObject({ message: { code: "Diverged" } });
+    expect(receive(step(alone, { tag: "recordRead", record: null }).side, stale).effects).toEqual([]);
+  });
+
   test("has no generation before the VM has run, so that the operator can place it again", () => {
     const booting = { ...buildSide("a", { role: "primary", tag: "booting" }, [], 0), generation: undefined };
     expect(step(booting, { tag: "recordRead", record }).side.generation).toBeUndefined();

@@ -116,7 +116,7 @@ function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft 
     case "linkUp":
       return greet(draft, event.link);
     case "received":
-      if (event.message.tag === "hello" && draft.side.recordConflict !== undefined) {
+      if (event.message.tag === "hello" && draft.side.isRefusing === true) {
         return refuseDuringConflict(draft, event.link, event.message);
       }
       return event.message.tag === "refuse" ? whenRefused(draft, event.link, event.message) : undefined;

@@ -139,6 +139,8 @@ export type Side = {
   readonly generation?: Generation | undefined;
   /** Set while the quorum's record is behind `generation`; see generation-conflict.ts. */
   readonly recordConflict?: RecordConflict | undefined;
+  /** Because of that conflict this side listens and refuses its peer. The side that dials never refuses, or both could pause. */
+  readonly isRefusing?: boolean | undefined;
   readonly ask: Ask | null;
   /** Links with a connection, in the order they came up. */
   readonly links: readonly string[];
