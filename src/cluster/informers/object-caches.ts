@@ -414,7 +414,7 @@ const listOwners = (object: Marked): readonly string[] => [ownerOf(object) ?? []
 
 /** The GuestPair of a ProtectedVM, also of a restored one. `namespace` is that of all GuestPairs. */
 export const findCachedPair = (
-  { pairs }: Pick<ObjectCaches, "pairs">,
+  { pairs }: { readonly pairs: Pick<ObjectCaches["pairs"], "get" | "listBy"> },
   namespace: string,
   vm: Marked["metadata"],
 ): (KubeObject & GuestPair) | undefined =>

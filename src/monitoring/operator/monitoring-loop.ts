@@ -28,7 +28,7 @@ export type MonitoringOptions = Omit<ProberControllerOptions, "findNode"> &
   ServiceAddressesOptions & {
     readonly caches: {
       readonly protectedVms: Pick<ObjectCaches["protectedVms"], "get" | "list" | "listBy">;
-      readonly pairs: Pick<ObjectCaches["pairs"], "get">;
+      readonly pairs: Pick<ObjectCaches["pairs"], "get" | "listBy">;
       readonly vmis: Pick<ObjectCaches["vmis"], "get">;
       readonly nodes: Pick<ObjectCaches["nodes"], "get">;
     };

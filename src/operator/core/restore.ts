@@ -7,7 +7,12 @@
  * whether a restored claim has its data yet, nor whether the original VM still runs.
  */
 import { type StalledReason } from "../../api/conditions.ts";
-import { DISCARD_DISKS_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../api/requests.ts";
+import {
+  DISCARD_DISKS_ANNOTATION,
+  parseOverrideRequest,
+  requestAnnotations,
+  type OverrideRequest,
+} from "../../api/requests.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { findAnySource, listCopiedDisks } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/guest/lost-pair.ts";
@@ -176,12 +181,14 @@ function findUnknownId({ observed, source }: Subject, { pair }: PairView): Resto
       );
 }
 
+const isCarriedOut = ({ sides }: PairView, override: OverrideRequest | undefined): boolean =>
+  override !== undefined && sides.some(({ report }) => report?.override?.at === override.at);
+
 function planConfirmation(subject: Subject, view: PairView): PartialPlan {
   const { observed } = subject;
   const { annotations = {}, uid } = observed.protectedVm.metadata;
   const override = parseOverrideRequest(annotations[requestAnnotations.forceOwner]);
-  const isConfirmed = override !== undefined && view.sides.some(({ report }) => report?.override?.at === override.at);
-  if (isConfirmed || isUntouched(subject, view)) {
+  if (isCarriedOut(view, override) || isUntouched(subject, view)) {
     // The request is closed by the next plan, so that an operator that dies in between does not lose the confirmation.
     const actions = planPairUpdate(subject, view, keepRoles(view), uid);
     return { actions, findings: { waitsFor: "the restored VM to resume" }, events: [] };

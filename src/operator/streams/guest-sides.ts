@@ -13,7 +13,7 @@ export type GuestPlace =
 
 export type GuestSidesCaches = {
   readonly protectedVms: Pick<ObjectCaches["protectedVms"], "get" | "isSynced">;
-  readonly pairs: Pick<ObjectCaches["pairs"], "get" | "onChange">;
+  readonly pairs: Pick<ObjectCaches["pairs"], "get" | "listBy" | "onChange">;
   readonly vmis: Pick<ObjectCaches["vmis"], "get" | "onChange">;
 };
 
