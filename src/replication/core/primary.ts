@@ -376,6 +376,9 @@ function whenDeclareAnswered(draft: Draft, event: Answer, state: In<"declaring">
   }
   switch (event.outcome.tag) {
     case "granted": {
+      if (!ownsStill(draft)) {
+        return fence(draft); // An answer that overtook this one has shown that the standby took over.
+      }
       const { session, link, mode, epochs } = state;
       const { version } = event.outcome.record;
       const next = { tag: "protected", session, link, mode, epochs, isResuming: false } as const;
