@@ -167,7 +167,8 @@ export class PointSoak {
     try {
       await this.#vault.read(async (reader) => {
         for (const isAllOfEach of isAllNow ? [false, true] : [false]) {
-          for (const guest of this.#guests) {
+          // A point that expires while it is read ends the round, so the guest that has waited longest comes first.
+          for (const guest of this.#guests.toSorted((one, other) => one.newestAtMs - other.newestAtMs)) {
             await guest.compare(reader, isAllOfEach); // New points first: they expire.
           }
         }
