@@ -16,7 +16,8 @@ async function reportAndFail(type: string, reason: string): Promise<Story> {
   const story = new Story(false);
   await run(
     story,
-    "node node-a; node node-b; vm web stopped lan; apply web ref=web; wait 25; node node-c; power node-b off",
+    "node node-a ha=yes; node node-b ha=yes; vm web stopped lan; " +
+      "apply web ref=web select=ha=yes; wait 11; node node-c ha=yes; power node-b off",
   );
   const pair = present(story.cluster.listKind("GuestPair")[0], "a pair");
   const conditions = [
