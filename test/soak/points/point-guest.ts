@@ -368,9 +368,12 @@ export class PointGuest {
     }
   }
 
-  /** The guest and its pair go on. */
-  endFaults(): void {
+  /** Stops after two more points without new faults. On a busy machine further points would come faster than they are checked. */
+  async finish(): Promise<void> {
     this.#hasFaults = false;
+    await this.#awaitPoint();
+    await this.#awaitPoint();
+    await this.stop();
   }
 
   /** The guest and its couriers end, so no more points come. */

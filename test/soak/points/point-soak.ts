@@ -187,11 +187,11 @@ export class PointSoak {
 
   /** Nothing happens any more: everybody gets new points, and all that the vault has is looked at once more. */
   async #end(): Promise<void> {
-    const wanted = this.#guests.map((guest) => {
-      guest.endFaults();
-      return guest.comparedCount + 2;
-    });
-    while (!this.#isOver && this.#guests.some(({ comparedCount }, index) => comparedCount < (wanted[index] ?? 0))) {
+    const running = new Set(this.#guests);
+    for (const guest of this.#guests) {
+      void guest.finish().then(() => running.delete(guest));
+    }
+    while (!this.#isOver && running.size > 0) {
       await this.#compare();
       await sleep(LOOK_MS);
     }
