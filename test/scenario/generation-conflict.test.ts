@@ -45,3 +45,23 @@ test("its volumes are not deleted without consent", async () => {
   await run(story, "delete web; wait 6");
   expect(readCondition(story, "Stalled")).toMatchObject({ reason: "LastCopy" });
 });
+
+test("an absent replica that ran alone is not replaced when the stale one boots on a restored record", async () => {
+  const story = new Story(false);
+  await run(
+    story,
+    "node node-a ha=yes; node node-b ha=yes; vm web stopped lan; apply web ref=web select=ha=yes; wait 11; " +
+      "power node-a off; wait 3; power node-b off; power node-a on; wait 15; mute node-a; node node-c ha=yes",
+  );
+  for (let round = 0; round < 8; round += 1) {
+    const pair = present(story.cluster.listKind("GuestPair")[0], "a pair");
+    const newer = present(
+      readObjects(pair, "status", "sides").find((side) => side["node"] === "node-b"),
+      "the report of node-b",
+    );
+    const stale = { ...newer, node: "node-a", primaryNode: "node-a", reportedAt: story.cluster.iso() };
+    story.cluster.setStatus(pair.kind, pair.metadata, { sides: [stale, newer] });
+    await run(story, "wait 20");
+  }
+  expect(story.lines.join()).not.toContain("Reprotecting");
+});

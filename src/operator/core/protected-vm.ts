@@ -88,6 +88,7 @@ import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findIdentityConflict, planRestore } from "./restore.ts";
 
@@ -354,7 +355,7 @@ const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined
 
 function planMoves(subject: Subject, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
-  if (findGenerationConflict(view) !== undefined) {
+  if (findGenerationConflict(view) !== undefined || findOutdatedRecord(view) !== undefined) {
     return noMoves;
   }
   const { observed } = subject;
