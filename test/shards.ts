@@ -108,6 +108,7 @@ const inCi: readonly Shard[] = [
   onCluster("cluster-faults", ["faults"]),
 ];
 
+const dataSafety = "test/integration/long/safety-*";
 const s3Stores = "test/integration/long/s3-stores";
 const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notice,loud-guest,git-install}"];
 
@@ -129,13 +130,26 @@ const long: readonly Shard[] = [
     name: "hosts-long",
     setup: ["for-contract"],
     ignores: notOnHosts,
-    steps: [{ name: "VMs", files: ["test/integration/long/*"], except: [s3Stores, ...monitoringOnHosts], workers: 1 }],
+    steps: [
+      {
+        name: "VMs",
+        files: ["test/integration/long/*"],
+        except: [dataSafety, s3Stores, ...monitoringOnHosts],
+        workers: 1,
+      },
+    ],
   },
   {
     name: "hosts-monitoring",
     setup: ["for-hosts", "for-prometheus"],
     ignores: notOnHosts,
     steps: [{ name: "VMs", files: monitoringOnHosts, workers: 1 }],
+  },
+  {
+    name: "hosts-safety",
+    setup: ["for-contract", "for-system", "for-api"],
+    ignores: notOnCluster,
+    steps: [{ name: "data safety", files: [dataSafety], workers: 1 }],
   },
   {
     name: "s3",
@@ -157,7 +171,8 @@ const long: readonly Shard[] = [
     ignores: [...notInProduct, ...engine],
     steps: [{ name: "every state of every page", files: ["test/e2e/long/console-{states,transfer-states}"] }],
   },
-  onCluster("cluster-operations", ["long/{high-availability,maintenance,groups,dying-operator}"]),
+  onCluster("cluster-operations", ["long/{high-availability,maintenance,groups}"]),
+  onCluster("cluster-operator", ["long/dying-operator"]),
   onCluster("cluster-hardware", ["long/{disk-faults,block-volumes,pod-disks,rare-faults}"]),
   onCluster("cluster-users", ["long/{users,import-export,smoke-test,standby-replacement,lease-store}"], ["for-system"]),
   onCluster("cluster-live", ["long/live-protection{,-faults}"]),
