@@ -105,7 +105,12 @@ describe("the end of a protection", () => {
   test("without its VirtualMachine the VM ends, and its last copy needs consent", () => {
     const stalledBy = (reason: string): typeof adopted => ({
       ...adopted,
-      status: { term: 2, conditions: [{ type: "Stalled", status: "True", reason }] },
+      status: {
+        term: 2,
+        conditions: [
+          { type: "Stalled", status: "True", reason, message: "", lastTransitionTime: "2026-11-27T12:00:00Z" },
+        ],
+      },
     });
     const before = stalledBy("VirtualMachineNotFound");
     const { word, explains } = encodeFarewell(before);
