@@ -8,15 +8,6 @@ import { counter, oneOf, struct, text, time, wholeNumber } from "./fields.ts";
  */
 export const RETURN_ANNOTATION = "twinrun.dev/return";
 
-/** What a GuestPair names in place of a DRPolicy while its guest returns, and after that. */
-export const RETURN_POLICY = "twinrun-return";
-
-/** A DRPolicy may have that name, too. */
-export const isOrderOfReturn = (order: {
-  readonly policy: string;
-  readonly guest: { readonly uid: string };
-}): boolean => order.policy === RETURN_POLICY && order.guest.uid.startsWith("return-");
-
 /** A return is called after the uid of its ProtectedVM and the time. A guest on plain hosts may well be called "return-desk". */
 export const isReturnId = (uid: string): boolean => /^return-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-\w+$/.test(uid);
 

@@ -17,7 +17,8 @@
  *   Secret twinrun-etcd-ca, twinrun-etcd-tls, twinrun-etcd-client-tls      the same for etcd, whose authority signs nothing else,
  *                                 so that a node's certificate opens no etcd. It is not rotated: etcd reads it only at its start.
  */
-import { RETURN_POLICY, RETURN_SECRET } from "../../api/recovery-return.ts";
+import { RETURN_SECRET } from "../../api/recovery-return.ts";
+import { RETURN_POLICY } from "../../api/return-order.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Log } from "../../platform/telemetry/log.ts";

@@ -11,7 +11,7 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { isOrderOfReturn } from "../../api/recovery-return.ts";
+import { isOrderOfReturn } from "../../api/return-order.ts";
 import { planCourierShares } from "../core/node/courier-shares.ts";
 import {
   type DiskAssignment,

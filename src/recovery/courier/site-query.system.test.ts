@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
-import { RETURN_POLICY } from "../../api/recovery-return.ts";
+import { RETURN_POLICY } from "../../api/return-order.ts";
 import { filesOf } from "../../platform/net/pki.ts";
 import { askForOtherSite } from "./site-query.ts";
 

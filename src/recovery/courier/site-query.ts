@@ -1,5 +1,5 @@
 /** Asks a guest's vault whether another site runs the guest by now. That changes nothing there, and takes no courier's place. */
-import { isOrderOfReturn } from "../../api/recovery-return.ts";
+import { isOrderOfReturn } from "../../api/return-order.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
 import {

@@ -3,7 +3,8 @@
  * them is kept in one Secret, which the agents' pods have as files (api/recovery-credentials.ts): agents may read no Secret.
  */
 import { CREDENTIAL_ENTRIES, nameCredential, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
-import { RETURN_POLICY, RETURN_SECRET } from "../../api/recovery-return.ts";
+import { RETURN_SECRET } from "../../api/recovery-return.ts";
+import { RETURN_POLICY } from "../../api/return-order.ts";
 import { type DrPolicy } from "../../api/dr-policy.ts";
 import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";

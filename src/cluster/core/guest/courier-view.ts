@@ -1,6 +1,6 @@
 /** The one of a guest's couriers that counts: for a moment both sides may have one, or a report may have one that is gone. */
 import { type GuestPair } from "../../../api/guest-pair.ts";
-import { isOrderOfReturn } from "../../../api/recovery-return.ts";
+import { isOrderOfReturn } from "../../../api/return-order.ts";
 import { type PairView } from "./pair-view.ts";
 
 type StatusSide = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];

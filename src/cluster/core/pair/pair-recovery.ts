@@ -4,7 +4,7 @@
  */
 import { isTrue } from "../../../api/conditions.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
-import { RETURN_POLICY } from "../../../api/recovery-return.ts";
+import { RETURN_POLICY } from "../../../api/return-order.ts";
 import { present } from "../../../lib/assert.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { isGoing } from "../objects/cluster-objects.ts";

@@ -1,7 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { pairRecovery } from "../../../../test/fixtures/cluster/resources.ts";
-import { RETURN_ANNOTATION, RETURN_POLICY, type ReturnStatus } from "../../../api/recovery-return.ts";
+import { RETURN_ANNOTATION, type ReturnStatus } from "../../../api/recovery-return.ts";
+import { RETURN_POLICY } from "../../../api/return-order.ts";
 import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type ReturnAnswer } from "../../../cluster/core/guest/recovery-facts.ts";

@@ -1,0 +1,10 @@
+/** Identifies the recovery order of a failback. Separate from the schemas, because the courier must not load zod. */
+
+/** What a GuestPair names in place of a DRPolicy while its guest returns, and after that. */
+export const RETURN_POLICY = "twinrun-return";
+
+/** A DRPolicy may have that name, too. */
+export const isOrderOfReturn = (order: {
+  readonly policy: string;
+  readonly guest: { readonly uid: string };
+}): boolean => order.policy === RETURN_POLICY && order.guest.uid.startsWith("return-");
