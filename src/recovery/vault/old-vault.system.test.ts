@@ -22,7 +22,9 @@ function extract(kind: string): OldVault {
   const old = JSON.parse(readFileSync(join(bench.directory, "expected.json"), "utf8")) as OldVault;
   // An upgrade leaves the vault where it is, so its absolute paths stay valid.
   for (const path of globSync(join(bench.directory, "points/**/*.json"))) {
-    writeFileSync(path, readFileSync(path, "utf8").replaceAll(old.directory, bench.directory));
+    const moved = readFileSync(path, "utf8").replaceAll(old.directory, bench.directory);
+    // On the computer that wrote the archive, the points would otherwise age until its next reboot.
+    writeFileSync(path, moved.replace(/"bootId": *"[^"]+"/, '"bootId": "earlier"'));
   }
   return old;
 }
