@@ -16,8 +16,10 @@ import { openProviderFetch } from "../../src/ui/console/provider-fetch.ts";
 const host = "behind-proxy.invalid";
 const directory = mkdtempSync(join(tmpdir(), "twinrun-proxy-"));
 const sockets: Socket[] = [];
+const lock = "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>";
 const answer: RequestListener = (request, response) => {
-  request.resume().on("end", () => response.setHeader("x-amz-version-id", "7").end(request.headers.host));
+  const body = request.url?.includes("retention") === true ? lock : request.headers.host;
+  request.resume().on("end", () => response.setHeader("x-amz-version-id", "7").end(body));
 };
 const proxy = createServer(answer).on("connection", (socket) => sockets.push(socket));
 let caPath: string;

@@ -111,7 +111,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with the definit
       caches: { pairs: { list: () => [] } },
       isLeader: () => true,
     } as unknown as KubeClusterOptions);
-    const spec = { ...pair.spec, port: 7_777, verify: "now" };
+    // With defaults, as the operator takes them from the ProtectedVM.
+    const spec = { ...pair.spec, ...(await readPair())?.spec, port: 7_777, verify: "now" };
     const desired = { apiVersion, kind: pair.kind, metadata: { namespace, name }, spec };
     await operator.perform({ tag: "applyPair", pair: desired }, { pair, nowMs: 0 } as unknown as Observed);
     expect((await readPair())?.spec.port).toBe(7_777);
