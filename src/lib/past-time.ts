@@ -24,7 +24,7 @@ export function parsePastTime(text: string, nowMs: number): number | undefined {
     }
     return parseDateTime(`${writeWallClock(day.getTime()).slice(0, 10)} ${time}`);
   }
-  // Listed times have seconds, and come from the clock of another computer, which may be ahead.
+  // Listed times have seconds, and come from the clock of another host, which may be ahead.
   const toleranceMs = /[T ]\d\d:\d\d:\d\d/.test(text) ? DAY_MS : 0;
   const ms = parseDateTime(text);
   return ms !== undefined && ms <= nowMs + toleranceMs ? ms : undefined;

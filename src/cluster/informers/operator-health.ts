@@ -29,7 +29,7 @@ export async function readOperatorHealth(reading: ClusterReading, namespace: str
   if (first.tag !== "expired") {
     return first;
   }
-  // Either clock may be wrong, so the Lease has expired only if it also stands still.
+  // Either clock may be wrong, so the Lease has expired only if it also stays unchanged.
   await sleep(RENEWAL_MS, reading.call.signal ?? new AbortController().signal);
   const second = await readByClock(reading, namespace);
   return second.tag === "expired" && second.renewedAt !== first.renewedAt ? { tag: "alive" } : second;

@@ -22,7 +22,7 @@
  *   operators: [admin]                         # certificates that may read all guests and start them elsewhere
  *   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d, weekly: 0d, monthly: 0d }      # these are the defaults
  *   lockedFor: 10d                             # daily points are locked, and so kept, this long; left out: as `daily`, up to 10d
- *   timeZone: Europe/Berlin                    # of `tests.at`, `verify.at`, weeks and months; left out: that of this computer
+ *   timeZone: Europe/Berlin                    # of `tests.at`, `verify.at`, weeks and months; left out: that of this host
  *   encryptionKeyPath: /etc/twinrun/points.key # left out: points are not encrypted
  *   copies:                                    # of points, in an S3 store with Object Lock; left out: none
  *     endpoint: https://s3.example.org

@@ -23,7 +23,7 @@ function extract(kind: string): OldVault {
   // An upgrade leaves the vault where it is, so its absolute paths stay valid.
   for (const path of globSync(join(bench.directory, "points/**/*.json"))) {
     const moved = readFileSync(path, "utf8").replaceAll(old.directory, bench.directory);
-    // On the computer that wrote the archive, the points would otherwise age until its next reboot.
+    // On the host that wrote the archive, the points would otherwise age until its next reboot.
     writeFileSync(path, moved.replace(/"bootId": *"[^"]+"/, '"bootId": "earlier"'));
   }
   return old;

@@ -262,7 +262,7 @@ const isIntact = ({ damage }: StoredPoint): boolean => damage === undefined;
 
 const homeOf = ({ directory }: VaultGuest): string => join(directory, "test");
 
-/** Why this computer cannot run a test now; undefined if it can. */
+/** Why this host cannot run a test now; undefined if it can. */
 async function findShortage({ directory }: VaultGuest, memoryMiB: number): Promise<string | undefined> {
   const lacksMiB = memoryMiB - Math.floor(process.availableMemory() / MIB);
   if (lacksMiB > 0) {

@@ -1,4 +1,4 @@
-/** Which point a command at the vault's computer means. Pure. */
+/** Which point a command at the vault's host means. Pure. */
 import { listUpTo } from "../../../lib/past-time.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { VaultRefusal } from "./vault-refusal.ts";

@@ -77,7 +77,7 @@ export class VaultGuest implements PointSink {
   /** Monotonic times of the last contact and the newest point, or of loading. A clock that is set back makes neither younger. */
   #heardUptimeMs = monotonicMs();
   #keptUptimeMs = monotonicMs();
-  /** How far this computer's clock has been set since `sourceAheadMs` was recorded. */
+  /** How far this host's clock has been set since `sourceAheadMs` was recorded. */
   #clockStepMs = watchClockStep();
   #move: { readonly site: Whereabouts; readonly whenLastKept: (point: StoredPoint) => void } | undefined;
 

@@ -82,7 +82,7 @@ export type StoreOptions = {
 };
 
 export type StoreRoom = {
-  /** The room for new points, without the reserves for merges and starts. */
+  /** The space for new points, without the reserves for merges and starts. */
   readonly freeBytes: number;
   /** What this guest's points take. */
   readonly usedBytes: number;
@@ -498,7 +498,7 @@ export class GuestStore {
     return disk.copy(client, joinParts(parts)).finally(end);
   }
 
-  /** Reports damage before it is copied and gets new hashes. The copy goes on, because it saves the guest's work. */
+  /** Reports damage before it is copied and gets new hashes. The copy continues, because it saves the guest's work. */
   async #checkParts(point: number, disk: string, parts: readonly DiskPart[]): Promise<void> {
     const reader = await this.openPoint(point);
     const index = reader.disks.findIndex(({ id }) => id === disk);

@@ -123,7 +123,7 @@ export class OpenDisk {
   }
 }
 
-/** Zeros over data take room, 256 MiB for a TiB. They are written in parts, so that the room can be checked in between. */
+/** Zeros over data take space, 256 MiB for a TiB. They are written in parts, so that the space can be checked in between. */
 export function* splitZeros(zeros: DiskPart): Generator<DiskPart & { readonly tableBytes: number }> {
   for (const part of splitParts(zeros, ZEROS_AT_A_TIME)) {
     yield { ...part, tableBytes: Math.ceil(part.bytes / ZEROS_PER_TABLE_BYTE) };

@@ -1,5 +1,5 @@
 /**
- * Stores a replica's generation (replication/core/generation.ts) beside its disk images. Block devices have no room for it, and the
+ * Stores a replica's generation (replication/core/generation.ts) beside its disk images. Block devices have no space for it, and the
  * volumes of a pod are out of reach until its QEMU runs, so their generation is in the node's state directory.
  *
  * The file is one sector of JSON, overwritten in place. That is atomic, works on a full volume, and does not wait for the file

@@ -314,7 +314,7 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 
   /**
-   * Notes that the guest stands still, and that all its writes were seen: only engines write to its disks
+   * Notes that the guest is not running, and that all its writes were seen: only engines write to its disks
    * until it is started again. `isStill` is false when it goes on.
    */
   noteStill(isStill: boolean): void {
