@@ -223,9 +223,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     { guest, marks: [first, second] }: Awaited<ReturnType<typeof applySample>>,
   ): Promise<void> {
     await fillVolume("shop", `system-${first}`);
-    await fillVolume("twinrun-guests", `system-${second}`);
+    await fillVolume("shop", `system-${second}`);
     await waitFor(vmis, "shop", `${name}-${first}`);
-    await waitFor(vmis, "twinrun-guests", `${name}-${second}`);
+    await waitFor(vmis, "shop", `${name}-${second}`);
     await report(guest, "node-b", { role: "standby" });
     await report(guest, "node-a", { role: "primary" });
     await waitForCondition(name, "Ready", "Protected");
@@ -369,14 +369,15 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       expect(pair.spec).toMatchObject({ roles: { term: 1, primary: "node-a" }, port: 7_100, disks: ["system"] });
       await bringUp("web", guest);
       const [first, second] = guest.marks;
-      const standby = await waitFor(vmis, "twinrun-guests", `web-${second}`);
+      const standby = await waitFor(vmis, "shop", `web-${second}`);
       const primary = await waitFor(vmis, "shop", `web-${first}`);
       expect(readText(standby.spec, "domain", "firmware", "uuid")).toBe(
         readText(primary.spec, "domain", "firmware", "uuid"),
       );
-      expect(readObjects(standby.spec, "networks")[0]).toMatchObject({ multus: { networkName: "shop/lan" } });
+      expect(readObjects(standby.spec, "networks")[0]).toMatchObject({ multus: { networkName: "lan" } });
+      expect(standby.metadata.ownerReferences).toBeUndefined();
       expect(primary.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", name: "web" }]);
-      expect((await waitFor(dataVolumes, "twinrun-guests", `system-${second}`)).spec).toMatchObject({
+      expect((await waitFor(dataVolumes, "shop", `system-${second}`)).spec).toMatchObject({
         source: { blank: {} },
         storage: { resources: { requests: { storage: "11Gi" } }, storageClassName: "fast-b" },
       });
@@ -604,7 +605,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       startOperator();
       const guest = await applySample("worn");
       await bringUp("worn", guest);
-      const standby = { kind: vmis, namespace: "twinrun-guests", name: `worn-${guest.marks[1]}` };
+      const standby = { kind: vmis, namespace: "shop", name: `worn-${guest.marks[1]}` };
       const incidents = [30, 20, 10].map((seconds) => new Date(Date.now() - seconds * 1_000).toISOString());
       const times = { firstAt: incidents[0], lastAt: incidents[2], incidents, count: 3 };
       const alone = {

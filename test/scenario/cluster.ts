@@ -15,7 +15,7 @@ import { type ClusterObject, type ObjectName, type Vmi } from "../../src/cluster
 import { listUsedPorts } from "../../src/cluster/core/objects/engine-ports.ts";
 import { type HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { listIsolatedNodes } from "../../src/cluster/core/faults/component-faults.ts";
-import { guestNameOf } from "../../src/api/guest-names.ts";
+import { guestNameOf, readSideMark } from "../../src/api/guest-names.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/core/plan/dr-policy-status.ts";
 import { type Action, type Observed, type PlannedEvent } from "../../src/cluster/core/guest/plan-types.ts";
 import { listLinkUses } from "../../src/cluster/core/objects/link-capacity.ts";
@@ -62,13 +62,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly #poweredOff = new Set<string>();
   readonly recoverySite = new SimulatedRecoverySite(this);
   #counter = 0;
+  readonly #secondMarks = new Set<string>();
   /** Kinds whose creation is refused, with the server's words. */
   readonly refusals = new Map<string, string>();
   hasDataVolumes = true;
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
   hardwarePolicy: HardwarePolicy = "Report";
-  /** Whether addresses of images answer CDI's pods in the namespace of second sides. */
+  /** Whether addresses of images answer CDI's pods for second replicas. */
   canFetch = true;
   /** A fetch that gets no answer waits for ever, and counts no failure. */
   doFetchesHang = false;
@@ -251,6 +252,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (owned !== undefined && !this.doClaimsLinger) {
       this.erase("PersistentVolumeClaim", owned.metadata);
     }
+  }
+
+  isOfSecondReplica({ metadata }: ClusterObject): boolean {
+    return this.#secondMarks.has(readSideMark(metadata.name) ?? "none");
   }
 
   names(): readonly string[] {
@@ -487,6 +492,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "applyPair":
         this.put(action.pair);
+        this.#secondMarks.add(readSideMark(action.pair.spec.sides[1]?.vmi.name ?? "") ?? "");
         return;
       case "createObject":
         this.#create(action.object);
@@ -615,7 +621,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
     if (readText(volume.status, "phase") !== "Succeeded") {
       const isFetched = readText(volume.spec, "source", "http", "url") !== undefined;
-      const fails = isFetched && !this.canFetch && volume.metadata.namespace === GUESTS;
+      const fails = isFetched && !this.canFetch && this.isOfSecondReplica(volume);
       const restartCount = this.#countRestarts(volume);
       volume.status = fails ? { phase: "ImportInProgress", restartCount } : { phase: "Succeeded" };
     }

@@ -118,7 +118,7 @@ describe.each(KINDS)("a restored %s VM that ran alone on its second node", (kind
     await run(story, CONFIRM);
     expectSameVm(story, original);
     await run(story, "delete web; wait 14");
-    expect(story.names().filter((name) => /twinrun|ProtectedVM/.test(name))).toEqual([]);
+    expect(story.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
   });
 });
 
@@ -150,7 +150,7 @@ describe("a restore", () => {
     const story = await start();
     restore(
       story,
-      backUp(await provideOriginal("adopted")).filter(({ metadata }) => metadata.namespace !== "twinrun-guests"),
+      backUp(await provideOriginal("adopted")).filter(({ metadata }) => !metadata.name.startsWith("system-")),
     );
     await run(story, CONFIRM);
     expect([readStalled(story), listChanges(story)]).toEqual(["RestoreIncomplete", []]);
@@ -222,9 +222,9 @@ describe("the last copy of a disk", () => {
   ])("is deleted only with consent if %s", async (_, commands, reason) => {
     const story = await start(`${VMS.adopted}; ${commands}; wait 6`);
     expect(readStalled(story)).toBe(reason);
-    expect(listClaims(story).join()).toContain("twinrun-guests/");
+    expect(listClaims(story).join()).toContain("shop/system-");
     await run(story, DISCARD);
-    expect(story.names().filter((name) => /twinrun|ProtectedVM/.test(name))).toEqual([]);
+    expect(story.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
   });
 
   const conflict = {

@@ -74,6 +74,8 @@
  *   machine NAME                                 prints what differs between a VirtualMachine's spec and its owner's
  *   port-range LOW HIGH                          the operator gives engines other ports from here on
  *   ports                                        prints which guest has which
+ *
+ * The objects of a second replica have `second` in place of their NAMESPACE.
  */
 import {
   encodeOverrideRequest,
@@ -755,9 +757,7 @@ export class Story {
   }
 
   #deleteInstance(prefix: string): void {
-    const vmi = this.#cluster
-      .listKind("VirtualMachineInstance")
-      .find(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`.startsWith(prefix));
+    const vmi = this.#lookUp("VirtualMachineInstance", prefix);
     if (vmi !== undefined) {
       this.#cluster.say(
         "person",
@@ -768,9 +768,7 @@ export class Story {
   }
 
   #freeze(prefix: string): void {
-    const vmi = this.#cluster
-      .listKind("VirtualMachineInstance")
-      .find(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`.startsWith(prefix));
+    const vmi = this.#lookUp("VirtualMachineInstance", prefix);
     if (vmi !== undefined) {
       const { namespace, name } = nameOf(vmi);
       this.#cluster.say("kubevirt", `the guest's file systems are frozen in ${namespace}/${name}`);
@@ -846,9 +844,7 @@ export class Story {
   }
 
   #unmark(kind: string, prefix: string): void {
-    const object = this.#cluster
-      .listKind(kind)
-      .find(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`.startsWith(prefix));
+    const object = this.#lookUp(kind, prefix);
     if (object !== undefined) {
       const { namespace = "", name, annotations = {} } = object.metadata;
       const others = Object.entries(annotations).filter(([annotation]) => annotation !== vmiAnnotations.protectedVm);
@@ -866,10 +862,15 @@ export class Story {
     this.#cluster.say("cluster", `the notes of ${pair.metadata.name} have no ${unknown.join(", ")}`);
   }
 
+  #lookUp(kind: string, prefix: string) {
+    return this.#cluster.listKind(kind).find((object) => {
+      const { namespace, name } = nameOf(object);
+      return `${this.#cluster.isOfSecondReplica(object) ? "second" : namespace}/${name}`.startsWith(prefix);
+    });
+  }
+
   #findByPrefix(kind: string, prefix: string) {
-    const object = this.#cluster
-      .listKind(kind)
-      .find(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`.startsWith(prefix));
+    const object = this.#lookUp(kind, prefix);
     return present(object, `a ${kind} ${prefix}`);
   }
 

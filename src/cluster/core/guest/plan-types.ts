@@ -28,7 +28,7 @@ export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 export type OperatorSettings = {
   /** The namespace of GuestPairs, and of the quorum's records if they are Leases. */
   readonly namespace: string;
-  /** The namespace of the second sides of guests, to which tenants have no access. */
+  /** The shared namespace in which earlier releases created second replicas. */
   readonly guestsNamespace: string;
   readonly hookImage: string;
   readonly hookMode: HookMode;

@@ -40,6 +40,7 @@ export type GuestIdentity = {
 
 export type TwinSide = {
   readonly vmi: ObjectName;
+  readonly isSecond?: boolean;
   /** Tells this side's objects from the other's (guest-names.ts). */
   readonly mark: string;
   /** The value of the node's label kubernetes.io/hostname. */
@@ -60,7 +61,8 @@ export function encodeVmi(recipe: TwinTemplate, side: TwinSide): ClusterObject {
       ...side.vmi,
       labels,
       annotations,
-      ...ownedIn(recipe.identity, side.vmi.namespace),
+      // A foreground deletion does not wait for the finalizer, and would end the second replica before the VM has moved back.
+      ...(side.isSecond === true ? {} : ownedIn(recipe.identity, side.vmi.namespace)),
     },
     spec,
   };

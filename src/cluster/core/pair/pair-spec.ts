@@ -128,8 +128,8 @@ export function encodeNewPair(subject: Subject, { first, second, machine }: Plac
   return encodeFrame(subject, {
     roles: { term: 1, primary: nodes[0] },
     sides: [
-      encodeSide(subject, { node: nodes[0], place: "first", links: ofFirst, isOrigin: true }),
-      encodeSide(subject, { node: nodes[1], place: "second", links: ofSecond, isOrigin: false }),
+      encodeSide(subject, { node: nodes[0], links: ofFirst, isOrigin: true }),
+      encodeSide(subject, { node: nodes[1], links: ofSecond, isOrigin: false }),
     ],
     intent: "Protect",
     port,
@@ -149,13 +149,12 @@ export function encodeNewPair(subject: Subject, { first, second, machine }: Plac
 
 const readMachineUid = ({ source }: Subject): string | undefined => source.virtualMachine?.metadata.uid;
 
-type NewSide = Pick<PairSide, "node" | "place" | "isOrigin"> & { readonly links: readonly NodeLink[] };
+type NewSide = Pick<PairSide, "node" | "isOrigin"> & { readonly links: readonly NodeLink[] };
 
-function encodeSide({ observed, source, identity }: Subject, { node, place, links, isOrigin }: NewSide): SpecSide {
-  const { guestsNamespace } = observed.settings;
+function encodeSide({ source, identity }: Subject, { node, links, isOrigin }: NewSide): SpecSide {
   const own = isOrigin ? source.virtualMachine?.metadata.name : undefined;
   const vmi = {
-    namespace: place === "first" ? identity.namespace : guestsNamespace,
+    namespace: identity.namespace,
     name: own ?? sideName(identity.name, sideMark(identity.uid, node)),
   };
   return { node, vmi, links: [...links] };
@@ -256,7 +255,7 @@ function encodeSides(subject: Subject, view: PairView, replacement: Replacement 
     const known = view.pair.spec.sides.find(({ node }) => node === side.node);
     const links = known?.links ?? [];
     return replacement?.lost.node === side.node
-      ? encodeSide(subject, { node: replacement.node.metadata.name, place: side.place, links: [], isOrigin: false })
+      ? encodeSide(subject, { node: replacement.node.metadata.name, links: [], isOrigin: false })
       : { node: side.node, vmi: side.vmiName, links };
   });
   const [first, second] = sides.map(({ node }) => nodes.find(({ metadata }) => metadata.name === node));

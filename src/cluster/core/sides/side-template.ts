@@ -25,5 +25,5 @@ export function encodeRecipe({ observed, source, identity }: Subject, { notes }:
 
 export function encodeTwinSide({ side, shape }: Missing, volumes: TwinSide["volumes"]): TwinSide {
   const hostname = side.state.node?.metadata.labels?.["kubernetes.io/hostname"] ?? side.node;
-  return { vmi: side.vmiName, mark: side.mark, hostname, shape, volumes };
+  return { vmi: side.vmiName, isSecond: side.place === "second", mark: side.mark, hostname, shape, volumes };
 }
