@@ -235,6 +235,16 @@ export class Platform extends Installation {
     await this.#release();
   }
 
+  /** Sets Multus's `namespaceIsolation` for pods that start from now on. */
+  async setNamespaceIsolation(namespaceIsolation: boolean): Promise<void> {
+    await this.apply({
+      apiVersion: "v1",
+      kind: "ConfigMap",
+      metadata: { name: "multus-daemon-config", namespace: "kube-system" },
+      data: { "daemon-config.json": JSON.stringify({ namespaceIsolation }) },
+    } as KubeObject);
+  }
+
   /** Used while the platform is being made; again for an upgrade. */
   async install({ store, installChart, say, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });

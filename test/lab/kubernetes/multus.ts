@@ -5,6 +5,9 @@
  * the real plugin that the definition names, and the annotation k8s.v1.cni.cncf.io/network-status. As with Multus, the pod does not
  * start while a definition is missing. The IPAM `whereabouts` is played by host-local in a directory that all nodes share.
  *
+ * A requested `mac` and `ips` go to the plugin. With `namespaceIsolation` in Multus's ConfigMap, a pod may use only the definitions of
+ * its own namespace and of `default`.
+ *
  * Each node has a copy of this file on its disk, so it imports only Node's own modules.
  */
 import { spawnSync } from "node:child_process";
@@ -23,7 +26,13 @@ type Call = {
   readonly prevResult?: Result;
   readonly runtimeConfig?: { readonly "io.kubernetes.cri.pod-annotations"?: Readonly<Record<string, string>> };
 };
-type Selection = { readonly name: string; readonly namespace?: string; readonly interface?: string };
+type Selection = {
+  readonly name: string;
+  readonly namespace?: string;
+  readonly interface?: string;
+  readonly mac?: string;
+  readonly ips?: readonly string[];
+};
 type Ipam = {
   readonly type?: string;
   readonly range?: string;
@@ -31,7 +40,7 @@ type Ipam = {
   readonly range_end?: string;
 };
 type Config = { readonly type: string; readonly name?: string; readonly ipam?: Ipam };
-type Delegate = { readonly device: string; readonly config: Config };
+type Delegate = { readonly device: string; readonly config: Config; readonly args: string };
 
 const ownDirectory = "/var/lib/lab";
 /** On the node's disk, so that addresses are given back also after a power loss. */
@@ -50,7 +59,8 @@ async function addNetworks(call: Call): Promise<void> {
   mkdirSync(delegatesDirectory, { recursive: true });
   for (const [index, selection] of parseSelections(wanted).entries()) {
     const { name, namespace = podNamespace, interface: device = `net${index + 1}` } = selection;
-    const delegate = { device, config: await readConfig(call, namespace, name) };
+    await checkIsolation(call, podNamespace, namespace);
+    const delegate = { device, config: await readConfig(call, namespace, name), args: encodeArguments(selection) };
     delegates.push(delegate);
     writeFileSync(delegatesPath, JSON.stringify(delegates));
     statuses.push({ name: `${namespace}/${name}`, ...describeInterface(JSON.parse(runDelegate(delegate)) as Result) });
@@ -59,6 +69,28 @@ async function addNetworks(call: Call): Promise<void> {
   const path = `/api/v1/namespaces/${podNamespace}/pods/${readArgument("K8S_POD_NAME")}/status`;
   await askApiServer(call, path, { metadata: { annotations } });
 }
+
+async function checkIsolation(call: Call, podNamespace: string, namespace: string): Promise<void> {
+  if (namespace === podNamespace || namespace === "default") {
+    return;
+  }
+  const path = "/api/v1/namespaces/kube-system/configmaps?fieldSelector=metadata.name=multus-daemon-config";
+  const { items } = JSON.parse(await askApiServer(call, path)) as { items: { data: Record<string, string> }[] };
+  const config = JSON.parse(items[0]?.data["daemon-config.json"] ?? "{}") as { namespaceIsolation?: boolean };
+  if (config.namespaceIsolation === true) {
+    throw new Error(
+      "namespace isolation enabled, annotation violates permission, " +
+        `pod is in namespace ${podNamespace} but refers to target namespace ${namespace}`,
+    );
+  }
+}
+
+const encodeArguments = ({ mac, ips }: Selection): string =>
+  [
+    process.env["CNI_ARGS"] ?? "",
+    ...(mac === undefined ? [] : [`MAC=${mac}`]),
+    ...(ips === undefined ? [] : [`IP=${ips.join(",")}`]),
+  ].join(";");
 
 function removeNetworks(): void {
   if (existsSync(delegatesPath)) {
@@ -99,10 +131,10 @@ async function readConfig(call: Call, namespace: string, name: string): Promise<
 }
 
 /** The plugin gets the command that this one got. Returns what it printed. */
-function runDelegate({ device, config }: Delegate): string {
+function runDelegate({ device, config, args }: Delegate): string {
   const { status, stdout, error } = spawnSync(`${process.env["CNI_PATH"] ?? ""}/${config.type}`, {
     input: JSON.stringify(config),
-    env: { ...process.env, CNI_IFNAME: device },
+    env: { ...process.env, CNI_IFNAME: device, CNI_ARGS: args },
     encoding: "utf8",
   });
   if (status !== 0) {

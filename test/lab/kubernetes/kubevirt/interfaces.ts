@@ -1,6 +1,6 @@
 /** Names of a VMI's network interfaces inside its pod, as KubeVirt gives them. */
 import { createHash } from "node:crypto";
-import { type VmiInterface, type VmiSpec } from "./vmi.ts";
+import { type Vmi, type VmiInterface, type VmiSpec } from "./vmi.ts";
 
 /** The one on the pod's own network is eth0; those of Multus are named by a hash of the network's name in the VMI. */
 export function podInterfaceOf(spec: VmiSpec, { name }: VmiInterface): string {
@@ -17,6 +17,22 @@ export function tapNameOf(spec: VmiSpec, nic: VmiInterface): string {
 /** Names may have 15 characters, so of pod and the hash only the hash is kept. */
 export function bridgeNameOf(spec: VmiSpec, nic: VmiInterface): string {
   return `k6t-${podInterfaceOf(spec, nic).replace(/^pod/, "")}`;
+}
+
+type NetworkSelection = {
+  readonly name: string;
+  readonly namespace: string;
+  readonly mac: string | undefined;
+  readonly interface: string;
+};
+
+/** What the launcher pod requests from Multus (KubeVirt's pkg/network/multus/annotation.go). */
+export function listNetworkSelections({ metadata, spec }: Vmi): NetworkSelection[] {
+  return (spec.domain.devices.interfaces ?? []).flatMap((nic) => {
+    const multus = spec.networks?.find(({ name }) => name === nic.name)?.multus;
+    const [name, namespace = metadata.namespace] = multus?.networkName.split("/").reverse() ?? [];
+    return name === undefined ? [] : [{ name, namespace, mac: nic.macAddress, interface: podInterfaceOf(spec, nic) }];
+  });
 }
 
 const hashOf = (name: string): string => createHash("sha256").update(name).digest("hex").slice(0, 11);

@@ -15,6 +15,7 @@ import {
   readMemoryBytes,
 } from "./vmi.ts";
 import { encodeTscLabels, hintOf } from "./topology-hints.ts";
+import { listNetworkSelections } from "./interfaces.ts";
 
 export const schedulableLabel = "kubevirt.io/schedulable";
 export const unpausedGate = "kubevirt.io/virtual-machine-unpaused";
@@ -65,7 +66,7 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
         "vmi.kubevirt.io/id": metadata.name,
         "vm.kubevirt.io/name": spec.hostname ?? metadata.name,
       },
-      annotations: { ...metadata.annotations, "kubevirt.io/domain": metadata.name },
+      annotations: { ...metadata.annotations, ...encodeNetworks(vmi), "kubevirt.io/domain": metadata.name },
       ownerReferences: [owner],
     },
     spec: {
@@ -100,6 +101,11 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       ],
     },
   };
+}
+
+function encodeNetworks(vmi: Vmi): object {
+  const selections = listNetworkSelections(vmi);
+  return selections.length === 0 ? {} : { "k8s.v1.cni.cncf.io/networks": JSON.stringify(selections) };
 }
 
 const pluginMount: Mount = { name: "kubevirt-plugin-sockets", mountPath: "/var/run/kubevirt-plugin" };

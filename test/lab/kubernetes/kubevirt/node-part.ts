@@ -3,11 +3,11 @@
  * user, and for each interface a tap that QEMU's user owns and a bridge that joins it to the network (`k6t-…`, as KubeVirt has
  * them). Idempotent.
  *
- *   bridge on a Multus network     a veth from the pod into the node's bridge that the NetworkAttachmentDefinition names
+ *   bridge on a Multus network     the pod's interface from Multus becomes a port of the bridge, and loses its addresses
  *   masquerade on the pod network  the guest is 10.0.2.2, translated to the pod's address; there is no DHCP
  */
 import { execFile } from "node:child_process";
-import { createHash } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync } from "node:fs";
 import { promisify } from "node:util";
 import { bridgeNameOf, podInterfaceOf, tapNameOf } from "./interfaces.ts";
@@ -16,10 +16,7 @@ import { devicePathOf, type Vmi, type VmiInterface } from "./vmi.ts";
 
 const run = promisify(execFile);
 
-/** The bridge on nodes that a network of the VMI's stands for, by the network's name in the VMI; absent for the pod's own. */
-export type NetworkBridges = ReadonlyMap<string, string>;
-
-export async function prepareNode(vmi: Vmi, launcher: LauncherProcess, bridges: NetworkBridges): Promise<void> {
+export async function prepareNode(vmi: Vmi, launcher: LauncherProcess): Promise<void> {
   await makeTapDevice(launcher);
   for (const { name } of vmi.spec.volumes ?? []) {
     const device = `/proc/${launcher.pid}/root${devicePathOf(name)}`;
@@ -29,7 +26,7 @@ export async function prepareNode(vmi: Vmi, launcher: LauncherProcess, bridges: 
   }
   for (const nic of vmi.spec.domain.devices.interfaces ?? []) {
     if (!(await hasDevice(launcher.pid, tapNameOf(vmi.spec, nic)))) {
-      await makeInterface(vmi, nic, launcher, bridges.get(nic.name));
+      await makeInterface(vmi, nic, launcher);
     }
   }
 }
@@ -50,16 +47,13 @@ async function hasDevice(pid: number, name: string): Promise<boolean> {
   );
 }
 
-async function makeInterface(
-  vmi: Vmi,
-  nic: VmiInterface,
-  launcher: LauncherProcess,
-  nodeBridge: string | undefined,
-): Promise<void> {
+async function makeInterface(vmi: Vmi, nic: VmiInterface, launcher: LauncherProcess): Promise<void> {
   const [tap, bridge] = [tapNameOf(vmi.spec, nic), bridgeNameOf(vmi.spec, nic)];
+  const podInterface = podInterfaceOf(vmi.spec, nic);
+  const isMasquerade = podInterface === "eth0";
   const lines = [
     `link add ${bridge} type bridge stp_state 0 mcast_snooping 0`,
-    ...(nodeBridge === undefined ? ["address add 10.0.2.1/24 dev k6t-eth0"] : []),
+    ...(isMasquerade ? ["address add 10.0.2.1/24 dev k6t-eth0"] : listPortCommands(podInterface, bridge)),
     `link set ${bridge} up`,
     // The bridge has no address but that of the masquerade, and nothing of its own to say in the guests' network.
     `tuntap add ${tap} mode tap user 107 group 107`,
@@ -67,28 +61,26 @@ async function makeInterface(
     `link set ${tap} up`,
   ];
   await inNetworkOf(launcher.pid, ["sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6"]);
-  if (nodeBridge === undefined) {
+  if (isMasquerade) {
     await makeMasquerade(launcher.pid);
-  } else {
-    const podNic = `${podInterfaceOf(vmi.spec, nic).replace(/^pod/, "")}-nic`;
-    await connectToNode(launcher, podNic, nodeBridge);
-    lines.splice(1, 0, `link set ${podNic} master ${bridge}`, `link set ${podNic} up`);
   }
   for (const line of lines) {
     await inNetworkOf(launcher.pid, ["ip", ...line.split(" ")]);
   }
 }
 
-/** The other end goes with the pod. */
-async function connectToNode({ pid, shimPid }: LauncherProcess, podNic: string, bridge: string): Promise<void> {
-  const port = `veth${createHash("sha256").update(`${pid} ${podNic}`).digest("hex").slice(0, 11)}`;
-  for (const line of [
-    `link add ${port} type veth peer name ${podNic} netns ${pid}`,
+/** Until these commands have run, the pod's kernel sends from the MAC address that the pod has requested. */
+function listPortCommands(podInterface: string, bridge: string): string[] {
+  const port = `${podInterface.replace(/^pod/, "")}-nic`;
+  const mac = `02${randomBytes(5).toString("hex").replace(/../g, ":$&")}`;
+  return [
+    `link set ${podInterface} down`,
+    `address flush dev ${podInterface}`,
+    `link set ${podInterface} name ${port} address ${mac} addrgenmode none`,
     `link set ${port} master ${bridge}`,
+    `link set ${port} type bridge_slave learning off`,
     `link set ${port} up`,
-  ]) {
-    await inNetworkOf(shimPid, ["ip", ...line.split(" ")]);
-  }
+  ];
 }
 
 const masqueradeRules = [

@@ -2,7 +2,6 @@
 import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type ResourceKind } from "../../../../src/platform/kube/kube-object.ts";
 import { readObjects, readPath, readText } from "../../../../src/lib/json-merge.ts";
-import { kubevirtNamespace } from "./admission.ts";
 import { type Vmi } from "./vmi.ts";
 
 const plugins: ResourceKind = {
@@ -15,7 +14,7 @@ const plugins: ResourceKind = {
 /** The sockets that the launcher of `vmi` has to call, in their order; undefined without the feature gate Plugins. */
 export async function readPluginSockets(cluster: Cluster, vmi: Vmi): Promise<readonly string[] | undefined> {
   const kind = kindOf("kubevirt.io/v1", "KubeVirt");
-  const kubevirt = await cluster.read({ kind, namespace: kubevirtNamespace, name: "kubevirt" });
+  const [kubevirt] = (await cluster.list(kind)).items;
   const gates = readPath(kubevirt, "spec", "configuration", "developerConfiguration", "featureGates");
   if (!Array.isArray(gates) || !gates.includes("Plugins")) {
     return undefined;

@@ -2,7 +2,6 @@
 import { createHash } from "node:crypto";
 import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../../src/platform/kube/kube-object.ts";
-import { kubevirtNamespace } from "./admission.ts";
 import { type Caches } from "./controller.ts";
 import { fillVolume, importedAnnotation } from "./data-volumes.ts";
 import { attachHotplugVolumes } from "./hotplug-volumes.ts";
@@ -15,6 +14,7 @@ import { type LauncherProcess } from "./pod-processes.ts";
 import { findLowestFrequency, lacksHint } from "./topology-hints.ts";
 import { type ClaimInfo, isDomainUp, isFinal, isPodOver, type LauncherPod, planVmiStatus } from "./vmi-status.ts";
 import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
+import { listNetworkSelections } from "./interfaces.ts";
 
 export type VmiTurnOptions = {
   readonly cluster: Cluster;
@@ -107,7 +107,7 @@ export class VmiTurn {
       return;
     }
     try {
-      await this.#readBridges(vmi);
+      await this.#requireAttachments(vmi);
       const bindingSidecars = await this.#readBindingSidecars();
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
@@ -170,7 +170,7 @@ export class VmiTurn {
     for (const volume of vmi.spec.volumes ?? []) {
       await this.#fill(vmi, volume, launcher);
     }
-    await prepareNode(vmi, launcher, await this.#readBridges(vmi));
+    await prepareNode(vmi, launcher);
   }
 
   async #fill({ metadata: { namespace } }: Vmi, volume: VmiVolume, { pid }: LauncherProcess): Promise<void> {
@@ -189,30 +189,13 @@ export class VmiTurn {
     }
   }
 
-  /** The nodes' bridges behind the VMI's Multus networks, which must be there before the pod is made. */
-  async #readBridges({ metadata, spec }: Vmi): Promise<Map<string, string>> {
-    const bridges = new Map<string, string>();
-    for (const { name, multus } of spec.networks ?? []) {
-      if (multus !== undefined) {
-        const [network, namespace = metadata.namespace] = multus.networkName.split("/").reverse() as [string, string?];
-        bridges.set(name, await this.#readBridge(namespace, network));
+  async #requireAttachments(vmi: Vmi): Promise<void> {
+    const kind = kindOf("k8s.cni.cncf.io/v1", "NetworkAttachmentDefinition");
+    for (const { namespace, name } of listNetworkSelections(vmi)) {
+      if ((await this.#options.cluster.read({ kind, namespace, name })) === undefined) {
+        throw new Error(`failed to locate network attachment definition ${namespace}/${name}`);
       }
     }
-    return bridges;
-  }
-
-  async #readBridge(namespace: string, name: string): Promise<string> {
-    type Attachment = KubeObject & { readonly spec?: { readonly config?: string } };
-    const kind = kindOf("k8s.cni.cncf.io/v1", "NetworkAttachmentDefinition");
-    const attachment = await this.#options.cluster.read<Attachment>({ kind, namespace, name });
-    if (attachment === undefined) {
-      throw new Error(`failed to locate network attachment definition ${namespace}/${name}`);
-    }
-    const { type, bridge } = JSON.parse(attachment.spec?.config ?? "{}") as { type?: string; bridge?: string };
-    if (type !== "bridge" || bridge === undefined) {
-      throw new Error(`network attachment definition ${namespace}/${name}: the lab knows only type bridge`);
-    }
-    return bridge;
   }
 
   async #readBindingSidecars(): Promise<Map<string, string>> {
@@ -224,11 +207,7 @@ export class VmiTurn {
       };
     };
     const kind = kindOf("kubevirt.io/v1", "KubeVirt");
-    const kubevirt = await this.#options.cluster.read<Kubevirt>({
-      kind,
-      namespace: kubevirtNamespace,
-      name: "kubevirt",
-    });
+    const [kubevirt] = (await this.#options.cluster.list<Kubevirt>(kind)).items;
     const bindings = Object.entries(kubevirt?.spec?.configuration?.network?.binding ?? {});
     return new Map(
       bindings.flatMap(([name, { sidecarImage }]) => (sidecarImage === undefined ? [] : [[name, sidecarImage]])),
