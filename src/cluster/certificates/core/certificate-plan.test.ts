@@ -29,6 +29,19 @@ describe("an authority", () => {
     { when: "there is none", day: 0, state: { current: undefined }, action: "create" },
     { when: "it is young", day: 1_999, state: {}, action: "none" },
     { when: "two thirds of its life are over", day: 2_000, state: {}, action: "announceNext" },
+    { when: "it was created under a clock that was ahead", day: -365, state: {}, action: "announceNext" },
+    {
+      when: "the next one was created under a clock that was ahead",
+      day: 5,
+      state: { next: life(4_000, 3_000), isNextPublished: true },
+      action: "announceNext",
+    },
+    {
+      when: "the next one was created under a clock that was behind, and has expired",
+      day: 5,
+      state: { next: life(-20_000, 3_000), isNextPublished: true },
+      action: "announceNext",
+    },
     { when: "somebody asks for another one", day: 5, state: { isRotationAsked: true }, action: "announceNext" },
     {
       when: "the next one is announced and not everybody can have heard",

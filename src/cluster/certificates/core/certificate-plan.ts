@@ -36,6 +36,12 @@ export type AuthorityState = {
 
 export type AuthorityAction = "create" | "announceNext" | "promoteNext" | "forgetPrevious" | "none";
 
+/** An authority that was created under a wrong clock is invalid once the clock is right. */
+const isValid = ({ notBeforeMs, notAfterMs }: Life, nowMs: number): boolean =>
+  !isFromFuture(notBeforeMs, nowMs) && nowMs < notAfterMs;
+
+const needsSuccessor = (life: Life, nowMs: number): boolean => !isValid(life, nowMs) || isDue(life, nowMs);
+
 /** Plans one step; the next step is decided when this one is done. */
 export function planAuthority(state: AuthorityState, nowMs: number, timing: AuthorityTiming): AuthorityAction {
   const { current, next } = state;
@@ -43,10 +49,13 @@ export function planAuthority(state: AuthorityState, nowMs: number, timing: Auth
     return "create";
   }
   if (next !== undefined) {
+    if (!isValid(next, nowMs)) {
+      return "announceNext";
+    }
     const isHeardOf = state.isNextPublished && nowMs >= next.notBeforeMs + timing.announceMs;
     return isHeardOf ? "promoteNext" : "none";
   }
-  if (state.isRotationAsked || isDue(current, nowMs)) {
+  if (state.isRotationAsked || needsSuccessor(current, nowMs)) {
     return "announceNext";
   }
   const lastLeafEndsMs = state.signingSinceMs + timing.leafMs + timing.announceMs;

@@ -45,6 +45,7 @@ test("a standby that its primary is in sync with is there, though its node is ta
 test.each([
   { forMs: 2_000, ageMs: 90_000, runs: "node-a" },
   { forMs: 20_000, ageMs: 90_000, runs: undefined },
+  { forMs: -365 * 86_400_000, ageMs: 90_000, runs: undefined },
   { forMs: 40_000, ageMs: 65_000, runs: "node-a" },
 ])(
   "after an outage of the API server, its nodes lost to it for $forMs ms, $ageMs after its report: the guest runs on $runs",

@@ -12,7 +12,7 @@ import { type GuestNotes, parseNotes, readNotedTerm } from "../objects/guest-not
 import { sideMark, readSideMark } from "../../../api/guest-names.ts";
 import { findLackToMove } from "../objects/hand-over-needs.ts";
 import { findMaintenance } from "../objects/maintenance.ts";
-import { LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-fitness.ts";
+import { isNodeReady, LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-fitness.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
 import { type Observed } from "./plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -260,8 +260,9 @@ export const isMaintained = ({ state }: PairSide): boolean => findMaintenance(st
 /** The node or its agent has been away for longer than a restart takes. */
 export const isLost = ({ state }: PairSide, nowMs: number): boolean => isAwayFor(state, nowMs, LOSS_GRACE_MS);
 
-export const isAwayFor = ({ awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
-  awaySinceMs !== undefined && nowMs - awaySinceMs >= ms;
+/** On a Ready node a future time is the end of the agent's termination grace period. Otherwise it comes from a wrong clock. */
+export const isAwayFor = ({ node, awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
+  awaySinceMs !== undefined && (isNodeReady(node) ? nowMs - awaySinceMs : elapsedSince(awaySinceMs, nowMs)) >= ms;
 
 /** What the guest needs before it may be handed over to a standby that is in sync. */
 export const findMoveLack = (view: PairView): string | undefined =>

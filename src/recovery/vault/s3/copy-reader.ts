@@ -20,13 +20,14 @@ import {
   parseManifestKey,
   POINTS_PREFIX,
 } from "./copy-manifest.ts";
+import { sortNewestFirst } from "./copy-order.ts";
 import { type CopiedLayer } from "./copy-plan.ts";
 import { assertPlainLayer, convertLayers } from "./layer-image.ts";
-import { type ObjectStore, type StoredObject } from "./object-store.ts";
+import { type ListedObject, type ObjectStore, type StoredObject } from "./object-store.ts";
 import { runSideBySide } from "./concurrent-map.ts";
 
 /** A point in the store. */
-export type FoundCopy = { readonly chain: string; readonly manifest: CopyManifest };
+export type FoundCopy = { readonly chain: string; readonly manifest: CopyManifest; readonly storedAtMs: number };
 export type GuestCopies = {
   readonly newest: FoundCopy;
   readonly pointsCount: number;
@@ -47,12 +48,12 @@ const READS_AT_A_TIME = 8;
 
 /** Lists the guests that have copies in the store, sorted by site and name. */
 export async function findGuests(objects: ObjectStore): Promise<readonly GuestCopies[]> {
-  const guests = new Map<string, Map<string, StoredObject[]>>();
+  const guests = new Map<string, Map<string, ListedObject[]>>();
   for (const object of await objects.list(POINTS_PREFIX)) {
     const place = parseManifestKey(object.key);
     if (place !== undefined) {
       const key = `${place.site}/${place.uid}`;
-      const chains = guests.get(key) ?? new Map<string, StoredObject[]>();
+      const chains = guests.get(key) ?? new Map<string, ListedObject[]>();
       guests.set(key, chains.set(place.chain, [...(chains.get(place.chain) ?? []), object]));
     }
   }
@@ -101,17 +102,13 @@ export async function restoreDisk(objects: ObjectStore, order: RestoreOrder): Pr
   return image;
 }
 
-async function readManifests(objects: ObjectStore, wanted: readonly StoredObject[]): Promise<readonly FoundCopy[]> {
+async function readManifests(objects: ObjectStore, wanted: readonly ListedObject[]): Promise<readonly FoundCopy[]> {
   const found: FoundCopy[] = [];
   await runSideBySide(wanted, READS_AT_A_TIME, async (object) => {
     const manifest = parseCopyManifest(await readSmall(objects, object), object.key);
-    found.push({ chain: parseManifestKey(object.key)?.chain ?? "", manifest });
+    found.push({ chain: parseManifestKey(object.key)?.chain ?? "", manifest, storedAtMs: object.storedAtMs });
   });
-  // A renewed point has several copies. The latest comes first, because the store may have expired layers of the others.
-  return found.sort(
-    ({ manifest: one }, { manifest: other }) =>
-      Date.parse(other.keptAt) - Date.parse(one.keptAt) || Date.parse(other.copiedAt) - Date.parse(one.copiedAt),
-  );
+  return sortNewestFirst(found);
 }
 
 async function readSmall(objects: ObjectStore, object: StoredObject): Promise<Buffer> {

@@ -18,6 +18,7 @@ import { CopyFailure, explainStoreError, hasCopyCode } from "./copy-failure.ts";
 import { runSideBySide } from "./concurrent-map.ts";
 
 export type StoredObject = { readonly key: string; readonly versionId: string };
+export type ListedObject = StoredObject & { readonly storedAtMs: number };
 
 export type Upload = {
   readonly key: string;
@@ -197,7 +198,7 @@ export class ObjectStore {
   }
 
   /** Lists the first version of each object, so that later overwrites and deletions do not count. */
-  async list(prefix: string): Promise<readonly StoredObject[]> {
+  async list(prefix: string): Promise<readonly ListedObject[]> {
     const { ListObjectVersionsCommand: List } = this.#library;
     const pages = await this.#readPages(
       "list the versions of objects",
@@ -429,7 +430,7 @@ function useMd5(request: XmlRequest): void {
   request.headers = { ...Object.fromEntries(others), "content-md5": digest(Buffer.from(request.body)).md5 };
 }
 
-function listFirstVersions(versions: readonly Library.ObjectVersion[]): readonly StoredObject[] {
+function listFirstVersions(versions: readonly Library.ObjectVersion[]): readonly ListedObject[] {
   const first = new Map<string, { readonly versionId: string; readonly atMs: number }>();
   for (const { Key: key = "", VersionId: versionId = "", LastModified } of versions) {
     const atMs = LastModified?.getTime() ?? 0;
@@ -438,7 +439,7 @@ function listFirstVersions(versions: readonly Library.ObjectVersion[]): readonly
       first.set(key, { versionId, atMs });
     }
   }
-  return [...first].map(([key, { versionId }]) => ({ key, versionId }));
+  return [...first].map(([key, { versionId, atMs }]) => ({ key, versionId, storedAtMs: atMs }));
 }
 
 function ignore(): void {
