@@ -75,23 +75,31 @@ const onCluster = (name: string, files: string[], setup: string[] = [], ignores 
   steps: [{ name: "cluster", files: files.map((file) => `test/e2e/${file}`), workers: 1 }],
 });
 
+/** `.ci/run` runs this one in the CPU time that the others leave idle. */
+const model: Shard = {
+  name: "model",
+  setup: ["modules"],
+  ignores: notOnHosts,
+  isPure: true,
+  steps: [
+    { name: "simulation", script: ["test/sim/main.ts", "--seeds", "10000"] },
+    { name: "model", script: ["test/model/main.ts"] },
+  ],
+};
+
 /** What `.ci/run` runs after `make lint` and `make test`. All of it together has 50 minutes. */
 const inCi: readonly Shard[] = [
   {
     name: "system",
     setup: ["for-system", "for-s3", "for-prometheus"],
     ignores: [...kvmMachine, ...clusterTests],
-    steps: [
-      { name: "simulation", script: ["test/sim/main.ts", "--seeds", "10000"], inBackground: true },
-      { name: "units with programs", files: systemFiles, except: essentialFiles },
-    ],
+    steps: [{ name: "units with programs", files: systemFiles, except: essentialFiles, workers: 3 }],
   },
   {
     name: "hosts",
     setup: ["for-contract", "for-system"],
     ignores: notOnHosts,
     steps: [
-      { name: "model", script: ["test/model/main.ts"], inBackground: true },
       { name: "VMs", files: ["test/{contract,integration,lab,lab/clients}/*"], except: essentialFiles },
       // A fixed seed, so that a result belongs to its inputs. `make soak` draws new ones.
       { name: "soak", script: ["test/soak/main.ts", "--kills", "20", "--seed", "279590", "--directory", "build/soak"] },
@@ -209,7 +217,7 @@ const kvm: readonly Shard[] = [
   onKvm("kvm-live", { name: "live protection", files: ["test/kvm/live-protection"] }),
 ];
 
-export const shards: readonly Shard[] = [essential, ...inCi, ...long, ...kvm];
+export const shards: readonly Shard[] = [essential, model, ...inCi, ...long, ...kvm];
 
 export const shardGroups: ReadonlyMap<string, readonly Shard[]> = new Map([
   ["ci", inCi],

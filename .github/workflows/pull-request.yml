@@ -18,3 +18,6 @@ jobs:
   shards:
     uses: ./.github/workflows/make.yml
     with: { target: shard, shard: ci }
+  model:
+    uses: ./.github/workflows/make.yml
+    with: { target: shard, shard: model }

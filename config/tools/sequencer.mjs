@@ -1,13 +1,18 @@
 /**
- * Without times of an earlier run, Jest starts small files last. The scenarios are a small file that takes a fifth of `make unit`,
- * and would then run while the other workers are idle.
+ * Starts the slowest files first, by the times in test/results. In a fresh clone Jest goes by size, so a small, slow file would run
+ * last, while the other workers are idle.
  */
 import sequencer from "@jest/test-sequencer";
+import { globSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
 
-const isSlow = ({ path }) => path.endsWith("/scenarios.test.ts");
+const root = join(import.meta.dirname, "../..");
+const records = globSync("test/results/*.json", { cwd: root }).map((path) => JSON.parse(readFileSync(join(root, path), "utf8")));
+const seconds = Object.assign({}, ...records.map(({ slow }) => slow));
+const secondsOf = ({ path }) => seconds[relative(root, path)] ?? 0;
 
 export default class SlowFirst extends (sequencer.default ?? sequencer) {
   sort(tests) {
-    return super.sort(tests).sort((a, b) => isSlow(b) - isSlow(a));
+    return super.sort(tests).sort((a, b) => secondsOf(b) - secondsOf(a));
   }
 }

@@ -9,7 +9,7 @@
  * A world is written as a string in which each of these takes one character beyond the letters, the class in the upper four
  * bits; parts that are shared between worlds are written once. The string is renamed and hashed to 64 bits in one go.
  */
-import { type QuorumRecord, type QuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
 import { type Side } from "../../src/replication/core/side-state.ts";
 import { type Call, type Engine, type Host, type Item, type Link, type World } from "./world.ts";
 
@@ -36,20 +36,34 @@ function nameNumber(name: string): number {
   return number;
 }
 
-const nonceMark = (nonce: string): string => `${nonce.charAt(0)}${mark(NONCE, nameNumber(nonce))}`;
-const lifeMarks = (past: string): string =>
-  Array.from(past, (life) => (life === "!" ? life : mark(LIFE, life.charCodeAt(0)))).join("");
+/** The same few names recur in millions of worlds. */
+function memoize(encode: (name: string) => string): (name: string) => string {
+  const known = new Map<string, string>();
+  return (name) => {
+    let marks = known.get(name);
+    if (marks === undefined) {
+      marks = encode(name);
+      known.set(name, marks);
+    }
+    return marks;
+  };
+}
 
-function sessionMarks(session: string): string {
+const nonceMark = memoize((nonce) => `${nonce.charAt(0)}${mark(NONCE, nameNumber(nonce))}`);
+const lifeMarks = memoize((past) =>
+  Array.from(past, (life) => (life === "!" ? life : mark(LIFE, life.charCodeAt(0)))).join(""),
+);
+
+const sessionMarks = memoize((session) => {
   const term = Number.parseInt(session, 10);
   const name = session.slice(session.indexOf(".") + 1);
   return `${mark(TERM, term)}${mark(SESSION, nameNumber(name))}`;
-}
+});
 
-function requestMarks({ requestId }: Pick<QuorumRequest, "requestId">): string {
+const requestMarks = memoize((requestId) => {
   const [nonce = "", version = "", change = ""] = requestId.split(":");
   return `${nonceMark(nonce)}${mark(VERSION, Number(version))}${change}`;
-}
+});
 
 /** Any value, its fields in the order of their names; what the field is called tells the class of its value. */
 function write(value: unknown): string {
@@ -98,7 +112,7 @@ function writeRecord(record: QuorumRecord | null): string {
 function writeSide(side: Side): string {
   const { record, ask, links, timers, shape, epoch, state, nonce, isImpaired, mode } = side;
   const flags = `${ask?.underWay === true ? "u" : ""}${ask?.mayBeDelivered === true ? "m" : ""}`;
-  const asked = ask === null ? "-" : `${requestMarks(ask.request)}${flags}`;
+  const asked = ask === null ? "-" : `${requestMarks(ask.request.requestId)}${flags}`;
   const head = `${nonceMark(nonce)}${isImpaired ? "!" : ""}${writeRecord(record)}|${asked}|${links.join("")}|${timers.join(",")}`;
   return `${head}|${mode.charAt(0)}${shape === null ? "" : "s"}${mark(EPOCH, epoch)}|${write(state)}`;
 }
@@ -151,15 +165,15 @@ function writeCall(call: Call): string {
     case "ask": {
       const { decision } = call;
       const answer = decision === null ? "?" : `${decision.tag}${writeRecord(decision.record ?? null)}`;
-      return `A${call.host}${requestMarks(call.request)}${answer}`;
+      return `A${call.host}${requestMarks(call.request.requestId)}${answer}`;
     }
     case "stray":
-      return `S${requestMarks(call.request)}`;
+      return `S${requestMarks(call.request.requestId)}`;
   }
 }
 
 function writeWorld({ mode, record, hosts, links, calls, released, livesCount, budget }: World): string {
-  const last = record === null ? "" : requestMarks({ requestId: record.lastRequestId });
+  const last = record === null ? "" : requestMarks(record.lastRequestId);
   const head = `${writeRecord(record)}${last}#${writeHost(hosts[0])}#${writeHost(hosts[1])}`;
   const asked = calls.map((call) => writeCall(call));
   const net = `${links.map(writeLink).join("#")}#${(asked.length > 1 ? asked.sort() : asked).join("#")}`;

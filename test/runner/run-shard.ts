@@ -15,7 +15,7 @@ import { runScript, runTestFiles } from "./steps.ts";
 const runId = randomUUID();
 let codeCache: Promise<NodeJS.ProcessEnv> | undefined;
 
-export async function runShard({ name, setup, steps }: Shard): Promise<ShardResult> {
+export async function runShard({ name, setup, steps, isPure }: Shard): Promise<ShardResult> {
   const { status } = await runCommand(["make", "--no-print-directory", ...setup]);
   if (status !== 0) {
     return { name, seconds: 0, files: [resultOfCheck("set-up", 0, `make ${setup.join(" ")} failed`)] };
@@ -25,14 +25,12 @@ export async function runShard({ name, setup, steps }: Shard): Promise<ShardResu
   const shared = { ...(await (codeCache ??= createCodeCache())), [runMarker]: runId };
   const run: RunCommand = (command, options) =>
     runCommand(command, { ...options, env: { ...shared, ...options?.env } });
-  const background = steps.filter((step) => "inBackground" in step).map((step) => runStep(name, step, run));
   const files: FileResult[] = [];
   // A failed step does not stop the shard, so that one run shows everything that is wrong.
-  for (const step of steps.filter((each) => !("inBackground" in each))) {
+  for (const step of steps) {
     files.push(...(await runStep(name, step, run)));
   }
-  files.push(...(await Promise.all(background)).flat());
-  const left = await listLeftovers(runId, leftBefore);
+  const left = isPure ? [] : await listLeftovers(runId, leftBefore);
   files.push(resultOfCheck("leftovers", 0, left.length === 0 ? undefined : left.join("\n")));
   if (left.length > 0) {
     cleanUp();

@@ -22,8 +22,6 @@ export type ScriptStep = {
   readonly name: string;
   /** The arguments of Node. */
   readonly script: readonly string[];
-  /** Starts with the shard's first step, at low priority. */
-  readonly inBackground?: true;
 };
 
 export type Step = JestStep | ScriptStep;
@@ -34,6 +32,8 @@ export type Shard = {
   readonly setup: readonly string[];
   /** Prefixes of the paths that cannot change its result. Every other file is an input, so a new folder selects all shards. */
   readonly ignores: readonly string[];
+  /** Only computes, so it may run beside another shard, whose leftovers it must not report. */
+  readonly isPure?: true;
   readonly steps: readonly Step[];
 };
 

@@ -12,10 +12,8 @@ const jest = [
 ];
 
 /** A script is not run again: a violation that the soak or the simulation found once is a bug. */
-export async function runScript({ name, script, inBackground }: ScriptStep, run: RunCommand): Promise<FileResult> {
-  const capture = inBackground === true;
-  const exit = await run([...(capture ? ["nice"] : []), process.execPath, ...script], { capture });
-  process.stdout.write(exit.output);
+export async function runScript({ name, script }: ScriptStep, run: RunCommand): Promise<FileResult> {
+  const exit = await run([process.execPath, ...script]);
   const error = `node ${script.join(" ")} exited with status ${exit.status}`;
   return resultOfCheck(name, exit.seconds, exit.status === 0 ? undefined : error);
 }
