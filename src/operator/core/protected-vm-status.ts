@@ -296,8 +296,10 @@ function decideAlone(primary: PairSide, findings: Findings, found: string | unde
       message: `the guest is on its way from ${node} to its other side`,
     };
   }
-  const why = findings.stalled?.message ?? sayWaiting(findings) ?? found;
-  const message = `${sayWhere(primary)} alone${why === undefined ? "" : `: ${why}`}`;
+  // The engine's message begins with its state, which this message already names.
+  const why =
+    findings.stalled?.message ?? sayWaiting(findings) ?? found?.replace(/^this side is alone(: |$)/, "") ?? "";
+  const message = `${sayWhere(primary)} alone${why === "" ? "" : `: ${why}`}`;
   return { status: "False", reason: "Unprotected", message };
 }
 

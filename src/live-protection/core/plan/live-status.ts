@@ -88,7 +88,7 @@ export function listLiveEvents(
 function sayMigration({ phase, sourceNode, targetNode, attempt = 1, pauseMs }: LiveProtectionStatus): PlannedEvent {
   const way = `from ${sourceNode ?? ""} to ${targetNode ?? ""}`;
   if (phase === "Moved") {
-    const stood = pauseMs === undefined ? "" : `, and stood still for ${pauseMs} ms`;
+    const stood = pauseMs === undefined ? "" : `, and QEMU paused it for ${pauseMs} ms`;
     return { type: "Normal", reason: "Migrated", message: `the guest has moved ${way} without a restart${stood}` };
   }
   const again = attempt > 1 ? ` (attempt ${attempt})` : "";

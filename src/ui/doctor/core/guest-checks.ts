@@ -24,7 +24,7 @@ import { checkLaterDrain } from "./drain-checks.ts";
 import { checkEmulation } from "./emulation-checks.ts";
 import { checkLiveProtection } from "./live-checks.ts";
 import { checkMonitoring } from "./monitoring-checks.ts";
-import { findGitTool } from "./owners.ts";
+import { findGitTool } from "../../../cluster/core/objects/owners.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
 import { judgeReadOnlyDisks } from "./read-only-disks.ts";
 import { findVmCondition, isAdopted, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";

@@ -4,7 +4,7 @@ import { buildClusterFacts, calmKubeVirt } from "../../../../test/fixtures/ui/do
 import { known } from "../../../lib/known.ts";
 import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
 import { checkCluster } from "./cluster-checks.ts";
-import { adviseChange, type KubeVirtChange } from "./kubevirt-change.ts";
+import { adviseChange, type KubeVirtChange } from "../../../cluster/core/objects/kubevirt-change.ts";
 
 const gate: KubeVirtChange = { at: ["developerConfiguration", "featureGates"], member: "Sidecar" };
 const configuration = { developerConfiguration: { featureGates: ["HotplugVolumes"] }, network: {} };

@@ -5,7 +5,7 @@ import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { type ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { cannotTell, failure, type Finding, ok, warning } from "./findings.ts";
-import { adviseChange } from "./kubevirt-change.ts";
+import { adviseChange } from "../../../cluster/core/objects/kubevirt-change.ts";
 import { isOlder } from "./versions.ts";
 
 export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: ClusterFacts): readonly Finding[] {

@@ -2,7 +2,7 @@
 import { type ReactNode } from "react";
 import { type ChangeTask } from "../../api/change-task.ts";
 import { GROUP } from "../../../api/custom-resource.ts";
-import { findGitTool } from "../../doctor/core/owners.ts";
+import { findGitTool } from "../../../cluster/core/objects/owners.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
 import {

@@ -4,7 +4,7 @@
  * object says, as a JSON patch. Tools that go by Git take changes back, too.
  */
 import { isJson, type Json, readPath } from "../../../lib/json-merge.ts";
-import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import { type KubeVirt } from "./object-views.ts";
 import { findGitTool } from "./owners.ts";
 
 /** `at` is below spec.configuration. */
