@@ -395,6 +395,27 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       await expectAllConnect();
     });
 
+    test("is restored from its Secret alone, and nodes from before the loss accept new ones", async () => {
+      const started = startOperator();
+      const before = await startAgent("node-1");
+      await started.stop();
+      const { metadata, ...backup } = present(await readSecret("twinrun-ca"), "secret");
+      const path = `/api/v1/namespaces/${namespace}`;
+      await plane.admin.send("DELETE", `${path}/secrets`);
+      await plane.admin.send("DELETE", `${path}/configmaps`);
+      expect(await readBundle()).toBe("");
+
+      await create(plane, `${path}/secrets`, {
+        ...backup,
+        metadata: { ...metadata, uid: null, resourceVersion: null },
+      });
+      await startOperator().keep();
+      const after = await startAgent("node-2");
+      expect([await connect(before, after), await connect(after, before)]).toEqual([true, true]);
+      const quorumPem = textOf(await readSecret("twinrun-quorum-tls"), "tls.crt");
+      expect(isIssuedBy(quorumPem, textOf({ ...backup, metadata }, "tls.crt"))).toBe(true);
+    });
+
     test("a person may ask for another one", async () => {
       const started = startOperator();
       await started.keep();

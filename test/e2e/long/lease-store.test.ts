@@ -2,10 +2,11 @@
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { present } from "../../../src/lib/assert.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
-import { kubectl } from "../kubectl.ts";
-import { type Platform, sharePlatform, systemNamespace } from "../platform.ts";
+import { kubectl, twinrun } from "../kubectl.ts";
+import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { coreFaults } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
@@ -68,6 +69,24 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
     const said = await kubectl(platform, "--namespace", systemNamespace, "delete", "lease", name).catch(String);
     expect(said).toContain("twinrun-guest-records");
   });
+
+  test(
+    "the steps of docs/backup-restore.md replace the records under a running VM, which fails over again afterwards",
+    async () => {
+      const { primary } = await witness.readScene();
+      const operator = `system:serviceaccount:${systemNamespace}:twinrun-operator`;
+      await kubectl(platform, "-n", systemNamespace, "delete", "leases", "-l", "twinrun.dev/guest", "--as", operator);
+      await platform.waitForProtectedVm(
+        "leased",
+        ({ status }) => status?.conditions?.some(({ reason }) => reason === "GenerationConflict") === true,
+      );
+      await witness.hear();
+      const flags = ["--force-owner", primary, "--reason", "quorum lost", "--i-know-the-other-side-is-down", "--yes"];
+      await twinrun(platform, "failover", "leased", "-n", tenantNamespace, ...flags);
+      await witness.endure(present(coreFaults[0], "a fault"));
+    },
+    faultMsMax,
+  );
 
   testNothingLost(() => witness);
 });
