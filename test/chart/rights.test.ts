@@ -1059,7 +1059,10 @@ async function waitForPolicies(): Promise<void> {
         spec: { vmiName: "other" },
       };
       expectDone(await send(administrator, "POST", `${migrations}?dryRun=All`, { body }));
-      await ask("DELETE", pairs);
+      // In pages, because the API server limits the duration of a request.
+      for (let left = count; left >= 0; left -= 200) {
+        await ask("DELETE", `${pairs}?limit=200`);
+      }
     },
     startMsMax,
   );

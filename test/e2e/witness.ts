@@ -74,7 +74,7 @@ export class ClusterWitness {
   static async watch(
     platform: Platform,
     wish: Pick<ManifestWish, "name" | "address" | "disks">,
-    options: Pick<CountedOptions, "disksCount" | "firstConnection" | "stallMs"> = {},
+    options: Pick<CountedOptions, "disksCount" | "firstConnection" | "stallMs" | "thinkMs"> = {},
   ): Promise<ClusterWitness> {
     const client = startClient(platform.lab, "counted", {
       host: wish.address,

@@ -21,7 +21,7 @@ import { LoopbackRegistry } from "../../release/loopback-registry.ts";
 import { commitAll } from "../../release/scratch-repository.ts";
 import { paths, read, root } from "../../repository.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
-import { OrdinaryMachine } from "../ordinary-machine.ts";
+import { OrdinaryMachine, PATIENT_DETECTION_MS } from "../ordinary-machine.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { coreFaults } from "../strikes.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
@@ -179,6 +179,9 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
         );
         expect(await type(`kubectl twinrun describe web --namespace ${tenantNamespace}`)).toContain(machine.target);
         await expectPulled("twinrun-hook");
+        // A node that boots takes the CPUs of the lab's other nodes for longer than the default timeout.
+        const patch = JSON.stringify({ spec: { failover: { detectionTimeoutMs: PATIENT_DETECTION_MS } } });
+        await type(`kubectl patch protectedvm web --namespace ${tenantNamespace} --type merge --patch '${patch}'`);
         await witness.endure(present(coreFaults[0], "a fault"));
       },
       2 * faultMsMax,

@@ -32,6 +32,8 @@ type ClientWish = Parameters<typeof ClusterWitness.watch>[2];
 const quorumReplicasCount = 2;
 /** QEMU goes on copying while the migrator stands, and must not be through with the memory before the fault strikes. */
 const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
+/** The usual client dirties the disks faster than that link copies them. */
+const slowClient = { thinkMs: 400 };
 /** These connections write to sectors that no earlier test has filled with the same numbers. */
 const freshSectors = { firstConnection: 4 };
 
@@ -147,7 +149,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   test.each(faultsThatKeep.map((fault) => [fault.what, fault] as const))(
     "%s: the guest goes on where it was",
     async (_, { at, strike, reason }) => {
-      const scene = await prepare();
+      const scene = await prepare(at === "memory" ? slowClient : {});
       await protectUpTo(scene, at);
       const released = Promise.withResolvers<undefined>();
       const release = (): void => {
