@@ -356,6 +356,7 @@ async function waitForPolicies(): Promise<void> {
 
     test("keeps records in Leases of its namespace", async () => {
       expectDone(await send(quorum, "POST", leases(systemNamespace), { body: lease("guest") }));
+      expectDone(await send(quorum, "GET", `${leases(systemNamespace)}?limit=1`));
       const read = await send(quorum, "GET", `${leases(systemNamespace)}/guest`);
       expectDone(read);
       const { metadata } = read.body as { metadata: { resourceVersion: string } };
@@ -365,7 +366,7 @@ async function waitForPolicies(): Promise<void> {
     });
 
     test.each([
-      ["list Leases", "GET", leases(systemNamespace)],
+      ["list Leases elsewhere", "GET", leases("default")],
       ["delete a record", "DELETE", `${leases(systemNamespace)}/guest`],
       ["read Leases elsewhere", "GET", `${leases("default")}/guest`],
       ["read GuestPairs", "GET", pairs],

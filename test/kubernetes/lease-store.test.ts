@@ -49,7 +49,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
     directory = mkdtempSync(join(tmpdir(), "lease-store-"));
     plane = await startControlPlane();
     await create(plane, "/api/v1/namespaces", { metadata: { name: namespace } });
-    const rules = [{ apiGroups: ["coordination.k8s.io"], resources: ["leases"], verbs: ["get", "create", "patch"] }];
+    const rules = [
+      { apiGroups: ["coordination.k8s.io"], resources: ["leases"], verbs: ["get", "list", "create", "patch"] },
+    ];
     await createAccount(plane, { namespace, name: "twinrun-quorum", rules });
     await createAccount(plane, { namespace, name: "nobody", rules: [] });
     account = await mountToken(plane, { namespace, account: "twinrun-quorum" }, join(directory, "quorum"));

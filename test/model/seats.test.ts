@@ -22,9 +22,19 @@ type Broken = {
 };
 
 const withoutMove = (record: QuorumRecord | undefined): QuorumRecord | undefined =>
-  record === undefined ? undefined : { ...record, movedTo: undefined };
+  record === undefined || record.version === 0 ? record : { ...record, movedTo: undefined };
 
 const broken: readonly Broken[] = [
+  ...(["settle", "force", "moveAway"] as const).map((tag): Broken => ({
+    rule: `any node may send ${tag} for a frozen record`,
+    rules: {
+      decide: (record, request) =>
+        request.change.tag === tag && request.by === "c" && record?.movedTo !== undefined
+          ? decideQuorumRequest({ ...record, reservedFor: ["a", "c"] }, request)
+          : decideQuorumRequest(record, request),
+    },
+    finds: /a third node/,
+  })),
   {
     rule: "what is frozen can still be changed",
     rules: {
@@ -37,7 +47,7 @@ const broken: readonly Broken[] = [
     rule: "what is settled may be older than what was there",
     rules: {
       decide: (record, request) =>
-        request.change.tag === "settle" && record?.movedTo !== undefined
+        request.change.tag === "settle" && request.by !== "c" && record?.movedTo !== undefined
           ? decideQuorumRequest(undefined, request)
           : decideQuorumRequest(record, request),
     },
@@ -46,7 +56,8 @@ const broken: readonly Broken[] = [
   {
     rule: "a live record is overwritten by what is settled",
     rules: {
-      decide: (record, request) => decideQuorumRequest(request.change.tag === "settle" ? undefined : record, request),
+      decide: (record, request) =>
+        decideQuorumRequest(request.change.tag === "settle" && request.by !== "c" ? undefined : record, request),
     },
     finds: /both quorums decide|comes after/,
   },

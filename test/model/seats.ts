@@ -9,6 +9,9 @@
  * A person may force an owner at either quorum, at any moment, knowing the latest term. Whatever is older than that does not count
  * any more, wherever it is and whatever becomes of it: the other quorum may come back with a record that looks live, and go on
  * changing it. Who reads that one alone is misled, which is what the person has answered for; who reads both never is.
+ *
+ * In every world a third node tries every change at each quorum that has a record or a reservation. It keeps no promise, and also
+ * settles records that it has made up. All of that has to be refused, so it adds no worlds.
  */
 import {
   decideQuorumRequest,
@@ -19,6 +22,7 @@ import {
   type QuorumSeat,
 } from "../../src/replication/core/quorum-record.ts";
 import { findSeat, isLive, otherSeat, type SeatFinding } from "../../src/replication/core/quorum-seat.ts";
+import { listChangesBy } from "../fixtures/quorum/records.ts";
 
 export type SeatRules = {
   readonly decide: (record: QuorumRecord | undefined, request: QuorumRequest) => QuorumDecision;
@@ -71,14 +75,21 @@ export function exploreSeats(limits: SeatLimits, rules: SeatRules = productionSe
   for (let changesCount = 0; changesCount <= limits.changesMax; changesCount += 1) {
     const next: SeatWorld[] = [];
     for (const world of level) {
+      const intrusion = findIntrusion(world, rules);
+      if (intrusion !== undefined) {
+        return { worldsCount: seen.size, movesCount, problem: intrusion };
+      }
       for (const [seat, request] of listRequests(world, limits)) {
         movesCount += 1;
         const found = arrive(world, { seat, request, rules });
         if (typeof found === "string") {
           return { worldsCount: seen.size, movesCount, problem: `${found}; ${tell(world, seat, request)}` };
         }
+        if (found === world || changesCount === limits.changesMax) {
+          continue;
+        }
         const key = JSON.stringify(found);
-        if (changesCount < limits.changesMax && !seen.has(key)) {
+        if (!seen.has(key)) {
           seen.add(key);
           next.push(found);
         }
@@ -87,6 +98,22 @@ export function exploreSeats(limits: SeatLimits, rules: SeatRules = productionSe
     level = next;
   }
   return { worldsCount: seen.size, movesCount, problem: undefined };
+}
+
+function findIntrusion(world: SeatWorld, { decide }: SeatRules): string | undefined {
+  for (const seat of SEATS) {
+    const stored = world.stores[seat];
+    if (stored === undefined) {
+      continue;
+    }
+    for (const change of listChangesBy("c", stored)) {
+      const request = { guest: "g", by: "c", requestId: stored.lastRequestId, expectedVersion: stored.version, change };
+      if (decide(stored, request).tag === "granted") {
+        return `a third node changes the record; ${tell(world, seat, request)}`;
+      }
+    }
+  }
+  return undefined;
 }
 
 const tell = ({ stores }: SeatWorld, seat: QuorumSeat, request: QuorumRequest): string =>
@@ -110,6 +137,7 @@ function* listRequests(
           { tag: "handOver", epoch: 1 },
           { tag: "moveAway", to: otherSeat(seat) },
         ] as const),
+        ...(whole === undefined ? [] : [{ tag: "moveAway", to: otherSeat(seat), reserveWith: peer } as const]),
         ...world.frozen[otherSeat(seat)].map((record) => ({ tag: "settle", record }) as const),
         ...(term === undefined ? [] : [{ tag: "force", peer, term, override: OVERRIDE } as const]),
       ];
@@ -133,6 +161,10 @@ function arrive(world: SeatWorld, { seat, request, rules }: Arrival): SeatWorld 
     return world;
   }
   const { record } = decision;
+  if (record.reservedFor !== undefined) {
+    const reserved = { ...world, stores: { ...stores, [seat]: record } };
+    return findMisread(reserved, rules) ?? reserved;
+  }
   const forcedVersion = request.change.tag === "force" ? record.version : world.forcedVersion;
   const counts = record.version >= forcedVersion;
   const after: SeatWorld = {

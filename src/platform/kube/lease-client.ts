@@ -14,6 +14,8 @@ import { resolvePath } from "./server-access.ts";
 /** The quorum declares the same two types (replication/quorum/lease-store.ts), because neither folder may import the other. */
 type LeaseRequest =
   | { readonly tag: "read"; readonly name: string }
+  /** Lists one Lease; the reply has the number of the others. */
+  | { readonly tag: "count" }
   | { readonly tag: "create"; readonly lease: object }
   | { readonly tag: "patch"; readonly name: string; readonly patch: object };
 
@@ -104,9 +106,11 @@ export class LeaseClient {
   }
 
   #urlOf(request: LeaseRequest, server: URL): URL {
-    const name = request.tag === "create" ? "" : `/${encodeURIComponent(request.name)}`;
+    const name = "name" in request ? `/${encodeURIComponent(request.name)}` : "";
     const url = resolvePath(server, this.#path + name);
-    if (request.tag !== "read") {
+    if (request.tag === "count") {
+      url.searchParams.set("limit", "1");
+    } else if (request.tag !== "read") {
       url.searchParams.set("fieldManager", fieldManager);
     }
     return url;
@@ -130,7 +134,7 @@ function optionsOf(request: LeaseRequest, { tls, headers }: Access, text: string
   const type = request.tag === "patch" ? "application/merge-patch+json" : "application/json";
   return {
     ...tls,
-    method: { read: "GET", create: "POST", patch: "PATCH" }[request.tag],
+    method: { read: "GET", count: "GET", create: "POST", patch: "PATCH" }[request.tag],
     headers: {
       accept: "application/json",
       "user-agent": fieldManager,
@@ -143,6 +147,7 @@ function optionsOf(request: LeaseRequest, { tls, headers }: Access, text: string
 function encodeBody(request: LeaseRequest): string | undefined {
   switch (request.tag) {
     case "read":
+    case "count":
       return undefined;
     case "create":
       return JSON.stringify(request.lease);

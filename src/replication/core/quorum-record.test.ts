@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { aRequest, listChangesBy } from "../../../test/fixtures/quorum/records.ts";
 import { decideQuorumRequest, type QuorumRecord } from "./quorum-record.ts";
 
 const record: QuorumRecord = {
@@ -12,13 +13,39 @@ const record: QuorumRecord = {
   lastRequestId: "a:3",
 };
 
-test.each([
-  { who: "a side of the guest", by: "b", movedTo: undefined, tag: "granted" },
-  { who: "a node that has nothing to do with it", by: "c", movedTo: undefined, tag: "refused" },
-  { who: "a node that came to the pair after this record was frozen", by: "c", movedTo: "alternate", tag: "granted" },
-] as const)("a person may make the owner: $who: $tag", ({ by, movedTo, tag }) => {
-  const override = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z" };
+const override = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z" };
+const frozen = { ...record, movedTo: "alternate" } as const;
+const reserve = aRequest({ guest: "web", change: { tag: "moveAway", to: "preferred", reserveWith: "b" } });
+
+const states: [string, QuorumRecord | undefined][] = [
+  ["in sync", record],
+  ["stale", { ...record, peerState: "Stale" }],
+  ["overridden", { ...record, override: { ...override, term: 3 } }],
+  ["moved", frozen],
+  ["moved before the third node was replaced", { ...frozen, peer: "c", reservedFor: ["a", "b"] }],
+  ["only reserved", decideQuorumRequest(undefined, reserve).record],
+];
+
+test.each(states)("a third node cannot change a record that is %s", (_state, stored) => {
+  const granted = listChangesBy("c", stored ?? record).filter((change) =>
+    [0, 3, 4, 5].some((expectedVersion) =>
+      ["c:1", stored?.lastRequestId ?? ""].some((requestId) => {
+        const decision = decideQuorumRequest(stored, { guest: "web", by: "c", requestId, expectedVersion, change });
+        return decision.tag === "granted";
+      }),
+    ),
+  );
+  expect(granted).toEqual([]);
+});
+
+test.each(states)("a replica's node can override a record that is %s", (_state, stored) => {
   const change = { tag: "force", peer: "a", term: 3, override } as const;
-  const request = { guest: "web", by, requestId: "x:4:force", expectedVersion: 4, change };
-  expect(decideQuorumRequest({ ...record, movedTo }, request)).toMatchObject({ tag });
+  const request = aRequest({ guest: "web", by: "b", expectedVersion: stored?.version ?? 0, change });
+  const forced = decideQuorumRequest(stored, request).record;
+  expect(forced).toMatchObject({ owner: "b", peer: "a", term: 4 });
+  expect([forced?.movedTo, forced?.reservedFor]).toEqual([undefined, undefined]);
+});
+
+test("a reservation never freezes a live record", () => {
+  expect(decideQuorumRequest(record, { ...reserve, expectedVersion: 4 })).toMatchObject({ tag: "refused" });
 });

@@ -10,7 +10,10 @@
  *   replacePeer     by the owner                 another peer, Stale
  *   moveAway        by the owner or the peer     frozen here for good; goes on at the other quorum (quorum-seat.ts)
  *   settle          by the owner or the peer     the other quorum takes up what was frozen there
- *   force           by a node, for a person      owner = by, term + 1, Stale, whoever owned it (see Override)
+ *   force           by either, for a person      owner = by, term + 1, Stale, whoever owned it (see Override)
+ *
+ * Only the two nodes that the stored record names can change it. The quorum that is not in force has no record or an outdated one,
+ * so the nodes reserve the VM's name there, and renew that when one of them is replaced (`reserveWith`).
  *
  * Every change names the version it was decided on and is refused when the record has moved on. That is what makes a
  * request harmless that was delayed, sent twice or overtaken: of all requests made on one version exactly one is
@@ -35,6 +38,8 @@ export type QuorumRecord = {
   readonly lastRequestId: string;
   /** Set where the record is not in force any more: it went on at the other quorum. */
   readonly movedTo?: QuorumSeat | undefined;
+  /** Of a frozen record: the nodes that the VM has now. They count instead of `owner` and `peer`. */
+  readonly reservedFor?: readonly [string, string] | undefined;
   /** The last time that a person decided instead of the rules; stays for whoever asks what happened. */
   readonly override?: Override | undefined;
 };
@@ -56,7 +61,11 @@ export type QuorumChange =
   | { readonly tag: "declareInSync"; readonly epoch: number }
   | { readonly tag: "handOver"; readonly epoch: number }
   | { readonly tag: "replacePeer"; readonly peer: string }
-  | { readonly tag: "moveAway"; readonly to: QuorumSeat }
+  /**
+   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. This is no tag of its own because
+   * an older quorum closes the connection on an unknown tag, but only refuses this.
+   */
+  | { readonly tag: "moveAway"; readonly to: QuorumSeat; readonly reserveWith?: string | undefined }
   /** `record` as it was frozen at the other quorum. */
   | { readonly tag: "settle"; readonly record: QuorumRecord }
   /** `term` is the latest that anybody knows of. */
@@ -98,6 +107,67 @@ export type QuorumOutcome =
 
 /** What becomes of `request` on the present record. */
 export function decideQuorumRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
+  const { change, by } = request;
+  if (!mayChangeRecord(record, by)) {
+    return { tag: "refused", reason: explainToThirdNode(record, request), record };
+  }
+  return change.tag === "moveAway" && change.reserveWith !== undefined
+    ? decideReservation(record, request, change.to, change.reserveWith)
+    : decideMembersRequest(unlessPlaceholder(record), request);
+}
+
+/** A name without a record goes to the first node that uses it: the quorum has no list of VMs. */
+export const mayChangeRecord = (record: QuorumRecord | undefined, node: string): boolean =>
+  record === undefined || (record.reservedFor?.includes(node) ?? isSide(record, node));
+
+/** A placeholder only carries a reservation. */
+export const unlessPlaceholder = (record: QuorumRecord | undefined): QuorumRecord | undefined =>
+  record?.version === 0 ? undefined : record;
+
+/** Not a valid node name, so that an older engine cannot settle a placeholder. */
+const NOBODY = "-";
+
+/** A replaced node is a third node too, and learns from the reason that it has to look at the record again. */
+function explainToThirdNode(
+  record: QuorumRecord | undefined,
+  { change, expectedVersion }: QuorumRequest,
+): QuorumRefusal {
+  if (change.tag === "create") {
+    return "RecordExists";
+  }
+  if (record?.version !== expectedVersion) {
+    return "VersionMismatch";
+  }
+  return change.tag === "takeOver" ? "NotPeer" : "NotOwner";
+}
+
+/** The version stays, because readers compare it with the other quorum's. */
+function decideReservation(
+  record: QuorumRecord | undefined,
+  { guest, by, expectedVersion }: QuorumRequest,
+  movedTo: QuorumSeat,
+  peer: string,
+): QuorumDecision {
+  const stored: QuorumRecord = record ?? {
+    guest,
+    version: 0,
+    term: 0,
+    owner: NOBODY,
+    peer: NOBODY,
+    peerState: "Stale",
+    epoch: 0,
+    lastRequestId: NOBODY,
+    movedTo,
+  };
+  if (stored.movedTo === undefined || stored.version !== expectedVersion) {
+    return { tag: "refused", reason: "VersionMismatch", record };
+  }
+  return record !== undefined && mayChangeRecord(record, peer)
+    ? { tag: "granted", record, changed: false }
+    : granted({ ...stored, reservedFor: by < peer ? [by, peer] : [peer, by] });
+}
+
+function decideMembersRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
   if (record?.lastRequestId === request.requestId && wasMadeBy(record, request)) {
     return { tag: "granted", record, changed: false };
   }
@@ -142,10 +212,7 @@ function decideChange(record: QuorumRecord, request: QuorumRequest): QuorumDecis
     return decideSettle(record, request, change.record);
   }
   if (change.tag === "force") {
-    // A frozen one may be of a pair of long ago; one in force names who may be made the owner.
-    return record.movedTo !== undefined || isSide(record, by)
-      ? granted(forceRecord(record, request, change))
-      : { tag: "refused", reason: "NotOwner", record };
+    return granted(forceRecord(record, request, change));
   }
   if (record.movedTo !== undefined) {
     return { tag: "refused", reason: "Moved", record };
@@ -153,7 +220,7 @@ function decideChange(record: QuorumRecord, request: QuorumRequest): QuorumDecis
   if (change.tag === "takeOver") {
     return decideTakeOver(record, request);
   }
-  const isAllowed = change.tag === "moveAway" ? isSide(record, by) : record.owner === by;
+  const isAllowed = change.tag === "moveAway" || record.owner === by;
   return isAllowed ? decideOwnersChange(record, request, change) : { tag: "refused", reason: "NotOwner", record };
 }
 
@@ -169,7 +236,7 @@ function decideSettle(present: QuorumRecord | undefined, request: QuorumRequest,
   if (frozen.movedTo === undefined || frozen.guest !== request.guest || !isSide(frozen, request.by)) {
     return { tag: "refused", reason: "NotOwner", record: present };
   }
-  return granted(next(frozen, request, { movedTo: undefined }));
+  return granted(next(frozen, request, { movedTo: undefined, reservedFor: undefined }));
 }
 
 /** More changes than any term has. */
@@ -182,7 +249,14 @@ function forceRecord(
 ): QuorumRecord {
   const term = Math.max(before.term, known) + 1;
   const version = Math.max(before.version + 1, VERSIONS_PER_TERM * term);
-  const forced = { owner: request.by, peer, term, peerState: "Stale", movedTo: undefined } as const;
+  const forced = {
+    owner: request.by,
+    peer,
+    term,
+    peerState: "Stale",
+    movedTo: undefined,
+    reservedFor: undefined,
+  } as const;
   return { ...next(before, request, { ...forced, override: { ...override, term } }), version };
 }
 

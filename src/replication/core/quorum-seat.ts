@@ -26,7 +26,7 @@
  * Should it come back all the same, its record still looks live. Whoever reads both sees that it is the older one, also while the
  * forced one is frozen on its way there; that one is settled over it.
  */
-import { type QuorumRecord, type QuorumSeat } from "./quorum-record.ts";
+import { type QuorumRecord, type QuorumSeat, unlessPlaceholder } from "./quorum-record.ts";
 
 export type SeatReading =
   { readonly tag: "read"; readonly record: QuorumRecord | undefined } | { readonly tag: "unreachable" };
@@ -71,7 +71,7 @@ function findHalf(readings: SeatReadings, frozen: QuorumRecord): SeatFinding {
 }
 
 const recordOf = (reading: SeatReading): QuorumRecord | undefined =>
-  reading.tag === "read" ? reading.record : undefined;
+  reading.tag === "read" ? unlessPlaceholder(reading.record) : undefined;
 
 /** What the two sides of a guest see of its quorums; undefined while a side does not say. */
 export type SeatSight = { readonly [Seat in QuorumSeat]: boolean | undefined };

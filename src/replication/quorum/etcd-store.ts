@@ -151,6 +151,19 @@ export class EtcdStore implements RecordStore {
     return { tag: "unknown", why: write.why };
   }
 
+  async count(): Promise<number> {
+    // Every name begins with a digit or a letter, and "{" follows "z".
+    const attempt = await this.#ask("/v3/kv/range", {
+      key: this.#key("0"),
+      range_end: this.#key("{"),
+      count_only: true,
+    });
+    if (attempt.tag === "failed") {
+      throw unavailable(attempt.why);
+    }
+    return Number((attempt.body as { readonly count?: string }).count ?? 0);
+  }
+
   async remove(guest: string): Promise<void> {
     const attempt = await this.#ask("/v3/kv/deleterange", { key: this.#key(guest) });
     if (attempt.tag === "failed") {

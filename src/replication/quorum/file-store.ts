@@ -109,6 +109,10 @@ export class FileStore implements RecordStore {
     });
   }
 
+  count(): Promise<number> {
+    return Promise.resolve(this.#entries.size);
+  }
+
   remove(guest: string): Promise<void> {
     return new Promise((done, fail) => {
       this.#removals.push({ guest, done, fail });

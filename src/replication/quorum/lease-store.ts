@@ -21,6 +21,8 @@ import { StoreFailure, type RecordStore, type SetOutcome, type StoredRecord } fr
 
 export type LeaseRequest =
   | { readonly tag: "read"; readonly name: string }
+  /** Lists one Lease; the reply has the number of the others. */
+  | { readonly tag: "count" }
   | { readonly tag: "create"; readonly lease: object }
   | { readonly tag: "patch"; readonly name: string; readonly patch: object };
 
@@ -108,6 +110,18 @@ export class LeaseStore implements RecordStore {
       }
       await pause();
     }
+  }
+
+  async count(): Promise<number> {
+    const reply = await this.#leases.send({ tag: "count" }, this.#timeoutMs);
+    if (reply.tag === "answered" && reply.status === 403) {
+      return 0; // A Role written for an older release lacks `list`, and has to keep working.
+    }
+    if (reply.tag === "failed" || reply.status !== 200) {
+      throw unavailable(new Set([writeReply(reply)]));
+    }
+    const { items = [], metadata } = reply.body as LeaseList;
+    return items.length + (metadata?.remainingItemCount ?? 0);
   }
 
   close(): Promise<void> {
@@ -211,6 +225,8 @@ function decodeLease(guest: string, body: unknown): StoredRecord {
     throw new StoreFailure({ code: "RecordDamaged", where: guest }, says, { cause: error });
   }
 }
+
+type LeaseList = { readonly items?: readonly unknown[]; readonly metadata?: { readonly remainingItemCount?: number } };
 
 type LeaseObject = {
   readonly metadata?: {

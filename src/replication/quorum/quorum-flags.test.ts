@@ -68,3 +68,9 @@ test("what they mean", () => {
     healthDirectory: "/run/h",
   });
 });
+
+test("--records-max takes a positive number", () => {
+  const parse = (value: string) => parseQuorumFlags([...listen, ...file, ...tls, "--records-max", value]);
+  expect(parse("50").recordsMax).toBe(50);
+  expect(() => parse("0")).toThrow(FlagFailure);
+});

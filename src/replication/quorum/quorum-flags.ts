@@ -20,6 +20,7 @@ export type QuorumFlags = {
   readonly tls: TlsFiles;
   /** The directory for the files that probes look at. */
   readonly healthDirectory: string | undefined;
+  readonly recordsMax: number | undefined;
   readonly logLevel: LogLevel;
 };
 
@@ -27,7 +28,7 @@ export const QUORUM_USAGE = `usage: twinrun quorum --listen HOST:PORT[,HOST:PORT
     --store file:DIRECTORY | etcd:URL[,URL...] | lease
     --cert FILE --key FILE --ca FILE [--etcd-cert FILE --etcd-key FILE] [--etcd-ca FILE] [--etcd-prefix PREFIX]
     [--etcd-user-file FILE --etcd-password-file FILE]
-    [--namespace NAMESPACE] [--health-directory DIRECTORY]
+    [--namespace NAMESPACE] [--health-directory DIRECTORY] [--records-max N]
     [--log-level ${LOG_LEVELS.join("|")}]`;
 
 const TEXT = { type: "string" } as const;
@@ -45,6 +46,7 @@ const OPTIONS = {
   "etcd-password-file": TEXT,
   namespace: TEXT,
   "health-directory": TEXT,
+  "records-max": TEXT,
   "log-level": TEXT,
 };
 type Flag = keyof typeof OPTIONS;
@@ -63,6 +65,7 @@ export function parseQuorumFlags(args: readonly string[]): QuorumFlags {
     store: parseStore(required(values, "store"), values),
     tls: { certPath: required(values, "cert"), keyPath: required(values, "key"), caPath: required(values, "ca") },
     healthDirectory: values["health-directory"],
+    recordsMax: parseRecordsMax(values["records-max"]),
     logLevel: parseLogLevel(values["log-level"] ?? "info"),
   };
 }
@@ -151,6 +154,13 @@ function parseEtcdUrl(text: string): string {
     throw new FlagFailure(`--store: ${text} is no etcd address like https://10.0.0.1:2379`);
   }
   return url.origin;
+}
+
+function parseRecordsMax(text: string | undefined): number | undefined {
+  if (text !== undefined && !/^[1-9][0-9]{0,8}$/.test(text)) {
+    throw new FlagFailure(`--records-max ${text} must be a whole number of at least 1`);
+  }
+  return text === undefined ? undefined : Number(text);
 }
 
 function parseLogLevel(text: string): LogLevel {

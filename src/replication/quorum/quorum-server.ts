@@ -31,6 +31,7 @@ export type QuorumServerOptions = {
   readonly store: RecordStore;
   readonly log: Log;
   readonly limits?: Partial<ListenLimits> | undefined;
+  readonly recordsMax?: number | undefined;
   readonly silenceMs?: number | undefined;
 };
 
@@ -54,7 +55,7 @@ export class QuorumServer {
 
   static async open(options: QuorumServerOptions): Promise<QuorumServer> {
     const { log, silenceMs = SILENCE_MS } = options;
-    const service = new QuorumService(options.store);
+    const service = new QuorumService(options.store, options.recordsMax);
     const callers = new Set<Caller>();
     const problems = new ProblemLog(log);
     const listener = await SecureListener.open({

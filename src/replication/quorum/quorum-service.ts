@@ -2,25 +2,33 @@
  * Carries out one call of a node on the store: reads the record, asks the rules (replication/core/quorum-record.ts), and stores
  * what they grant by compare-and-set.
  *
- * The service keeps nothing itself, so any number of replicas may run on one store, and a replica may die between any two
+ * The service keeps no record itself, so any number of replicas may run on one store, and a replica may die between any two
  * steps: the caller repeats the request with its requestId, and the rules know it again. A grant is answered only after
  * the store said that it is durable.
  */
-import { decideQuorumRequest, type QuorumRequest } from "../core/quorum-record.ts";
+import { decideQuorumRequest, type QuorumRecord, type QuorumRequest } from "../core/quorum-record.ts";
 import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { QUORUM_WIRE_VERSION, type CallMessage, type QuorumAnswer } from "./client/quorum-wire.ts";
-import { StoreFailure, type RecordStore } from "./record-store.ts";
+import { StoreFailure, type RecordStore, type SetOutcome } from "./record-store.ts";
+import { WriteBudget } from "./write-budget.ts";
 
 /** In each round another request has succeeded. Two nodes with their retries do not need this many rounds. */
 const ROUNDS_MAX = 8;
+/** This many records of the largest size fill half of the chart's etcd. */
+const RECORDS_MAX = 10_000;
 const HEALTH_GUEST = "twinrun-health";
 const HEALTH_AGE_MS = 500;
 
 export class QuorumService {
   readonly #store: RecordStore;
+  readonly #recordsMax: number;
+  readonly #budget = new WriteBudget();
+  /** New records that the store's count may not include yet. */
+  #addingCount = 0;
   #health: { readonly answer: Promise<boolean>; readonly atMs: number } | undefined;
 
-  constructor(store: RecordStore) {
+  constructor(store: RecordStore, recordsMax = RECORDS_MAX) {
+    this.#recordsMax = recordsMax;
     this.#store = store;
   }
 
@@ -63,12 +71,9 @@ export class QuorumService {
       if (!decision.changed) {
         return { tag: "granted", record: decision.record, changed: false };
       }
-      const outcome = await this.#store.compareAndSet(request.guest, stored?.revision, decision.record);
-      if (outcome.tag === "stored") {
-        return { tag: "granted", record: decision.record, changed: true };
-      }
-      if (outcome.tag === "unknown") {
-        return { tag: "unknown", why: outcome.why };
+      const answer = await this.#write(request.by, stored?.revision, decision.record);
+      if (answer !== undefined) {
+        return answer;
       }
     }
     return {
@@ -76,6 +81,35 @@ export class QuorumService {
       code: "Contended",
       why: `the record of ${request.guest} is changed all the time: ask again`,
     };
+  }
+
+  /** Undefined if another request has changed the record first. */
+  async #write(node: string, revision: string | undefined, record: QuorumRecord): Promise<QuorumAnswer | undefined> {
+    if (!this.#budget.take(node, Buffer.byteLength(JSON.stringify(record)), performance.now())) {
+      const why = `node ${node} changes records too often: find the cause in the quorum's log`;
+      return { tag: "notDone", code: "Contended", why };
+    }
+    const outcome = await (revision === undefined
+      ? this.#add(record)
+      : this.#store.compareAndSet(record.guest, revision, record));
+    if (outcome.tag === "conflict") {
+      return undefined;
+    }
+    return outcome.tag === "stored" ? { tag: "granted", record, changed: true } : outcome;
+  }
+
+  async #add(record: QuorumRecord): Promise<SetOutcome> {
+    const aheadCount = this.#addingCount;
+    this.#addingCount += 1;
+    try {
+      if ((await this.#store.count()) + aheadCount >= this.#recordsMax) {
+        const why = `the limit of ${this.#recordsMax} records is reached: remove those of deleted VMs, or raise --records-max`;
+        throw new StoreFailure({ code: "StoreUnavailable", why }, why);
+      }
+      return await this.#store.compareAndSet(record.guest, undefined, record);
+    } finally {
+      this.#addingCount -= 1;
+    }
   }
 
   /** The caller must know that the guest is gone, because without a record nothing prevents a side from starting it. */

@@ -348,6 +348,9 @@ class WilfulStore implements RecordStore {
     await this.afterSet();
     return outcome;
   }
+  count(): Promise<number> {
+    return this.#inner.count();
+  }
   close(): Promise<void> {
     return this.#inner.close();
   }
@@ -522,6 +525,7 @@ describe("endpoints that change while connections are up", () => {
     const silent: RecordStore = {
       read: () => new Promise(() => undefined),
       compareAndSet: () => new Promise(() => undefined),
+      count: () => new Promise(() => undefined),
       close: () => Promise.resolve(),
     };
     const slow = await serve(silent);

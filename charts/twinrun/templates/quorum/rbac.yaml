@@ -19,10 +19,10 @@ metadata:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 rules:
-  # The records of guests; none is ever deleted by it.
+  # The records of guests; none is ever deleted by it. It lists them to limit their number.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    verbs: [get, create, patch]
+    verbs: [get, list, create, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,6 +1,8 @@
 /** The way to two quorums, over stores that are slow, silent, lossy and asked twice: what it says has to be what one quorum would. */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
+import { aRecord, listChangesBy } from "../../../../test/fixtures/quorum/records.ts";
 import { Random } from "../../../lib/random.ts";
 import {
   decideQuorumRequest,
@@ -136,7 +138,7 @@ describe("two quorums", () => {
   test("the record begins at the preferred one, and nowhere else", async () => {
     const { place, a } = await begin();
     expect(place.stores.preferred.record).toMatchObject({ version: 2, owner: "a", peerState: "InSync" });
-    expect(place.stores.alternate.record).toBeUndefined();
+    expect(isLive(place.stores.alternate.record)).toBe(false);
     expect(a.seats.figures()).toEqual([
       { seat: "preferred", reachable: true, latencyMs: 1, inForce: true },
       { seat: "alternate", reachable: true, latencyMs: 1, inForce: false },
@@ -187,7 +189,7 @@ describe("two quorums", () => {
     place.stores.preferred.isUp = false;
     expect(await b.seats.ask(place.request("b", 2, { tag: "takeOver" }))).toMatchObject({ tag: "unreachable" });
     expect(await a.seats.move(GUEST, "alternate")).toBe("silent");
-    expect(place.stores.alternate.record).toBeUndefined();
+    expect(isLive(place.stores.alternate.record)).toBe(false);
   });
 
   test("nothing is moved to where nobody answers", async () => {
@@ -264,6 +266,77 @@ describe("two quorums", () => {
   });
 });
 
+describe("the quorum that is not in force", () => {
+  const force = { tag: "force", peer: "c", term: 9, override: { who: "admin", why: "fire", at: "now" } } as const;
+
+  /** Moves the record to the alternate quorum, and replaces a and b by c and d there. */
+  async function replaceBoth(isPreferredUp: boolean): Promise<Place> {
+    const { place, a } = await begin();
+    await a.seats.move(GUEST, "alternate");
+    place.stores.preferred.isUp = isPreferredUp;
+    for (const [by, change] of [
+      ["a", { tag: "replacePeer", peer: "c" }],
+      ["a", { tag: "declareInSync", epoch: 6 }],
+      ["c", { tag: "takeOver" }],
+      ["c", { tag: "replacePeer", peer: "d" }],
+    ] as const) {
+      const { seats } = place.open(by);
+      await seats.read(GUEST);
+      await seats.ask(place.request(by, place.stores.alternate.record?.version ?? 0, change));
+      await nextTurn();
+    }
+    place.stores.preferred.isUp = true;
+    return place;
+  }
+
+  test("refuses a third node, although the record was never there", async () => {
+    const { place } = await begin();
+    await nextTurn();
+    for (const change of listChangesBy("c", aRecord({ guest: GUEST }))) {
+      expect(place.stores.alternate.carryOut(place.request("c", 0, change)).tag).toBe("refused");
+    }
+  });
+
+  test("gets its reservation back when its store was lost", async () => {
+    const { place, a } = await begin();
+    await nextTurn();
+    place.stores.alternate.record = undefined;
+    await a.seats.read(GUEST);
+    await nextTurn();
+    expect(place.stores.alternate.record).toMatchObject({ reservedFor: ["a", "b"] });
+  });
+
+  test("does not present a reservation as the record that the other one has lost", async () => {
+    const { place, a } = await begin();
+    await nextTurn();
+    place.stores.preferred.record = undefined;
+    expect(await a.seats.read(GUEST)).toEqual({ tag: "read", record: undefined });
+  });
+
+  test("refuses replaced nodes and accepts their successors", async () => {
+    const place = await replaceBoth(true);
+    expect(place.stores.preferred.carryOut(place.request("a", 3, force)).tag).toBe("refused");
+    expect(await place.open("d").seats.move(GUEST, "preferred")).toBeUndefined();
+    expect(place.stores.preferred.record).toMatchObject({ owner: "c", peer: "d", movedTo: undefined });
+  });
+
+  test("is not moved to if it missed the replacement of both nodes, until its record is removed", async () => {
+    const place = await replaceBoth(false);
+    expect(await place.open("d").seats.move(GUEST, "preferred")).toBeDefined();
+    expect(isLive(place.stores.alternate.record)).toBe(true);
+    place.stores.preferred.record = undefined;
+    expect(await place.open("d").seats.move(GUEST, "preferred")).toBeUndefined();
+  });
+
+  test("does not block an override after an older engine began such a move", async () => {
+    const place = await replaceBoth(false);
+    place.stores.alternate.carryOut(place.request("c", 8, { tag: "moveAway", to: "preferred" }));
+    expect(place.stores.alternate.record?.movedTo).toBe("preferred");
+    expect(await place.open("d").seats.force(GUEST, force)).toMatchObject({ tag: "granted" });
+    expect(await place.open("c").seats.read(GUEST)).toMatchObject({ record: { owner: "d" } });
+  });
+});
+
 describe("whatever the weather", () => {
   const runs = Array.from({ length: 400 }, (_, seed) => seed);
 
@@ -320,6 +393,9 @@ async function runStorm(seed: number): Promise<{ readonly granted: number; reado
 function watch({ stores }: Place, seed: number, count: { granted: number; moved: number }): void {
   let last: QuorumRecord | undefined;
   const check = (record: QuorumRecord, { change, by }: QuorumRequest): void => {
+    if (record.reservedFor !== undefined) {
+      return;
+    }
     const { preferred, alternate } = stores;
     const wrong =
       isLive(preferred.record) && isLive(alternate.record)

@@ -7,7 +7,13 @@
  * looks live: whoever sees both believes the later one, and freezes the other.
  */
 import type { EngineConfig, QuorumSeatFigures } from "../../core/assignment.ts";
-import type { QuorumChange, QuorumRecord, QuorumRequest, QuorumSeat } from "../../core/quorum-record.ts";
+import {
+  mayChangeRecord,
+  type QuorumChange,
+  type QuorumRecord,
+  type QuorumRequest,
+  type QuorumSeat,
+} from "../../core/quorum-record.ts";
 import { findSeat, isLive, otherSeat, type SeatFinding } from "../../core/quorum-seat.ts";
 import { QuorumConnection, type RequestOutcome, type QuorumReading } from "./quorum-connection.ts";
 import { QuorumFailure } from "./quorum-link.ts";
@@ -101,6 +107,7 @@ export class QuorumSeats {
     for (let round = 0; round < ROUNDS_MAX; round += 1) {
       const known = this.#isSure ? await this.#inForce.read(guest) : undefined;
       if (known?.tag === "read" && this.#counts(known.record)) {
+        void this.#reserve(known.record);
         return known;
       }
       const readings = await this.#readBoth(guest, alternate);
@@ -114,6 +121,57 @@ export class QuorumSeats {
   }
 
   async ask(request: QuorumRequest): Promise<RequestOutcome> {
+    const outcome = await this.#askInForce(request);
+    if (outcome.tag === "granted") {
+      void this.#reserve(outcome.record);
+    }
+    return outcome;
+  }
+
+  /**
+   * Reserves the VM's name for its two nodes at the quorum that is not in force. Otherwise a third node could put a newer record
+   * there, which readers would follow. A primary reads its record periodically, which retries this.
+   *
+   * Returns why this node could not move the record there, if so.
+   */
+  async #reserve(record: QuorumRecord | undefined): Promise<string | undefined> {
+    const { alternate, node } = this.#options;
+    if (alternate === undefined || !isLive(record) || !mayChangeRecord(record, node)) {
+      return undefined;
+    }
+    const seat = otherSeat(this.#seat);
+    const reading = await this.#at(seat).read(record.guest);
+    if (reading.tag === "unreachable") {
+      return reading.failure.message;
+    }
+    return this.#reserveOver(reading.record, record, seat);
+  }
+
+  async #reserveOver(
+    other: QuorumRecord | undefined,
+    live: QuorumRecord,
+    seat: QuorumSeat,
+  ): Promise<string | undefined> {
+    const { node } = this.#options;
+    const { guest, owner, peer } = live;
+    if (!mayChangeRecord(other, node)) {
+      return `the ${seat} quorum has an outdated record of ${guest} that names other nodes: remove it from that quorum's store`;
+    }
+    const reserveWith = owner === node ? peer : owner;
+    const expectedVersion = findVersionToReserve(other, live, reserveWith);
+    if (expectedVersion === undefined) {
+      return undefined;
+    }
+    const outcome = await this.#askAt(seat, {
+      guest,
+      expectedVersion,
+      change: { tag: "moveAway", to: otherSeat(seat), reserveWith },
+    });
+    // An older quorum refuses reservations, and accepts the move without one.
+    return outcome.tag === "unreachable" ? outcome.failure.message : undefined;
+  }
+
+  async #askInForce(request: QuorumRequest): Promise<RequestOutcome> {
     const first = await this.#inForce.ask(request);
     if (this.#options.alternate === undefined || this.#isWord(first)) {
       return first;
@@ -147,11 +205,15 @@ export class QuorumSeats {
       return reading.failure.message;
     }
     const { record } = reading;
-    return this.#seat === to ? undefined : await this.#moveAway(guest, to, record?.version);
+    if (this.#seat === to) {
+      return undefined;
+    }
+    // A record that is frozen here and refused there would be in force nowhere.
+    return (await this.#reserve(record)) ?? (await this.#moveAway(guest, to, record?.version));
   }
 
   async #moveAway(guest: string, to: QuorumSeat, expectedVersion = 0): Promise<string | undefined> {
-    const outcome = await this.#askAt(this.#seat, { guest, expectedVersion, change: { tag: "moveAway", to } });
+    const outcome = await this.#askAt(otherSeat(to), { guest, expectedVersion, change: { tag: "moveAway", to } });
     const after = await this.read(guest);
     return after.tag === "read" && this.#seat === to
       ? undefined
@@ -168,13 +230,7 @@ export class QuorumSeats {
       alternate === undefined
         ? { preferred: await preferred.read(guest), alternate: unclear("there is none") }
         : await this.#readBoth(guest, alternate);
-    const found = findSeat(readings);
-    const seat =
-      found.tag === "inForce" || found.tag === "settle"
-        ? found.seat
-        : readings.preferred.tag === "read"
-          ? "preferred"
-          : "alternate";
+    const seat = chooseSeatToForce(readings, this.#options.node);
     const reading = readings[seat];
     if (reading.tag === "unreachable") {
       return reading;
@@ -216,6 +272,7 @@ export class QuorumSeats {
         }
         this.#believe(found.seat);
         this.#freeze(otherSeat(found.seat), readings);
+        void this.#reserve(found.record);
         return { tag: "read", record: found.record };
       case "none":
         return { tag: "read", record: undefined };
@@ -267,6 +324,27 @@ export class QuorumSeats {
     const requestId = `${nonce}:${expectedVersion}:${change.tag}:${seat}`;
     return this.#at(seat).ask({ guest, by: node, requestId, expectedVersion, change });
   }
+}
+
+/** Undefined if the other quorum knows the peer already, or if the record has moved there meanwhile. */
+function findVersionToReserve(other: QuorumRecord | undefined, live: QuorumRecord, peer: string): number | undefined {
+  if (other === undefined) {
+    return 0;
+  }
+  const isOutdated = other.movedTo !== undefined && other.version < live.version && !mayChangeRecord(other, peer);
+  return isOutdated ? other.version : undefined;
+}
+
+function chooseSeatToForce(readings: Readings, node: string): QuorumSeat {
+  const found = findSeat(readings);
+  if (found.tag === "settle") {
+    const target = readings[found.seat];
+    return target.tag === "read" && mayChangeRecord(target.record, node) ? found.seat : otherSeat(found.seat);
+  }
+  if (found.tag === "inForce") {
+    return found.seat;
+  }
+  return readings.preferred.tag === "read" ? "preferred" : "alternate";
 }
 
 /**

@@ -33,7 +33,7 @@ export type NotDoneCode =
   | "ForeignNode"
   | "BadRequest"
   | "PeerVersionMismatch"
-  /** Other requests have changed the record again and again meanwhile. */
+  /** Other requests have changed the record again and again meanwhile, or the node is over its write rate. */
   | "Contended"
   | "Stopping";
 
@@ -195,7 +195,13 @@ function parseChange(change: Fields): QuorumChange {
     case "handOver":
       return { tag: change["tag"], epoch: count(change["epoch"], "epoch") };
     case "moveAway":
-      return { tag: change["tag"], to: oneOf(SEATS, change["to"], "to") };
+      return {
+        tag: change["tag"],
+        to: oneOf(SEATS, change["to"], "to"),
+        ...(change["reserveWith"] === undefined
+          ? {}
+          : { reserveWith: text(change["reserveWith"], "reserveWith", 253) }),
+      };
     case "settle":
       return { tag: change["tag"], record: parseQuorumRecord(change["record"]) };
     case "force":
@@ -224,7 +230,7 @@ function parseOverride(override: Fields): Override {
 /** Parses a record that comes from the wire or from a store. */
 export function parseQuorumRecord(value: unknown): QuorumRecord {
   const record = fields(value, "record");
-  const { movedTo, override } = record;
+  const { movedTo, override, reservedFor } = record;
   return {
     guest: guestName(record["guest"]),
     version: count(record["version"], "version"),
@@ -236,7 +242,15 @@ export function parseQuorumRecord(value: unknown): QuorumRecord {
     lastRequestId: text(record["lastRequestId"], "lastRequestId", 128),
     ...(movedTo === undefined ? {} : { movedTo: oneOf(SEATS, movedTo, "movedTo") }),
     ...(override === undefined ? {} : { override: parseOverride(fields(override, "override")) }),
+    ...(reservedFor === undefined ? {} : { reservedFor: parseReservation(reservedFor) }),
   };
+}
+
+function parseReservation(value: unknown): readonly [string, string] {
+  if (!Array.isArray(value) || value.length !== 2) {
+    throw bad("reservedFor is not a list of two nodes");
+  }
+  return [text(value[0], "reservedFor", 253), text(value[1], "reservedFor", 253)];
 }
 
 function fields(value: unknown, name: string): Fields {
