@@ -9,7 +9,13 @@ import {
   isBeingReplaced,
   planAgentRoll,
 } from "./core/agent-roll.ts";
-import { type ClusterNode, findCondition, isGoing, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import {
+  type ClusterNode,
+  findCondition,
+  isGoing,
+  type Pod,
+  REVISION_LABEL,
+} from "../cluster/core/objects/cluster-objects.ts";
 import { isEtcdChanging } from "./core/etcd-roll.ts";
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
 import { type PairBrief, summarizePair } from "../cluster/core/objects/pair-brief.ts";
@@ -39,7 +45,6 @@ type RollLook = { readonly roll: AgentRoll; readonly times: RollTimes };
 
 const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
 const quorumSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=quorum";
-const revisionLabel = "controller-revision-hash";
 const checkEveryMs = 5_000;
 /** For a while after a replacement, when guests may be unprotected until the next one. */
 const haste = { checkEveryMs: 500, forMs: 30_000 };
@@ -115,7 +120,7 @@ async function rollAgents(options: AgentRollerOptions, before: RollTimes | undef
 
 function findWanted(revisions: readonly Revision[]): string | undefined {
   const [latest] = revisions.toSorted((one, other) => (other.revision ?? 0) - (one.revision ?? 0));
-  return latest?.metadata.labels?.[revisionLabel];
+  return latest?.metadata.labels?.[REVISION_LABEL];
 }
 
 function continueTimes(before: RollTimes | undefined, wanted: string | undefined): RollTimes {
@@ -147,7 +152,7 @@ function readAgent(pod: Pod, wanted: string | undefined): AgentPod {
   return {
     name: pod.metadata.name,
     node: pod.spec?.nodeName ?? "",
-    isOutdated: wanted !== undefined && pod.metadata.labels?.[revisionLabel] !== wanted,
+    isOutdated: wanted !== undefined && pod.metadata.labels?.[REVISION_LABEL] !== wanted,
     ...readPhase(pod),
     runsSinceMs: readStart(pod),
   };

@@ -354,7 +354,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const { name } = pair.metadata;
     const { port, sides } = pair.spec;
     // A side that is replaced may have got the guest since. Other changes are put right by the next plan.
-    if (observed.pair?.spec.sides.some(({ node }) => !sides.some((side) => side.node === node)) === true) {
+    const isKept = ({ node, vmi }: (typeof sides)[number]): boolean =>
+      sides.some((side) => side.node === node && side.vmi.namespace === vmi.namespace);
+    if (observed.pair?.spec.sides.every(isKept) === false) {
       await this.#assertUnchanged(observed.pair);
     }
     const used = listUsedPorts(this.#listPairs().filter(({ metadata }) => metadata.name !== name));
@@ -429,6 +431,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
 
   async #deleteCopies(guest: string): Promise<void> {
     const { cluster, settings } = this.#options;
+    if (settings.guestsNamespace === "") {
+      return;
+    }
     for (const kind of [cachedKinds.secret, cachedKinds.configMap]) {
       const { items } = await cluster.list(kind, {
         namespace: settings.guestsNamespace,

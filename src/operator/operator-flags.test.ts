@@ -11,6 +11,7 @@ describe("the operator's flags", () => {
       settings: {
         namespace: "twinrun",
         guestsNamespace: "twinrun-guests",
+        movesReplicas: true,
         hookImage: "twinrun:1",
         hookMode: "Sidecar",
         ports: { low: 7_100, high: 8_099 },

@@ -49,7 +49,7 @@ const HOOK_MODES: readonly HookMode[] = ["Sidecar", "NetworkBinding", "Plugin"];
 export const OPERATOR_USAGE = `usage: node src/main/operator.ts --namespace NAMESPACE --identity NAME --hook-image IMAGE
     [--guests-namespace NAMESPACE] [--hook-mode ${HOOK_MODES.join("|")}] [--ports LOW-HIGH] [--kubeconfig FILE]
     [--authority ${AUTHORITIES.join("|")}] [--renew-launchers ${YES_OR_NO.join("|")}] [--quorum-service NAME] [--quorum HOST:PORT]...
-    [--watchdog HOST:PORT]... [--hardware-policy ${HARDWARE_POLICIES.join("|")}]
+    [--watchdog HOST:PORT]... [--hardware-policy ${HARDWARE_POLICIES.join("|")}] [--move-replicas ${YES_OR_NO.join("|")}]
     ${VAULT_FLAGS_USAGE}
     ${OTLP_FLAGS_USAGE}
     [--health HOST:PORT] [--streams HOST:PORT]
@@ -62,6 +62,7 @@ const OPTIONS = {
   identity: TEXT,
   "hook-image": TEXT,
   "guests-namespace": TEXT,
+  "move-replicas": TEXT,
   "hook-mode": TEXT,
   ports: TEXT,
   authority: TEXT,
@@ -97,6 +98,7 @@ export function parseOperatorFlags(args: readonly string[], environment: NodeJS.
     settings: {
       namespace,
       guestsNamespace,
+      movesReplicas: parseChoice(values, "move-replicas", YES_OR_NO) === "true",
       hookImage: required(values, "hook-image"),
       hookMode: parseChoice(values, "hook-mode", HOOK_MODES),
       ports: parsePorts(values.ports ?? "7100-8099"),

@@ -215,6 +215,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(parseOperatorFlags(argsOf({}, "Deployment twinrun-operator"))).toMatchObject({
       settings: {
         guestsNamespace: "twinrun-guests",
+        movesReplicas: true,
         hookImage: expect.stringContaining("twinrun-hook:"),
         hookMode: "Sidecar",
         ports: { low: 7_100, high: 8_099 },

@@ -17,7 +17,12 @@ import { type HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { listIsolatedNodes } from "../../src/cluster/core/faults/component-faults.ts";
 import { guestNameOf, readSideMark } from "../../src/api/guest-names.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/core/plan/dr-policy-status.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../src/cluster/core/guest/plan-types.ts";
+import {
+  type Action,
+  type DesiredPair,
+  type Observed,
+  type PlannedEvent,
+} from "../../src/cluster/core/guest/plan-types.ts";
 import { listLinkUses } from "../../src/cluster/core/objects/link-capacity.ts";
 import { summarizePair } from "../../src/cluster/core/objects/pair-brief.ts";
 import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-places.ts";
@@ -65,6 +70,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly #secondMarks = new Set<string>();
   /** Kinds whose creation is refused, with the server's words. */
   readonly refusals = new Map<string, string>();
+  /** An earlier release creates second replicas in the shared namespace. */
+  release: "earlier" | "current" = "current";
+  /** Instances whose pods exceed a quota, as NAMESPACE/NAME-PREFIX. */
+  overQuota: string | undefined;
   hasDataVolumes = true;
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
@@ -294,6 +303,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       settings: {
         namespace: SYSTEM,
         guestsNamespace: GUESTS,
+        movesReplicas: this.release === "current",
         hookImage: "twinrun/hook:test",
         hookMode: "Sidecar",
         ports: this.ports,
@@ -491,7 +501,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         this.say("cluster", `ProtectedVM ${protectedVm.metadata.name} is gone`);
         return;
       case "applyPair":
-        this.put(action.pair);
+        this.put(this.release === "earlier" ? shareSecondReplica(action.pair) : action.pair);
         this.#secondMarks.add(readSideMark(action.pair.spec.sides[1]?.vmi.name ?? "") ?? "");
         return;
       case "createObject":
@@ -744,7 +754,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.erase("VirtualMachineInstance", vmi.metadata);
       this.say("kubevirt", `${name} is gone`);
     } else if (phase === undefined) {
-      this.#setStatus(vmi, { phase: "Scheduling" });
+      this.#createPod(vmi, name);
     } else if (phase === "Scheduling" && this.startFailure !== undefined) {
       this.#failStart(vmi, this.startFailure);
     } else if (phase === "Scheduling") {
@@ -754,6 +764,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.#setStatus(vmi, { phase: "Failed" });
       this.say("kubevirt", `${name} failed`);
     }
+  }
+
+  #createPod(vmi: Stored, name: string): void {
+    const isRefused = this.overQuota !== undefined && name.startsWith(this.overQuota);
+    const conditions = [{ type: "Synchronized", status: "False", message: "exceeded quota" }];
+    this.#setStatus(vmi, isRefused ? { conditions } : { phase: "Scheduling", conditions: null });
   }
 
   #failStart(vmi: Stored, message: string): void {
@@ -774,6 +790,13 @@ export const nameOf = ({ metadata }: ClusterObject): ObjectName => ({
   namespace: metadata.namespace ?? "",
   name: metadata.name,
 });
+
+function shareSecondReplica(pair: DesiredPair): DesiredPair {
+  const sides = pair.spec.sides.map((side, index) =>
+    index === 0 ? side : { ...side, vmi: { ...side.vmi, namespace: GUESTS } },
+  );
+  return { ...pair, spec: { ...pair.spec, sides } };
+}
 
 function sayOrder({ liveProtection: order, recovery }: GuestPair["spec"]): string {
   if (order === undefined) {

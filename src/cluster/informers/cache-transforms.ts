@@ -13,6 +13,7 @@ import {
   type DataVolume,
   type LauncherPod,
   type Pod,
+  REVISION_LABEL,
   type VirtualMachine,
   type Vmi,
   type VmiCondition,
@@ -237,7 +238,7 @@ export function keepPod(object: Given): Kept<Pod> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object),
+    metadata: keepMarks(object, { labels: [REVISION_LABEL] }),
     spec: { nodeName },
     status: {
       conditions: keepReady(conditions),

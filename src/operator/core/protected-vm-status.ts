@@ -53,6 +53,8 @@ export type Findings = {
   readonly moving?: string | undefined;
   /** Planned work on this guest that waits for its turn. */
   readonly work?: string | undefined;
+  /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
+  readonly deferred?: string | undefined;
   /** How the end is coming along. */
   readonly deleting?: string | undefined;
   /** Left out where nothing is being recovered. */
@@ -359,7 +361,7 @@ function decideProgress(findings: Findings, ready: ReadyReason): Verdict<Protect
   }
   return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasEnded === false
     ? { status: "True", reason: "ChangingSides", message: "waiting for a side to run the guest" }
-    : { status: "False", reason: "Settled", message: "the cluster is as the spec wants it" };
+    : { status: "False", reason: "Settled", message: findings.deferred ?? "the cluster is as the spec wants it" };
 }
 
 function decideStalled({ stalled }: Findings): Verdict<StalledReason> {

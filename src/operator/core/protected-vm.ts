@@ -84,6 +84,11 @@ import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
 import { type Findings, planStatus, planStatusEvents } from "./protected-vm-status.ts";
 import { mayLoseStandby, planSideInstance } from "../../cluster/core/sides/side-instance.ts";
 import { type SidePlan } from "../../cluster/core/sides/side-template.ts";
+import {
+  chooseReplacementNamespace,
+  type NamespaceMove,
+  planNamespaceMove,
+} from "../../cluster/core/sides/namespace-move.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
@@ -247,7 +252,7 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
   if (work !== undefined) {
     return TURN_RECHECK_MS;
   }
-  const isWaiting = [waitsFor, moving, deleting].some((each) => each !== undefined);
+  const isWaiting = [waitsFor, moving, deleting, findings.deferred].some((each) => each !== undefined);
   const isAway = view?.sides.some(({ state }) => state.awaySinceMs !== undefined) === true;
   if (isWaiting || isAway || view?.isBetween === true) {
     return RECHECK_MS;
@@ -274,14 +279,21 @@ function planPaired(subject: Subject, view: PairView): PartialPlan {
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */
 function planUpkeep(subject: Subject, view: PairView, handBackTo?: string): PartialPlan {
   const { observed } = subject;
-  const { work, replacement, leaves } = handBackTo === undefined ? planMoves(subject, view) : noMoves;
+  const { work, replacement, leaves, move } = handBackTo === undefined ? planMoves(subject, view) : noMoves;
   const rolePlan = planRoles(observed, view, { handBackTo, leaves });
   const renewal = planRenewal(work);
   const thaw = planThaw(view, observed.nowMs);
   const kept = view.sides.filter(({ node }) => node !== replacement?.lost.node);
   const claims = planClaimNotes(subject, view, kept);
-  const desired = encodePair(subject, view, { rolePlan, intent: "Protect", replacement, work, claims });
-  const sides = kept.map((side) => planSide(subject, view, side));
+  const desired = encodePair(subject, view, {
+    rolePlan,
+    intent: "Protect",
+    replacement,
+    moved: move.moved,
+    work,
+    claims,
+  });
+  const sides = kept.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(subject, view, side));
   const trouble = sides.find((side) => side.trouble !== undefined)?.trouble;
   const missing = (): Findings["stalled"] =>
     isUnderWay(view)
@@ -291,18 +303,21 @@ function planUpkeep(subject: Subject, view: PairView, handBackTo?: string): Part
   return {
     actions: [
       ...rolePlan.actions, // First: a request that was answered must not be taken for a new one.
+      ...planCopyGarbage(subject, view, desired),
       ...(isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired } as const]),
       ...sides.flatMap(({ actions }) => actions),
       ...kept.flatMap((side) => [...planMarks(subject, side), ...planDrainCancelled(side)]),
       ...renewal.actions,
-      ...planLeftovers(subject, view, desired),
+      ...planLeftovers(subject, view, desired, move),
       ...thaw.actions,
+      ...listMoveActions(work, move), // Last, because a quota may refuse them.
     ],
     findings: {
       stalled,
       waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
       moving: rolePlan.says,
       work: work.says,
+      deferred: move.deferred,
     },
     events: [
       ...rolePlan.events,
@@ -350,8 +365,9 @@ type Moves = {
   readonly work: Work;
   readonly replacement: Replacement | undefined;
   readonly leaves: Leaving | undefined;
+  readonly move: NamespaceMove;
 };
-const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined };
+const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined, move: {} };
 
 function planMoves(subject: Subject, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
@@ -361,12 +377,30 @@ function planMoves(subject: Subject, view: PairView): Moves {
   const { observed } = subject;
   const group = viewGroup(observed);
   const misplaced = findMisplacement(observed, view, group);
-  const work = planWork(observed, view, { substitute: findSubstitute(subject, view, misplaced), misplaced });
+  const move = planNamespaceMove(subject, view);
+  const substitute = findSubstitute(subject, view, misplaced);
+  const work = planWork(observed, view, { substitute, misplaced, move: move.wish });
+  const replacement = findReplacement(subject, view, work);
   return {
     work,
-    replacement: findReplacement(subject, view, work),
+    replacement,
+    move: replacement === undefined ? move : {},
     leaves: findWhyToLeave(observed, work, group, view),
   };
+}
+
+function listMoveActions({ wish }: Work, { actions = [] }: NamespaceMove): readonly Action[] {
+  if (wish === undefined) {
+    return actions;
+  }
+  return wish.tag === "prepare" ? wish.actions : [];
+}
+
+/** Comes before the pair leaves the shared namespace, because nothing shows afterwards that there are copies. */
+function planCopyGarbage({ identity }: Subject, { pair }: PairView, desired: DesiredPair): readonly Action[] {
+  const isShared = ({ spec }: DesiredPair): boolean =>
+    spec.sides.some(({ vmi }) => vmi.namespace !== identity.namespace);
+  return isShared(pair) && !isShared(desired) ? [{ tag: "deleteCopies", guest: identity.guest }] : [];
 }
 
 /** A group changes sides at once; planned work waits for its turn. */
@@ -456,7 +490,8 @@ function findPlaceWithout(
   });
   const node = decideReplacement(input, places, view.notes.machine, shunned);
   const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.stays, node.metadata.name]);
-  return node === undefined || port === undefined ? undefined : { lost, node, port };
+  const namespace = chooseReplacementNamespace(subject, view, lost);
+  return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
 }
 
 /**
@@ -529,9 +564,13 @@ function planLeftovers(
   { observed, source, identity }: Subject,
   view: PairView,
   desired: DesiredPair,
+  { successor }: NamespaceMove,
 ): readonly Action[] {
+  const successors = successor === undefined ? [] : [successor];
   const nodes = desired.spec.sides.map(({ node }) => node);
-  const names = desired.spec.sides.map(({ vmi }) => `${vmi.namespace}/${vmi.name}`);
+  const names = [...desired.spec.sides.map(({ vmi }) => vmi), ...successors.map(({ vmiName }) => vmiName)].map(
+    ({ namespace, name }) => `${namespace}/${name}`,
+  );
   const instances = observed.vmis.filter(
     (vmi) => !names.includes(`${vmi.metadata.namespace ?? ""}/${vmi.metadata.name}`) && isOurs(vmi, source, identity),
   );
@@ -542,7 +581,7 @@ function planLeftovers(
     ...instances
       .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
       .map((vmi) => deleteInstance(vmi, "its node has no side of the guest any more")),
-    ...(isWhole ? planVolumeGarbage(observed, view.sides) : []),
+    ...(isWhole ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
   ];
 }
 

@@ -245,7 +245,7 @@ export function listDrained({ sides, notes }: PairView): GuestNotes["drained"] {
 const isCordoned = ({ node }: NodeState): boolean => node?.spec?.unschedulable === true;
 
 /**
- * If the notes are missing, the guest keeps its sides. The side in the ProtectedVM's namespace is then taken to be the first one.
+ * If the notes are missing, the guest keeps its sides. The operator lists the first side first, in the VM's namespace.
  */
 function guessNotes({ spec }: GuestPair, { protectedVm }: Observed): GuestNotes {
   const { namespace } = protectedVm.metadata;

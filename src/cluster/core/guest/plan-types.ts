@@ -28,8 +28,10 @@ export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 export type OperatorSettings = {
   /** The namespace of GuestPairs, and of the quorum's records if they are Leases. */
   readonly namespace: string;
-  /** The shared namespace in which earlier releases created second replicas. */
+  /** The shared namespace in which earlier releases created second replicas; empty if there is none. */
   readonly guestsNamespace: string;
+  /** Whether those replicas move into the namespaces of their VMs. */
+  readonly movesReplicas: boolean;
   readonly hookImage: string;
   readonly hookMode: HookMode;
   /** The ports for engines, on every node. */
@@ -119,7 +121,7 @@ export type Action =
   | { readonly tag: "applyPair"; readonly pair: DesiredPair }
   /** An object that is there already counts as made. */
   | { readonly tag: "createObject"; readonly object: ClusterObject }
-  /** Copies a Secret or ConfigMap, as it is now, to where the second side can use it. */
+  /** Copies a Secret or ConfigMap, as it is now, for a replica that is still in the shared namespace. */
   | {
       readonly tag: "copyReference";
       readonly kind: "Secret" | "ConfigMap";

@@ -168,3 +168,6 @@ export function findCondition<Condition extends { readonly type: string }>(
 }
 
 export type PairReport = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];
+
+/** On the pods of a DaemonSet: the revision of its template. */
+export const REVISION_LABEL = "controller-revision-hash";

@@ -149,24 +149,37 @@ export function encodeNewPair(subject: Subject, { first, second, machine }: Plac
 
 const readMachineUid = ({ source }: Subject): string | undefined => source.virtualMachine?.metadata.uid;
 
-type NewSide = Pick<PairSide, "node" | "isOrigin"> & { readonly links: readonly NodeLink[] };
+type NewSide = Pick<PairSide, "node" | "isOrigin"> & {
+  readonly links: readonly NodeLink[];
+  readonly namespace?: string;
+};
 
-function encodeSide({ source, identity }: Subject, { node, links, isOrigin }: NewSide): SpecSide {
+function encodeSide(
+  { source, identity }: Subject,
+  { node, links, isOrigin, namespace = identity.namespace }: NewSide,
+): SpecSide {
   const own = isOrigin ? source.virtualMachine?.metadata.name : undefined;
   const vmi = {
-    namespace: identity.namespace,
+    namespace,
     name: own ?? sideName(identity.name, sideMark(identity.uid, node)),
   };
   return { node, vmi, links: [...links] };
 }
 
 /** A node that takes the place of a lost one, and the port of the guest's engines from then on. */
-export type Replacement = { readonly lost: PairSide; readonly node: ClusterNode; readonly port: number };
+export type Replacement = {
+  readonly lost: PairSide;
+  readonly node: ClusterNode;
+  readonly port: number;
+  readonly namespace: string;
+};
 
 export type PairChange = {
   readonly rolePlan: RolePlan;
   readonly intent: Intent;
   readonly replacement: Replacement | undefined;
+  /** A replica that takes the place of the one on its node. */
+  readonly moved?: PairSide | undefined;
   readonly work: Work;
   readonly claims: GuestNotes["claims"];
 };
@@ -175,7 +188,7 @@ export type PairChange = {
 export function encodePair(subject: Subject, view: PairView, change: PairChange): DesiredPair {
   const { rolePlan, intent, replacement, work, claims } = change;
   const { notes } = view;
-  const sides = encodeSides(subject, view, replacement);
+  const sides = encodeSides(subject, view, change);
   const port = replacement?.port ?? ownPort(view);
   const { quorum, quorumAt } = planQuorum(subject.observed, view);
   return encodeFrame(subject, {
@@ -249,13 +262,19 @@ function moveRoles(
     : { term: Math.max(term, roles.term + 1), primary: primary.node };
 }
 
-function encodeSides(subject: Subject, view: PairView, replacement: Replacement | undefined): readonly SpecSide[] {
+function encodeSides(subject: Subject, view: PairView, { replacement, moved }: PairChange): readonly SpecSide[] {
   const { nodes } = subject.observed;
-  const sides = view.sides.map((side): SpecSide => {
+  const current = view.sides.map((side) => (side.node === moved?.node ? moved : side));
+  const sides = current.map((side): SpecSide => {
     const known = view.pair.spec.sides.find(({ node }) => node === side.node);
     const links = known?.links ?? [];
     return replacement?.lost.node === side.node
-      ? encodeSide(subject, { node: replacement.node.metadata.name, links: [], isOrigin: false })
+      ? encodeSide(subject, {
+          node: replacement.node.metadata.name,
+          namespace: replacement.namespace,
+          links: [],
+          isOrigin: false,
+        })
       : { node: side.node, vmi: side.vmiName, links };
   });
   const [first, second] = sides.map(({ node }) => nodes.find(({ metadata }) => metadata.name === node));

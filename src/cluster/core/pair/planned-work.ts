@@ -24,14 +24,16 @@ import {
   peerOf,
   type PairSide,
 } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import { type Action, type Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Other pairs see what is written a moment later. */
 const SETTLE_MS = 2_000;
 const TURN_LIMIT_MS = 600_000;
 
-type Wish =
+export type Wish =
+  /** A replica's successor is to start; see sides/namespace-move.ts. */
+  | { readonly tag: "prepare"; readonly why: string; readonly actions: readonly Action[] }
   /** The guest is to be handed over to its standby. If that is urgent, it waits for its turn, but not for work on other nodes. */
   | { readonly tag: "leave"; readonly why: string; readonly isUrgent?: boolean }
   /** The standby is to be on another node, though it is in sync. */
@@ -55,11 +57,13 @@ export type Need = {
   readonly substitute: ClusterNode | undefined;
   /** Why other guests want this one elsewhere; see misplacement.ts. */
   readonly misplaced: Misplacement | undefined;
+  /** The next step of a move into the VM's namespace. */
+  readonly move?: Wish | undefined;
 };
 
 /** Plans the guest's work. The result has a wish only when it is this guest's turn. */
-export function planWork(observed: Observed, view: PairView, { substitute, misplaced }: Need): Work {
-  const wish = findWish(observed, view, { substitute, misplaced });
+export function planWork(observed: Observed, view: PairView, { substitute, misplaced, move }: Need): Work {
+  const wish = findWish(observed, view, { substitute, misplaced, move });
   const settledFor = findSettled(view, wish !== undefined || substitute !== undefined || isUnderWay(view));
   if (wish === undefined) {
     return { ...noWork, turnAt: keepsTurn(observed, view, substitute) ? view.notes.turnAt : undefined, settledFor };
@@ -77,7 +81,7 @@ export function planWork(observed: Observed, view: PairView, { substitute, mispl
   return { wish: isTurn ? wish : undefined, turnAt, says: `${wish.why}${after}`, settledFor };
 }
 
-function findWish(observed: Observed, view: PairView, { substitute, misplaced }: Need): Wish | undefined {
+function findWish(observed: Observed, view: PairView, { substitute, misplaced, move }: Need): Wish | undefined {
   const { primary } = view;
   if (primary === undefined || !view.isWhole) {
     return undefined;
@@ -85,7 +89,7 @@ function findWish(observed: Observed, view: PairView, { substitute, misplaced }:
   const standby = peerOf(view, primary);
   if (!isMaintained(primary) && !isMaintained(standby)) {
     const renewal = observed.settings.renewsLaunchers ? findRenewal(primary, standby) : undefined;
-    return mindHardware(observed, view, findBetterPlace({ substitute, misplaced }) ?? renewal);
+    return mindHardware(observed, view, findBetterPlace({ substitute, misplaced }) ?? move ?? renewal);
   }
   if (isMaintained(primary)) {
     return isMaintained(standby) ? undefined : { tag: "leave", why: `${primary.node} is in maintenance` };

@@ -56,7 +56,7 @@ export function planDeletion(
   if (view === undefined) {
     return planWithLostPair(observed, guest) ?? planRemovalAndReturn(observed, guest);
   }
-  if (isToBeHalted(observed) && isDiscarded(observed)) {
+  if (isToBeHalted(observed) && mayDiscard(observed)) {
     return giveUp(observed, view);
   }
   if (hasLeftInReturn(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
@@ -71,7 +71,7 @@ function awaitConsent(observed: Observed, why: string): DeletionStep {
 }
 
 function keepUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
-  const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || isDiscarded(observed);
+  const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || mayDiscard(observed);
   const why = isSafe || isToBeHalted(observed) || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
   return why === undefined ? undefined : awaitConsent(observed, why);
 }
@@ -84,7 +84,7 @@ function planLastCopy(observed: Observed, view: PairView, subject: Subject | und
   if (kept !== undefined || why === undefined) {
     return kept;
   }
-  if (isDiscarded(observed)) {
+  if (mayDiscard(observed)) {
     return giveUp(observed, view);
   }
   // A user who names the owner repairs the record.
@@ -104,7 +104,7 @@ function keepOnlyCopy(subject: Subject, view: PairView): DeletionStep | undefine
   const { observed } = subject;
   const { hasEnded, sides } = view;
   const own = sides.find(({ isOrigin }) => isOrigin);
-  if (own === undefined || !isToBoot(view, own) || !hasOwnDisks(observed) || isDiscarded(observed)) {
+  if (own === undefined || !isToBoot(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
     return undefined;
   }
   const start = hasEnded ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
@@ -156,7 +156,7 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
     return undefined;
   }
   const stalled = sayPairLost(observed, guest);
-  if (!isDiscarded(observed)) {
+  if (!mayDiscard(observed)) {
     return { tag: "remove", actions: [], says: stalled.message, stalled };
   }
   const actions = hasNeverLeft(observed) ? [] : planHalt(observed, "its GuestPair was deleted");
@@ -183,6 +183,13 @@ function hasNeverLeft(observed: Observed): boolean {
 export const isDiscarded = ({ protectedVm }: Observed): boolean =>
   protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
+/** The deletion of a namespace takes both replicas. To wait for consent then would save nothing, and block that deletion. */
+function mayDiscard(observed: Observed): boolean {
+  const { virtualMachine, vmis } = observed;
+  const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
+  return isDiscarded(observed) || (objects.every((object) => isGoing(object)) && listKeptClaims(observed).length === 0);
+}
+
 function planReturnToMachine(observed: Observed, guest: string, view: PairView): DeletionStep {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
   const machine = isOtherMachine(observed) ? undefined : observed.virtualMachine;
@@ -206,7 +213,7 @@ const letGo = (view: PairView): DeletionStep => ({
 function planReturnToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
   const last = view.primary?.node ?? findLastOwner(view);
   const origin = view.sides.find(({ isOrigin }) => isOrigin)?.node;
-  if (last === undefined || last === origin || isDiscarded(observed)) {
+  if (last === undefined || last === origin || mayDiscard(observed)) {
     return undefined;
   }
   const claims = listKeptClaims(observed);
@@ -239,7 +246,7 @@ const findLastOwner = ({ sides, term }: PairView): string | undefined =>
 
 /** The guest ran on without its VirtualMachine's own side, so deleting the other side's volumes would lose what it wrote. */
 function keepNewerDisks(observed: Observed, view: PairView, own: PairSide): DeletionStep {
-  if (isDiscarded(observed)) {
+  if (mayDiscard(observed)) {
     return giveUp(observed, view);
   }
   const last = findLastOwner(view) ?? "the other node";

@@ -18,7 +18,7 @@ import { isOfSide, sideName, readSideMark } from "../../../api/guest-names.ts";
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { FETCHED_ANNOTATION } from "../guest/fetch-notes.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
-import { type PairView, type PairSide } from "../guest/pair-view.ts";
+import { type PairSide } from "../guest/pair-view.ts";
 import { type Action, type Observed } from "../guest/plan-types.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
 import { isCreatedFor } from "../objects/vm-identity.ts";
@@ -129,7 +129,7 @@ function checkOwn(observed: Observed, present: DataVolume | Claim, input: Volume
 const isLeftOfFetch = ({ kind, metadata }: DataVolume | Claim, { unfetched = [] }: VolumeInput): boolean =>
   kind !== "DataVolume" && unfetched.includes(metadata.name);
 
-/** Names of second sides are made from what tenants choose, and all tenants' are in one namespace. */
+/** Names are made from what tenants choose, and two VMs may get the same mark. */
 function checkOwner({ metadata }: DataVolume | Claim, { identity }: VolumeInput): Pick<VolumePart, "trouble"> {
   const guest = metadata.labels?.[GUEST_LABEL] ?? identity.guest;
   return guest === identity.guest
@@ -247,7 +247,7 @@ function encodeClaim(receiver: Receiver, identity: GuestIdentity): ClusterObject
  * Volumes of sides that are gone. Only ours: what was there before is never deleted. Their names say whose they are. The guest's
  * template does not: somebody may have changed it since, and the guest still runs from what it named before.
  */
-export function planVolumeGarbage(observed: Observed, sides: PairView["sides"]): readonly Action[] {
+export function planVolumeGarbage(observed: Observed, sides: readonly PairSide[]): readonly Action[] {
   const isKept = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
     sides.some(({ vmiName, mark }) => vmiName.namespace === namespace && isOfSide(name, mark));
   return listOwnedVolumes(observed)

@@ -1,0 +1,166 @@
+/**
+ * Moves a replica that an earlier release created in the shared namespace into the VM's own, on the same node.
+ *
+ *   the successor starts beside it --> its instance ends (by a switchover, if it runs the VM) --> the primary runs alone -->
+ *   the GuestPair names the successor --> resync --> the old volumes are deleted
+ *
+ * Only a running successor proves that quota, admission, storage and the node accept it, so the old replica stays until then.
+ * The GuestPair changes only after the quorum has dropped the old standby: otherwise a failover could boot the empty volumes.
+ * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
+ */
+import { sideName } from "../../../api/guest-names.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { readObjects } from "../../../lib/json-merge.ts";
+import { isMaintained, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
+import { findCondition, isFinal, isGoing, REVISION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
+import { type Subject } from "../pair/pair-spec.ts";
+import { type Wish } from "../pair/planned-work.ts";
+import { planSideInstance } from "./side-instance.ts";
+
+/** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
+const START_TIMEOUT_MS = 120_000;
+const RETRY_MS = 600_000;
+
+export type NamespaceMove = {
+  /** The future replica, whose instance and volumes are not garbage. */
+  readonly successor?: PairSide;
+  /** The next step, if it needs the VM's turn. */
+  readonly wish?: Wish;
+  readonly actions?: readonly Action[];
+  /** The node whose old replica gets no new instance. */
+  readonly retiredNode?: string;
+  /** Set when the GuestPair is to name the successor. */
+  readonly moved?: PairSide;
+  /** Why the move does not proceed. */
+  readonly deferred?: string;
+};
+
+type Replicas = { readonly old: PairSide; readonly successor: PairSide };
+
+export function planNamespaceMove(subject: Subject, view: PairView): NamespaceMove {
+  const { observed, identity } = subject;
+  const old = view.sides.find(({ vmiName }) => vmiName.namespace !== identity.namespace);
+  if (old === undefined || !observed.settings.movesReplicas) {
+    return {};
+  }
+  const successor = viewSuccessor(subject, old);
+  const obstacle = findMoveObstacle(observed, view, { old, successor });
+  if (obstacle !== undefined) {
+    return defer(old, obstacle);
+  }
+  const step = view.isWhole ? planProtected(subject, view, { old, successor }) : planCutOver(view, { old, successor });
+  return { successor, ...step };
+}
+
+/** A replica that changes nodes stays in the shared namespace if the VM might otherwise lose its protection for good. */
+export function chooseReplacementNamespace(subject: Subject, view: PairView, lost: PairSide): string {
+  const { vmi } = viewSuccessor(subject, lost);
+  const stays = view.isInSync || !subject.observed.settings.movesReplicas || (vmi !== undefined && !isRunning(vmi));
+  return stays ? lost.vmiName.namespace : subject.identity.namespace;
+}
+
+function viewSuccessor({ observed, identity }: Subject, old: PairSide): PairSide {
+  const vmiName = { namespace: identity.namespace, name: old.vmiName.name };
+  const vmi = observed.findVmi(vmiName);
+  const isEvacuated = (vmi?.status?.evacuationNodeName ?? "") !== "";
+  return { ...old, vmiName, vmi, isEvacuated, report: old.report && { ...old.report, wantedShape: "standby" } };
+}
+
+const isRunning = (vmi: Vmi | undefined): boolean => vmi?.status?.phase === "Running" && !isGoing(vmi);
+
+const describeMove = ({ node, vmiName }: PairSide): string =>
+  `the replica on ${node} moves out of namespace ${vmiName.namespace}`;
+
+const defer = (old: PairSide, until: string): NamespaceMove => ({ deferred: `${describeMove(old)}: ${until}` });
+
+/** With an obstacle there is no successor either, which would hold memory and block a drain. */
+function findMoveObstacle(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
+  const { metadata, spec } = observed.protectedVm;
+  if (view.hasEnded) {
+    return "waiting for the VM's next start";
+  }
+  if (spec.failover.reprotect === "Manual") {
+    return "set spec.failover.reprotect to Automatic";
+  }
+  const drained = [...view.sides, successor].find((side) => isMaintained(side) || side.isEvacuated);
+  if (drained !== undefined) {
+    return `waiting for the end of the maintenance of ${drained.node}`;
+  }
+  return view.primary === old && usesPodNetwork(observed, view)
+    ? "a switchover breaks connections on the pod network, so start it yourself: " +
+        `kubectl twinrun switchover ${metadata.name} -n ${metadata.namespace ?? ""}`
+    : undefined;
+}
+
+/** The VM's group counts too, because it follows a switchover. */
+function usesPodNetwork(observed: Observed, { pair }: PairView): boolean {
+  const { group } = observed.protectedVm.spec.failover;
+  const members =
+    group === undefined ? [] : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
+  return [pair, ...members.map((member) => member.pair)]
+    .flatMap((each) => each?.spec?.sides ?? [])
+    .flatMap(({ vmi }) => readObjects(observed.findVmi(vmi)?.spec, "networks"))
+    .some((network) => network["pod"] !== undefined);
+}
+
+function planProtected(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
+  if (areAgentsUpgrading(subject.observed)) {
+    return defer(old, "waiting for the upgrade of the agents");
+  }
+  const unfit = view.sides.find(({ state }) => state.obstacle !== undefined);
+  if (unfit !== undefined) {
+    return defer(old, `waiting for node ${unfit.node}: ${unfit.state.obstacle ?? ""}`);
+  }
+  if (!isRunning(successor.vmi)) {
+    return planSuccessor(subject, view, { old, successor });
+  }
+  const why = describeMove(old);
+  if (view.primary === old) {
+    return { wish: { tag: "leave", why } };
+  }
+  // The primary's report may not show yet that the old standby has ended.
+  return old.vmi === undefined ? { retiredNode: old.node } : { wish: { tag: "renew", why, vmi: old.vmi } };
+}
+
+/** The agent of a node that is down is not replaced, and does not count. */
+function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
+  const ready = nodes.filter((node) => findCondition(node, "Ready")?.status === "True");
+  const names = new Set(ready.map(({ metadata }) => metadata.name));
+  const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
+  return new Set(running.map(({ metadata }) => metadata.labels?.[REVISION_LABEL])).size > 1;
+}
+
+function planSuccessor(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
+  const { nowMs, refusal } = subject.observed;
+  const { vmi, mark } = successor;
+  // A CD that the old replica could not fetch must not block the move.
+  const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => sideName(disk, mark)) };
+  const { actions, waitsFor = "its successor", trouble } = planSideInstance(subject, { ...view, notes }, successor);
+  const waiting = defer(old, trouble?.message ?? `waiting for ${waitsFor}`);
+  const starting: NamespaceMove = { wish: { tag: "prepare", why: describeMove(old), actions } };
+  if (vmi === undefined) {
+    return actions.length > 0 && refusal === undefined ? starting : { ...waiting, actions };
+  }
+  const ageMs = elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs);
+  if (ageMs < START_TIMEOUT_MS && !isFinal(vmi)) {
+    return starting;
+  }
+  return ageMs < RETRY_MS ? waiting : { ...waiting, actions };
+}
+
+/** Needs no turn, because the VM is unprotected already. */
+function planCutOver(view: PairView, { old, successor }: Replicas): NamespaceMove {
+  if (!isRunning(successor.vmi) || view.primary === old || old.report?.wantedShape !== "standby") {
+    return {};
+  }
+  const peer = peerOf(view, old);
+  const retiredNode = old.node;
+  if (view.primary !== peer || peer.report?.state !== "alone") {
+    return view.primary === peer || view.isBetween ? { retiredNode } : {};
+  }
+  if (old.vmi === undefined || isFinal(old.vmi)) {
+    return { retiredNode, moved: successor };
+  }
+  return { retiredNode, actions: isGoing(old.vmi) ? [] : [deleteInstance(old.vmi, describeMove(old))] };
+}
