@@ -4,7 +4,7 @@ import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../api/split-site-pair.ts";
 import { GUEST_LABEL } from "../api/vmi-contract.ts";
-import { type ObjectName, type Vmi } from "../cluster/core/objects/cluster-objects.ts";
+import { type ClusterObject, type ObjectName, type Vmi } from "../cluster/core/objects/cluster-objects.ts";
 import { listIsolatedNodes } from "../cluster/core/faults/component-faults.ts";
 import { isFree, listUsedPorts } from "../cluster/core/objects/engine-ports.ts";
 import { recordLeaseName } from "../api/guest-names.ts";
@@ -32,6 +32,7 @@ import { type Json } from "../lib/json-merge.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { cachedKinds, type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
 import { type Remembered, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
+import { authorizeDataVolume, CloneRefused } from "./clone-authorization.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
 import { type Recoveries } from "../recovery/operator/recoveries.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
@@ -246,7 +247,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   }
 
   explainRefusal(error: unknown): string | undefined {
-    if (error instanceof SourceMissing || error instanceof QuorumFailure) {
+    if (error instanceof SourceMissing || error instanceof CloneRefused || error instanceof QuorumFailure) {
       return error.message;
     }
     return hasKubeCode(error, "Refused", "Forbidden", "NotFound") ? error.message : undefined;
@@ -266,11 +267,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       case "applyPair":
         return this.#applyPair(action.pair, observed);
       case "createObject":
-        await ignore(
-          "AlreadyExists",
-          this.#options.cluster.create(action.object, { fieldManager: OPERATOR_FIELD_MANAGER }),
-        );
-        return;
+        return this.#create(action.object, protectedVm);
       case "copyReference":
         return this.#copy(action);
       case "patchObject":
@@ -290,6 +287,12 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       case "recover":
         return this.#options.recoveries.perform(action.step, protectedVm);
     }
+  }
+
+  async #create(object: ClusterObject, owner: ProtectedVm): Promise<void> {
+    const { cluster } = this.#options;
+    const authorized = object.kind === "DataVolume" ? await authorizeDataVolume(cluster, object, owner) : object;
+    await ignore("AlreadyExists", cluster.create(authorized, { fieldManager: OPERATOR_FIELD_MANAGER }));
   }
 
   async #clearRequest(

@@ -67,7 +67,7 @@ const knownKinds: readonly ResourceKind[] = [
     VirtualMachineInstance: "virtualmachineinstances",
     VirtualMachineInstanceMigration: "virtualmachineinstancemigrations",
   }),
-  ...define("cdi.kubevirt.io/v1beta1", namespaced, { DataVolume: "datavolumes" }),
+  ...define("cdi.kubevirt.io/v1beta1", namespaced, { DataSource: "datasources", DataVolume: "datavolumes" }),
   ...define("cdi.kubevirt.io/v1beta1", clusterWide, { CDI: "cdis", StorageProfile: "storageprofiles" }),
   ...define("twinrun.dev/v1alpha1", namespaced, { GuestPair: "guestpairs", ProtectedVM: "protectedvms" }),
   ...define("twinrun.dev/v1alpha1", clusterWide, { DRPolicy: "drpolicies", SplitSitePair: "splitsitepairs" }),

@@ -58,16 +58,23 @@ rules:
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/vnc, virtualmachineinstances/console]
     verbs: [get]
-  # Whether a user may.
-  - apiGroups: [authorization.k8s.io]
-    resources: [subjectaccessreviews]
-    verbs: [create]
   # What API servers trust of it.
   - apiGroups: [apiregistration.k8s.io]
     resources: [apiservices]
     resourceNames: [v1alpha1.subresources.twinrun.dev]
     verbs: [get, patch]
   {{- end }}
+  # Whether a user may open a screen, and whether a VM's service account may clone a volume.
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+  # Clones that have passed that review.
+  - apiGroups: [cdi.kubevirt.io]
+    resources: [datavolumes/source]
+    verbs: [create]
+  - apiGroups: [cdi.kubevirt.io]
+    resources: [datasources]
+    verbs: [get]
   - apiGroups: [cdi.kubevirt.io]
     resources: [datavolumes]
     verbs: [get, list, watch, create, update, patch, delete]

@@ -63,6 +63,7 @@ export const customResourceDefinitions: readonly object[] = [
         hasStatus: true,
         columns: { Phase: ".status.phase", Progress: ".status.progress" },
       },
+      { kind: "DataSource", plural: "datasources", hasStatus: true },
     ],
   ),
   ...define(

@@ -12,6 +12,7 @@ import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type ControlPlane } from "../control-plane.ts";
 import { admissionPolicies, controllerUser, kubevirtNamespace } from "./admission.ts";
+import { cdiPolicies } from "./cdi-admission.ts";
 import { Controller } from "./controller.ts";
 import { customResourceDefinitions } from "./custom-resources.ts";
 import { launcherImageName, type LauncherImage } from "./launcher-image.ts";
@@ -101,7 +102,7 @@ async function install(cluster: Cluster, featureGates: readonly string[]): Promi
     await createOnce(cluster, object);
   }
   await waitForKinds(cluster);
-  for (const object of [...(admissionPolicies as KubeObject[]), kubevirt]) {
+  for (const object of [...(admissionPolicies as KubeObject[]), ...(cdiPolicies as KubeObject[]), kubevirt]) {
     await createOnce(cluster, object);
   }
   const ref = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };
