@@ -18,7 +18,7 @@ const layers = {
   "src/monitoring/core": ["slowdown", "probing"],
   "src/transfer": ["core", "files", "volume", "steps", "local"],
   "src/agent": ["api", "core", "assignments", "launch"],
-  "src/operator": ["core", "streams"],
+  "src/operator": ["core", "services", "streams"],
   "src/ui": ["api", "core", "doctor", "console", "cli", "web"],
   "src/ui/cli": ["shell", "display", "commands"],
   "src/ui/web": ["components", "pages", "transfer"],

@@ -28,6 +28,7 @@ import { ProtectedVmReconciler } from "./protected-vm-reconciler.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
 import { type Recoveries } from "../recovery/operator/recoveries.ts";
 import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.ts";
+import { ServiceRouter } from "./services/service-router.ts";
 import { SplitSitePairReconciler } from "./split-site-pair-reconciler.ts";
 import { GuestSides } from "./streams/guest-sides.ts";
 import { type CertificateWatch } from "../platform/net/certificate-watch.ts";
@@ -168,6 +169,7 @@ export class Operator {
     const policiesQueue = this.#startPolicies(() => leadership.isCertain());
     const roller = { cluster, namespace: settings.namespace, log, signal: leadership.signal };
     const rolling = [
+      new ServiceRouter({ ...roller, caches: this.#caches, leadership }).run(),
       keepRollingEtcd(roller),
       keepRollingAgents({ ...roller, caches: this.#caches }),
       keepAnsweringDrains({ ...roller, caches: this.#caches, events }),

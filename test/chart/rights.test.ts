@@ -239,6 +239,8 @@ async function waitForPolicies(): Promise<void> {
       "owner-overrides",
       "prober-pods",
       "prober-secrets",
+      "replica-pods",
+      "vm-services",
     ]) {
       let policy: Json = {};
       do {
@@ -471,6 +473,43 @@ async function waitForPolicies(): Promise<void> {
         await send(operator, "PUT", `${requests}/kubelet/approval`, { body: granted }),
         /not permitted to approve/,
       );
+    });
+  });
+
+  describe("the operator, for a VM's Services,", () => {
+    const core = `/api/v1/namespaces/${shop}`;
+    const patch = (path: string, body: Json): Promise<ApiAnswer> =>
+      send(operator, "PATCH", `${core}/${path}`, { body, type: jsonMergePatch });
+
+    test("changes labels and conditions of replicas' pods, and nothing else of any pod", async () => {
+      const labels = { "twinrun.dev/guest": "web", "kubevirt.io": "virt-launcher", "kubevirt.io/created-by": "1" };
+      const spec = { serviceAccountName: "launcher", containers: [{ name: "compute", image: "launcher" }] };
+      await ask("POST", `${core}/serviceaccounts`, { metadata: { name: "launcher" } });
+      await ask("POST", `${core}/pods`, { metadata: { name: "replica", labels }, spec });
+      await ask("POST", `${core}/pods`, { metadata: { name: "other" }, spec });
+      const status = { conditions: [{ type: "kubevirt.io/virtual-machine-unpaused", status: "True" }] };
+      expectDone(await patch("pods/replica", { metadata: { labels: { app: "web" } } }));
+      expectDone(await patch("pods/replica/status", { status }));
+      for (const [path, body] of [
+        ["pods/other", { metadata: { labels } }],
+        ["pods/other/status", { status }],
+        ["pods/replica", { metadata: { labels: { "kubevirt.io/created-by": "2" } } }],
+        ["pods/replica", { spec: { activeDeadlineSeconds: 1 } }],
+        ["pods/replica/status", { status: { podIP: "192.0.2.1" } }],
+      ] as const) {
+        expectRefused(await patch(path, body), byPolicy("replica-pods"));
+      }
+    });
+
+    test("changes the selector of a VM's Service, and nothing else of any Service", async () => {
+      const ports = [{ port: 80 }];
+      const selector = { "vmi.kubevirt.io/id": "web" };
+      await ask("POST", `${core}/services`, { metadata: { name: "vm" }, spec: { ports, selector } });
+      await ask("POST", `${core}/services`, { metadata: { name: "other" }, spec: { ports } });
+      expectDone(await patch("services/vm", { spec: { selector: { app: "web" } } }));
+      expectRefused(await patch("services/other", { spec: { selector } }), byPolicy("vm-services"));
+      expectRefused(await patch("services/vm", { spec: { externalIPs: ["192.0.2.1"] } }), byPolicy("vm-services"));
+      expectRefused(await send(operator, "DELETE", `${core}/services/vm`), byPolicy("vm-services"));
     });
   });
 

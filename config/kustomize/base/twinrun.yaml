@@ -5563,6 +5563,30 @@ rules:
     resourceNames: [twinrun.dev/node]
     verbs: [approve, sign]
 ---
+# Source: twinrun/templates/operator/services.yaml
+# What the operator needs to route a VM's Services to the running replica. policies/service-routing.yaml limits these rights.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: twinrun-operator-services
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+rules:
+  # The labels and the readiness gate of replicas' pods.
+  - apiGroups: [""]
+    resources: [pods, pods/status]
+    verbs: [patch]
+  # It deletes none, but with OwnerReferencesPermissionEnforcement, as on OpenShift, a change of owner needs that right.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list, watch, patch, delete]
+---
 # Source: twinrun/templates/agent/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -5620,6 +5644,26 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: twinrun-operator
+subjects:
+  - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
+---
+# Source: twinrun/templates/operator/services.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: twinrun-operator-services
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: twinrun-operator-services
 subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
@@ -7477,6 +7521,75 @@ spec:
         'annotation twinrun.dev/recovery-asked-by must be your own name, ' + request.userInfo.username + ', or be left out'
       reason: Forbidden
 ---
+# Source: twinrun/templates/policies/service-routing.yaml
+# RBAC cannot limit a patch to some pods or fields, and a patch of a pod's image would run code in that pod.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-replica-pods
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods, pods/status]
+        operations: [UPDATE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+  validations:
+    - expression: >-
+        ['twinrun.dev/guest', 'kubevirt.io', 'kubevirt.io/created-by'].all(key,
+        oldObject.metadata.?labels[?key].hasValue() && object.metadata.?labels[?key] == oldObject.metadata.?labels[?key])
+        && object.spec == oldObject.spec
+        && [dyn(object.status), dyn(oldObject.status)].all(status, status.all(key,
+        key == 'conditions' || dyn(object.status)[?key] == dyn(oldObject.status)[?key]))
+      message: Twinrun's operator may change only the metadata and conditions of replicas' pods
+      reason: Forbidden
+---
+# Source: twinrun/templates/policies/service-routing.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-vm-services
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [services]
+        operations: [UPDATE, DELETE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+  validations:
+    - expression: >-
+        request.operation == 'UPDATE'
+        && (oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == 'VirtualMachineInstance')
+        || ['vmi.kubevirt.io/id', 'vm.kubevirt.io/name', 'twinrun.dev/guest'].exists(key, oldObject.spec.?selector[?key].hasValue()))
+        && object.metadata.?labels == oldObject.metadata.?labels
+        && object.metadata.?annotations == oldObject.metadata.?annotations
+        && [dyn(object.spec), dyn(oldObject.spec)].all(spec, spec.all(key,
+        key == 'selector' || dyn(object.spec)[?key] == dyn(oldObject.spec)[?key]))
+      message: Twinrun's operator may change only the selector and owner of a VM's Service
+      reason: Forbidden
+---
 # Source: twinrun/templates/policies/agent-reports.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -7719,4 +7832,36 @@ metadata:
     helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-recovery-starts
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/service-routing.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-replica-pods
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  policyName: twinrun-replica-pods
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/service-routing.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-vm-services
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  policyName: twinrun-vm-services
   validationActions: [Deny]

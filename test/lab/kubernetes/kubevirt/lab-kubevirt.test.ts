@@ -218,8 +218,7 @@ describeLab("KubeVirt of the lab", () => {
     "shows the node what the hook made of the domain, and QEMU without rights",
     async () => {
       await createGuest(aVmi("hooked", "10.77.0.51", { startStrategy: "Paused" }, hookAnnotations("primary")));
-      const vmi = await waitForVmi("hooked", (now) => hasCondition(now, "Paused"));
-      expect(hasCondition(vmi, "Ready")).toBe(false);
+      await waitForVmi("hooked", (now) => hasCondition(now, "Paused") && !hasCondition(now, "Ready"));
       const { pid, commandLine } = await findQemu("hooked");
       expect(commandLine.join(" ")).toContain("path=/var/run/kubevirt-private/twinrun.qmp");
       const environment = await lab.nodeExec(node, ["cat", `/proc/${pid}/environ`]);

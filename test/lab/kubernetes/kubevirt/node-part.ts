@@ -53,7 +53,7 @@ async function makeInterface(vmi: Vmi, nic: VmiInterface, launcher: LauncherProc
   const isMasquerade = podInterface === "eth0";
   const lines = [
     `link add ${bridge} type bridge stp_state 0 mcast_snooping 0`,
-    ...(isMasquerade ? ["address add 10.0.2.1/24 dev k6t-eth0"] : listPortCommands(podInterface, bridge)),
+    ...(isMasquerade ? gatewayCommands : listPortCommands(podInterface, bridge)),
     `link set ${bridge} up`,
     // The bridge has no address but that of the masquerade, and nothing of its own to say in the guests' network.
     `tuntap add ${tap} mode tap user 107 group 107`,
@@ -82,6 +82,9 @@ function listPortCommands(podInterface: string, bridge: string): string[] {
     `link set ${port} up`,
   ];
 }
+
+/** KubeVirt gives the gateway the same MAC address in every pod, so a guest's ARP cache stays valid when it moves. */
+const gatewayCommands = ["link set k6t-eth0 address 02:00:00:00:00:00", "address add 10.0.2.1/24 dev k6t-eth0"];
 
 const masqueradeRules = [
   "add table ip nat",

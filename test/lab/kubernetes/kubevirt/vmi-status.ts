@@ -42,7 +42,7 @@ export const isComputeRunning = ({ status }: LauncherPod): boolean =>
   status?.phase === "Running" &&
   (status.containerStatuses ?? []).some(({ name, state }) => name === "compute" && state?.running !== undefined);
 
-export const isDomainUp = (report: DomainReport | undefined): boolean =>
+const isDomainUp = (report: DomainReport | undefined): boolean =>
   report !== undefined && report.state !== "none" && report.state !== "ended";
 
 /** A VMI whose node is gone stays what it was: only a pod that is over, or is no more, ends it. */
@@ -88,6 +88,10 @@ export function planVmiStatus(observed: ObservedVmi): VmiStatus {
     ...describeMachine(observed),
   };
 }
+
+/** As virt-controller's syncPausedConditionToPod: a pod is also Ready before its domain starts, and after it has ended. */
+export const decideUnpausedGate = ({ conditions = [] }: VmiStatus): "True" | "False" =>
+  conditions.some(({ type }) => type === "Paused") ? "False" : "True";
 
 const describeMachine = ({ report }: ObservedVmi): object =>
   report?.choices === undefined ? {} : { machine: { type: report.choices.machineType } };

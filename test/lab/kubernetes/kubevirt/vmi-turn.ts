@@ -12,7 +12,14 @@ import { prepareNode } from "./node-part.ts";
 import { readPluginSockets } from "./plugins.ts";
 import { type LauncherProcess } from "./pod-processes.ts";
 import { findLowestFrequency, lacksHint } from "./topology-hints.ts";
-import { type ClaimInfo, isDomainUp, isFinal, isPodOver, type LauncherPod, planVmiStatus } from "./vmi-status.ts";
+import {
+  type ClaimInfo,
+  decideUnpausedGate,
+  isFinal,
+  isPodOver,
+  type LauncherPod,
+  planVmiStatus,
+} from "./vmi-status.ts";
 import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
 import { listNetworkSelections } from "./interfaces.ts";
 
@@ -234,7 +241,7 @@ export class VmiTurn {
       await cluster.patch(refOf(vmi), patch);
     }
     if (pod !== undefined && !isPodOver(pod)) {
-      await this.#reportGate(pod, isDomainUp(report) && report?.state !== "paused" ? "True" : "False");
+      await this.#reportGate(pod, decideUnpausedGate(status));
     }
   }
 
