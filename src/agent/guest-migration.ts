@@ -28,7 +28,10 @@ export type MigrationMeans = {
   /** The module of migrators: main/migrator.ts. */
   readonly migratorPath: string;
   /** Finds the QEMU of an ordinary instance on this node. */
-  readonly findSource: (instance: MigrationOrder["instance"]) => MigrationQemu | undefined;
+  readonly findSource: (
+    instance: MigrationOrder["instance"],
+    launcherPods: EngineConfig["launcherPods"],
+  ) => MigrationQemu | undefined;
 };
 
 export type GuestMigrationOptions = MigrationMeans & {
@@ -207,7 +210,7 @@ export class GuestMigration {
       quorum,
       quorums,
       tls,
-      qemu: order.role === "source" ? (this.#options.findSource(order.instance) ?? null) : null,
+      qemu: order.role === "source" ? (this.#options.findSource(order.instance, config.launcherPods) ?? null) : null,
     };
   }
 

@@ -260,7 +260,8 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
     courierPath: fileURLToPath(new URL("courier.ts", import.meta.url)),
     migration: {
       migratorPath: fileURLToPath(new URL("migrator.ts", import.meta.url)),
-      findSource: (instance) => findInstanceQemu(instance, config.podLogsDirectory),
+      findSource: (instance, uids) =>
+        findInstanceQemu({ ...instance, uids }, (pid) => findPodOf(pid, config.podLogsDirectory)),
     },
     credentials,
     heartbeatPort: config.heartbeatPort,

@@ -17,11 +17,12 @@ import { killProcess, listEnvironments } from "../../src/platform/linux/linux-pr
 import { QMP_PATH_IN_POD, type VmiShape } from "../../src/api/vmi-contract.ts";
 import { planDomainEdit } from "../../src/cluster/hook/domain-edit.ts";
 import { deliverShim, locateStartScript } from "../../src/cluster/hook/shim-delivery.ts";
-import { listQemuProcesses } from "../../src/agent/launch/node-pods.ts";
+import { isQemuProcess } from "../../src/agent/launch/node-pods.ts";
 import { openShim } from "../../src/platform/memory/shim.ts";
 import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
 import { listObstacles, readMachine } from "../../src/platform/qemu/machine.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { listProcesses } from "../../src/platform/linux/linux-process.ts";
 
 const golden = (name: string): string => new URL(`../golden/hook/${name}.xml`, import.meta.url).pathname;
 const shim = new URL("../../build/twinrun-shim.so", import.meta.url).pathname;
@@ -179,7 +180,7 @@ withLibvirt("libvirt", () => {
     ["standby", "inmigrate"],
   ])("[libvirt-starts-qemu] starts a %s that the engine can take over", async (startedAs, runState) => {
     const pid = await startDomain(planDomainEdit(given, { ...request, startedAs }));
-    expect(listQemuProcesses()).toContain(pid);
+    expect(listProcesses().filter(isQemuProcess)).toContain(pid);
     const [qemu] = listQemus();
     expect(qemu?.environment).toEqual(expect.arrayContaining(["TWINRUN_NODE=node-a", "TWINRUN_OUTPUT=held"]));
     const maps = readFileSync(`/proc/${pid}/maps`, "utf8");

@@ -223,8 +223,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     { guest, marks: [first, second] }: Awaited<ReturnType<typeof applySample>>,
   ): Promise<void> {
     await fillVolume("shop", `system-${first}`);
-    await fillVolume("shop", `system-${second}`);
     await waitFor(vmis, "shop", `${name}-${first}`);
+    const scheduled = { status: { activePods: { [`pod-${first}`]: "node-a" } } };
+    await cluster.patch({ kind: vmis, namespace: "shop", name: `${name}-${first}` }, scheduled);
+    await fillVolume("shop", `system-${second}`);
     await waitFor(vmis, "shop", `${name}-${second}`);
     await report(guest, "node-b", { role: "standby" });
     await report(guest, "node-a", { role: "primary" });

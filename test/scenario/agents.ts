@@ -11,11 +11,12 @@ import { type Json, readText } from "../../src/lib/json-merge.ts";
 import { type Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
 import { type QuorumSeat } from "../../src/replication/core/quorum-record.ts";
-import { nameOf, type SimulatedCluster } from "./cluster.ts";
+import { isAssigned, nameOf, type SimulatedCluster } from "./cluster.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
 import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
 import { present } from "../../src/lib/assert.ts";
+import { isPairPending, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 
 type Record = {
   term: number;
@@ -90,7 +91,7 @@ export class SimulatedAgents {
     for (const node of this.#cluster.listKind("Node").map(({ metadata }) => metadata.name)) {
       this.#offSeconds.set(node, this.#cluster.isOff(node) ? (this.#offSeconds.get(node) ?? 0) + 1 : 0);
     }
-    for (const pair of this.#cluster.listPairs()) {
+    for (const pair of this.#cluster.listPairs().filter((each) => !isPairPending(parseNotes(each)))) {
       this.#migrate(pair);
       this.#moveRecord(pair);
       this.#override(pair);
@@ -282,7 +283,7 @@ export class SimulatedAgents {
 
   #isFresh(pair: GuestPair, node: string, shape: string): boolean {
     const qemu = this.#findQemu(pair, node);
-    return qemu?.shape === shape && readText(qemu.vmi.status, "qemu") === "fresh";
+    return qemu?.shape === shape && readText(qemu.vmi.status, "qemu") === "fresh" && isAssigned(pair, node, qemu.vmi);
   }
 
   /** The QEMU of a standby whose agent was replaced. */

@@ -46,6 +46,7 @@ import { SimulatedRecoverySite } from "./recovery-site.ts";
 import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
 import { isCreatedFor } from "../../src/cluster/core/objects/vm-identity.ts";
 import { chooseGuestName } from "../../src/cluster/core/guest/guest-choice.ts";
+import { type GuestNotes, NOTES_ANNOTATION, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 
 export class RefusedBySimulation extends Error {}
 
@@ -487,7 +488,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
   async perform(action: Action, { protectedVm, guest }: Observed): Promise<void> {
     const told = describe(action);
     this.lastAct = [told.action, told.object ?? "", this.#detail(action)].join(" ").trim();
-    if (told.action !== "readFilledBytes") {
+    if (this.#changesOnlyLaunchers(action)) {
+      this.lastAct += " with new launcher pods";
+    } else if (told.action !== "readFilledBytes") {
       this.say("operator", this.lastAct);
     }
     switch (action.tag) {
@@ -534,6 +537,20 @@ export class SimulatedCluster implements ProtectedVmCluster {
       default:
         return;
     }
+  }
+
+  /** Such a write follows every new instance, so timelines leave it out. The simulated agents take no QEMU without it. */
+  #changesOnlyLaunchers(action: Action): boolean {
+    const before = action.tag === "applyPair" ? this.get("GuestPair", action.pair.metadata) : undefined;
+    if (action.tag !== "applyPair" || before === undefined) {
+      return false;
+    }
+    const [old, desired] = [before, action.pair].map(({ metadata, spec }) => {
+      const { launcherPods, isPending, ...notes }: Partial<GuestNotes> = parseNotes({ metadata }) ?? {};
+      const rest = [spec, metadata.labels, { ...metadata.annotations, [NOTES_ANNOTATION]: notes }];
+      return { launchers: JSON.stringify([launcherPods, isPending]), rest: JSON.stringify(rest) };
+    });
+    return old?.rest === desired?.rest && old?.launchers !== desired?.launchers;
   }
 
   #detail(action: Action): string {
@@ -689,7 +706,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.#makeInstance(machine, earlier);
       const vmi = this.get("VirtualMachineInstance", nameOf(machine));
       if (vmi !== undefined && node !== undefined) {
-        this.#setStatus(vmi, { phase: "Running", nodeName: node, qemu: "fresh" });
+        this.#setStatus(vmi, {
+          phase: "Running",
+          nodeName: node,
+          activePods: { [podUidOf(vmi)]: node },
+          qemu: "fresh",
+        });
       }
     }
   }
@@ -758,7 +780,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     } else if (phase === "Scheduling" && this.startFailure !== undefined) {
       this.#failStart(vmi, this.startFailure);
     } else if (phase === "Scheduling") {
-      this.#setStatus(vmi, { phase: "Running", nodeName: node, qemu: "fresh" });
+      this.#setStatus(vmi, { phase: "Running", nodeName: node, activePods: { [podUidOf(vmi)]: node }, qemu: "fresh" });
       this.say("kubevirt", `${name} runs on ${node}`);
     } else if (phase === "Running" && readText(vmi.status, "qemu") === "dead") {
       this.#setStatus(vmi, { phase: "Failed" });
@@ -769,7 +791,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #createPod(vmi: Stored, name: string): void {
     const isRefused = this.overQuota !== undefined && name.startsWith(this.overQuota);
     const conditions = [{ type: "Synchronized", status: "False", message: "exceeded quota" }];
-    this.#setStatus(vmi, isRefused ? { conditions } : { phase: "Scheduling", conditions: null });
+    const activePods = { [podUidOf(vmi)]: readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname") ?? "" };
+    this.#setStatus(vmi, isRefused ? { conditions } : { phase: "Scheduling", conditions: null, activePods });
   }
 
   #failStart(vmi: Stored, message: string): void {
@@ -785,6 +808,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
     this.say("kubevirt", `${namespace ?? ""}/${name} cannot start`);
   }
 }
+
+const podUidOf = ({ metadata }: Pick<ClusterObject, "metadata">): string => `pod-${metadata.uid ?? ""}`;
+
+/** Whether the agent on `node` would accept the QEMU of this instance. */
+export const isAssigned = (pair: GuestPair, node: string, vmi: Pick<ClusterObject, "metadata">): boolean => {
+  const pods = parseNotes(pair)?.launcherPods;
+  return pods === undefined || pods[node]?.includes(podUidOf(vmi)) === true;
+};
 
 export const nameOf = ({ metadata }: ClusterObject): ObjectName => ({
   namespace: metadata.namespace ?? "",

@@ -9,7 +9,7 @@ import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import { type ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
-import { type SimulatedCluster } from "./cluster.ts";
+import { isAssigned, type SimulatedCluster } from "./cluster.ts";
 
 type Report = Omit<SideLiveProtection, "attempt">;
 type Place = { readonly node: string; readonly vmi: ObjectName };
@@ -100,16 +100,17 @@ export class SimulatedMigrators {
     return !hadArrived && before.ofTarget.phase === "Moved";
   }
 
-  #begin({ spec: { sides } }: GuestPair, { attempt, sourceNode }: { attempt: string; sourceNode: string }): Attempt {
+  #begin(pair: GuestPair, { attempt, sourceNode }: { attempt: string; sourceNode: string }): Attempt {
     const [source, target] = [true, false].map((isSource) =>
-      sides.find(({ node }) => (node === sourceNode) === isSource),
+      pair.spec.sides.find(({ node }) => (node === sourceNode) === isSource),
     );
     assert(source !== undefined && target !== undefined, "the source is one of two sides");
+    const qemu = this.#findQemu(source);
     return {
       attempt,
       source,
       target,
-      instanceUid: this.#findQemu(source)?.metadata.uid,
+      instanceUid: qemu !== undefined && isAssigned(pair, sourceNode, qemu) ? qemu.metadata.uid : undefined,
       step: 0,
       heldSeconds: 0,
       ofSource: { phase: "Waiting", machine: this.trouble === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE },
@@ -139,7 +140,7 @@ export class SimulatedMigrators {
     }
     const stay = hasSource ? this.#findStay(pair, known) : ({ phase: "Stayed", reason: "SourceNotFound" } as const);
     if (stay === undefined) {
-      this.#copy(known);
+      this.#copy(pair, known);
     } else {
       this.#stay(known, stay);
     }
@@ -174,9 +175,11 @@ export class SimulatedMigrators {
     return STEPS[step] === "Memory" && !isMild ? TROUBLES[this.trouble ?? ""] : undefined;
   }
 
-  #copy(known: Attempt): void {
+  #copy(pair: GuestPair, known: Attempt): void {
     const qemu = this.#findQemu(known.target);
-    const isReady = known.step > 0 || (readText(qemu?.status, "qemu") === "fresh" && this.outdated.size === 0);
+    const isFresh =
+      qemu !== undefined && readText(qemu.status, "qemu") === "fresh" && isAssigned(pair, known.target.node, qemu);
+    const isReady = known.step > 0 || (isFresh && this.outdated.size === 0);
     if (!isReady || STEPS[known.step] === this.heldIn) {
       return;
     }

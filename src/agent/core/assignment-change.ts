@@ -56,9 +56,9 @@ function planRelease(before: GuestAssignment, { guest, isReleasing = false }: Gu
 
 function otherwiseOf(assignment: GuestAssignment): unknown {
   const { mode, checkpoint, failover, firstPrimary, isReleasing = false, fullResync, verify, uplinks } = assignment;
-  const { linkCapacity, recovery, migration } = assignment;
+  const { linkCapacity, recovery, migration, launcherPods } = assignment;
   const wishes = [isReleasing, fullResync, verify, migration];
-  return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, ...wishes];
+  return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, launcherPods, ...wishes];
 }
 
 function qemuStartOf({ qemu, disks }: GuestAssignment): unknown {
@@ -79,6 +79,7 @@ const TOLD_LATER = new Set([
   "linkCapacity",
   "recovery",
   "migration",
+  "launcherPods",
 ]);
 
 function engineStartOf(assignment: GuestAssignment): unknown {

@@ -14,7 +14,7 @@ import { qemuDeviceOf } from "../../api/vmi-contract.ts";
 import { type GuestAssignment, type Link, type Quorums } from "../../replication/core/assignment.ts";
 import { type QuorumSeat } from "../../replication/core/quorum-record.ts";
 import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
-import { parseNotes, readNotedTerm } from "../../cluster/core/objects/guest-notes.ts";
+import { type GuestNotes, isPairPending, parseNotes, readNotedTerm } from "../../cluster/core/objects/guest-notes.ts";
 
 /** The object that a guest comes from, as far as an agent writes to it. */
 export type PairObject = {
@@ -50,7 +50,7 @@ export type PlannedGuest = {
 
 /**
  * `annotations` and `object` come from the object's metadata; `recoveryDirectory` is on a disk of the node, for what is not at the
- * vault yet. Undefined when the node is no side of the pair.
+ * vault yet. Undefined when the node is no side of the pair, or the pair is still pending.
  */
 export function planPair(
   { spec, status }: Pick<GuestPair, "spec" | "status">,
@@ -67,12 +67,13 @@ export function planPair(
 ): PlannedGuest | undefined {
   const own = spec.sides.find((side) => side.node === node);
   const peer = spec.sides.find((side) => side.node !== node);
-  if (own === undefined || peer === undefined) {
+  const notes = parseNotes({ metadata: { annotations } });
+  if (own === undefined || peer === undefined || isPairPending(notes)) {
     return undefined;
   }
   const { guest, mode, port, checkpoint, failover, roles } = spec;
   // A pair that was restored from a backup has no status, but its notes show that the guest has run.
-  const notedTerm = readNotedTerm(parseNotes({ metadata: { annotations } }));
+  const notedTerm = readNotedTerm(notes);
   const reports = status?.sides ?? [];
   const hadRecord = notedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
   const links = own.links.map(({ name, host }, index): Link => ({
@@ -94,6 +95,7 @@ export function planPair(
         ...(spec.podDisks?.includes(id) === true ? { isOfPod: true } : {}),
       })),
       qemu: { tag: "pod", namespace: own.vmi.namespace },
+      launcherPods: readLauncherPods(notes, node),
       checkpoint,
       failover,
       tracker: "auto",
@@ -118,6 +120,9 @@ export function planPair(
     },
   };
 }
+
+const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
+  notes?.launcherPods && (notes.launcherPods[node] ?? []);
 
 function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory: string): RecoveryOrder | undefined {
   if (recovery === undefined) {

@@ -28,6 +28,8 @@ export type LaunchWait = {
   readonly signal: AbortSignal;
   /** Called when there is something to wait for that only others can bring about. */
   readonly onWaiting: () => void;
+  /** Returns the current value, because the pod is usually created during the wait. Default: that of the given assignment. */
+  readonly readLauncherPods?: () => GuestAssignment["launcherPods"];
 };
 
 export interface GuestLauncher {

@@ -209,7 +209,11 @@ export class GuestSupply {
       }
     };
     try {
-      this.#launched = await launcher.start(wanted, as, { signal: launching.signal, onWaiting });
+      this.#launched = await launcher.start(wanted, as, {
+        signal: launching.signal,
+        onWaiting,
+        readLauncherPods: () => assignment().launcherPods,
+      });
       this.#failedPid = undefined;
       const { found } = this.#launched;
       log.info({ pid: found.pid, as }, "a QEMU is there");

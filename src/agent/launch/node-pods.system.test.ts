@@ -45,7 +45,7 @@ describe("the pod of a process", () => {
 
   test.each([
     { pid: 1, pod: undefined },
-    { pid: 2, pod: { namespace: "shop", name: "virt-launcher-web-abcde" } },
+    { pid: 2, pod: { namespace: "shop", name: "virt-launcher-web-abcde", uid } },
     // Kubelet knows of no such pod.
     { pid: 3, pod: undefined },
     // Gone.

@@ -4,6 +4,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   listProcesses,
   type ProcessIdentity,
@@ -14,28 +15,65 @@ import {
 
 export type PodName = { readonly namespace: string; readonly name: string };
 
+export type NodePod = PodName & { readonly uid: string };
+
+/** `uids` is `launcherPods` of the assignment. */
+export type PodSelector = { readonly namespace: string; readonly uids: readonly string[] | undefined };
+
 /** Undefined for a process that is in no pod, or has gone. */
-export function findPodOf(pid: number, logsDirectory: string, proc = "/proc"): PodName | undefined {
+export function findPodOf(pid: number, logsDirectory: string, proc = "/proc"): NodePod | undefined {
   const uid = readPodUid(`${proc}/${pid}/cgroup`);
   const found = uid === undefined ? undefined : listNames(logsDirectory).find((name) => name.endsWith(`_${uid}`));
   const [namespace, name] = found?.split("_") ?? [];
-  return namespace === undefined || name === undefined ? undefined : { namespace, name };
+  return uid === undefined || namespace === undefined || name === undefined ? undefined : { namespace, name, uid };
 }
 
 /** The name of the program, whoever started it: wrappers and libvirt have the same environment for a moment. */
 const QEMU_PROGRAM = /^qemu-(kvm|system-[a-z0-9_]+)( \(deleted\))?$/;
 
-/** The ids of all QEMU processes of this node. */
-export const listQemuProcesses = (): readonly number[] =>
-  listProcesses().filter((pid) => QEMU_PROGRAM.test(basename(readLink(`/proc/${pid}/exe`) ?? "")));
+/** A pod decides how many processes it has, and how large their environments and command lines are. */
+const PROCESSES_PER_TURN = 64;
+const QEMUS_PER_POD_MAX = 4;
 
-/** Finds the QEMU of an ordinary VirtualMachineInstance by the name that KubeVirt gives its domain, in a pod of its namespace. */
-export function findInstanceQemu({ namespace, name }: PodName, logsDirectory: string): ProcessIdentity | undefined {
-  const pid = listQemuProcesses().find(
-    (each) =>
-      readProcText(`/proc/${each}/cmdline`)?.includes(`\0-name\0guest=${namespace}_${name},`) === true &&
-      findPodOf(each, logsDirectory)?.namespace === namespace,
-  );
+export const isQemuProcess = (pid: number): boolean => QEMU_PROGRAM.test(basename(readLink(`/proc/${pid}/exe`) ?? ""));
+
+type FindPod = (pid: number) => NodePod | undefined;
+
+/** Returns a filter for one pass over the node's processes. It reads the memory of none of them. */
+function selectQemus({ namespace, uids }: PodSelector, findPod: FindPod): (pid: number) => boolean {
+  const counts = new Map<string, number>();
+  return (pid) => {
+    const pod = isQemuProcess(pid) ? findPod(pid) : undefined;
+    if (pod?.namespace !== namespace || uids?.includes(pod.uid) === false) {
+      return false;
+    }
+    const count = (counts.get(pod.uid) ?? 0) + 1;
+    counts.set(pod.uid, count);
+    return count <= QEMUS_PER_POD_MAX;
+  };
+}
+
+/** The QEMU processes in the selected pods. It is polled, so it yields to the event loop between batches. */
+export async function listPodQemus(pods: PodSelector, findPod: FindPod): Promise<readonly number[]> {
+  const isSelected = selectQemus(pods, findPod);
+  const pids = listProcesses();
+  const found: number[] = [];
+  for (let start = 0; start < pids.length; start += PROCESSES_PER_TURN) {
+    found.push(...pids.slice(start, start + PROCESSES_PER_TURN).filter(isSelected));
+    await nextTurn();
+  }
+  return found;
+}
+
+/** The name of the libvirt domain in a QEMU's command line; undefined if it has none that can be a file name. */
+export const readDomainName = (pid: number): string | undefined =>
+  /\0-name\0guest=([\w.-]{1,251})[,\0]/.exec(readProcText(`/proc/${pid}/cmdline`) ?? "")?.[1];
+
+/** Finds the QEMU of an ordinary VirtualMachineInstance in its launcher pod, by the name that KubeVirt gives its domain. */
+export function findInstanceQemu(instance: PodName & PodSelector, findPod: FindPod): ProcessIdentity | undefined {
+  const isSelected = selectQemus(instance, findPod);
+  const domain = `${instance.namespace}_${instance.name}`;
+  const pid = listProcesses().find((each) => isSelected(each) && readDomainName(each) === domain);
   return pid === undefined ? undefined : readIdentity(pid);
 }
 

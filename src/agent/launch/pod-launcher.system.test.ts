@@ -17,7 +17,7 @@ const disks = [{ id: "root", device: "ua-root" }];
 /** Of this run alone: other tests look for their QEMUs in the same /proc. */
 const guest = `web-${process.pid}`;
 const web = buildAssignment({ guest, qemu: { tag: "pod", namespace: "shop" }, disks });
-const QEMU_ARGS = ["-machine", "none", "-nodefaults", "-display", "none"];
+const QEMU_ARGS = ["-name", "guest=shop_web,debug-threads=on", "-machine", "none", "-nodefaults", "-display", "none"];
 
 let directory = "";
 let launcher: PodLauncher;
@@ -30,8 +30,7 @@ function openLauncher(): PodLauncher {
   const opened = new PodLauncher({
     node: "node-a",
     runDirectory: directory,
-    findPod: (pid) =>
-      strangers.has(pid) ? { namespace: "elsewhere", name: "posing" } : { namespace: "shop", name: "v" },
+    findPod: (pid) => ({ namespace: strangers.has(pid) ? "elsewhere" : "shop", name: "v", uid: `uid-${pid}` }),
     log: silentLog,
   });
   opened.onDied = (...death): void => {
@@ -78,8 +77,13 @@ function newWait(): Wait {
 
 const start = (as: GuestShape, wait = newWait()): Promise<LaunchedGuest> => launcher.start(web, as, wait);
 
-/** Lets the guest go, as a person with a monitor could. */
-const applyCont = (pod: LauncherPod): Promise<void> => command(pod, "cont");
+const whenAnswered = (pod: LauncherPod, name: "cont" | "stop"): Promise<boolean> =>
+  until("its monitor answers", () =>
+    command(pod, name).then(
+      () => true,
+      () => undefined,
+    ),
+  );
 
 function command(pod: LauncherPod, name: "cont" | "stop"): Promise<void> {
   return new Promise((resolve, reject) => {
@@ -147,14 +151,30 @@ describe("an engine that asks for a QEMU", () => {
     expect(posing.isOver).toBe(false);
   });
 
+  test("leaves another pod of the same namespace alone, and gets the launcher pod as soon as it is assigned", async () => {
+    const [other, own] = [startPod("standby"), startPod("standby")];
+    await Promise.all([other, own].map((pod) => whenAnswered(pod, "stop")));
+    let launcherPods: readonly string[] = [];
+    const wait = Object.assign(newWait(), { readLauncherPods: () => launcherPods });
+    const starting = start("standby", wait);
+    await Promise.race([starting, until("it waits", () => wait.waitsCount > 0 || undefined)]);
+    launcherPods = [`uid-${own.pid}`];
+    expect((await starting).found.pid).toBe(own.pid);
+    expect(other.isOver).toBe(false);
+  });
+
+  test("reads only the start of the domain's own status file, whatever else is in libvirt's folder", async () => {
+    const status = "<domstatus state='paused' reason='starting up'>";
+    const prepare = `cd /run/libvirt/qemu/run; echo "${status}" >other.xml; truncate -s 1M shop_web.xml; cat other.xml >>shop_web.xml`;
+    const pod = startPod("standby", { prepare });
+    await whenAnswered(pod, "stop");
+    const wait = newWait();
+    expect((await start("standby", { ...wait, onWaiting: wait.cancel })).found.pid).toBe(pod.pid);
+  });
+
   test("gets another standby if the first one hangs before any engine has had it", async () => {
     const hung = startPod("standby");
-    await until("its monitor answers", () =>
-      command(hung, "stop").then(
-        () => true,
-        () => undefined,
-      ),
-    );
+    await whenAnswered(hung, "stop");
     hung.process.kill("SIGSTOP");
     const wait = newWait();
     const starting = start("standby", wait);
@@ -196,12 +216,7 @@ describe("an engine that asks for a QEMU", () => {
 
   test("never gets a guest that has run already", async () => {
     const running = startPod("primary");
-    await until("its monitor answers", () =>
-      applyCont(running).then(
-        () => true,
-        () => undefined,
-      ),
-    );
+    await whenAnswered(running, "cont");
     const starting = start("primary");
     await until("it is gone", () => running.isOver || undefined);
     startPod("primary");
@@ -213,10 +228,10 @@ describe("an engine that asks for a QEMU", () => {
     async (folder) => {
       const wait = newWait();
       const status = "<domstatus state='paused' reason='starting up' pid='7'>";
-      const pod = startPod("primary", { prepare: `echo "${status}" >/${folder}/domain.xml` });
+      const pod = startPod("primary", { prepare: `echo "${status}" >/${folder}/shop_web.xml` });
       const starting = start("primary", wait);
       await until("it has looked often", () => wait.waitsCount > 5 || undefined);
-      writeFileSync(pod.pathOf(`${folder}/domain.xml`), "<domstatus state='paused' reason='user' pid='7'>");
+      writeFileSync(pod.pathOf(`${folder}/shop_web.xml`), "<domstatus state='paused' reason='user' pid='7'>");
       expect((await starting).found.pid).toBe(pod.pid);
     },
   );
@@ -273,12 +288,7 @@ describe("an agent that starts anew", () => {
 
   test("does not take a guest for gone whose monitor is silent", async () => {
     const pod = startPod("primary");
-    await until("its monitor answers", () =>
-      applyCont(pod).then(
-        () => true,
-        () => undefined,
-      ),
-    );
+    await whenAnswered(pod, "cont");
     pod.process.kill("SIGSTOP");
     await expect(launcher.adopt(web)).rejects.toMatchObject({ detail: { code: "MonitorSilent", pid: pod.pid } });
     pod.process.kill("SIGCONT");
@@ -288,26 +298,26 @@ describe("an agent that starts anew", () => {
   test("adopts no guest that runs in a pod of somebody else's", async () => {
     const pod = startPod("primary");
     strangers.add(pod.pid);
-    await until("its monitor answers", () =>
-      applyCont(pod).then(
-        () => true,
-        () => undefined,
-      ),
-    );
+    await whenAnswered(pod, "cont");
     expect(await launcher.adopt(web)).toBeUndefined();
     expect(pod.isOver).toBe(false);
+  });
+
+  test("adopts a running VM only from the launcher pod, and keeps it when the pair names another one", async () => {
+    const pod = startPod("primary");
+    await whenAnswered(pod, "cont");
+    const adopt = async (uid: string): Promise<number | undefined> =>
+      (await launcher.adopt({ ...web, launcherPods: [uid] }))?.found.pid;
+    expect(await adopt("other")).toBeUndefined();
+    expect(await adopt(`uid-${pod.pid}`)).toBe(pod.pid);
+    expect(await adopt("restored")).toBe(pod.pid);
   });
 
   test.each(["runs", "was stopped for a checkpoint"])(
     "adopts a guest that %s, although nobody wrote down why, with the disks that it is to have",
     async (state) => {
       const pod = startPod("primary");
-      await until("its monitor answers", () =>
-        applyCont(pod).then(
-          () => true,
-          () => undefined,
-        ),
-      );
+      await whenAnswered(pod, "cont");
       if (state !== "runs") {
         await command(pod, "stop");
       }

@@ -2,7 +2,7 @@
  * Finds the QEMUs that KubeVirt's launcher pods run on this node, and waits for one where an engine needs one.
  *
  * A QEMU is known by the environment that the hook gave it (api/vmi-contract.ts): guest and node. Anybody's pod can have such an
- * environment, so it has to be in a pod of the namespace that the guest's side is in, too (node-pods.ts). Its shape is told by
+ * environment, so it has to be in the launcher pod of the replica's own instance, too (node-pods.ts). Its shape is told by
  * `-incoming` in its command line, everything of its pod is reached under /proc/PID/root. This launcher starts nothing: who
  * owns the pods sees from the agent's report which shape is waited for, and makes a pod of it.
  *
@@ -17,12 +17,11 @@
  * that are assigned; one that it has not keeps the guest from being protected. While the monitor of such a QEMU does not answer,
  * nobody knows whether it runs the guest, and adoption fails.
  */
-import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QMP_PATH_IN_POD, qemuEnvironment, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
-import { makeDirectoryFor, readPinned, statPinned } from "../../platform/linux/pinned-files.ts";
-import { nameInRoot, pinFile } from "../../platform/linux/pinned-path.ts";
+import { makeDirectoryFor, readPinnedStart, statPinned } from "../../platform/linux/pinned-files.ts";
+import { nameInRoot } from "../../platform/linux/pinned-path.ts";
 import {
   type DiskAssignment,
   type FoundGuest,
@@ -40,22 +39,21 @@ import {
   readBootId,
   readEnvironment,
   readIdentity,
+  readProcText,
   readUser,
   type ProcessIdentity,
 } from "../../platform/linux/linux-process.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
-import { listQemuProcesses, type PodName } from "./node-pods.ts";
+import { listPodQemus, type NodePod, type PodSelector, readDomainName } from "./node-pods.ts";
 import { readStateFile, removeStateFile, writeStateFile } from "../../platform/linux/state-file.ts";
 
 export type PodLauncherOptions = {
   readonly node: string;
   /** The agent's run directory, in which each guest has a directory of its name. */
   readonly runDirectory: string;
-  readonly findPod: (pid: number) => PodName | undefined;
+  readonly findPod: (pid: number) => NodePod | undefined;
   readonly log: Log;
 };
-
-type PodOrigin = Extract<QemuOrigin, { readonly tag: "pod" }>;
 
 type StateFile = {
   readonly version: 1;
@@ -83,7 +81,7 @@ const COMPLAIN_AFTER_MS = 60_000;
 /** What libvirt keeps of each of its guests, as a user and as root (KubeVirt's gate Root); its state is the first thing in it. */
 const LIBVIRT_STATUS_DIRECTORIES = ["/var/run/libvirt/qemu/run", "/var/run/libvirt/qemu"];
 const LIBVIRT_STARTING = /<domstatus state='[a-z]+' reason='starting up'/;
-const LIBVIRT_STATUS_BYTES_MAX = 4 * 1024 * 1024;
+const LIBVIRT_STATE_BYTES = 1024;
 const FRESH_STATE: Readonly<Record<GuestShape, string>> = {
   primary: "prelaunch",
   standby: "inmigrate",
@@ -97,8 +95,6 @@ export class PodLauncher implements GuestLauncher {
   readonly #bootId = readBootId();
   /** Every QEMU that somebody was told of and that nobody saw go. */
   readonly #known = new Map<string, FoundGuest>();
-  /** Processes that claim to be a guest's QEMU and are not. Each is reported once. */
-  readonly #impostors = new Set<string>();
   readonly #watch: NodeJS.Timeout;
 
   constructor(options: PodLauncherOptions) {
@@ -113,14 +109,16 @@ export class PodLauncher implements GuestLauncher {
     return [];
   }
 
-  async adopt({ guest, qemu: origin, disks }: GuestAssignment): Promise<LaunchedGuest | undefined> {
+  async adopt({ guest, qemu: origin, disks, launcherPods }: GuestAssignment): Promise<LaunchedGuest | undefined> {
     const state = this.#readState(guest);
     if (state !== undefined && isAlive(state)) {
       return this.#give(guest, state, { ...state, origin });
     }
     removeStateFile(this.#statePath(guest));
     let silent: ProcessIdentity | undefined;
-    for (const qemu of this.#listQemus(guest, origin)) {
+    const qemus =
+      origin.tag === "pod" ? await this.#listQemus(guest, { namespace: origin.namespace, uids: launcherPods }) : [];
+    for (const qemu of qemus) {
       const runState = await this.#readRunState(qemu);
       if (runState === undefined) {
         silent = mayHaveRun(qemu.identity) ? qemu.identity : silent;
@@ -153,18 +151,20 @@ export class PodLauncher implements GuestLauncher {
       throw new LaunchFailure({ code: "WrongOrigin", origin: origin.tag }, says);
     }
     await this.kill(guest);
+    const { readLauncherPods = () => assignment.launcherPods } = wait;
     let saysAtMs = monotonicMs();
     const silentSinceMs = new Map<number, number>();
     for (;;) {
       throwIfCancelled(guest, wait.signal);
-      const fresh = await this.#findFresh(guest, origin, as, silentSinceMs);
+      const pods = { namespace: origin.namespace, uids: readLauncherPods() };
+      const fresh = await this.#findFresh(guest, pods, as, silentSinceMs);
       throwIfCancelled(guest, wait.signal);
       if (fresh !== undefined) {
         return this.#give(guest, fresh.identity, { startedAs: as, disks, origin });
       }
       wait.onWaiting();
       if (monotonicMs() >= saysAtMs) {
-        this.#options.log.info({ guest, as }, "waiting for a pod whose QEMU has the shape that is needed");
+        this.#options.log.info({ guest, as, pods }, "waiting for a pod whose QEMU has the shape that is needed");
         saysAtMs += COMPLAIN_AFTER_MS;
       }
       await sleep(LOOK_MS, undefined, { signal: wait.signal }).catch(() => undefined);
@@ -188,17 +188,17 @@ export class PodLauncher implements GuestLauncher {
   /** Undefined while there is none; what can never become one is killed on the way. */
   async #findFresh(
     guest: string,
-    origin: PodOrigin,
+    pods: PodSelector,
     as: GuestShape,
     silentSinceMs: Map<number, number>,
   ): Promise<PodQemu | undefined> {
-    for (const qemu of this.#listQemus(guest, origin)) {
+    for (const qemu of await this.#listQemus(guest, pods)) {
       if (qemu.shape !== as) {
         this.#options.log.info({ guest, pid: qemu.identity.pid, shape: qemu.shape, as }, "a QEMU has the wrong shape");
         await this.#kill(guest, qemu.identity);
         continue;
       }
-      const runState = isStartingUp(rootOf(qemu.identity)) ? undefined : await this.#readRunState(qemu);
+      const runState = isStartingUp(qemu.identity) ? undefined : await this.#readRunState(qemu);
       if (runState === FRESH_STATE[as]) {
         return qemu;
       }
@@ -255,27 +255,9 @@ export class PodLauncher implements GuestLauncher {
     }
   }
 
-  #listQemus(guest: string, origin: QemuOrigin): readonly PodQemu[] {
-    const named = this.#listNamed(guest);
-    return named.filter(({ identity }) => this.#isInNamespace(guest, identity, origin));
-  }
-
-  #isInNamespace(guest: string, { pid, startTime }: ProcessIdentity, origin: QemuOrigin): boolean {
-    const pod = this.#options.findPod(pid);
-    if (origin.tag === "pod" && pod?.namespace === origin.namespace) {
-      return true;
-    }
-    if (!this.#impostors.has(`${pid} ${startTime}`)) {
-      this.#impostors.add(`${pid} ${startTime}`);
-      const wanted = origin.tag === "pod" ? origin.namespace : "";
-      const says = `a process calls itself the guest's QEMU but is in no pod of namespace ${wanted}; it is left alone`;
-      this.#options.log.warn({ guest, pid, pod }, says);
-    }
-    return false;
-  }
-
-  #listNamed(guest: string): readonly PodQemu[] {
-    return listQemuProcesses().flatMap((pid) => {
+  async #listQemus(guest: string, pods: PodSelector): Promise<readonly PodQemu[]> {
+    const pids = await listPodQemus(pods, this.#options.findPod);
+    return pids.flatMap((pid) => {
       const environment = readEnvironment(pid) ?? [];
       const identity = readIdentity(pid);
       const isMeant =
@@ -314,7 +296,7 @@ const qmpPathOf = (identity: ProcessIdentity): string => nameInRoot(rootOf(ident
 
 /** No engine has had a QEMU that has no monitor yet, or that libvirt is still setting up. */
 const mayHaveRun = (identity: ProcessIdentity): boolean =>
-  isAlive(identity) && statPinned(qmpPathOf(identity)) !== undefined && !isStartingUp(rootOf(identity));
+  isAlive(identity) && statPinned(qmpPathOf(identity)) !== undefined && !isStartingUp(identity);
 
 /** Call when a QEMU has not responded. The time counts from when it was set up, which takes long with much memory. */
 function isHung(identity: ProcessIdentity, silentSinceMs: Map<number, number>): boolean {
@@ -330,36 +312,24 @@ function throwIfCancelled(guest: string, signal: AbortSignal): void {
 }
 
 function readShape(pid: number): GuestShape {
-  return readText(`/proc/${pid}/cmdline`).split("\0").includes("-incoming") ? "standby" : "primary";
+  return (readProcText(`/proc/${pid}/cmdline`) ?? "").split("\0").includes("-incoming") ? "standby" : "primary";
 }
 
 /** Whether libvirt is still setting up a new QEMU, on a monitor of its own. Without libvirt nothing else does that. */
-function isStartingUp(root: string): boolean {
-  return LIBVIRT_STATUS_DIRECTORIES.map((path) => root + path)
-    .flatMap((directory) => listFiles(directory).map((file) => join(directory, file)))
-    .filter((path) => path.endsWith(".xml"))
-    .some((path) => LIBVIRT_STARTING.test(readStatus(path)));
-}
-
-function listFiles(directory: string): readonly string[] {
-  try {
-    return pinFile(directory).use((path) => readdirSync(path));
-  } catch {
-    return [];
-  }
-}
-
-function readText(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
+function isStartingUp(identity: ProcessIdentity): boolean {
+  // The folders are not listed, because the pod can fill them with any number of files.
+  const domain = readDomainName(identity.pid);
+  return (
+    domain !== undefined &&
+    LIBVIRT_STATUS_DIRECTORIES.some((directory) =>
+      LIBVIRT_STARTING.test(readStatus(`${rootOf(identity)}${directory}/${domain}.xml`)),
+    )
+  );
 }
 
 function readStatus(path: string): string {
   try {
-    return readPinned(path, LIBVIRT_STATUS_BYTES_MAX).toString("utf8");
+    return readPinnedStart(path, LIBVIRT_STATE_BYTES).toString("utf8");
   } catch {
     return "";
   }

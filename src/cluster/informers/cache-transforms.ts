@@ -88,6 +88,7 @@ export function keepVmi(object: Given): Kept<Vmi> {
   const {
     phase,
     nodeName,
+    activePods,
     evacuationNodeName,
     fsFreezeStatus,
     topologyHints,
@@ -107,6 +108,7 @@ export function keepVmi(object: Given): Kept<Vmi> {
     status: {
       phase,
       nodeName,
+      activePods,
       evacuationNodeName,
       fsFreezeStatus,
       topologyHints,

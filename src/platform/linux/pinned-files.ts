@@ -66,14 +66,29 @@ export function readPinned(name: string, bytesMax: number): Buffer {
     if (!found.isFile() || found.size > bytesMax) {
       throw new Error(`${path} is no regular file of at most ${bytesMax} bytes`);
     }
-    const content = Buffer.allocUnsafe(found.size);
-    const fd = openSync(path, "r");
-    try {
-      return content.subarray(0, readSync(fd, content));
-    } finally {
-      closeSync(fd);
-    }
+    return readStart(path, found.size);
   });
+}
+
+/** Reads the first `bytes` of a regular file of any size. */
+export function readPinnedStart(name: string, bytes: number): Buffer {
+  return pinFile(name).use((path) => {
+    if (!statSync(path).isFile()) {
+      throw new Error(`${path} is no regular file`);
+    }
+    return readStart(path, bytes);
+  });
+}
+
+function readStart(path: string, bytes: number): Buffer {
+  const content = Buffer.allocUnsafe(bytes);
+  // Without O_NONBLOCK the open waits for up to 45 s while the file's owner holds a lease on it.
+  const fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    return content.subarray(0, readSync(fd, content));
+  } finally {
+    closeSync(fd);
+  }
 }
 
 /** Removes a link itself, not what it leads to. Nothing happens where there is nothing. */

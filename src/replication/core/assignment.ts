@@ -133,6 +133,8 @@ export type GuestAssignment = {
   readonly recovery?: RecoveryOrder | undefined;
   /** Set while the guest migrates from an ordinary instance; engines do not know it. */
   readonly migration?: MigrationOrder | undefined;
+  /** The uids of the pods that may have the VM's QEMU. Undefined with an earlier operator: any pod of the namespace may. */
+  readonly launcherPods?: readonly string[] | undefined;
 };
 
 export type EngineConfig = GuestAssignment & {

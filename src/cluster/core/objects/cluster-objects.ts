@@ -113,6 +113,8 @@ export type Vmi = ObjectHead & {
     readonly interfaces?: readonly VmiInterface[] | undefined;
     readonly phase?: string | undefined;
     readonly nodeName?: string | undefined;
+    /** The node of each pod that the instance owns, by the pod's uid; empty until the pod is scheduled. */
+    readonly activePods?: Readonly<Record<string, string>> | undefined;
     readonly evacuationNodeName?: string | undefined;
     readonly launcherContainerImageVersion?: string | undefined;
     /** `frozen` while the agent in the guest has its file systems frozen; absent once they are thawed. */

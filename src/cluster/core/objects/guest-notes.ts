@@ -51,6 +51,10 @@ export type GuestNotes = {
   readonly virtualMachineUid?: string | undefined;
   /** The uids of the claims that have the guest's data, by node and volume; see owner-volumes.ts. */
   readonly claims?: Readonly<Record<string, Readonly<Record<string, string>>>> | undefined;
+  /** The uids of each replica's launcher pods, by node; see launcher-pods.ts. */
+  readonly launcherPods?: Readonly<Record<string, readonly string[]>> | undefined;
+  /** Set on a new pair until agents may start its engines; see pair-admission.ts. */
+  readonly isPending?: true | undefined;
   /** The last takeover, and when an operator first saw it; see thaw.ts. */
   readonly takeover?: { readonly term: number; readonly seenAt: string } | undefined;
   /** Nodes that the guest or its standby has left while they predicted a failure, and when; see degraded-nodes.ts. */
@@ -104,6 +108,8 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     group: parseGroup(parsed),
     virtualMachineUid: readText(parsed, "virtualMachineUid"),
     claims: parseClaims(readObject(parsed, "claims")),
+    launcherPods: parseLauncherPods(readPath(parsed, "launcherPods")),
+    isPending: readPath(parsed, "isPending") === true || undefined,
     takeover: parseTakeover(parsed),
     fled: parseFled(readObject(parsed, "fled")),
     unfetched: readTexts(readPath(parsed, "unfetched")),
@@ -118,6 +124,13 @@ export function readNotedTerm(notes: GuestNotes | undefined): number {
   const { owner, inSyncTerm = 0, takeover } = notes ?? {};
   return owner?.term ?? Math.max(inSyncTerm, takeover?.term ?? 0);
 }
+
+export const isPairPending = (notes: GuestNotes | undefined): boolean => notes?.isPending === true;
+
+const parseLauncherPods = (pods: unknown): GuestNotes["launcherPods"] =>
+  isJson(pods)
+    ? Object.fromEntries(Object.entries(pods).map(([node, uids]) => [node, readTexts(uids) ?? []]))
+    : undefined;
 
 function parseOwner(parsed: unknown): GuestNotes["owner"] {
   const [node, term] = [readText(parsed, "owner", "node"), readPath(parsed, "owner", "term")];

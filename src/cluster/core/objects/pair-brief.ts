@@ -3,7 +3,7 @@ import { type GuestPairSpec, type GuestPairStatus } from "../../../api/guest-pai
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { FIRST_RELEASE_PROTOCOL } from "../../../replication/core/messages.ts";
 import { isGoing, type ObjectName, type PairReport, type Vmi } from "./cluster-objects.ts";
-import { parseNotes } from "./guest-notes.ts";
+import { isPairPending, parseNotes } from "./guest-notes.ts";
 import { findLack, findLackToMove } from "./hand-over-needs.ts";
 
 export type PairBrief = {
@@ -81,12 +81,14 @@ function isStandbyEnding({ spec }: PairLike, primary: string, findVmi: FindVmi):
   return vmi !== undefined && isGoing(vmi);
 }
 
-/** A guest rests if it shut itself down, or if it does not migrate and both sides report that they have never read a record. */
+/** A guest rests if it shut itself down, has no engines yet, or does not migrate and neither side has ever read a record. */
 function rests(pair: PairLike): boolean {
   const reports = pair.status?.sides ?? [];
   const isMigrating = pair.spec?.liveProtection !== undefined;
   const isNew = reports.length === pair.spec?.sides?.length && reports.every(({ term }) => term === 0);
-  return (isNew && !isMigrating) || listLatest(pair).some(({ role }) => role === "ended");
+  return (
+    (isNew && !isMigrating) || isPairPending(parseNotes(pair)) || listLatest(pair).some(({ role }) => role === "ended")
+  );
 }
 
 const findInSync = (report: PairReport | undefined): PairReport["conditions"][number] | undefined =>

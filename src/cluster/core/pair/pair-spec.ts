@@ -33,6 +33,8 @@ import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-order.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
+import { planLauncherPods } from "./launcher-pods.ts";
+import { awaitsAdmission } from "./pair-admission.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
@@ -140,6 +142,8 @@ export function encodeNewPair(subject: Subject, { first, second, machine }: Plac
       port,
       machine,
       virtualMachineUid: readMachineUid(subject),
+      launcherPods: {},
+      isPending: true,
     },
     failoverFrom: undefined,
     isStartAsked: false,
@@ -211,6 +215,7 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
       group: planGroupNote(viewGroup(subject.observed), view.pair.metadata.name),
       virtualMachineUid: readMachineUid(subject),
       claims,
+      ...planLauncherNotes(view, rolePlan),
       takeover: planTakeoverNote(view, subject.observed.nowMs),
       fled: planFledNote(subject.observed, view, rolePlan, replacement?.lost),
       ...planFetchNotes(subject.observed, subject.source, view),
@@ -222,6 +227,12 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
     settledFor: work.settledFor,
   });
 }
+
+/** An override, which also confirms a restore, needs an engine to carry it out. */
+const planLauncherNotes = (view: PairView, { override }: RolePlan): Pick<GuestNotes, "launcherPods" | "isPending"> => ({
+  launcherPods: planLauncherPods(view),
+  isPending: (override === undefined && awaitsAdmission(view)) || undefined,
+});
 
 /** What a restore needs from the GuestPair. */
 function planIdentityNotes(

@@ -30,6 +30,7 @@ import { findLostVolume } from "./owner-volumes.ts";
 import { sayMisplacedVolume } from "./rebound-volume.ts";
 import { planVolumes } from "./volumes.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { awaitsAdmission } from "../pair/pair-admission.ts";
 
 const nothing: SidePlan = { actions: [] };
 
@@ -204,6 +205,9 @@ function findReasonNotToBoot(subject: Subject, view: PairView, side: PairSide): 
 function findReasonForNone(subject: Subject, view: PairView, side: PairSide): SidePlan | undefined {
   if (findIsolation(view.faults, side.node) !== undefined) {
     return nothing; // The condition Stalled says why.
+  }
+  if (awaitsAdmission(view)) {
+    return { actions: [], waitsFor: "the pod of the first replica" };
   }
   return isLeftAlone(subject, view)
     ? { actions: [], waitsFor: "a person to set failover.reprotect to Automatic, for a side was lost" }

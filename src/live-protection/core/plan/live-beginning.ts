@@ -22,6 +22,7 @@ import { planRemains } from "../../../cluster/core/sides/rebound-volume.ts";
 import { findLiveObstacle } from "./live-obstacles.ts";
 import { isAskedAgain, type LiveFindings, type LivePlan, reportPreparing, reportRefusal } from "./live-status.ts";
 import { encodeAttempt, encodeMigratingPair } from "./migrating-pair.ts";
+import { listActivePods } from "../../../cluster/core/pair/launcher-pods.ts";
 
 export type LiveBeginning =
   /** The VirtualMachine is to be as its owner wrote it. */
@@ -157,8 +158,11 @@ function addFirstAttempt({ observed, identity }: Subject, stranger: Vmi, pair: D
   const { firmwareUuid: uuid, firmwareSerial: serial } = stranger.outline ?? {};
   const number = (countAttempts(observed, stranger) ?? 0) + 1;
   const devices = stranger.outline && nameDevices(stranger.outline);
+  const node = pair.spec.roles.primary;
   const notes = {
     ...present(parseNotes(pair), "a new pair has notes"),
+    launcherPods: { [node]: listActivePods(stranger, node) },
+    isPending: undefined,
     running: { uuid, serial },
     migration: encodeAttempt(observed, { instanceUid: stranger.metadata.uid ?? "", devices }, number),
   };

@@ -23,6 +23,7 @@ import { type RequestAnswers, planAnswers, planLateAnswers } from "./migration-r
 import { decideDescription, planTargetInstance } from "./migration-target.ts";
 import { hasMoved, hasStayed, isAway, isOwnedElsewhere, isTargetHolding, type Migration } from "./migration-view.ts";
 import { decideSequel, findCallOff, findOverdue } from "./attempt-failures.ts";
+import { planLauncherPods } from "../../../cluster/core/pair/launcher-pods.ts";
 
 /** `source` is undefined if the VirtualMachine is gone, or cannot be protected any more. */
 export function planMigration(given: Migrating, source: GuestSource | undefined): LivePlan {
@@ -87,6 +88,7 @@ function planAttempt(
     ...view.notes,
     ...(callOff === undefined ? described.notes : {}),
     rolesAt,
+    launcherPods: planLauncherPods(view),
     migration: { ...note, callOff },
   };
   return {

@@ -1,0 +1,39 @@
+/**
+ * The pods in which agents may look for a VM's QEMU. Any pod can imitate the labels and the environment of a launcher, so the
+ * operator passes on the uids that KubeVirt reports for each replica's own instance.
+ *
+ * They are in the GuestPair's notes and not in its spec: after a rollback an earlier operator drops them there, whereas it would
+ * leave a field of the spec outdated, and newer agents would refuse every new standby.
+ */
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { type PairView } from "../guest/pair-view.ts";
+import { type Vmi } from "../objects/cluster-objects.ts";
+import { type GuestNotes } from "../objects/guest-notes.ts";
+
+/** An instance that KubeVirt has migrated also owns a few completed pods. */
+const PODS_MAX = 16;
+
+export const listActivePods = ({ status }: Vmi, node: string): readonly string[] =>
+  Object.entries(status?.activePods ?? {})
+    .flatMap(([uid, podNode]) => (podNode === node ? [uid] : []))
+    .toSorted()
+    .slice(0, PODS_MAX);
+
+/** A replica without a pod keeps its last uids: a QEMU can outlive its instance, and no other pod ever gets them. */
+export function planLauncherPods(view: PairView): NonNullable<GuestNotes["launcherPods"]> {
+  const entries = view.sides.flatMap(({ node, vmi }) => {
+    const active = vmi !== undefined && isReplica(vmi, view) ? listActivePods(vmi, node) : [];
+    const uids = active.length > 0 ? active : view.notes.launcherPods?.[node];
+    return uids === undefined ? [] : [[node, uids] as const];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** A user can create an instance with a replica's name, but not with these annotations. */
+function isReplica({ metadata: { uid, annotations = {} } }: Vmi, { pair, notes: { migration } }: PairView): boolean {
+  const isMigrationSource = migration !== undefined && uid === migration.instanceUid;
+  return (
+    isMigrationSource ||
+    (annotations[vmiAnnotations.guest] === pair.spec.guest && vmiAnnotations.startedAs in annotations)
+  );
+}
