@@ -239,7 +239,7 @@ describe("what is wrong", () => {
   });
 
   test("a client that speaks no HTTP/2, or goes away in the middle, does no harm", async () => {
-    const { socketPath } = await startHook();
+    const { socketPath, said } = await startHook();
     for (const start of ["GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\0".repeat(100)]) {
       const socket = connect(socketPath).on("error", () => undefined);
       await once(socket, "connect");
@@ -248,6 +248,7 @@ describe("what is wrong", () => {
       socket.destroy();
     }
     expect(await callHook(socketPath, "info.Info", "Info")).toMatchObject({ status: 0 });
+    expect(said()).not.toContain("warn");
   });
 
   test.each([

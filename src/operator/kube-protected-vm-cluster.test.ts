@@ -2,6 +2,7 @@ import { expect, test } from "@jest/globals";
 import { failureWith } from "../../test/fixtures/messages.ts";
 import { type SplitSitePair } from "../api/split-site-pair.ts";
 import { type Action, type Observed } from "../cluster/core/guest/plan-types.ts";
+import { parseRefusal } from "../platform/kube/kube-failure.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { type KubeClusterOptions, KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 
@@ -47,4 +48,17 @@ test("no side is replaced by a plan that is older than the agents' last report",
   await expect(cluster.perform(action, { pair: buildPair("node-b", "7") } as Observed)).rejects.toThrow(
     failureWith("Outdated"),
   );
+});
+
+test("[sidecar-gate-status] a refusal for the feature gate Sidecar comes with the patch, which keeps the other gates", async () => {
+  const message = "sidecar feature gate is not enabled in kubevirt-config, invalid entry metadata.annotations";
+  const error = parseRefusal({ request: "POST", status: 422, body: JSON.stringify({ kind: "Status", message }) });
+  const explain = (list: () => Promise<unknown>) =>
+    new KubeProtectedVmCluster({ cluster: { list } } as unknown as KubeClusterOptions).explainRefusal(error);
+  const configuration = { developerConfiguration: { featureGates: ["Snapshot"] } };
+  const items = [{ metadata: { namespace: "virt", name: "kv" }, spec: { configuration } }];
+  expect(await explain(() => Promise.resolve({ items }))).toMatch(
+    /kubectl -n virt patch kubevirt kv .*"Snapshot","Sidecar"/,
+  );
+  expect(await explain(() => Promise.reject(new Error("unreachable")))).toContain("kubectl twinrun doctor");
 });

@@ -2,19 +2,22 @@
 import { afterEach, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 
 const root = join(import.meta.dirname, "../..");
 const directory = mkdtempSync(join(tmpdir(), "twinrun-console-"));
+const ended = new AbortController();
 afterEach(() => {
+  ended.abort();
   rmSync(directory, { recursive: true, force: true });
 });
 
-test("the printed address opens every cluster of the kubeconfig, and ^C ends it", async () => {
+test("the printed address opens every cluster of the kubeconfig, the browser gets its ticket in a private file, and ^C ends it", async () => {
   const api = await PlayedApiServer.open({});
   const names = ["berlin", "hamburg"];
   const kubeconfig = {
@@ -26,9 +29,15 @@ test("the printed address opens every cluster of the kubeconfig, and ^C ends it"
   const path = join(directory, "config");
   writeFileSync(path, JSON.stringify(kubeconfig));
   const program = join(root, "src/main/kubectl-twinrun.sh");
-  const command = spawn(program, ["console", "--no-browser", "--kubeconfig", path], {
+  const opener = join(directory, "xdg-open");
+  writeFileSync(opener, '#!/bin/sh\nprintf %s "$*" >"$0.new" && mv "$0.new" "$0.args"\n', { mode: 0o700 });
+  const command = spawn(program, ["console", "--kubeconfig", path], {
+    env: { ...process.env, DISPLAY: ":0", PATH: `${directory}:${process.env["PATH"] ?? ""}` },
+    signal: ended.signal,
     stdio: ["ignore", "pipe", "pipe"],
   });
+  command.on("error", () => undefined);
+  ended.signal.addEventListener("abort", () => void api.close());
   const [address] = (await once(createInterface({ input: command.stdout }), "line")) as [string];
   const { origin, hash } = new URL(address);
   expect(origin).toMatch(/^http:\/\/127[.]0[.]0[.]1:\d+$/);
@@ -43,7 +52,15 @@ test("the printed address opens every cluster of the kubeconfig, and ^C ends it"
     current: "hamburg",
   });
   expect(await (await fetch(origin)).text()).toContain("<title>Twinrun</title>");
+  while (!existsSync(`${opener}.args`)) {
+    await sleep(10);
+  }
+  const page = readFileSync(`${opener}.args`, "utf8");
+  expect(page).not.toContain("ticket");
+  expect(statSync(page).mode & 0o777).toBe(0o600);
+  const [, target, ticket] = /url=(.*?)\/#ticket=([\w-]+)/.exec(readFileSync(page, "utf8")) ?? [];
+  expect([target, await ask("sign-in", { ticket })]).toEqual([origin, { key }]);
   command.kill("SIGINT");
   expect(await once(command, "exit")).toEqual([0, null]);
-  await api.close();
+  expect(existsSync(page)).toBe(false);
 });

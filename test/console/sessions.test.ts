@@ -1,5 +1,6 @@
 /** Signing in and out of a console in a cluster: with a real identity provider and with tokens, at two replicas, all on loopback. */
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from "@jest/globals";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
@@ -18,6 +19,7 @@ import { type Log } from "../../src/platform/telemetry/log.ts";
 import { awaitEnd, ConsoleVisit } from "../fixtures/ui/console-visit.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { ID_TOKEN_SECONDS, LoopbackProvider, providerClient } from "../fixtures/ui/loopback-provider.ts";
+import { type ProviderQuirks, providerQuirks } from "../fixtures/ui/provider-quirks.ts";
 import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { buildShownVm } from "../fixtures/ui/vm-views.ts";
 import { launchTrusting } from "../fixtures/ui/trusting-chromium.ts";
@@ -59,7 +61,8 @@ async function openReplica(port: number): Promise<ConsoleServer> {
     { name: "partner", server: api.url, ca: undefined },
     { name: "moved", server: new URL(addressOf(redirecting)), ca: undefined, trustsOidc: true },
   ];
-  const client = { issuer: provider.issuer, clientId: providerClient.id, readSecret: () => secret, scopes: [] };
+  const scopes = ["email", "profile", "offline_access"];
+  const client = { issuer: provider.issuer, clientId: providerClient.id, readSecret: () => secret, scopes };
   const visitors = new TokenAuthenticator({
     clusters,
     systemNamespace: "twinrun",
@@ -180,7 +183,8 @@ describe("signing in at the provider", () => {
   });
 
   test("a token with many groups is spread over several cookies, and one that is too long says so", async () => {
-    provider.groups = Array.from({ length: 150 }, (_none, index) => `a-group-with-a-long-name-${index}`);
+    // As long as the 200 groups of Entra ID together with its other claims and its refresh token.
+    provider.groups = Array.from({ length: 250 }, () => randomUUID());
     const user = await signIn();
     expect(user.cookies.size).toBeGreaterThan(1);
     expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
@@ -259,6 +263,60 @@ describe("the end of a session", () => {
     await awaitEnd(user.openStream(screen));
     setClock(startMs + 60 * MINUTE_MS);
     expect(await user.list("berlin", "ProtectedVM")).toBe("Unauthorized");
+  });
+});
+
+describe("well-known providers", () => {
+  /** A replica reads the provider's metadata only once. */
+  async function restartWith(quirks: ProviderQuirks): Promise<void> {
+    provider.quirks = quirks;
+    await replica.close();
+    replica = await openReplica(Number(new URL(returnAddress).port));
+  }
+  afterAll(() => restartWith({}));
+
+  test.each(Object.entries<ProviderQuirks>(providerQuirks))(
+    "[oidc-providers] %s signs users in with the default scopes",
+    async (_name, quirks) => {
+      await restartWith(quirks);
+      const user = await signIn();
+      expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
+      const scope = (await begin(user)).searchParams.get("scope");
+      expect(scope).toBe(`openid email profile${quirks.lacksOfflineScope === true ? "" : " offline_access"}`);
+    },
+  );
+
+  test("[oidc-raw-basic] a provider that does not unescape the secret renews and revokes", async () => {
+    await restartWith({ comparesRawBasic: true });
+    const user = await signIn();
+    setClock(Date.now() + ID_TOKEN_MS);
+    await user.ask("renew");
+    expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
+    const { revokedCount } = provider;
+    await user.ask("sign-out", { cluster: "berlin" });
+    expect(provider.revokedCount).toBe(revokedCount + 1);
+  });
+
+  test("[dex-refresh] a refresh token that Dex has replaced ends the session; a wrong secret does not", async () => {
+    await restartWith(providerQuirks.Dex);
+    const user = await signIn();
+    setClock(Date.now() + ID_TOKEN_MS);
+    secret = "a-wrong-secret";
+    expect((await user.ask("renew")).body).toMatchObject({ code: "ProviderRefuses" });
+    secret = providerClient.secret;
+    await user.copy().ask("renew");
+    expect((await user.ask("renew")).status).toBe(200);
+    expect(user.cookies.size).toBe(0);
+  });
+
+  test("[dex-sign-out] Dex cannot revoke, yet another replica does not renew a signed-out cookie", async () => {
+    await restartWith(providerQuirks.Dex);
+    const user = await signIn();
+    const copied = user.copy(other.address);
+    await user.ask("sign-out", { cluster: "berlin" });
+    setClock(Date.now() + ID_TOKEN_MS);
+    await copied.ask("renew");
+    expect(await copied.list("berlin", "ProtectedVM")).toBe("Unauthorized");
   });
 });
 

@@ -315,6 +315,14 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       await runOn("node-b");
       expect(await screen.ended).toEqual({ code: 4001, says: expect.stringContaining("node-b") });
       line.socket.send("while it moves\n", { binary: true });
+      const { whileConsoleOpens } = kubevirt;
+      kubevirt.whileConsoleOpens = async () => {
+        kubevirt.whileConsoleOpens = whileConsoleOpens;
+        await runOn("node-b");
+        await until("the operator has seen another report", () =>
+          caches.pairs.list().some(({ status }) => status?.sides?.[0]?.term === term),
+        );
+      };
       kubevirt.refused.clear();
       await until("the line is that of the other side", () => line.text().includes("shop/web-node-b console"));
       await until("what was typed meanwhile arrives", () => line.text().includes("while it moves"));

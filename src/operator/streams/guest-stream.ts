@@ -23,7 +23,7 @@ export type GuestStreamParts = {
   /** The connection to the first side, already open and paused. */
   readonly first: { readonly side: StreamSide; readonly socket: WebSocket };
   /** Opens the stream of another side; the WebSocket is paused. */
-  readonly openSide: (side: StreamSide) => Promise<WebSocket>;
+  readonly openSide: (side: StreamSide, signal: AbortSignal) => Promise<WebSocket>;
   /** The side that runs the guest now; undefined while none does. */
   readonly findSide: () => StreamSide | undefined;
   /** Calls when {@link findSide} may have another answer. Returns the way to end it. */
@@ -48,6 +48,8 @@ export class GuestStream {
   #course: StreamCourse;
   /** The stream of the side; undefined while there is none. */
   #side: WebSocket | undefined;
+  /** The latest attempt to open a stream. */
+  #opening: AbortController | undefined;
   #wake: NodeJS.Timeout | undefined;
   #typed: RawData[] = [];
   #typedBytes = 0;
@@ -130,10 +132,11 @@ export class GuestStream {
 
   async #open(side: StreamSide): Promise<void> {
     this.#detach();
-    const isWanted = (): boolean => !this.#isOver && this.#course.state === "opens" && this.#course.side === side;
+    this.#opening = new AbortController();
+    const { signal } = this.#opening;
     try {
-      const socket = await this.#parts.openSide(side);
-      if (!isWanted()) {
+      const socket = await this.#parts.openSide(side, signal);
+      if (signal.aborted) {
         socket.terminate();
         return;
       }
@@ -141,7 +144,7 @@ export class GuestStream {
       this.#take({ tag: "opened" });
     } catch (error) {
       this.#parts.log.debug({ error, node: side.node }, "the stream of the side is not open yet");
-      if (isWanted()) {
+      if (!signal.aborted) {
         this.#take({ tag: "refused" });
       }
     }
@@ -172,7 +175,10 @@ export class GuestStream {
     });
   }
 
+  /** Also cancels pending attempts: KubeVirt gives a serial console to the latest request, even to one that is obsolete. */
   #detach(): void {
+    clearTimeout(this.#wake);
+    this.#opening?.abort();
     const side = this.#side;
     this.#side = undefined;
     side?.terminate();
@@ -238,7 +244,6 @@ export class GuestStream {
 
   async #leaveOnce(): Promise<void> {
     this.#isOver = true;
-    clearTimeout(this.#wake);
     this.#timers.forEach(clearInterval);
     this.#unfollow();
     this.#detach();

@@ -8,13 +8,12 @@ import { type GuestStreamRequest } from "../../api/guest-streams.ts";
 import { type StreamSide } from "./core/stream-course.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type ApiUser } from "./front-proxy.ts";
 import { type GuestPlace, type GuestSides } from "./guest-sides.ts";
 import { GuestStream } from "./guest-stream.ts";
 import { type StreamRefusal } from "./refusal.ts";
 import { isScreenInUse, openSideStream } from "./side-stream.ts";
-import { type ClaimAnswer, type StreamClaim, type StreamClaims } from "./stream-claims.ts";
+import { type StreamClaim, type StreamClaims } from "./stream-claims.ts";
 import { mayOpen } from "./stream-right.ts";
 
 export type StreamApiParts = {
@@ -39,8 +38,6 @@ export type Opening =
 const STREAMS_MAX = 128;
 const STREAMS_PER_USER_MAX = 16;
 const RETRY_SECONDS = 1;
-const IN_USE_ATTEMPTS = 5;
-const IN_USE_RETRY_MS = 400;
 
 type Runs = Extract<GuestPlace, { tag: "runs" }>;
 
@@ -115,7 +112,9 @@ export class StreamApi {
       return refuse(inUse(request, answer.by));
     }
     try {
-      const socket = await this.#openFirst(asked, side, answer);
+      // KubeVirt may count a session of ours as active for minutes after its connection was lost.
+      const options = { preservesSession: !request.takesOver && !answer.hadSession, signal: asked.signal };
+      const socket = await openSideStream(this.#parts.cluster, request.kind, side, options);
       return {
         tag: "open",
         join: (client) => this.#join(client, { asked, claim, first: { side, socket } }, seat),
@@ -136,28 +135,6 @@ export class StreamApi {
     }
   }
 
-  /**
-   * A session of ours that has ended without a word may count as active at KubeVirt for minutes, and one that was closed in order for
-   * a moment.
-   */
-  async #openFirst(
-    { request: { kind, takesOver }, signal }: Asked,
-    side: StreamSide,
-    { hadSession }: Extract<ClaimAnswer, { tag: "ours" }>,
-  ): Promise<WebSocket> {
-    const preservesSession = !takesOver && !hadSession;
-    for (let attempt = 1; ; attempt += 1) {
-      try {
-        return await openSideStream(this.#parts.cluster, kind, side, { preservesSession, signal });
-      } catch (error) {
-        if (!isScreenInUse(error) || attempt === IN_USE_ATTEMPTS) {
-          throw error;
-        }
-        await sleep(IN_USE_RETRY_MS, signal);
-      }
-    }
-  }
-
   #join(client: WebSocket, { asked, claim, first }: Joined, seat: { readonly free: () => void }): GuestStream {
     const { cluster, sides, claims } = this.#parts;
     const { user, request } = asked;
@@ -168,7 +145,7 @@ export class StreamApi {
       kind,
       client,
       first,
-      openSide: (side) => openSideStream(cluster, kind, side, { preservesSession: true }),
+      openSide: (side, signal) => openSideStream(cluster, kind, side, { preservesSession: true, signal }),
       findSide: () => {
         const found = sides.find(namespace, name);
         return found.tag === "runs" ? found.side : undefined;

@@ -49,7 +49,7 @@ export class IdentityProvider {
       const [state, nonce, verifier] = [openid.randomState(), openid.randomNonce(), openid.randomPKCECodeVerifier()];
       const address = openid.buildAuthorizationUrl(configuration, {
         redirect_uri: this.#options.returnAddress,
-        scope: [...new Set(["openid", ...this.#options.scopes])].join(" "),
+        scope: selectScopes(this.#options.scopes, configuration.serverMetadata()).join(" "),
         state,
         nonce,
         code_challenge: await openid.calculatePKCECodeChallenge(verifier),
@@ -72,7 +72,12 @@ export class IdentityProvider {
   /** Throws a ConsoleRefusal: with status 401 if the provider has ended the session, and another one if it may work later. */
   renew(refreshToken: string, subject: string): Promise<ProviderTokens> {
     return this.#ask(async (configuration) => {
-      const tokens = this.#readTokens(await openid.refreshTokenGrant(configuration, refreshToken));
+      const granted = await openid.refreshTokenGrant(configuration, refreshToken).catch((error: unknown) => {
+        throw isRefreshRefused(error)
+          ? refuse(401, "Unauthorized", `${this.name} has ended the session (${quoteError(error)})`)
+          : error;
+      });
+      const tokens = this.#readTokens(granted);
       if (tokens.subject !== subject) {
         throw refuse(401, "Unauthorized", `${this.name} has sent the token of another user; sign in again`);
       }
@@ -83,7 +88,10 @@ export class IdentityProvider {
   /** Never fails: a user who signs out is signed out of the console in any case, and the log says what the provider did. */
   async revoke(refreshToken: string): Promise<void> {
     await this.#ask(async (configuration) => {
-      if (configuration.serverMetadata().revocation_endpoint !== undefined) {
+      if (configuration.serverMetadata().revocation_endpoint === undefined) {
+        // Dex cannot revoke, but accepts each refresh token only once. The successor is discarded.
+        await openid.refreshTokenGrant(configuration, refreshToken);
+      } else {
         await openid.tokenRevocation(configuration, refreshToken, { token_type_hint: "refresh_token" });
       }
     }).catch(() => undefined);
@@ -114,7 +122,7 @@ export class IdentityProvider {
     const { issuer, clientId, readSecret, ca } = this.#options;
     const authenticate: openid.ClientAuth = (server, ...rest) => {
       const takesBasic = server.token_endpoint_auth_methods_supported?.includes("client_secret_basic") ?? true;
-      const withSecret = takesBasic ? openid.ClientSecretBasic : openid.ClientSecretPost;
+      const withSecret = takesBasic ? authenticateWithBasic : openid.ClientSecretPost;
       (readSecret === undefined ? openid.None() : withSecret(readSecret()))(server, ...rest);
     };
     const options = { timeout: TIMEOUT_SECONDS, [openid.customFetch]: openProviderFetch(ca) };
@@ -128,7 +136,7 @@ export class IdentityProvider {
 
   #explain(error: unknown): ConsoleRefusal {
     if (error instanceof openid.AuthorizationResponseError || error instanceof openid.ResponseBodyError) {
-      const reason = [error.error, error.error_description].filter(Boolean).join(": ").slice(0, REASON_LENGTH_MAX);
+      const reason = quoteError(error);
       return error instanceof openid.AuthorizationResponseError || error.error === "invalid_grant"
         ? refuse(401, "Unauthorized", `${this.name} has refused the sign-in (${reason})`)
         : refuse(
@@ -141,4 +149,28 @@ export class IdentityProvider {
     const reason = (cause instanceof Error ? cause.message : message).slice(0, REASON_LENGTH_MAX);
     return refuse(502, "ProviderFailed", `${this.name} gives no usable answer (${reason}); a token still signs you in`);
   }
+}
+
+const quoteError = (error: openid.AuthorizationResponseError | openid.ResponseBodyError): string =>
+  [error.error, error.error_description].filter(Boolean).join(": ").slice(0, REASON_LENGTH_MAX);
+
+/** The standard's code for an expired refresh token is invalid_grant, but Dex sends invalid_request. */
+const isRefreshRefused = (error: unknown): error is openid.ResponseBodyError =>
+  error instanceof openid.ResponseBodyError && error.status === 400 && error.error !== "invalid_client";
+
+/**
+ * The library also escapes `-`, `_` and `.`, which Google and GitLab have in their credentials and do not unescape. Posting the
+ * secret instead would fail at providers that enforce the method with which a client is registered.
+ */
+const authenticateWithBasic =
+  (secret: string): openid.ClientAuth =>
+  (_server, client, _body, headers) => {
+    headers.set("authorization", `Basic ${btoa([client.client_id, secret].map(encodeURIComponent).join(":"))}`);
+  };
+
+/** Google and GitLab refuse a sign-in with offline_access. Other scopes are kept, because providers need not list their own ones. */
+function selectScopes(configured: readonly string[], server: openid.ServerMetadata): readonly string[] {
+  const isOffered = (scope: string): boolean =>
+    scope !== "offline_access" || (server.scopes_supported?.includes(scope) ?? true);
+  return [...new Set(["openid", ...configured.filter(isOffered)])];
 }

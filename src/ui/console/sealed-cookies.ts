@@ -13,7 +13,7 @@ const NONCE_LENGTH = 12;
 const TAG_LENGTH = 16;
 /** A browser keeps 4,096 bytes of a cookie with its name, and the token of a user with many groups is longer. */
 const PART_LENGTH = 3_900;
-const PART_SUFFIXES = ["", ".1", ".2", ".3"];
+const PART_SUFFIXES = ["", ".1", ".2", ".3", ".4"];
 const ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
 
 /** A browser takes a cookie with this prefix only over TLS, and from this host alone. */

@@ -179,11 +179,21 @@ export function decideFarewell(now: ShownVm | undefined, before: ShownVm): WaitS
   const { name, uid } = before.metadata;
   if (now === undefined || now.metadata.uid !== uid) {
     const rest = isAdopted(before)
-      ? `VirtualMachine ${machineNameOf(before) ?? name} is as it was before`
+      ? describeReturned(before)
       : "the guest is gone, with the volumes that were made for it";
     return { tag: "done", says: `${name} is not protected any more; ${findUnusualEnd(before)?.result ?? rest}` };
   }
   return decideDeletionWait(now);
+}
+
+/** An instance that was started for Twinrun is tied to its node, whatever KubeVirt's condition LiveMigratable claims. */
+function describeReturned(vm: ShownVm): string {
+  const { name, namespace = "default" } = vm.metadata;
+  const machine = machineNameOf(vm) ?? name;
+  const returned = `VirtualMachine ${machine} has its original spec again`;
+  return vm.status?.term === undefined
+    ? returned
+    : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: virtctl restart ${machine} -n ${namespace}`;
 }
 
 function decideDeletionWait(now: ShownVm): WaitStep {

@@ -39,7 +39,7 @@ function writeCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
 /** Where the guest went and how long it stood still; undefined unless it has moved. */
 export function writeArrival({ status }: ShownVm): string | undefined {
   const { phase, targetNode = "the second node", pauseMs } = status?.liveProtection ?? {};
-  const pause = pauseMs === undefined ? "; its pause was not measured" : `, and stood still for ${pauseMs} ms`;
+  const pause = pauseMs === undefined ? "" : `, and QEMU paused it for ${pauseMs} ms`;
   return phase === "Moved" ? `the guest has moved to ${targetNode} without a restart${pause}` : undefined;
 }
 

@@ -96,6 +96,11 @@ describe("the end of a protection", () => {
     expect(encodeFarewell(owned).explains.join(" ")).toEqual(textWith());
   });
 
+  test("names the restart that a VM needs if it ran under protection", () => {
+    expect(decideFarewell(undefined, adopted).says).toContain("virtctl restart web -n shop");
+    expect(decideFarewell(undefined, { ...adopted, status: {} }).says).not.toContain("restart");
+  });
+
   test("is told until the object is gone, or another has its name", () => {
     expect(decideFarewell(adopted, adopted).tag).toBe("waiting");
     expect(decideFarewell(undefined, adopted)).toMatchObject({ tag: "done" });

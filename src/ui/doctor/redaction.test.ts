@@ -71,3 +71,32 @@ describe("a log loses what has the form of a secret", () => {
     expect(redactText(text)).toBe(left);
   });
 });
+
+describe("credentials for the download of an image", () => {
+  const url = "https://s3.example/i.raw?X-Amz-Credential=MARK&X-Amz-Signature=MARK&sig=MARK";
+  const source = { http: { url, extraHeaders: ["Authorization: Token MARK", 'Cookie: a="[1]"; session=MARK'] } };
+
+  test.each([
+    ["a DataVolume", { source }],
+    ["a copy of it in an annotation", { annotations: { "example.org/copy": JSON.stringify(source) } }],
+    [
+      "CDI's annotations on a claim",
+      {
+        annotations: {
+          "cdi.kubevirt.io/storage.import.endpoint": url,
+          "cdi.kubevirt.io/storage.import.extraHeaders": "X-Key: MARK",
+        },
+      },
+    ],
+    ["a probe's headers", { url, httpGet: { httpHeaders: [{ name: "X-Key", value: "MARK" }] } }],
+  ])("are removed from %s, and the image can still be identified", (_where, object) => {
+    const left = JSON.stringify(redactObject(object));
+    expect(left).not.toContain("MARK");
+    expect(left).toContain("https://s3.example/i.raw");
+  });
+
+  test("are removed from a log line of a Go program, which stays JSON", () => {
+    const line = JSON.stringify({ msg: `Get "${url}": EOF` }).replaceAll("&", "\\u0026");
+    expect(JSON.parse(redactText(line))).toEqual({ msg: `Get "https://s3.example/i.raw?${REDACTED}": EOF` });
+  });
+});

@@ -29,7 +29,7 @@ const SECRET_TEXTS = new Set([
   "clientsecret",
 ]);
 /** Fields that are secret with all that is in them. */
-const SECRET_FIELDS = /^(stringData|binaryData|accessCredentials|chpasswd)$/i;
+const SECRET_FIELDS = /^(stringData|binaryData|accessCredentials|chpasswd|httpHeaders|(.*[.])?extraHeaders)$/i;
 /** Annotations that contain the whole object once more, unredacted. */
 const COPIES_OF_OBJECTS = [
   "kubectl.kubernetes.io/last-applied-configuration",
@@ -118,6 +118,10 @@ const TEXT_RULES: readonly TextRule[] = [
     pattern: /\b(authorization["']?\s*[:=]\s*["']?(?:bearer|basic)\s+|bearer\s+)[\w.~+/=-]{8,}/gi,
     with: `$1${REDACTED}`,
   },
+  // The query of a URL may be a signature. Go writes & as \u0026 in JSON.
+  { pattern: /(:\/\/[^\s"?]{1,2048}\?)(?:[^\s"\\]|\\u0026)+/g, with: `$1${REDACTED}` },
+  // Headers in an object that is quoted as JSON.
+  { pattern: /("(?:extra|http)Headers"\s*:\s*)\[(?:"(?:[^"\\]|\\.)*"|[^"\]])*\]/g, with: `$1"${REDACTED}"` },
   // https://user:password@host
   { pattern: /\b([a-z][a-z0-9+.-]*:\/\/[^\s/:@"']*):[^\s/@"']+@/gi, with: `$1:${REDACTED}@` },
   {

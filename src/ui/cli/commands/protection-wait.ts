@@ -10,12 +10,7 @@ import {
   writeMigration,
 } from "../../core/live-progress.ts";
 import { type WaitStep } from "../../core/requests.ts";
-import {
-  findSyncPercent,
-  findVmCondition,
-  isStatusBehind,
-  type ShownVm,
-} from "../../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, isStatusBehind, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { type Invocation } from "../shell/command-line.ts";
 import { writeRelatedCommand, writeRepetition } from "../shell/command-text.ts";
 import { type Wait, waitForVm } from "../shell/follow.ts";
@@ -53,7 +48,8 @@ function isRefusalAnswered(vm: ShownVm): boolean {
 
 function writeCreation(vm: ShownVm): string {
   const says = findVmCondition(vm, "Ready")?.message ?? "waiting for the operator";
-  const percent = findSyncPercent(vm);
+  // The disks have a percentage even while there is no standby.
+  const percent = vm.status?.resync?.percent;
   const now = percent === undefined ? says : `${says} (disks ${Math.floor(percent)}%)`;
   const arrival = writeArrival(vm);
   return arrival === undefined ? now : `${arrival}; ${now}`;

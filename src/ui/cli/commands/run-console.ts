@@ -1,9 +1,9 @@
 /** `console`: the web console on this computer, with the credentials of the kubeconfig. */
-import { spawn } from "node:child_process";
 import { readPageFiles } from "../../console/page-files.ts";
 import { ConsoleServer } from "../../console/console-server.ts";
 import { LocalAuthenticator } from "../../console/local-authenticator.ts";
 import { createLog } from "../../../platform/telemetry/log.ts";
+import { openBrowser } from "../shell/browser.ts";
 import { type Invocation } from "../shell/command-line.ts";
 import { openContexts } from "../shell/connection.ts";
 import { type Terminal } from "../shell/terminal.ts";
@@ -51,7 +51,7 @@ export async function runConsole({ invocation, terminal, environment, ...rest }:
   terminal.print([writeAddress(true)]);
   terminal.say("Anyone who has this address can do what you can. It ends with this command (Ctrl+C).");
   if (!refused.has("browser")) {
-    openBrowser(writeAddress(false), environment);
+    openBrowser(writeAddress(false), environment, signal);
   }
   await new Promise<void>((resolve) => {
     signal.addEventListener("abort", () => {
@@ -60,15 +60,4 @@ export async function runConsole({ invocation, terminal, environment, ...rest }:
   });
   await server.close();
   return 0;
-}
-
-/** Other users of this computer see its arguments, so the address is good for once. Without a browser there is the printed one. */
-function openBrowser(address: string, environment: NodeJS.ProcessEnv): void {
-  const isMac = process.platform === "darwin";
-  const hasScreen = isMac || (environment["DISPLAY"] ?? environment["WAYLAND_DISPLAY"] ?? "") !== "";
-  if (hasScreen) {
-    spawn(isMac ? "open" : "xdg-open", [address], { detached: true, stdio: "ignore" })
-      .on("error", () => undefined)
-      .unref();
-  }
 }

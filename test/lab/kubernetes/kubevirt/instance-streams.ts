@@ -6,12 +6,15 @@ import { once } from "node:events";
 import { type IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { type Duplex } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
 import { createWebSocketStream, type WebSocket, WebSocketServer } from "ws";
 import { type Controller } from "./controller.ts";
 import { findLauncher } from "./pod-processes.ts";
 import { podPaths } from "./vmi.ts";
 
 const PATH = /\/namespaces\/([^/]+)\/virtualmachineinstances\/([^/]+)\/(vnc|console)$/;
+/** The real path through virt-api and virt-handler is slow enough for a pair's status to change while a console opens. */
+const CONSOLE_DELAY_MS = 750;
 
 export class InstanceStreams {
   readonly #controller: Controller;
@@ -25,6 +28,13 @@ export class InstanceStreams {
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     socket.on("error", () => undefined);
     const { pathname, searchParams } = new URL(request.url ?? "", "https://lab");
+    if (pathname.endsWith("/console")) {
+      await sleep(CONSOLE_DELAY_MS);
+    }
+    if (!socket.readable) {
+      socket.destroy();
+      return;
+    }
     try {
       if (searchParams.get("preserveSession") === "true" && this.#open.has(pathname)) {
         throw new Error("Active VNC connection. Request denied.");
