@@ -33,6 +33,7 @@ import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { cachedKinds, type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
 import { type Remembered, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
 import { authorizeDataVolume, CloneRefused } from "./clone-authorization.ts";
+import { explainSidecarGate, isSidecarGateRefusal } from "./sidecar-gate.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
 import { type Recoveries } from "../recovery/operator/recoveries.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
@@ -246,7 +247,10 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     this.#options.events.record({ regarding: protectedVm, type, reason, action: reason, note: message });
   }
 
-  explainRefusal(error: unknown): string | undefined {
+  explainRefusal(error: unknown): Promise<string> | string | undefined {
+    if (isSidecarGateRefusal(error)) {
+      return explainSidecarGate(this.#options.cluster);
+    }
     if (error instanceof SourceMissing || error instanceof CloneRefused || error instanceof QuorumFailure) {
       return error.message;
     }

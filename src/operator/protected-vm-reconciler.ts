@@ -32,7 +32,7 @@ export interface ProtectedVmCluster {
   /** Never fails, because nothing depends on an event. */
   record(protectedVm: ProtectedVm, event: PlannedEvent): void;
   /** What a person has to know about an error that does not go away by trying again; undefined for any other error. */
-  explainRefusal(error: unknown): string | undefined;
+  explainRefusal(error: unknown): Promise<string> | string | undefined;
 }
 
 export type ReconcilerOptions = {
@@ -160,7 +160,7 @@ export class ProtectedVmReconciler {
   }
 
   async #refuse(key: string, known: Known, error: unknown): Promise<number> {
-    const refusal = this.#options.cluster.explainRefusal(error);
+    const refusal = await this.#options.cluster.explainRefusal(error);
     if (refusal === undefined) {
       throw error;
     }

@@ -56,7 +56,8 @@ export class GrpcServer {
         session.once("close", () => this.#sessions.delete(session));
       })
       .on("sessionError", (error) => {
-        this.#log.warn({ error }, "a client's connection broke");
+        // virt-launcher causes this after every call.
+        this.#log.debug({ error }, "a client's connection broke");
       })
       .on("stream", (stream, headers) => {
         // The client has gone away. Its request has changed nothing here.

@@ -33,6 +33,9 @@ export function adviseChange(kubevirt: KubeVirt, change: KubeVirtChange): string
     : `${keeper} owns KubeVirt ${name} and would take a patch back: set there ${patch}`;
 }
 
+export const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
+  adviseChange(kubevirt, { at: ["developerConfiguration", "featureGates"], member: gate });
+
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
 const read = ({ spec }: KubeVirt, path: readonly string[]): unknown => readPath(spec, "configuration", ...path);

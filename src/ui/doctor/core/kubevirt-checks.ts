@@ -5,7 +5,7 @@ import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { type ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { cannotTell, failure, type Finding, ok, warning } from "./findings.ts";
-import { adviseChange } from "../../../cluster/core/objects/kubevirt-change.ts";
+import { adviseChange, adviseGate } from "../../../cluster/core/objects/kubevirt-change.ts";
 import { isOlder } from "./versions.ts";
 
 export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: ClusterFacts): readonly Finding[] {
@@ -112,9 +112,6 @@ function hasGate({ spec }: KubeVirt, gate: string): boolean {
   const { featureGates = [], disabledFeatureGates = [] } = spec?.configuration?.developerConfiguration ?? {};
   return featureGates.includes(gate) && !disabledFeatureGates.includes(gate);
 }
-
-const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
-  adviseChange(kubevirt, { at: ["developerConfiguration", "featureGates"], member: gate });
 
 /** Only names the profile. Each engine tries what it allows, and the probe of a node finds a default one. */
 function checkSeccomp({ spec }: KubeVirt): Finding {
