@@ -31,7 +31,7 @@ const request = struct({
     .describe("The guest as the vault knows it: NAMESPACE/NAME of its ProtectedVM."),
   uid: text(253)
     .optional()
-    .describe("The uid by which the vault knows the guest; needed only if several sites have a guest of that name."),
+    .describe("The uid by which the vault knows the guest; required if the vault has several of that name."),
   at: text(64, AT_SAYS)
     .regex(AT_PATTERN, AT_SAYS)
     .default("Latest")
@@ -65,7 +65,11 @@ export const recoverFrom = withTransitionRule(
     ({ use, reason }) => use !== "Takeover" || reason !== undefined,
   ),
   {
-    rule: "oldSelf.use != 'Takeover' || self == oldSelf",
+    // A takeover that stalls between VMs of one name gets its uid afterwards.
+    rule:
+      "oldSelf.use != 'Takeover' || self == oldSelf || (!has(oldSelf.uid) && self.use == oldSelf.use && " +
+      "self.guest == oldSelf.guest && self.at == oldSelf.at && has(self.reason) && self.reason == oldSelf.reason && " +
+      "has(self.source) == has(oldSelf.source) && (!has(self.source) || self.source == oldSelf.source))",
     message: "cannot change after a takeover was asked for: delete the ProtectedVM and make another",
   },
 ).describe("A recovery point of the vault of this site, from which the guest is made.");

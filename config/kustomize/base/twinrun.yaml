@@ -2938,8 +2938,8 @@ spec:
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?(\/[a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
                       description: "The guest as the vault knows it: NAMESPACE/NAME of its ProtectedVM."
                     uid:
-                      description: The uid by which the vault knows the guest; needed only if several sites have a guest
-                        of that name.
+                      description: The uid by which the vault knows the guest; required if the vault has several of that
+                        name.
                       type: string
                       minLength: 1
                       maxLength: 253
@@ -2980,7 +2980,10 @@ spec:
                     - rule: self.use != 'Takeover' || has(self.reason)
                       message: must say why the guest is to run here
                       fieldPath: .reason
-                    - rule: oldSelf.use != 'Takeover' || self == oldSelf
+                    - rule: oldSelf.use != 'Takeover' || self == oldSelf || (!has(oldSelf.uid) && self.use == oldSelf.use
+                        && self.guest == oldSelf.guest && self.at == oldSelf.at && has(self.reason)
+                        && self.reason == oldSelf.reason && has(self.source) == has(oldSelf.source)
+                        && (!has(self.source) || self.source == oldSelf.source))
                       message: "cannot change after a takeover was asked for: delete the ProtectedVM and make another"
                   description: A recovery point of the vault of this site, from which the guest is made.
                 placement:

@@ -138,7 +138,10 @@ export class Vault implements VaultHost {
     const isTaken = [this.#guests, this.#creating, this.#unreadable].some((map) =>
       [...map.keys()].some((other) => other !== key && other.endsWith(`/${uid}`)),
     );
-    const creating = VaultGuest.create(this.#optionsOf(key), site, hello, isTaken ? `${site}:${uid}` : undefined);
+    const creating = VaultGuest.create(this.#optionsOf(key), site, hello, {
+      operatorUid: isTaken ? `${site}:${uid}` : undefined,
+      sequence: 1 + Math.max(0, ...this.guests.map(({ record }) => record.sequence ?? 0)),
+    });
     this.#creating.set(key, creating);
     try {
       const guest = await creating;

@@ -15,6 +15,7 @@ export type NewRecovery = {
   readonly verb: RecoveryDeed;
   /** NAME or NAMESPACE/NAME at the site that the guest comes from. */
   readonly guest: string;
+  readonly uid: string | undefined;
   readonly namespace: string;
   readonly name: string | undefined;
   readonly mode: string;
@@ -35,6 +36,7 @@ export function nameRecovered(guest: string, verb: RecoveryDeed): string {
 export function encodeRecovery({
   verb,
   guest,
+  uid,
   namespace,
   name,
   mode,
@@ -48,6 +50,7 @@ export function encodeRecovery({
       mode,
       recoverFrom: {
         guest: guest.includes("/") ? guest : `${namespace}/${guest}`,
+        ...(uid === undefined ? {} : { uid }),
         use: verb === "test" ? "Test" : "Takeover",
         ...(verb === "move" ? { source: "Running" } : {}),
         ...(at === undefined ? {} : { at }),

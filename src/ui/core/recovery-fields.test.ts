@@ -15,11 +15,11 @@ const parse = (fields: RecoveryFields) =>
   parseProtectedVm({ apiVersion: API_VERSION, kind: "ProtectedVM", ...encodeRecoveryFields(fields) }, "the form");
 
 test("fields that the form does not show for a deed do not reach its ProtectedVM", () => {
-  const given = { at: "17", policy: "far-away" };
+  const given = { at: "17", uid: "0a1b", policy: "far-away" };
   const test = parse(fieldsOf("what else", given));
   expect([test.metadata.name, test.spec.recoverFrom, test.spec.disasterRecovery]).toEqual([
     "web-recovery-test",
-    { guest: "shop/web", use: "Test", at: "17" },
+    { guest: "shop/web", use: "Test", at: "17", uid: "0a1b" },
     undefined,
   ]);
   expect(parse(fieldsOf("move", given)).spec).toMatchObject({

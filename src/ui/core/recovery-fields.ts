@@ -14,6 +14,7 @@ import {
 type OwnFields = {
   readonly verb: string;
   readonly guest: string;
+  readonly uid: string;
   readonly at: string;
   readonly reason: string;
   readonly namespace: string;
@@ -34,6 +35,7 @@ export function proposeRecovery({ guest, verb }: Pick<OwnFields, "guest" | "verb
   return {
     verb: deed,
     guest,
+    uid: "",
     at: "Latest",
     reason: "",
     namespace,
@@ -71,6 +73,7 @@ export function encodeRecoveryFields(fields: RecoveryFields): NewProtectedVm {
   const { metadata, spec } = encodeRecovery({
     verb,
     guest,
+    uid: fields.uid === "" ? undefined : fields.uid,
     namespace,
     name,
     at,

@@ -88,7 +88,7 @@ export function planRecovery(observed: Observed, identity: GuestIdentity): Recov
   if (protectedVm.metadata.deletionTimestamp !== undefined) {
     return planEnd(subject, known);
   }
-  if (known !== undefined && known.request !== encodeRequest(request)) {
+  if (known !== undefined && !isSameRequest(known, request)) {
     const rest = planClearing(subject, known);
     return rest === undefined
       ? planChoice(subject)
@@ -119,6 +119,11 @@ export function keepRecovery({ protectedVm, previous, pair, nowMs }: Observed): 
 
 const encodeRequest = ({ use, guest, uid = "", at, reason = "", source = "Lost" }: RecoveryRequest): string =>
   [use, guest, uid, at, reason, ...(source === "Lost" ? [] : [source])].join(" ");
+
+/** Adding the uid of the VM that was chosen anyway does not restart a recovery. */
+const isSameRequest = (known: RecoveryStatus, request: RecoveryRequest): boolean =>
+  known.request === encodeRequest(request) ||
+  (known.uid === request.uid && known.request === encodeRequest({ ...request, uid: undefined }));
 
 const isMove = ({ use, source }: RecoveryRequest): boolean => use === "Takeover" && source === "Running";
 

@@ -33,9 +33,16 @@ describe("the guest", () => {
     kept("3", "south", [point(1, newer)]),
   ];
 
-  test("that was made anew under its name counts as it is now", () => {
-    expect(chooseGuest([first, again], { guest: "shop/web" })).toEqual({ tag: "found", value: again });
-    expect(chooseGuest([first, again], { guest: "shop/web", uid: "1" })).toEqual({ tag: "found", value: first });
+  test.each([
+    ["a blank VM that was recreated under its name", again],
+    ["a predecessor whose clock was years ahead", kept("2", "north", [point(4, "2036-01-31T08:00:00Z")])],
+    ["a successor without a point", kept("2", "north", [])],
+  ])("needs its uid beside %s", (_, other) => {
+    expect(chooseGuest([first, other], { guest: "shop/web" })).toEqual({
+      tag: "missing",
+      message: textWith("spec.recoverFrom.uid", "--uid", "1 of north", "2 of north"),
+    });
+    expect(chooseGuest([first, other], { guest: "shop/web", uid: "1" })).toEqual({ tag: "found", value: first });
   });
 
   test("of two sites has to be named by its uid", () => {

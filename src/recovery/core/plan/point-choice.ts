@@ -9,30 +9,38 @@ export type VaultChoice<Value> =
 
 const missing = (message: string): VaultChoice<never> => ({ tag: "missing", message });
 
-const newestOf = ({ points }: KeptGuest): number => Math.max(0, ...points.map(({ at }) => Date.parse(at) || 0));
+const LISTED_UIDS_MAX = 10;
 
 /**
- * A guest that was made anew under its name has another uid, and its former points are kept for a while: the one with the newest
- * point is meant. Guests of two sites are two guests, and nobody can say which is meant.
+ * Nothing but the uid decides between VMs of one name. The newest points may be those of a blank VM that GitOps recreated after a
+ * disaster, or of an intruder, and their times come from the site's clock.
  */
 export function chooseGuest(
   guests: readonly KeptGuest[],
   { guest: name, uid }: { readonly guest: string; readonly uid?: string | undefined },
 ): VaultChoice<KeptGuest> {
   const named = guests.filter(({ guest }) => guest.name === name && (uid === undefined || guest.uid === uid));
-  const [first, ...others] = named.toSorted((one, other) => newestOf(other) - newestOf(one));
+  const [first] = named;
   if (first === undefined) {
     const whose = uid === undefined ? "" : ` with the uid ${uid}`;
     return missing(
       `the vault has no guest ${name}${whose}: spec.recoverFrom.guest must be NAMESPACE/NAME of its ProtectedVM at the site it comes from`,
     );
   }
-  const sites = new Map([first, ...others].map((each) => [each.site, each.guest.uid]));
-  if (sites.size > 1) {
-    const known = [...sites].map(([site, each]) => `${each} of ${site}`).join(", ");
-    return missing(`several sites have a guest ${name}: set spec.recoverFrom.uid to one of ${known}`);
+  if (named.length > 1) {
+    const known = named.slice(0, LISTED_UIDS_MAX).map(describeCandidate).join("; ");
+    return missing(
+      `the vault has ${named.length} VMs named ${name}: set spec.recoverFrom.uid, or delete this ProtectedVM and repeat the ` +
+        `command with --uid. A VM that was recreated may be blank. The uids: ${known}`,
+    );
   }
   return { tag: "found", value: first };
+}
+
+function describeCandidate({ guest, site, points }: KeptGuest): string {
+  const [newest, oldest] = [points[0], points.at(-1)];
+  const range = newest && oldest && `points ${oldest.number} of ${oldest.at} to ${newest.number} of ${newest.at}`;
+  return `${guest.uid} of ${site} (${range ?? "no points"})`;
 }
 
 /** `at` as in spec.recoverFrom. */

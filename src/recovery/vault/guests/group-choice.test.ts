@@ -22,3 +22,13 @@ test("where there is none, it is said what there is", () => {
   expect(() => chooseGroupInstant(guests.slice(0, 1), "shop/db")).toThrow(failureWith("NotFound", "shop/db"));
   expect(() => chooseGroupInstant(guests, "shop/web")).toThrow(failureWith("NotFound", "shop/db"));
 });
+
+test("a group whose VMs were recreated needs a uid, unless it was already started", () => {
+  const blank = guests.slice(0, 2).map((guest) => ({ ...guest, uid: `new-${guest.uid}`, points: [pointAt(9)] }));
+  const all = [...guests, ...blank];
+  expect(() => chooseGroupInstant(all, "shop/db")).toThrow(failureWith("BadRequest", "shop/db@1", "shop/db@new-1"));
+  expect(chooseGroupInstant(all, "shop/db@1").at).toBe(atOf(3));
+  expect(chooseGroupInstant(all, "here:shop/db@new-1@new-2").at).toBe(atOf(9));
+  const started = all.map((guest) => ({ ...guest, runAt: atOf(1) }));
+  expect(chooseGroupInstant(started, "shop/db").at).toBe(atOf(1));
+});

@@ -20,6 +20,7 @@ export type GroupInstant = {
 /**
  * The newest instant, up to `atMs`, of which all guests of the group have an intact point. Without a time, an instant from which a
  * guest was already started comes first. Throws a {@link VaultRefusal} when there is none.
+ * `name` may end with `@UID` of one or more members, to choose between VMs of one name.
  */
 export function chooseGroupInstant(
   guests: readonly GroupGuest[],
@@ -27,13 +28,20 @@ export function chooseGroupInstant(
   atMs = Infinity,
   allowsDamage = false,
 ): GroupInstant {
-  const found = listInstants(guests, name).filter(({ at }) => Date.parse(at) <= atMs);
+  const [group = "", ...uids] = name.split("@");
+  const all = listInstants(guests, group).filter((instant) =>
+    uids.every((wanted) => instant.guests.some(({ uid }) => uid === wanted)),
+  );
+  const found = all.filter(({ at }) => Date.parse(at) <= atMs);
   const whole = found.filter((instant) => instant.guests.length === instant.size);
   const sorted = listUpTo(
     whole.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at)),
     atMs,
   );
   const started = atMs === Infinity ? sorted.find(({ isStarted }) => isStarted) : undefined;
+  if (started === undefined) {
+    assertUnambiguous(all, name);
+  }
   const chosen = started ?? sorted.find(({ isDamaged, isStarted }) => allowsDamage || isStarted || !isDamaged);
   if (chosen !== undefined) {
     return { at: chosen.at, guests: chosen.guests, skippedCount: chosen === started ? 0 : sorted.indexOf(chosen) };
@@ -56,6 +64,17 @@ type KeptInstant = {
   isDamaged: boolean;
   isStarted: boolean;
 };
+
+/** The newest instant may be that of blank VMs that were recreated after a disaster, so no time decides between them. */
+function assertUnambiguous(instants: readonly KeptInstant[], group: string): void {
+  const members = instants.flatMap(({ guests, size }) => (guests.length === size ? guests : []));
+  for (const name of new Set(members.map((member) => member.name))) {
+    const choices = new Set(members.filter((member) => member.name === name).map(({ uid }) => `${group}@${uid}`));
+    if (choices.size > 1) {
+      throw new VaultRefusal("BadRequest", `${group} has several VMs named ${name}: use ${[...choices].join(" or ")}`);
+    }
+  }
+}
 
 function listInstants(all: readonly GroupGuest[], wanted: string): readonly KeptInstant[] {
   const found = new Map<string, KeptInstant>();

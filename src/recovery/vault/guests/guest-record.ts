@@ -125,6 +125,8 @@ export type GuestRecord = {
   readonly damage?: readonly DamageMark[] | undefined;
   /** Replaces the uid for operators, who see all sites. Set if another site had a guest with this uid first. */
   readonly operatorUid?: string | undefined;
+  /** Orders the VMs of one name without a clock: a later one has a higher number. Absent in records of 0.1.0. */
+  readonly sequence?: number | undefined;
   /** The next courier is to send whole disks into new chains of layers. */
   readonly needsWholeCopy?: boolean | undefined;
   readonly changes?: ChangeRecord | undefined;

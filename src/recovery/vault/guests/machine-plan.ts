@@ -37,7 +37,8 @@ export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGu
   const guests = sites[record.site]?.guests ?? {};
   const named = guests[name];
   // `isWatched: false` for a guest that is gone must not hide its successor.
-  const isSuccessor = namesakes.length > 0 && namesakes.every(({ heardAtMs }) => heardAtMs <= guest.heardAtMs);
+  const isSuccessor =
+    namesakes.length > 0 && (!guest.hasSuccessor || namesakes.every(({ heardAtMs }) => heardAtMs <= guest.heardAtMs));
   return (
     guests[`${name}@${record.guest.uid}`] ??
     (named !== undefined && isSuccessor ? { ...named, isWatched: true } : named)

@@ -138,7 +138,7 @@ export class VaultGuest implements PointSink {
     options: VaultGuestOptions,
     site: string,
     hello: Hello,
-    operatorUid?: string,
+    identity: Pick<GuestRecord, "operatorUid" | "sequence"> = {},
   ): Promise<VaultGuest> {
     await mkdir(options.directory, { recursive: true, mode: 0o700 });
     const now = new Date().toISOString();
@@ -146,7 +146,7 @@ export class VaultGuest implements PointSink {
       version: 1,
       site,
       ...describe(hello),
-      operatorUid,
+      ...identity,
       sender: NO_SENDER,
       generation: 0,
       firstHeardAt: now,
@@ -170,10 +170,13 @@ export class VaultGuest implements PointSink {
 
   /** Unique within the site: the name, or `NAME@UID` once a newer guest has the same name. */
   get label(): string {
-    const order = ({ record }: VaultGuest): string => `${record.firstHeardAt} ${record.guest.uid}`;
-    return this.namesakes.some((other) => order(other) > order(this))
-      ? `${this.name}@${this.#record.guest.uid}`
-      : this.name;
+    return this.hasSuccessor ? `${this.name}@${this.#record.guest.uid}` : this.name;
+  }
+
+  get hasSuccessor(): boolean {
+    const order = ({ record: { sequence = 0, firstHeardAt, guest } }: VaultGuest): string =>
+      `${String(sequence).padStart(10, "0")} ${firstHeardAt} ${guest.uid}`;
+    return this.namesakes.some((other) => order(other) > order(this));
   }
 
   /** The points, the youngest first. Those that are known to be damaged have `damage`. */

@@ -6,6 +6,7 @@ import { present } from "../../../lib/assert.ts";
 import { type Vault } from "../vault.ts";
 import { judgeFreshness } from "./age-watch.ts";
 import { type VaultGuest } from "./vault-guest.ts";
+import { configOf } from "./machine-plan.ts";
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 8_760 * HOUR_MS;
@@ -80,4 +81,15 @@ test("a verification under a clock that was ahead does not delay the next one", 
   aheadMs = 0;
   await vault.checks.verifyDue();
   expect(Date.parse(guest.record.verified?.at ?? "")).toBeLessThanOrEqual(Date.now());
+});
+
+test("a predecessor that arrived under a clock that was ahead does not pass for the successor", async () => {
+  const { guest: predecessor } = await connect("recreated", YEAR_MS);
+  aheadMs = 0;
+  const hello = helloOf("recreated", 2 ** 20);
+  const successor = await vault.admit("hamburg", { ...hello, guest: { ...hello.guest, uid: "next" } });
+  expect([predecessor.label, successor.label]).toEqual(["shop/recreated@recreated", "shop/recreated"]);
+  aheadMs = HOUR_MS;
+  const config = bench.configOf({ sites: { hamburg: { guests: { "shop/recreated": { isWatched: false } } } } });
+  expect(configOf(config, successor)?.isWatched).toBe(true);
 });

@@ -24,12 +24,12 @@ describe("the ProtectedVM", () => {
   });
 
   test("of a start has the guest's, and what the command line says", () => {
-    const line = "start store/web --at 17 --reason fire --nodes a,b --mode HighAvailability";
+    const line = "start store/web --at 17 --uid 0a1b --reason fire --nodes a,b --mode HighAvailability";
     expect(draft(line)).toMatchObject({
       metadata: { name: "web" },
       spec: {
         mode: "HighAvailability",
-        recoverFrom: { guest: "store/web", use: "Takeover", at: "17", reason: "fire" },
+        recoverFrom: { guest: "store/web", use: "Takeover", at: "17", uid: "0a1b", reason: "fire" },
         placement: { nodes: ["a", "b"] },
       },
     });

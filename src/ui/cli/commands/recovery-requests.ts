@@ -41,6 +41,7 @@ export function draftRecovery(
       namespace,
       name: texts.get("name"),
       mode: texts.get("mode") ?? "FaultTolerant",
+      uid: texts.get("uid"),
       at: texts.get("at"),
       reason: texts.get("reason"),
       placement: isPlaced ? parsePlacement(nodes, selector) : ANY_NODES,

@@ -130,6 +130,7 @@ const flagTable = {
     kind: text("POINT"),
     says: "the recovery point: Latest (default), a time such as 2026-01-31T08:30:00Z, or the number of a point",
   },
+  uid: { kind: text("UID"), says: "which VM to recover, if the vault has several of that name" },
   site: { kind: text("NAME"), says: "the name of the other site" },
   "take-over": { kind: aSwitch, says: "take it from the user who has it open" },
   "proxy-only": { kind: aSwitch, says: "start no viewer, and print the port of this machine for a viewer of your own" },
@@ -355,7 +356,7 @@ const commandTable = {
     arguments: { min: 1, max: 100, first: RECOVERY_VERBS, completes: "protectedVm" },
     flags: [
       ...(["all-namespaces", "since", "output", "no-headers"] as const),
-      ...(["at", "reason", "nodes", "selector", "name", "mode", "site", "call-off", "dry-run", "yes"] as const),
+      ...(["at", "uid", "reason", "nodes", "selector", "name", "mode", "site", "call-off", "dry-run", "yes"] as const),
       ...(["wait", "timeout"] as const),
     ],
     outputs: ["table", "csv", "json", "yaml"],

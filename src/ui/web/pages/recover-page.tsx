@@ -50,6 +50,7 @@ export function RecoverPage(): ReactNode {
           hint="NAMESPACE/NAME at the site that it comes from, such as shop/web."
           {...form.bind("guest")}
         />
+        <TextField says="UID" hint="Only if the vault has several VMs of that name." {...form.bind("uid")} />
         <RadioField says="What is to happen" options={DEEDS} {...form.bind("verb")} />
         {verb !== "move" && (
           <TextField
