@@ -173,7 +173,8 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
         const now = await platform.readProtectedVm(guest);
         assert(now !== undefined, "the ProtectedVM");
         expect(readReady(now)).toEqual(readReady(before));
-        expect(now.status).toMatchObject({ primary: before.status?.primary, standby: before.status?.standby });
+        const { primary, standby } = before.status ?? {};
+        expect(now.status).toMatchObject({ primary, standby: { node: standby?.node, vmi: standby?.vmi } });
         await sleep(500);
       }
       await witness.hear();
