@@ -23,6 +23,7 @@ import { type NodeStats } from "../monitoring/api/node-stats.ts";
 import { parsePeerIdentity } from "../platform/net/peer-identity.ts";
 import { mayReadFigures, type TlsCredentials } from "../platform/net/tls.ts";
 import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
+import { admitPeers } from "../platform/net/connection-limit.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner } from "./guest-runner.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
@@ -66,6 +67,7 @@ export class LocalEndpoint {
       { maxHeaderSize: HEADER_BYTES_MAX },
       this.#listener(() => "change"),
     );
+    server.maxConnections = CONNECTIONS_MAX;
     const before = process.umask(0o177); // The socket must never exist with a wider mode, not for a moment.
     try {
       await this.#open(server, { path });
@@ -82,12 +84,11 @@ export class LocalEndpoint {
       { ...credentials.material(), requestCert: true, rejectUnauthorized: true, maxHeaderSize: HEADER_BYTES_MAX },
       this.#listener((socket) => (readers.has(socket) ? "read" : "figures")),
     );
-    server.on("secureConnection", (socket) => {
-      if (mayReadFigures(socket, credentials.identity)) {
+    admitPeers(server, CONNECTIONS_MAX, (socket) => {
+      if (mayReadFigures(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined) {
         readers.add(socket);
-      } else if (!isOperator(socket)) {
-        socket.destroy();
       }
+      return readers.has(socket) || isOperator(socket);
     });
     credentials.onReloaded((failure) => {
       if (failure === undefined) {
@@ -109,7 +110,6 @@ export class LocalEndpoint {
   async #open(server: Server | SecureServer, where: Endpoint | { readonly path: string }): Promise<void> {
     server.requestTimeout = TIMEOUT_MS;
     server.headersTimeout = TIMEOUT_MS;
-    server.maxConnections = CONNECTIONS_MAX;
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen(where, resolve);

@@ -8,6 +8,7 @@ import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
 import { type AddressInfo } from "node:net";
 import { type TLSSocket } from "node:tls";
+import { admitPeers, limitConnections } from "../platform/net/connection-limit.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 
@@ -47,17 +48,17 @@ export class OperatorEndpoint {
 
   /** Resolves with the port. */
   listenForProbes(address: Address): Promise<number> {
-    return this.#open(createServer(this.#listener(["/healthz", "/readyz"])), address);
+    const server = createServer(this.#listener(["/healthz", "/readyz"]));
+    // Probes never authenticate, so their connections time out soon, and must not be reused.
+    server.maxRequestsPerSocket = 1;
+    limitConnections(server, CONNECTIONS_MAX);
+    return this.#open(server, address);
   }
 
   listenForMetrics(address: Address, certificate: ServerCertificate, { isReader, renewed }: Readers): Promise<number> {
     const settings = { requestCert: true, rejectUnauthorized: true, minVersion: "TLSv1.3" as const };
     const server = createSecureServer({ ...certificate, ...settings }, this.#listener(["/metrics"]));
-    server.on("secureConnection", (socket) => {
-      if (!isReader(socket)) {
-        socket.destroy();
-      }
-    });
+    admitPeers(server, CONNECTIONS_MAX, isReader);
     renewed((next) => {
       server.setSecureContext({ ...next, minVersion: settings.minVersion });
     });
@@ -94,7 +95,6 @@ export class OperatorEndpoint {
   async #open(server: Server | SecureServer, { host, port }: Address): Promise<number> {
     server.requestTimeout = TIMEOUT_MS;
     server.headersTimeout = TIMEOUT_MS;
-    server.maxConnections = CONNECTIONS_MAX;
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen({ host, port }, resolve);

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ensureNodeCertificate, type NodeCertificate } from "../../src/cluster/certificates/node-certificate.ts";
 import { NODE_CERTIFICATE_USAGES, NODE_SIGNER } from "../../src/cluster/certificates/core/certificate-request.ts";
+import { SITE_LABEL } from "../../src/api/site-credentials.ts";
 import { openServiceAccount } from "../../src/platform/kube/access.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
@@ -58,7 +59,7 @@ const operatorRules: readonly Rule[] = [
     resourceNames: [NODE_SIGNER],
     verbs: ["approve", "sign"],
   },
-  { apiGroups: [""], resources: ["secrets", "configmaps"], verbs: ["get", "create", "update", "patch"] },
+  { apiGroups: [""], resources: ["secrets", "configmaps"], verbs: ["get", "list", "create", "update", "patch"] },
   { apiGroups: [""], resources: ["services"], verbs: ["list"] },
 ];
 const agentRules: readonly Rule[] = [
@@ -268,6 +269,49 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect(after.cert).not.toEqual(before.cert);
       expect(after.key).not.toEqual(before.key);
     });
+  });
+
+  test("a revocation reaches nodes, quorum and vault, and a time in its place brings new keys", async () => {
+    const secrets = `/api/v1/namespaces/${namespace}/secrets`;
+    const data = { "tls.crt": "", "tls.key": "" };
+    await create(plane, secrets, {
+      metadata: { name: "site", labels: { [SITE_LABEL]: "hamburg" } },
+      type: "kubernetes.io/tls",
+      data,
+    });
+    const certificates = startOperator({ hasVault: true });
+    await certificates.keep();
+    const [one, other] = await Promise.all([startAgent("node-1"), startAgent("node-2")]);
+    const readKeys = async () => [
+      readFileSync(other.files.keyPath, "utf8"),
+      textOf(await readSecret("site"), "tls.key"),
+    ];
+    const before = await readKeys();
+    const now = new Date();
+    const revoke = async (until: string): Promise<void> => {
+      const map = {
+        apiVersion: "v1",
+        kind: "ConfigMap",
+        metadata: { namespace, name: "twinrun-revoked" },
+        data: { "node.node-2": until, "site.hamburg": until, mistyped: until },
+      };
+      await operator.apply(map, "administrator");
+      await certificates.keep();
+      await Promise.all([one.check(), other.check()]);
+    };
+    await revoke("all");
+    expect([await connect(one, other), await connect(other, one), await connect(one, one)]).toEqual([
+      false,
+      false,
+      true,
+    ]);
+    expect(textOf(await readSecret("twinrun-quorum-tls"), "ca.crt")).toContain("# revoked node/node-2 all");
+    expect(textOf(await readSecret("twinrun-vault-tls"), "ca.crt")).toContain("# revoked site/hamburg all");
+    expect(await readKeys()).toEqual(before);
+    await waitFor("the next second", async () => new Date().getSeconds() !== now.getSeconds() || undefined);
+    await revoke(now.toISOString());
+    expect((await readKeys()).filter((key) => before.includes(key))).toEqual([]);
+    expect(await connect(one, other)).toBe(true);
   });
 
   test("the agent's process asks for its certificate before it starts", async () => {

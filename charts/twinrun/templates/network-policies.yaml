@@ -1,8 +1,9 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.networkPolicies.enabled }}
-{{- $ports := dict "operator" (list 9443 8081) }}
+{{- /* The health port is not listed: a NetworkPolicy never blocks the kubelet of a pod's own node. */}}
+{{- $ports := dict "operator" (list 9443) }}
 {{- if .Values.screens.enabled }}
-{{- $_ := set $ports "operator" (list 9443 8081 .Values.screens.port) }}
+{{- $_ := set $ports "operator" (list 9443 .Values.screens.port) }}
 {{- end }}
 {{- if .Values.quorum.install }}
 {{- $_ := set $ports "quorum" (list 7000) }}

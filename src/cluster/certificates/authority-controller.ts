@@ -15,6 +15,7 @@ import { present } from "../../lib/assert.ts";
 import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { makeAuthority, makeCertificate, nameAuthority, type PemPair } from "../../platform/net/pki.ts";
+import { encodeRevocations, needsReissue, type Revocation } from "../../platform/net/revocation.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import {
   type Authority,
@@ -57,6 +58,8 @@ export type AuthorityControllerOptions = {
   readonly secret: string;
   /** A ConfigMap with the bundle as ca.crt, for those who may read no Secret. */
   readonly configMap?: string | undefined;
+  /** They are appended to the bundle, wherever it is published. */
+  readonly listRevocations?: (() => Promise<readonly Revocation[]>) | undefined;
   /** Whether nobody but cert-manager makes the authority. */
   readonly isOfCertManager?: boolean | undefined;
   readonly timing: CertificateTiming;
@@ -99,9 +102,10 @@ export class AuthorityController {
     if (authority === undefined) {
       return; // Another process is making the authority; the next round finds it.
     }
-    await this.#publish(authority);
+    const bundle = await this.#buildBundle(authority);
+    await this.#publish(bundle);
     for (const leaf of leaves) {
-      await this.#keepLeaf(leaf, authority);
+      await this.#keepLeaf(leaf, authority, bundle);
     }
   }
 
@@ -112,7 +116,7 @@ export class AuthorityController {
     if (authority === undefined) {
       throw new AuthorityFailure({ code: "AuthorityMissing", secret }, `there is no authority in Secret ${secret} yet`);
     }
-    return (await this.#keepLeaf(leaf, authority)).metadata.uid ?? "";
+    return (await this.#keepLeaf(leaf, authority, await this.#buildBundle(authority))).metadata.uid ?? "";
   }
 
   async #keepAuthority(): Promise<Authority | undefined> {
@@ -235,9 +239,12 @@ export class AuthorityController {
     return map?.data?.["ca.crt"];
   }
 
-  async #publish(authority: Authority): Promise<void> {
+  async #buildBundle(authority: Authority): Promise<string> {
+    return encodeBundle(authority) + encodeRevocations((await this.#options.listRevocations?.()) ?? []);
+  }
+
+  async #publish(bundle: string): Promise<void> {
     const { namespace, configMap: name } = this.#options;
-    const bundle = encodeBundle(authority);
     if (name === undefined || (await this.#readBundle()) === bundle) {
       return;
     }
@@ -246,7 +253,7 @@ export class AuthorityController {
     await this.#cluster.apply(map, fieldManager);
   }
 
-  async #keepLeaf(leaf: LeafSecret, authority: Authority): Promise<SecretObject> {
+  async #keepLeaf(leaf: LeafSecret, authority: Authority, bundle: string): Promise<SecretObject> {
     const { nowMs, log } = this.#options;
     const { namespace = this.#options.namespace } = leaf;
     const secret = (await this.#readSecret(leaf.secret, namespace)) ?? noSecret;
@@ -254,9 +261,9 @@ export class AuthorityController {
       return secret;
     }
     const pair = { certPem: readSecretText(secret, "tls.crt"), keyPem: readSecretText(secret, "tls.key") };
-    const bundle = encodeBundle(authority);
+    const isRevoked = needsReissue(bundle, readCertificate(pair.certPem), nowMs());
     const state = {
-      leaf: hasKey(pair.certPem, pair.keyPem) ? readCertificate(pair.certPem) : undefined,
+      leaf: !isRevoked && hasKey(pair.certPem, pair.keyPem) ? readCertificate(pair.certPem) : undefined,
       isOfCurrentAuthority: isIssuedBy(pair.certPem, authority.current.certPem),
       isAsWanted: secret.metadata.annotations?.[wanted] === encodeWish(leaf),
       hasCurrentBundle: readSecretText(secret, "ca.crt") === bundle,

@@ -3,7 +3,7 @@
  * one, and the nodes' certificates by request. For the leading operator alone; may end and begin at any moment.
  *
  *   Secret twinrun-ca             the authority with its key: only the operator may read it
- *   ConfigMap twinrun-ca          what everybody trusts (ca.crt), the signing authority first
+ *   ConfigMap twinrun-ca          what everybody trusts (ca.crt), the signing authority first, and the revocations
  *   Secret twinrun-quorum-tls     for the quorum's replicas
  *   Secret twinrun-operator-tls   for the operator, which API servers ask for screens of guests, and what else of the installation
  *                                 asks agents
@@ -27,6 +27,7 @@ import { publishApiBundle } from "./api-service.ts";
 import { encodeBundle } from "./authority-secret.ts";
 import { AuthorityController, type CertificateTiming, type LeafSecret } from "./authority-controller.ts";
 import { NodeRequests } from "./node-requests.ts";
+import { listRevocations } from "./revoked-certificates.ts";
 
 export type CertificatesOptions = {
   /** The namespace of the installation. */
@@ -93,7 +94,13 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
   const longLeafMs = hasVault === true ? SITE_CERTIFICATE_MS : 0;
   const timing = { ...defaultTiming, longLeafMs, ...options.timing };
   const shared = { namespace, nowMs, log, isOfCertManager };
-  const own = new AuthorityController(cluster, { ...shared, secret: CA_NAME, configMap: CA_NAME, timing });
+  const own = new AuthorityController(cluster, {
+    ...shared,
+    secret: CA_NAME,
+    configMap: CA_NAME,
+    timing,
+    listRevocations: () => listRevocations(cluster, namespace, log),
+  });
   // The authority is published nowhere, so no successor ever begins to sign.
   const etcdTiming = { ...timing, authorityMs: etcdAuthorityMs };
   const ofEtcd = new AuthorityController(cluster, { ...shared, secret: "twinrun-etcd-ca", timing: etcdTiming });

@@ -19,6 +19,7 @@ import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../pla
 import { CertificateDirectory, type StoredCertificate } from "../../platform/net/certificate-directory.ts";
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { makeRequest } from "../../platform/net/pki.ts";
+import { encodeRevocations, needsReissue, readRevocations } from "../../platform/net/revocation.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type TlsFiles } from "../../lib/endpoint.ts";
 
@@ -175,8 +176,9 @@ class NodeCertificateKeeper implements NodeCertificate {
   async #check(): Promise<void> {
     const bundle = await this.#readBundle();
     const stored = this.#readStored();
+    const leaf = stored === undefined ? undefined : readCertificate(stored.certPem);
     const state = {
-      leaf: stored === undefined ? undefined : readCertificate(stored.certPem),
+      leaf: needsReissue(bundle, leaf, this.#nowMs()) ? undefined : leaf,
       isOfCurrentAuthority: stored !== undefined && isIssuedBy(stored.certPem, bundle),
       isAsWanted: true,
       hasCurrentBundle: stored?.caPem === bundle,
@@ -185,7 +187,7 @@ class NodeCertificateKeeper implements NodeCertificate {
     // Before a certificate of a new authority, whoever shows one of it must be known.
     if (stored !== undefined && !state.hasCurrentBundle) {
       this.#directory.replace({ ...stored, caPem: bundle });
-      this.#options.log.info({}, "other authorities are trusted from now on");
+      this.#options.log.info({}, "the trusted authorities or the revocations have changed");
     }
     if (action === "issue") {
       const { certPem, keyPem } = await this.#request(bundle);
@@ -202,19 +204,20 @@ class NodeCertificateKeeper implements NodeCertificate {
     return stored !== undefined && isOurs && hasKey(stored.certPem, stored.keyPem) ? stored : undefined;
   }
 
-  /** Nothing but certificates, in their order. */
+  /** Nothing but certificates, in their order, and revocations. */
   async #readBundle(): Promise<string> {
     const { namespace } = this.#options;
     const map = await this.#cluster.read<BundleMap>(
       { kind: configMapKind, namespace, name: bundleName },
       { signal: this.#signal },
     );
-    const certificates = readCertificates(map?.data?.["ca.crt"] ?? "");
+    const published = map?.data?.["ca.crt"] ?? "";
+    const certificates = readCertificates(published);
     if (certificates.length === 0) {
       const says = `ConfigMap ${namespace}/${bundleName} has no certificate in ca.crt yet: the operator writes it; look whether it runs`;
       throw new NodeCertificateFailure({ code: "NoAuthority" }, says);
     }
-    return certificates.map(({ pem }) => `${pem.trim()}\n`).join("");
+    return certificates.map(({ pem }) => `${pem.trim()}\n`).join("") + encodeRevocations(readRevocations(published));
   }
 
   async #request(bundle: string): Promise<{ readonly certPem: string; readonly keyPem: string }> {

@@ -12,6 +12,7 @@ import { readBoundedBody } from "../../platform/net/bounded-body.ts";
 import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
 import { parsePeerIdentity } from "../../platform/net/peer-identity.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { admitPeers } from "../../platform/net/connection-limit.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type Prober } from "./prober.ts";
 
@@ -41,7 +42,7 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
     }
     return { status: 200, body: prober.round(last.order) };
   };
-  const settings = { requestCert: true, rejectUnauthorized: true, handshakeTimeout: TIMEOUT_MS };
+  const settings = { requestCert: true, rejectUnauthorized: true };
   const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
     // An order may come in one packet with the handshake of a connection that has been closed for its certificate.
     if (request.socket.destroyed) {
@@ -58,12 +59,12 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
   server.requestTimeout = TIMEOUT_MS;
   server.headersTimeout = TIMEOUT_MS;
   server.keepAliveTimeout = IDLE_MS;
-  server.maxConnections = CONNECTIONS_MAX;
-  server.prependListener("secureConnection", (socket) => {
-    if (parsePeerIdentity(socket.getPeerCertificate().subjectaltname)?.service !== "operator") {
-      socket.destroy();
-    }
-  });
+  admitPeers(
+    server,
+    CONNECTIONS_MAX,
+    (socket) => parsePeerIdentity(socket.getPeerCertificate().subjectaltname)?.service === "operator",
+    TIMEOUT_MS,
+  );
   return listenHttps(server, listen, credentials);
 }
 

@@ -13,6 +13,7 @@ import { NEWS_BYTES_MAX, parseWatchdogNews, type WatchdogReport } from "../api/w
 import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
 import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { readPeerIdentity, type TlsCredentials } from "../../platform/net/tls.ts";
+import { limitConnections } from "../../platform/net/connection-limit.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
 export type NewsTaker = {
@@ -50,7 +51,14 @@ export async function openWatchdogServer({
   });
   server.requestTimeout = TIMEOUT_MS;
   server.headersTimeout = TIMEOUT_MS;
-  server.maxConnections = CONNECTIONS_MAX;
+  const markAuthenticated = limitConnections(server, CONNECTIONS_MAX);
+  server.prependListener("secureConnection", (socket: TLSSocket) => {
+    if (credentials.enforceRevocations(socket) !== undefined) {
+      socket.destroy();
+    } else if (findSource({ socket }) !== undefined) {
+      markAuthenticated(socket);
+    }
+  });
   return listenHttps(server, listen, credentials);
 }
 
@@ -86,9 +94,10 @@ function takeNews(source: string, news: WatchdogReport | undefined, watchdog: Ne
 }
 
 /** Names the sender by its certificate; undefined if that certificate may not report here. */
-function findSource({ socket }: IncomingMessage): string | undefined {
+function findSource({ socket }: Pick<IncomingMessage, "socket">): string | undefined {
   try {
-    return socket instanceof TLSSocket ? nameSource(readPeerIdentity(socket)) : undefined;
+    // A request may arrive together with the handshake of a connection that was closed for its certificate.
+    return socket instanceof TLSSocket && !socket.destroyed ? nameSource(readPeerIdentity(socket)) : undefined;
   } catch {
     return undefined;
   }

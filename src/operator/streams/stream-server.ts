@@ -14,6 +14,7 @@ import {
   STREAM_PROTOCOL,
   type GuestStreamRequest,
 } from "../../api/guest-streams.ts";
+import { admitPeers } from "../../platform/net/connection-limit.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type Address } from "../operator-endpoint.ts";
 import { type ApiUser, type FrontProxy, isFrontProxy, readApiUser } from "./front-proxy.ts";
@@ -53,12 +54,7 @@ export class StreamServer {
     });
     this.#server.requestTimeout = TIMEOUT_MS;
     this.#server.headersTimeout = TIMEOUT_MS;
-    this.#server.maxConnections = CONNECTIONS_MAX;
-    this.#server.on("secureConnection", (socket) => {
-      if (!isFrontProxy(socket.getPeerCertificate(), this.#frontProxy)) {
-        socket.destroy();
-      }
-    });
+    admitPeers(this.#server, CONNECTIONS_MAX, (socket) => isFrontProxy(socket.getPeerCertificate(), this.#frontProxy));
     this.#server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
       void this.#upgrade(request, socket, head);
     });

@@ -4,6 +4,7 @@
 import { createServer } from "node:https";
 import { type Endpoint } from "../../lib/endpoint.ts";
 import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
+import { admitPeers } from "./connection-limit.ts";
 import { type HttpsListener, listenHttps } from "./https-listener.ts";
 import { mayReadFigures, type TlsCredentials } from "./tls.ts";
 
@@ -26,11 +27,10 @@ export async function openFiguresEndpoint(
   );
   server.requestTimeout = TIMEOUT_MS;
   server.headersTimeout = TIMEOUT_MS;
-  server.maxConnections = CONNECTIONS_MAX;
-  server.on("secureConnection", (socket) => {
-    if (!mayReadFigures(socket, credentials.identity)) {
-      socket.destroy();
-    }
-  });
+  admitPeers(
+    server,
+    CONNECTIONS_MAX,
+    (socket) => mayReadFigures(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined,
+  );
   return listenHttps(server, endpoint, credentials);
 }

@@ -4,12 +4,16 @@ import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
+import { present } from "../../lib/assert.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { certificateInFiles, certificateOfServer } from "./certificate-sources.ts";
 import { CertificateWatch } from "./certificate-watch.ts";
 import { type PeerIdentity } from "./peer-identity.ts";
 import { renewCertificates, type RenewedCertificate } from "./pki-renewal.ts";
 import { createAuthority, filesOf, issueCertificate } from "./pki.ts";
+import { readCertificate } from "./certificate.ts";
+import { revokeCertificates } from "./pki-revocation.ts";
+import { isRevoked, readRevocations } from "./revocation.ts";
 import { SecureListener } from "./secure-listener.ts";
 import { TlsCredentials } from "./tls.ts";
 
@@ -99,3 +103,22 @@ test("renewal keeps key, host names and a young CA, replaces a missing key, and 
   rmSync(join(pki, "ca.key"));
   await expect(createAuthority(pki)).rejects.toThrow(failureWith("NoAuthority", "ca.key"));
 }, 60_000);
+
+test("a revoked certificate is not renewed, stays revoked when the CA is, and can be replaced at once", async () => {
+  await createAuthority(pki, 20);
+  await issueCertificate(pki, { identity: quorum });
+  const { certPath, caPath } = await issueCertificate(pki, { identity: node });
+  const isNodeRevoked = (): boolean =>
+    isRevoked(
+      readRevocations(readFileSync(caPath, "utf8")),
+      present(readCertificate(readFileSync(certPath, "utf8")), "a certificate"),
+    );
+  const mistyped = revokeCertificates(pki, [node, { service: "site", name: "a" }]);
+  await expect(mistyped).rejects.toMatchObject({ detail: { code: "NoCertificate" } });
+  expect(isNodeRevoked()).toBe(false);
+  await revokeCertificates(pki, [node]);
+  expect((await renew()).map(({ service }) => service)).toEqual(["ca", "quorum"]);
+  expect(isNodeRevoked()).toBe(true);
+  await issueCertificate(pki, { identity: node });
+  expect(isNodeRevoked()).toBe(false);
+});

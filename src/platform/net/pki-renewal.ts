@@ -18,6 +18,7 @@ import {
   replaceCertificateFiles,
   signRequest,
 } from "./pki.ts";
+import { encodeRevocations, isRevoked, readRevocations } from "./revocation.ts";
 
 export type RenewalOptions = {
   /** Empty for all certificates of the directory's authority. */
@@ -64,7 +65,8 @@ export async function* renewCertificates(
       authority.keyPem,
     );
     const others = readCertificates(authority.certPem).slice(1);
-    await replaceCertificateFiles(paths, { certPem: certPem + others.map(({ pem }) => pem).join("") });
+    const revoked = encodeRevocations(readRevocations(authority.certPem));
+    await replaceCertificateFiles(paths, { certPem: certPem + others.map(({ pem }) => pem).join("") + revoked });
     yield { service: "ca", name, certPath: paths.cert, expiresAt: expiryOf(certPem), hasNewKey: false };
   }
   for (const leaf of leaves) {
@@ -81,11 +83,13 @@ async function selectLeaves(
   for (const file of (await readdir(directory)).filter((each) => each.endsWith(".crt")).sort()) {
     const path = join(directory, file);
     const pem = await readFile(path, "utf8");
-    const identity = readCertificate(pem)?.identity;
+    const { identity, notBeforeMs = 0 } = readCertificate(pem) ?? {};
     if (
       identity !== undefined &&
       filesOf(directory, identity).certPath === path &&
-      isIssuedBy(pem, authority.certPem)
+      isIssuedBy(pem, authority.certPem) &&
+      // A renewal keeps the key, and would make a stolen one valid again.
+      !isRevoked(readRevocations(authority.certPem), { identity, notBeforeMs })
     ) {
       leaves.set(encodePeerUri(identity), { identity, pem });
     }
@@ -95,7 +99,7 @@ async function selectLeaves(
     if (leaf === undefined) {
       throw new PkiFailure(
         { code: "NoCertificate", name },
-        `${directory} has no certificate for ${name}: issue one without --renew`,
+        `${directory} has no certificate for ${name}, or only a revoked one: issue one without --renew`,
       );
     }
     return leaf;

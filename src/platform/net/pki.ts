@@ -20,12 +20,13 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { Failure } from "../../lib/failure.ts";
 import { encodePeerUri, isPeerName, type PeerIdentity } from "./peer-identity.ts";
+import { BACKDATED_MS, isNameBlocked, readRevocations } from "./revocation.ts";
 import { type TlsFiles } from "../../lib/endpoint.ts";
 
 export type PkiFailureDetail =
   | { readonly code: "OpensslFailed"; readonly arguments: string }
   | { readonly code: "NoAuthority"; readonly directory: string }
-  | { readonly code: "BadPeerName" | "NoCertificate"; readonly name: string };
+  | { readonly code: "BadPeerName" | "NoCertificate" | "CertificateRevoked"; readonly name: string };
 export class PkiFailure extends Failure<PkiFailureDetail> {}
 
 /** A certificate and its private key, both PEM. */
@@ -55,7 +56,6 @@ const generate = promisify(generateKeyPair);
 const secondsOfDay = 86_400;
 const leafDays = 365;
 export const AUTHORITY_DAYS = 3_650;
-const backdatedSeconds = 600;
 const outputBytesMax = 1024 * 1024;
 
 /** Makes a self-signed authority. Use each name with one key only, so that two authorities cannot be confused. */
@@ -169,6 +169,13 @@ export async function issueCertificate(directory: string, wish: CertificateSpec)
   const [certPem, keyPem] = await Promise.all(
     ["ca.crt", "ca.key"].map((name) => readFile(join(directory, name), "utf8")),
   );
+  if (isNameBlocked(readRevocations(certPem ?? ""), wish.identity, Date.now())) {
+    const name = encodePeerUri(wish.identity);
+    throw new PkiFailure(
+      { code: "CertificateRevoked", name },
+      `ca.crt also revokes new certificates of ${name}: use another name, or put the current time into its line there`,
+    );
+  }
   const seconds = (wish.days ?? leafDays) * secondsOfDay;
   const pair = await makeCertificate({ certPem: certPem ?? "", keyPem: keyPem ?? "" }, { ...wish, seconds });
   const files = filesOf(directory, wish.identity);
@@ -208,7 +215,7 @@ type Signing = {
 async function sign(directory: string, { subject, seconds, extensions, signer }: Signing): Promise<string> {
   const nowMs = Date.now();
   const dates = [
-    ...["-startdate", encodeTime(nowMs - backdatedSeconds * 1_000)],
+    ...["-startdate", encodeTime(nowMs - BACKDATED_MS)],
     ...["-enddate", encodeTime(nowMs + seconds * 1_000)],
   ];
   const config = [

@@ -52,7 +52,7 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
       reject(failure);
     };
     const onConnected = (): void => {
-      finish();
+      finish(options.credentials.enforceRevocations(socket));
     };
     const onError = (error: unknown): void => {
       finish(parseNetFailure(error, target));

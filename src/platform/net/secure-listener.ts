@@ -12,6 +12,7 @@
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import type { AddressInfo, Socket } from "node:net";
 import { NetFailure, parseNetFailure, type Target } from "./net-failure.ts";
+import { AUTHENTICATION_TIMEOUT_MS, SocketPool } from "./connection-limit.ts";
 import { plainHost } from "./frame-connection.ts";
 import { encodePeerUri, type PeerIdentity, type PeerService } from "./peer-identity.ts";
 import type { ExpectedPeer } from "./secure-connect.ts";
@@ -26,7 +27,7 @@ export type ListenLimits = {
 
 const LISTEN_LIMITS: ListenLimits = {
   handshakesMax: 64,
-  handshakeTimeoutMs: 3_000,
+  handshakeTimeoutMs: AUTHENTICATION_TIMEOUT_MS,
   connectionsMax: 4_096,
   connectionsPerPeerMax: 1_024,
 };
@@ -54,7 +55,7 @@ export class SecureListener {
   readonly #options: SecureListenerOptions;
   readonly #limits: ListenLimits;
   readonly #servers = new Map<string, Server>();
-  readonly #handshakes = new Map<string, Socket>();
+  readonly #handshakes: SocketPool;
   readonly #connections = new Map<string, Set<TLSSocket>>();
   readonly #remotes = new WeakMap<Socket, Target>();
   readonly #stopWatching: () => void;
@@ -64,6 +65,7 @@ export class SecureListener {
   private constructor(options: SecureListenerOptions) {
     this.#options = options;
     this.#limits = { ...LISTEN_LIMITS, ...options.limits };
+    this.#handshakes = new SocketPool(this.#limits.handshakesMax);
     this.#stopWatching = options.credentials.onReloaded((failure) => {
       if (failure !== undefined) {
         options.onProblem(failure, undefined);
@@ -105,10 +107,7 @@ export class SecureListener {
     this.#closed = true;
     this.#stopWatching();
     const closing = [...this.#servers.values()].map((server) => new Promise((resolve) => server.close(resolve)));
-    for (const socket of [
-      ...this.#handshakes.values(),
-      ...[...this.#connections.values()].flatMap((set) => [...set]),
-    ]) {
+    for (const socket of [...this.#handshakes.sockets, ...[...this.#connections.values()].flatMap((set) => [...set])]) {
       socket.destroy();
     }
     this.#servers.clear();
@@ -169,21 +168,17 @@ export class SecureListener {
       }
     });
     server.on("secureConnection", (socket) => {
-      this.#handshakes.delete(keyOf(socket));
+      this.#handshakes.delete(socket);
       this.#welcome(socket, host);
     });
   }
 
   /** A raw connection, before any byte was read. */
   #admit(socket: Socket): void {
-    const key = keyOf(socket);
-    this.#handshakes.set(key, socket);
     this.#remotes.set(socket, remoteOf(socket));
-    socket.once("close", () => this.#handshakes.delete(key));
-    const [oldest] = this.#handshakes.values();
-    if (this.#handshakes.size > this.#limits.handshakesMax && oldest !== undefined) {
+    const oldest = this.#handshakes.add(socket);
+    if (oldest !== undefined) {
       const limit = this.#limits.handshakesMax;
-      this.#handshakes.delete(keyOf(oldest));
       this.#options.onProblem(tooMany(limit, `${limit} handshakes are under way`), remoteOf(oldest));
       oldest.destroy();
     }
@@ -194,6 +189,10 @@ export class SecureListener {
     const remote = remoteOf(socket);
     try {
       const peer = readPeerIdentity(socket);
+      const revoked = this.#options.credentials.enforceRevocations(socket);
+      if (revoked !== undefined) {
+        throw revoked;
+      }
       if (this.#options.alsoServices?.includes(peer.service) !== true) {
         assertPeer(peer, this.#options.expected.service, this.#options.expected.name);
       }
@@ -269,8 +268,4 @@ function tooMany(limit: number, why: string): NetFailure {
 
 function remoteOf(socket: Socket): Target {
   return { host: plainHost(socket.remoteAddress), port: socket.remotePort ?? 0 };
-}
-
-function keyOf(socket: Socket): string {
-  return `${socket.remoteAddress ?? ""} ${socket.remotePort ?? 0} ${socket.localAddress ?? ""}`;
 }

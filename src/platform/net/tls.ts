@@ -20,6 +20,7 @@ import { encodePeerUri, parsePeerIdentity, type PeerIdentity, type PeerService }
 import { type TlsFiles } from "../../lib/endpoint.ts";
 import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
 import { readExpiries } from "./certificate.ts";
+import { isRevoked, readRevocations, type RevocableCertificate, type Revocation } from "./revocation.ts";
 
 const CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 const RELOAD_CHECK_MS = 5_000;
@@ -40,6 +41,7 @@ type Loaded = {
   readonly identity: PeerIdentity;
   readonly expiries: readonly CertificateExpiry[];
   readonly isOfOurAuthority: boolean;
+  readonly revocations: readonly Revocation[];
 };
 
 export class TlsCredentials {
@@ -47,6 +49,7 @@ export class TlsCredentials {
   #loaded: Loaded;
   #stamp: string;
   readonly #timer: NodeJS.Timeout;
+  readonly #peers = new Map<TLSSocket, RevocableCertificate>();
   readonly #listeners = new Set<(failure: NetFailure | undefined) => void>();
 
   private constructor(files: TlsFiles, loaded: Loaded, stamp: string, checkEveryMs: number) {
@@ -90,6 +93,18 @@ export class TlsCredentials {
     return this.#loaded.material;
   }
 
+  /** Returns a failure if the peer's certificate is revoked. Otherwise the socket is destroyed if that happens later. */
+  enforceRevocations(socket: TLSSocket): NetFailure | undefined {
+    const { subjectaltname, valid_from: validFrom } = socket.getPeerCertificate();
+    const certificate = { identity: parsePeerIdentity(subjectaltname), notBeforeMs: Date.parse(validFrom) };
+    if (isRevoked(this.#loaded.revocations, certificate)) {
+      return revoked(certificate);
+    }
+    this.#peers.set(socket, certificate);
+    socket.once("close", () => this.#peers.delete(socket));
+    return undefined;
+  }
+
   /** Called after the files changed: without a failure when the new ones are in use, with one when they cannot be. */
   onReloaded(listener: (failure: NetFailure | undefined) => void): () => void {
     this.#listeners.add(listener);
@@ -109,6 +124,11 @@ export class TlsCredentials {
       failure = unusable(this.files.certPath, "changed but cannot be used; the earlier one stays in use", error);
     }
     this.#stamp = stamp;
+    for (const [socket, certificate] of this.#peers) {
+      if (isRevoked(this.#loaded.revocations, certificate)) {
+        socket.destroy(revoked(certificate));
+      }
+    }
     for (const listener of this.#listeners) {
       listener(failure);
     }
@@ -149,6 +169,14 @@ export function assertPeer(peer: PeerIdentity | undefined, service: PeerService,
   }
 }
 
+function revoked({ identity }: RevocableCertificate): NetFailure {
+  const peer = identity === undefined ? "the peer" : encodePeerUri(identity);
+  return new NetFailure(
+    { code: "UntrustedCertificate", reason: "CERT_REVOKED" },
+    `the certificate of ${peer} is revoked: issue a new one once that machine can be trusted again (docs/security.md)`,
+  );
+}
+
 function wrongCertificate(expected: string, presented: string): NetFailure {
   return new NetFailure(
     { code: "WrongCertificate", expected, presented },
@@ -171,7 +199,14 @@ function load({ cert, key, ca }: Material, files: TlsFiles): Loaded {
     throw wrongCertificate("exactly one twinrun:// URI in our own certificate's subjectAltName", "none");
   }
   const isOfOurAuthority = hasIssuer(certificate, [...parseCertificates(cert), ...parseCertificates(ca)]);
-  return { material, context, identity, expiries: readExpiries(cert.toString(), ca.toString()), isOfOurAuthority };
+  return {
+    material,
+    context,
+    identity,
+    expiries: readExpiries(cert.toString(), ca.toString()),
+    isOfOurAuthority,
+    revocations: readRevocations(ca.toString()),
+  };
 }
 
 function parseCertificates(pem: Buffer): X509Certificate[] {

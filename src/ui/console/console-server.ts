@@ -19,6 +19,7 @@ import { STREAM_CLOSES } from "../../api/guest-streams.ts";
 import { TRANSFER_PATH } from "../api/transfer-protocol.ts";
 import { keepPulse } from "../../platform/kube/keepalive.ts";
 import { Failure } from "../../lib/failure.ts";
+import { limitConnections } from "../../platform/net/connection-limit.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { joinGuestStream, refuseStream } from "./guest-stream.ts";
 import { type PageFiles, servePage } from "./page-files.ts";
@@ -73,6 +74,7 @@ export class ConsoleServer {
     handleProtocols: chooseProtocol,
   });
   readonly #transfers: PageTransfers;
+  readonly #markAuthenticated: (socket: IncomingMessage["socket"]) => void;
   #address = "";
 
   private constructor(options: ConsoleServerOptions) {
@@ -86,7 +88,8 @@ export class ConsoleServer {
         : createSecureServer({ ...options.tls, ...limits, minVersion: "TLSv1.2" }, listener);
     this.#server.requestTimeout = TIMEOUT_MS;
     this.#server.headersTimeout = TIMEOUT_MS;
-    this.#server.maxConnections = CONNECTIONS_MAX;
+    // Browsers load pages and reuse connections before anybody has signed in, so only the timeouts above apply.
+    this.#markAuthenticated = limitConnections(this.#server, CONNECTIONS_MAX, Infinity);
     this.#server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
       this.#upgrade(request, socket, head);
     });
@@ -240,6 +243,9 @@ export class ConsoleServer {
       client.terminate(); // A client that leaves the goodbye unanswered could otherwise go on sending.
     };
     const unfollow = this.#options.visitors.followSessions(request, end);
+    if (unfollow !== undefined) {
+      this.#markAuthenticated(request.socket);
+    }
     const timer = unfollow === undefined ? setTimeout(end, STRANGER_MS) : undefined;
     client.on("error", () => undefined); // A close event follows every error.
     client.once("close", () => {

@@ -1,0 +1,25 @@
+/** Reads the ConfigMap in which an administrator revokes certificates: `node.NAME` or `site.NAME`, with a time or `all`. */
+import { type Cluster } from "../../platform/kube/cluster.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { parseRevocation, type Revocation } from "../../platform/net/revocation.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+
+const NAME = "twinrun-revoked";
+
+type RevocationMap = KubeObject & { readonly data?: Readonly<Record<string, string>> };
+
+export async function listRevocations(
+  cluster: Pick<Cluster, "read">,
+  namespace: string,
+  log: Log,
+): Promise<readonly Revocation[]> {
+  const map = await cluster.read<RevocationMap>({ kind: kindOf("v1", "ConfigMap"), namespace, name: NAME });
+  return Object.entries(map?.data ?? {}).flatMap(([key, until]) => {
+    const [service = "", ...name] = key.split(".");
+    const revocation = parseRevocation(service, name.join("."), until);
+    if (revocation === undefined) {
+      log.error({ key }, `key ${key} of ConfigMap ${NAME} revokes nothing: write node.NAME or site.NAME`);
+    }
+    return revocation ?? [];
+  });
+}

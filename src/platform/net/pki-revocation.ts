@@ -1,0 +1,32 @@
+/** Revokes certificates in a directory of `twinrun pki`. It takes effect on each host that gets the new `ca.crt`. */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { readCertificate } from "./certificate.ts";
+import { encodePeerUri, type PeerIdentity } from "./peer-identity.ts";
+import { filesOf, PkiFailure, replaceCertificateFiles } from "./pki.ts";
+import { BACKDATED_MS, encodeRevocations, type Revocation } from "./revocation.ts";
+
+/** Revokes all that was issued for these names until now, and returns the path of the changed file. */
+export async function revokeCertificates(directory: string, identities: readonly PeerIdentity[]): Promise<string> {
+  const revocations = await Promise.all(identities.map((identity) => planRevocation(directory, identity)));
+  const paths = { cert: join(directory, "ca.crt"), key: join(directory, "ca.key") };
+  const before = await readFile(paths.cert, "utf8");
+  await replaceCertificateFiles(paths, { certPem: `${before.trimEnd()}\n${encodeRevocations(revocations)}` });
+  // A replacement issued within the same second would be revoked too.
+  await sleep(1_010 - (Date.now() % 1_000));
+  return paths.cert;
+}
+
+/** The certificate has to exist, so that a mistyped name does not pass for a revocation. */
+async function planRevocation(directory: string, identity: PeerIdentity): Promise<Revocation> {
+  const { certPath } = filesOf(directory, identity);
+  const certificate = readCertificate(await readFile(certPath, "utf8").catch(() => ""));
+  if (certificate === undefined) {
+    throw new PkiFailure(
+      { code: "NoCertificate", name: encodePeerUri(identity) },
+      `${certPath} cannot be read as a certificate: check --dir and --${identity.service}, or copy the certificate there`,
+    );
+  }
+  return { ...identity, issuedUntilMs: Math.max(Date.now(), certificate.notBeforeMs + BACKDATED_MS) };
+}
