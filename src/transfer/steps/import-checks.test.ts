@@ -51,7 +51,7 @@ async function judge({ flags = [], template = {}, objects = [], hidden = [], ref
   const session = { invocation, cluster, call: {}, systemNamespace: "twinrun" } as unknown as Session;
   try {
     const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template });
-    await assertAcceptable(session, wish, planImport(wish, [{ virtualBytes: 2 ** 30, identity: "a" }], false));
+    await assertAcceptable(session, wish, planImport(wish, [{ virtualBytes: 2 ** 30, identity: "a" }]));
     return "taken";
   } catch (error) {
     return (error as Error).message;

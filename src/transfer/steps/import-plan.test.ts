@@ -28,22 +28,14 @@ type Given = {
   readonly machine?: OvfMachine;
   readonly template?: Json;
   readonly disksCount?: number;
-  readonly hasDataVolumes?: boolean;
 };
 
-function plan({
-  flags = [],
-  machine,
-  template = {},
-  disksCount = 1,
-  hasDataVolumes = false,
-}: Given): ReturnType<typeof planImport> {
+function plan({ flags = [], machine, template = {}, disksCount = 1 }: Given): ReturnType<typeof planImport> {
   const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...flags]);
   const wish = parseImportWish(invocation, { namespace: "shop", machine, template });
   return planImport(
     wish,
     Array.from({ length: disksCount }, () => disk),
-    hasDataVolumes,
   );
 }
 
@@ -106,17 +98,20 @@ test("a disk and a command line", () => {
   expect(notes).toEqual([textWith()]);
 });
 
-test("where CDI is, it makes the volume, and adds the file system's share itself", () => {
+test("[import-plain-claim] the volume is a plain claim with an access mode, of the given class and size", () => {
   const flags = [...named, "--storage-class", "fast", "--size", "20Gi"];
-  const { volumes, vm } = plan({ flags, hasDataVolumes: true });
+  const { volumes, vm } = plan({ flags });
   expect(volumes[0]?.object).toMatchObject({
-    kind: "DataVolume",
+    kind: "PersistentVolumeClaim",
     spec: {
-      source: { blank: {} },
-      storage: { storageClassName: "fast", resources: { requests: { storage: String(20 * GIB) } } },
+      accessModes: ["ReadWriteOnce"],
+      storageClassName: "fast",
+      resources: { requests: { storage: String(Math.ceil(20480 * 1.06) * MIB) } },
     },
   });
-  expect(readPath(vm, ...instancePath, "volumes")).toEqual([{ name: "disk", dataVolume: { name: "web-disk" } }]);
+  expect(readPath(vm, ...instancePath, "volumes")).toEqual([
+    { name: "disk", persistentVolumeClaim: { claimName: "web-disk" } },
+  ]);
   expect(readPath(vm, "spec", "storage", "second")).toEqual({ storageClassName: "fast" });
 });
 
@@ -201,21 +196,13 @@ test.each([
   { disk: 300, least: 331 },
   { disk: 400, least: 439 },
   { disk: 512, least: 538 },
-])(
-  "[import-volume-size] a disk of $disk MiB gets a volume of $least MiB at least, with CDI or without",
-  ({ disk: mib, least }) => {
-    const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...named]);
-    const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template: {} });
-    const [claim, dataVolume] = [false, true].map((hasDataVolumes) => {
-      const [volume] = planImport(wish, [{ virtualBytes: mib * MIB, identity: "a" }], hasDataVolumes).volumes;
-      return volume?.object;
-    });
-    const asked = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
-    const askedOfCdi = Number(readPath(dataVolume, "spec", "storage", "resources", "requests", "storage")) / MIB;
-    expect(asked).toBeGreaterThanOrEqual(least);
-    expect(Math.ceil(askedOfCdi / 0.94)).toBeGreaterThanOrEqual(least);
-  },
-);
+])("[import-volume-size] a disk of $disk MiB gets a volume of $least MiB at least", ({ disk: mib, least }) => {
+  const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...named]);
+  const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template: {} });
+  const claim = planImport(wish, [{ virtualBytes: mib * MIB, identity: "a" }]).volumes[0]?.object;
+  const asked = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
+  expect(asked).toBeGreaterThanOrEqual(least);
+});
 
 const template = {
   kind: "ProtectedVM",

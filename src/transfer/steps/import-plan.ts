@@ -4,7 +4,7 @@ import { parseProtectedVm } from "../../api/protected-vm.ts";
 import { readMemorySize } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { listTemplateObstacles, sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
-import { addRoom, FILE_SYSTEM_SHARE } from "../../cluster/core/objects/volume-overhead.ts";
+import { addRoom } from "../../cluster/core/objects/volume-overhead.ts";
 import { parseSize } from "../../lib/size-flag.ts";
 import { type OvfMachine } from "../core/ovf.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
@@ -229,12 +229,12 @@ function parseNetworks(
 }
 
 /** Pure: the same wish makes the same objects. */
-export function planImport(wish: ImportSpec, disks: readonly PlannedDisk[], hasDataVolumes: boolean): ImportPlan {
+export function planImport(wish: ImportSpec, disks: readonly PlannedDisk[]): ImportPlan {
   const volumes = disks.map((planned, index) => {
     const disk = index === 0 ? "disk" : `disk${index + 1}`;
-    return planVolume(wish, planned, { disk, claim: `${wish.name}-${disk}`, hasDataVolumes });
+    return planVolume(wish, planned, { disk, claim: `${wish.name}-${disk}` });
   });
-  const vm = buildProtectedVm(wish, volumes, hasDataVolumes);
+  const vm = buildProtectedVm(wish, volumes);
   const instance = readObject(vm["spec"], "virtualMachineTemplate", "spec", "template", "spec");
   assertMemory(instance);
   return { volumes, vm, notes: [...wish.notes, ...judgeGuest(vm, undefined)] };
@@ -296,14 +296,10 @@ const isUsing = ({ metadata, spec, status }: ShownPod, claim: string): boolean =
 type LoneVolume = {
   readonly namespace: string;
   readonly disks: readonly PlannedDisk[];
-  readonly hasDataVolumes: boolean;
 };
 
 /** A volume without a machine, as for an ISO. Throws UsageWrong. */
-export function planLoneVolume(
-  { texts }: TransferFlags,
-  { namespace, disks, hasDataVolumes }: LoneVolume,
-): PlannedVolume {
+export function planLoneVolume({ texts }: TransferFlags, { namespace, disks }: LoneVolume): PlannedVolume {
   const [claim = "", [disk]] = [texts.get("name"), disks];
   if (!/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/.test(claim)) {
     throw usageWrong(
@@ -314,11 +310,11 @@ export function planLoneVolume(
     throw usageWrong(`a volume holds one disk, and ${disks.length} are given`);
   }
   const wish = { namespace, storageClass: texts.get("storage-class"), sizeBytes: parseSize("size", texts.get("size")) };
-  return planVolume(wish, disk, { disk: "disk", claim, hasDataVolumes });
+  return planVolume(wish, disk, { disk: "disk", claim });
 }
 
 type VolumeWish = Pick<ImportSpec, "namespace" | "storageClass" | "sizeBytes">;
-type Place = { readonly disk: string; readonly claim: string; readonly hasDataVolumes: boolean };
+type Place = { readonly disk: string; readonly claim: string };
 
 function planVolume(wish: VolumeWish, { virtualBytes, identity }: PlannedDisk, place: Place): PlannedVolume {
   const { namespace, storageClass, sizeBytes = 0 } = wish;
@@ -326,30 +322,13 @@ function planVolume(wish: VolumeWish, { virtualBytes, identity }: PlannedDisk, p
   const bytes = Math.ceil(Math.max(virtualBytes, sizeBytes) / MIB) * MIB;
   const metadata = { name: claim, namespace, annotations: { [IMPORT_ANNOTATION]: identity } };
   const storageClassName = storageClass === undefined ? {} : { storageClassName: storageClass };
-  const request = (size: number): Json => ({ ...storageClassName, resources: { requests: { storage: String(size) } } });
-  const withRoom = addRoom(bytes);
-  const requested = Math.max(bytes, Math.ceil((withRoom * (1 - FILE_SYSTEM_SHARE)) / MIB) * MIB);
-  const object = place.hasDataVolumes
-    ? {
-        apiVersion: "cdi.kubevirt.io/v1beta1",
-        kind: "DataVolume",
-        metadata,
-        spec: { source: { blank: {} }, storage: request(requested) },
-      }
-    : {
-        apiVersion: "v1",
-        kind: "PersistentVolumeClaim",
-        metadata,
-        spec: { accessModes: ["ReadWriteOnce"], ...request(withRoom) },
-      };
+  const resources = { requests: { storage: String(addRoom(bytes)) } };
+  const spec = { accessModes: ["ReadWriteOnce"], ...storageClassName, resources };
+  const object = { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata, spec };
   return { disk, claim, bytes, object };
 }
 
-function buildProtectedVm(
-  wish: ImportSpec,
-  volumes: readonly PlannedVolume[],
-  hasDataVolumes: boolean,
-): KubeObject & Json {
+function buildProtectedVm(wish: ImportSpec, volumes: readonly PlannedVolume[]): KubeObject & Json {
   const { name, namespace, nodes, template, storageClass } = wish;
   const own = readObject(template, ...INSTANCE_PATH);
   const isNew = (item: Json): boolean => !volumes.some(({ disk }) => disk === item["name"]);
@@ -365,7 +344,7 @@ function buildProtectedVm(
     volumes: [
       ...volumes.map(({ disk, claim }) => ({
         name: disk,
-        ...(hasDataVolumes ? { dataVolume: { name: claim } } : { persistentVolumeClaim: { claimName: claim } }),
+        persistentVolumeClaim: { claimName: claim },
       })),
       ...readObjects(own, "volumes").filter(isNew),
     ],

@@ -5,15 +5,14 @@
  * had arrived (by hashes). A volume that holds all of its image is marked: a guest may have written to it since, so it is used as it
  * is unless --overwrite says otherwise.
  *
- * Why CDI only makes the volumes, where it is installed: its upload keeps nothing of one that broke off, and opens the image in the
- * cluster.
+ * The volumes are plain claims, also with CDI. Its upload cannot resume and parses the image in the cluster, and without a CSI driver
+ * it does not prepare a blank DataVolume while another pod has the claim.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
 import { writeBytes } from "../core/image-limits.ts";
 import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { readPath } from "../../lib/json-merge.ts";
 import { type BlockSource, copyBlocks, type CopyProgress } from "./block-copy.ts";
@@ -21,9 +20,6 @@ import { decideCopy, IMPORT_ANNOTATION, IMPORTED_ANNOTATION, type PlannedVolume 
 import { podNameOf, removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import { type TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
-
-const VOLUME_MS_MAX = 10 * 60_000;
-const LOOK_EVERY_MS = 500;
 
 /** A disk of the import while it is sent. */
 export type SentDisk = {
@@ -95,10 +91,8 @@ async function fillVolume(
   disk: SentDisk,
 ): Promise<void> {
   const { cluster, call, terminal } = session;
-  if ((await findOwnVolume(session, volume)) === undefined) {
-    await cluster.create(volume.object, { ...call, fieldManager });
-  }
-  const { metadata, ...claim } = await awaitClaim(session, volume);
+  const { metadata, ...claim } =
+    (await findOwnVolume(session, volume)) ?? (await cluster.create(volume.object, { ...call, fieldManager }));
   const { namespace = "", name, uid } = metadata;
   const ref = { namespace, claim: volume.claim, isBlock: readPath(claim, "spec", "volumeMode") === "Block" };
   const markImported = async (identity: string | null): Promise<void> => {
@@ -136,8 +130,9 @@ async function findOwnVolume(
   session: TransferSession,
   { claim, object }: PlannedVolume,
 ): Promise<KubeObject | undefined> {
-  const kind = object.kind === "DataVolume" ? kinds.dataVolume : kinds.claim;
-  const found = await findObject(session, { kind, namespace: object.metadata.namespace, name: claim });
+  const name = { namespace: object.metadata.namespace, name: claim };
+  const kind = (await hasDataVolume(session, name)) ? kinds.dataVolume : kinds.claim;
+  const found = await findObject(session, { kind: kinds.claim, ...name });
   const ofImport = found?.metadata.annotations?.[IMPORT_ANNOTATION];
   if (found !== undefined && ofImport !== object.metadata.annotations?.[IMPORT_ANNOTATION]) {
     const says =
@@ -150,23 +145,21 @@ async function findOwnVolume(
   return found;
 }
 
-/** CDI makes the claim of a DataVolume. */
-async function awaitClaim(session: TransferSession, { claim, object }: PlannedVolume): Promise<KubeObject> {
-  const untilMs = performance.now() + VOLUME_MS_MAX;
-  for (;;) {
-    const found = await findObject(session, { kind: kinds.claim, namespace: object.metadata.namespace, name: claim });
-    if (found !== undefined) {
-      return found;
+/** Earlier releases imported into DataVolumes. Throws Refused for an unfinished one, because CDI would overwrite the disk. */
+async function hasDataVolume(session: TransferSession, name: Omit<ObjectRef, "kind">): Promise<boolean> {
+  const found = await findObject(session, { kind: kinds.dataVolume, ...name }).catch((error: unknown) => {
+    if (hasKubeCode(error, "Forbidden")) {
+      return undefined; // A user who may not read DataVolumes has not imported into one.
     }
-    if (performance.now() > untilMs) {
-      throw new CliFailure(
-        "TimedOut",
-        `CDI makes no claim for DataVolume ${claim}: kubectl describe datavolume ${claim} may say why`,
-      );
-    }
-    session.terminal.showProgress(`waiting for the claim of DataVolume ${claim}`);
-    await sleep(LOOK_EVERY_MS, undefined, { signal: session.signal });
+    throw error;
+  });
+  if (found !== undefined && readPath(found, "status", "phase") !== "Succeeded") {
+    throw new CliFailure(
+      "Refused",
+      `there is an unfinished DataVolume ${name.name}: give another --name, or delete it (datavolumes) if nobody needs it`,
+    );
   }
+  return found !== undefined;
 }
 
 function sendDisk(
@@ -178,39 +171,10 @@ function sendDisk(
   return transfer(session, {
     pod,
     bytes,
-    isReady: () => awaitDataVolume(session, pod),
     // A volume that nobody has written to is blank already: there is no need to read terabytes of zeros.
     copy: (target, onProgress) =>
       isBlank && target.isEmpty
         ? target.flush().then(() => ({ doneBytes: bytes, allBytes: bytes, sentBytes: 0 }))
         : copyBlocks({ source, target, signal: session.signal, onProgress }),
   });
-}
-
-/** CDI makes the disk in a volume that it has just made; only then may it be written to. */
-async function awaitDataVolume(session: TransferSession, { volume: { namespace, claim } }: TransferPod): Promise<void> {
-  const ref = { kind: kinds.dataVolume, namespace, name: claim };
-  const untilMs = performance.now() + VOLUME_MS_MAX;
-  for (;;) {
-    const found = await findObject<KubeObject & { readonly status?: { readonly phase?: string } }>(session, ref).catch(
-      (error: unknown) => {
-        if (hasKubeCode(error, "Forbidden")) {
-          return undefined; // A user who may not see DataVolumes made a plain claim.
-        }
-        throw error;
-      },
-    );
-    const phase = found?.status?.phase ?? "";
-    if (found === undefined || phase === "Succeeded") {
-      return;
-    }
-    if (phase === "Failed" || performance.now() > untilMs) {
-      throw new CliFailure(
-        "Failed",
-        `CDI does not make volume ${claim} (${phase}): kubectl describe datavolume ${claim} may say why`,
-      );
-    }
-    session.terminal.showProgress(`waiting for CDI to make volume ${claim} (${phase})`);
-    await sleep(LOOK_EVERY_MS, undefined, { signal: session.signal });
-  }
 }

@@ -10,8 +10,6 @@ export type Transfer = {
   readonly pod: TransferPod;
   /** How long the disk in the volume is made at least; 0 leaves it as it is. */
   readonly bytes: number;
-  /** Comes back when the volume may be used; the pod runs then. */
-  readonly isReady?: () => Promise<void>;
   readonly copy: (volume: BlockStore, onProgress: (progress: CopyProgress) => void) => Promise<CopyProgress>;
 };
 
@@ -20,16 +18,12 @@ const ATTEMPTS_MAX = 8;
 const PAUSE_MS_MAX = 30_000;
 
 /** Returns what was sent in all attempts together. */
-export async function transfer(
-  session: TransferSession,
-  { pod, bytes, isReady, copy }: Transfer,
-): Promise<CopyProgress> {
+export async function transfer(session: TransferSession, { pod, bytes, copy }: Transfer): Promise<CopyProgress> {
   const { terminal, signal } = session;
   let [sentBytes, failures] = [0, 0];
   for (;;) {
     try {
       await startTransferPod(session, pod);
-      await isReady?.();
       const volume = await RemoteVolume.open(await openVolumeStream(session, pod), bytes);
       try {
         const track = trackProgress((line, share) => {

@@ -12,7 +12,7 @@ import { readHardware } from "./machine-hardware.ts";
 
 const claim = (name: string, storage: string): Json => ({
   metadata: { name },
-  spec: { storageClassName: "fast", resources: { requests: { storage } } },
+  spec: { storageClassName: "fast", accessModes: ["ReadWriteMany"], resources: { requests: { storage } } },
 });
 
 const machine: ChangedMachine = {
@@ -98,7 +98,10 @@ test("disks grow, leave without their data, and come under a name that no claim 
   expect(readHardware(spec).disks.map((disk) => disk.claim)).toEqual(["web-system", "web-disk3"]);
   expect(readDomain(spec, "devices", "disks")).toContainEqual({ name: "disk3", disk: { bus: "sata" } });
   expect(spec["dataVolumeTemplates"]).toMatchObject([
-    { metadata: { name: "web-disk3" }, spec: { storage: { storageClassName: "fast" } } },
+    {
+      metadata: { name: "web-disk3" },
+      spec: { storage: { storageClassName: "fast", accessModes: ["ReadWriteMany"] } },
+    },
   ]);
 });
 

@@ -4,7 +4,7 @@
  * The fields are `processors`, `memory`, `card NAME` (its network; empty takes the card out), `size NAME` and `detach NAME` of a
  * disk, and `newCard N` and `newDisk N`, counted from 0. A field that is missing leaves its part as it is.
  */
-import { type Json, mergeJson, readObjects, readText } from "../../lib/json-merge.ts";
+import { type Json, mergeJson, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { type FieldErrors, validateCount, validateNetwork, validateSize, unlessEmpty } from "./form-fields.ts";
 import {
@@ -175,8 +175,10 @@ function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
   const attached = readObjects(instance, "domain", "devices", "disks");
   // New disks are like the first one: the guest has a driver for its bus, and its class has volumes on the guest's node.
   const bus = attached.flatMap((disk) => readText(disk, "disk", "bus") ?? [])[0] ?? "virtio";
-  const storageClass =
-    disks.flatMap(({ claim }) => readText(findClaim(machine, claim), "spec", "storageClassName") ?? [])[0] ?? "";
+  const model = disks
+    .map(({ claim }) => readObject(findClaim(machine, claim), "spec"))
+    .find((spec) => readText(spec, "storageClassName") !== undefined);
+  const [storageClass, accessModes] = [readText(model, "storageClassName") ?? "", model?.["accessModes"]];
   const sizes = listFilled(fields, "newDisk").map(([, size]) => size);
   const isTaken = (name: string): boolean =>
     disks.some((disk) => disk.name === name) || findClaim(machine, `${machine.name}-${name}`) !== undefined;
@@ -202,7 +204,9 @@ function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
     patch: {
       dataVolumeTemplates: [
         ...templates,
-        ...added.map(({ claim, size }) => encodeDataVolume({ claim, size, storageClass, source: { blank: {} } })),
+        ...added.map(({ claim, size }) =>
+          encodeDataVolume({ claim, size, storageClass, accessModes, source: { blank: {} } }),
+        ),
       ],
       template: {
         spec: {

@@ -73,14 +73,19 @@ type NewVolume = {
   readonly source: Json;
   readonly size?: string;
   readonly storageClass: string;
+  readonly accessModes?: unknown;
 };
 
-/** An item of `dataVolumeTemplates`. A clone without a size is as large as its source. */
-export const encodeDataVolume = ({ claim, source, size, storageClass }: NewVolume): Json => ({
+/**
+ * An item of `dataVolumeTemplates`. A clone without a size is as large as its source. Without an access mode, CDI creates no claim
+ * for a class whose StorageProfile is empty, such as local-path.
+ */
+export const encodeDataVolume = ({ claim, source, size, storageClass, accessModes }: NewVolume): Json => ({
   metadata: { name: claim },
   spec: {
     source,
     storage: {
+      accessModes: accessModes ?? ["ReadWriteOnce"],
       ...(storageClass === "" ? {} : { storageClassName: storageClass }),
       ...(size === undefined ? {} : { resources: { requests: { storage: size } } }),
     },

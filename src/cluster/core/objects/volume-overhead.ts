@@ -1,8 +1,8 @@
 /** How much to ask for, so that a disk fits into a volume with a file system. */
 
 const MIB = 2 ** 20;
-/** The share of a volume that a file system needs for itself. CDI uses the same figure, and adds it itself. */
-export const FILE_SYSTEM_SHARE = 0.06;
+/** The share of a volume that a file system needs for itself. CDI uses the same figure. */
+const FILE_SYSTEM_SHARE = 0.06;
 /** Below half a gibibyte ext4 makes more inodes, and needs about a tenth. */
 const SMALL_BYTES = 512 * MIB;
 const ROOM_OF_SMALL_BYTES = 20 * MIB;

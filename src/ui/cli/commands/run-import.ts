@@ -16,7 +16,7 @@ import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { assertFillable, assertNew, fillVolumes, type SentDisk } from "../../../transfer/steps/volume-filling.ts";
 import { isToWait } from "../shell/follow.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { kinds, readNamespace, type Session } from "../shell/session.ts";
+import { readNamespace, type Session } from "../shell/session.ts";
 import { findImages, inspectImages } from "../../../transfer/local/image-source.ts";
 import { LocalVolume } from "../../../transfer/local/local-volume.ts";
 import { roundPercent } from "../../../transfer/local/qemu-img.ts";
@@ -37,7 +37,7 @@ export async function runImport(session: Session): Promise<number> {
   const source = await findImages(invocation.names, parseLooking(invocation.texts));
   const wish = parseImportWish(invocation, { namespace, machine: source.machine, template });
   const planned = source.disks.map(({ header, identity }) => ({ virtualBytes: header.virtualBytes, identity }));
-  const plan = planImport(wish, planned, await cluster.hasResource(kinds.dataVolume));
+  const plan = planImport(wish, planned);
   const isDry = invocation.switches.has("dry-run");
   // What would be refused in the end is refused here: reading and copying the disks may take hours.
   await assertAcceptable(session, wish, plan);

@@ -411,8 +411,8 @@ const commandTable = {
         "beyond reason. Images other than raw need room for one disk in --work-dir, and qemu-img on this machine, " +
         "which runs under limits. The checksums of an OVA are verified. The files of an OVF lie beside it.",
       "The cluster is asked first whether it would take the guest, then the files are read, and then they are copied.",
-      "You may interrupt an import at any time: the same command goes on with what has not arrived. Where CDI is " +
-        "installed, CDI makes the volumes. The data goes through the API server to a pod on the first node, which " +
+      "You may interrupt an import at any time: the same command goes on with what has not arrived. The volumes " +
+        "are plain claims. The data goes through the API server to a pod on the first node, which " +
         "runs Twinrun's image and writes it.",
       "The volumes stay when the ProtectedVM is deleted. If an earlier import of the same image has filled a " +
         "volume, it is used as it is, with everything that its guest wrote; --overwrite writes the image over it.",

@@ -1,7 +1,6 @@
 /** `kubectl twinrun import` for a page, which has looked at the files and gives their disks raw. */
 import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
 import { type OvfMachine } from "../../../transfer/core/ovf.ts";
-import { kinds } from "../../../platform/kube/cluster-reading.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
 import { present } from "../../../lib/assert.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
@@ -41,7 +40,7 @@ export async function importFromPage(session: PageSession, request: ImportReques
   const { step, namespace, disks } = request;
   await assertRights(session, "fill", namespace);
   const plan = request.isVolumeOnly ? planVolumeOnly : planMachine;
-  const { name, volumes, vm, node, notes } = await plan(session, request, await cluster.hasResource(kinds.dataVolume));
+  const { name, volumes, vm, node, notes } = await plan(session, request);
   await assertFillable(session, volumes);
   const image = await readTransferImage(session, session.ownImage);
   const { claim } = present(volumes[0], "a volume");
@@ -65,12 +64,12 @@ export async function importFromPage(session: PageSession, request: ImportReques
   return { name, notes, objects: [...volumes.map(({ object }) => object), ...(vm === undefined ? [] : [vm])] };
 }
 
-async function planMachine(session: PageSession, request: ImportRequest, hasDataVolumes: boolean): Promise<Accepted> {
+async function planMachine(session: PageSession, request: ImportRequest): Promise<Accepted> {
   const { namespace, template: file, mode, disks } = request;
   const given = file === undefined ? {} : parseTemplate(file.content, file.name);
   const template = mode === undefined ? given : mergeJson(given, { spec: { mode } });
   const wish = parseImportWish(session.invocation, { namespace, template, machine: completeMachine(request) });
-  const plan = planImport(wish, disks, hasDataVolumes);
+  const plan = planImport(wish, disks);
   await assertAcceptable(session, wish, plan);
   await assertNew(session, plan.vm);
   return { ...plan, name: wish.name, node: wish.nodes[0] };
@@ -84,12 +83,8 @@ function completeMachine({ machine }: ImportRequest): OvfMachine | undefined {
   return { ...machine, name, cores, memoryBytes, diskController, configuration, disks: [] };
 }
 
-async function planVolumeOnly(
-  session: PageSession,
-  { namespace, disks, texts }: ImportRequest,
-  hasDataVolumes: boolean,
-): Promise<Accepted> {
-  const volume = planLoneVolume(session.invocation, { namespace, disks, hasDataVolumes });
+async function planVolumeOnly(session: PageSession, { namespace, disks, texts }: ImportRequest): Promise<Accepted> {
+  const volume = planLoneVolume(session.invocation, { namespace, disks });
   await assertVolumeAcceptable(session, volume, texts.nodes);
   return { name: volume.claim, volumes: [volume], vm: undefined, node: texts.nodes, notes: [] };
 }
