@@ -155,7 +155,10 @@ export class PlayedCluster {
       return;
     }
     const { namespace, name, labels } = volume.metadata;
-    const { resources, storageClassName } = readObject(volume.spec, "storage");
+    const { resources, storageClassName } = {
+      ...readObject(volume.spec, "storage"),
+      ...readObject(volume.spec, "pvc"),
+    };
     const claim = {
       apiVersion: "v1",
       kind: "PersistentVolumeClaim",

@@ -173,7 +173,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   /** As CDI does. */
   async function fillVolume(namespace: string, name: string): Promise<void> {
     const volume = await waitFor(dataVolumes, namespace, name);
-    const { resources, accessModes } = readObject(volume.spec, "storage");
+    const { resources, accessModes } = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
     const claim = {
       apiVersion: "v1",
       kind: "PersistentVolumeClaim",
@@ -381,7 +381,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       expect(primary.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", name: "web" }]);
       expect((await waitFor(dataVolumes, "shop", `system-${second}`)).spec).toMatchObject({
         source: { blank: {} },
-        storage: { resources: { requests: { storage: "11Gi" } }, storageClassName: "fast-b" },
+        pvc: { resources: { requests: { storage: "11Gi" } }, storageClassName: "fast-b" },
       });
 
       const ref = { kind: protectedVms, namespace: "shop", name: "web" };

@@ -643,7 +643,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   #fillVolume(volume: Stored): void {
     if (readText(volume.status, "phase") === undefined) {
-      const spec = readObject(volume.spec, "storage");
+      const spec = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
       this.put({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { ...nameOf(volume) }, spec });
     }
     if (readText(volume.status, "phase") !== "Succeeded") {

@@ -25,6 +25,7 @@ import { outlineInstance } from "../core/objects/instance-outline.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-places.ts";
+import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
@@ -174,7 +175,10 @@ export function keepClaim(object: Given): Kept<Claim> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: { ...keepMarks(object, { annotations: [SELECTED_NODE_ANNOTATION] }), ...keepOwners(object) },
+    metadata: {
+      ...keepMarks(object, { annotations: [PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION] }),
+      ...keepOwners(object),
+    },
     spec: { volumeMode, storageClassName, resources, volumeName },
     status: { phase, capacity },
   };

@@ -2,6 +2,7 @@
 import { statSync, truncateSync } from "node:fs";
 import { type Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
+import { findSpaceShortage } from "../../replication/engine/disks/image-space.ts";
 import { placeDisks, type PlacedDisk } from "../../replication/engine/disks/placed-disks.ts";
 import { QemuFiles } from "../../replication/engine/disks/qemu-files.ts";
 import { makeDisksRaw } from "../../replication/engine/disks/raw-disks.ts";
@@ -74,8 +75,13 @@ export class TargetQemu {
     if (bytes === bytesInQemu) {
       return [];
     }
-    if (bytes === undefined || !isElastic || !resizeFile(path, bytes)) {
-      return [`disk ${id} has ${bytes ?? 0} bytes in the running machine, and its new volume has ${bytesInQemu ?? 0}`];
+    const sizes = `disk ${id} has ${bytes ?? 0} bytes in the running machine, and its new volume has ${bytesInQemu ?? 0}`;
+    if (bytes === undefined || !isElastic) {
+      return [`${sizes}; block volumes must be equal: use the same storage class in spec.storage.second`];
+    }
+    const obstacle = resizeFile(path, bytes);
+    if (obstacle !== undefined) {
+      return [`disk ${id}: ${obstacle}; enlarge the new volume, or change spec.storage.second`];
     }
     this.#resized.push({ node: device, bytes });
     return [];
@@ -152,13 +158,13 @@ export class TargetQemu {
   }
 }
 
-/** False if the name leads to no regular file. */
-function resizeFile(name: string, bytes: number): boolean {
+/** Returns why the image cannot have this size, if so. */
+function resizeFile(name: string, bytes: number): string | undefined {
   return pinFile(name).use((path) => {
-    const isFile = statSync(path).isFile();
-    if (isFile) {
+    const obstacle = statSync(path).isFile() ? findSpaceShortage(path, bytes) : "its image is not a regular file";
+    if (obstacle === undefined) {
       truncateSync(path, bytes);
     }
-    return isFile;
+    return obstacle;
   });
 }

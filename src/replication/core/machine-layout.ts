@@ -1,11 +1,16 @@
 /** Whether a standby can run what the primary runs. */
 import { findCpuDifference } from "./cpu-layout.ts";
 import { type MachineLayout, type RefusalCode } from "./messages.ts";
+import { type QuorumRecord } from "./quorum-record.ts";
 
 export type LayoutRefusal = { readonly code: RefusalCode; readonly message: string };
 
 /** Returns undefined if the standby can take the guest, else the first difference and what to do about it. */
-export function compareLayouts(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
+export function compareLayouts(
+  primary: MachineLayout,
+  standby: MachineLayout,
+  record: QuorumRecord | null = null,
+): LayoutRefusal | undefined {
   if (primary.machine !== standby.machine) {
     const says = `machine type is ${primary.machine} on the primary and ${standby.machine} on the standby`;
     return { code: "MachineMismatch", message: `${says}: start both with the same versioned machine type` };
@@ -21,7 +26,8 @@ export function compareLayouts(primary: MachineLayout, standby: MachineLayout): 
     compareCpus(primary, standby) ??
     compareRam(primary, standby) ??
     compareDevices(primary, standby) ??
-    compareDisks(primary, standby)
+    compareDisks(primary, standby) ??
+    findLargerDisk(primary, standby, record)
   );
 }
 
@@ -85,4 +91,24 @@ function findUncopied(primary: MachineLayout, standby: MachineLayout): LayoutRef
         code: "MachineMismatch",
         message: `the primary does not copy disk ${uncopied.id}, which the standby has: assign both the same disks`,
       };
+}
+
+/**
+ * After a failover the VM has all of a larger disk, and no longer fits the other one. Only a pair that has never been in sync is
+ * refused: one that was protected is better off with one more failover than with none.
+ */
+function findLargerDisk(
+  primary: MachineLayout,
+  standby: MachineLayout,
+  record: QuorumRecord | null,
+): LayoutRefusal | undefined {
+  const isNewPair = record?.term === 1 && record.epoch === 0;
+  const standbyBytes = (id: string): number => standby.disks.find((disk) => disk.id === id)?.bytes ?? 0;
+  const disk = primary.disks.find(({ id, bytes }) => bytes !== null && bytes < standbyBytes(id));
+  if (!isNewPair || disk === undefined) {
+    return undefined;
+  }
+  const sizes = `disk ${disk.id} has ${String(disk.bytes)} bytes and the standby's ${standbyBytes(disk.id)}`;
+  const fix = "give the standby a volume of the same size, or enlarge the primary's to match and restart the VM";
+  return { code: "DiskTooSmall", message: `${sizes}, so the VM could not move back after a failover: ${fix}` };
 }

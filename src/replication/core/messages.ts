@@ -49,7 +49,7 @@ export type MachineLayout = {
   readonly qemuVersion: string;
   readonly machine: string;
   readonly ramBlocks: readonly { readonly name: string; readonly bytes: number }[];
-  /** The standby's disk may be larger, not smaller; null is a standby's that takes the size of the primary's. */
+  /** Null is a standby's disk that takes the size of the primary's. machine-layout.ts has the rules for the others. */
   readonly disks: readonly { readonly id: string; readonly bytes: number | null }[];
   /** Device models of QEMU's and how many there are of each, in a fixed order: state of one that a side lacks cannot be loaded. */
   readonly devices: readonly { readonly model: string; readonly count: number }[];

@@ -32,7 +32,7 @@ export type QuorumRecord = {
   readonly owner: string;
   readonly peer: string;
   readonly peerState: PeerState;
-  /** Epoch of the last declareInSync or handOver; for people, no rule reads it. */
+  /** Epoch of the last declareInSync or handOver; 0 until the pair has been in sync. No rule of the quorum reads it. */
   readonly epoch: number;
   /** The request that made this version. */
   readonly lastRequestId: string;

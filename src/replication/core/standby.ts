@@ -159,7 +159,9 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
   const conflict = "link" in state && state.link !== null ? undefined : decideGenerationRefusal(draft.side, hello);
   // A cause that lasts comes first, or the one that passes would replace it in the status each time the standby reads the record.
   return (
-    conflict ?? (shape === null ? undefined : compareLayouts(hello.shape, shape)) ?? decideRefusalForNow(draft, state)
+    conflict ??
+    (shape === null ? undefined : compareLayouts(hello.shape, shape, record)) ??
+    decideRefusalForNow(draft, state)
   );
 }
 

@@ -1,13 +1,23 @@
 import { expect, test } from "@jest/globals";
-import { type Json } from "../../../lib/json-merge.ts";
+import { renderClaimSpec } from "../../../../test/lab/kubernetes/kubevirt/data-volumes.ts";
+import { type Json, readObject } from "../../../lib/json-merge.ts";
 import { planVolumes } from "./volumes.ts";
 
 type Input = Parameters<typeof planVolumes>;
 
 /** The second side of a guest whose one volume is there on the first, as a claim with this spec. */
-function planReceiver(spec: Json, hasDataVolumes: boolean): Json {
-  const storage = { accessModes: ["ReadWriteOnce"], sizePolicy: "Capacity" };
-  const original = { kind: "PersistentVolumeClaim", spec, status: { capacity: { storage: "2Gi" } } };
+function planReceiver(
+  spec: Json,
+  hasDataVolumes: boolean,
+  { accessModes = ["ReadWriteOnce"], annotations = {} } = {},
+): Json {
+  const storage = { accessModes, sizePolicy: "Capacity" };
+  const original = {
+    kind: "PersistentVolumeClaim",
+    metadata: { annotations },
+    spec,
+    status: { capacity: { storage: "2Gi" } },
+  };
   const side = (name: string, isOrigin: boolean): Json => ({
     place: isOrigin ? "first" : "second",
     mark: name,
@@ -42,5 +52,23 @@ test("the copy of a block volume is a block volume, of the same size and class, 
 });
 
 test("with CDI it is a blank one", () => {
-  expect(planReceiver(block, true)).toEqual({ kind: "DataVolume", spec: { source: { blank: {} }, storage: room } });
+  expect(planReceiver(block, true)).toEqual({ kind: "DataVolume", spec: { source: { blank: {} }, pvc: room } });
 });
+
+test("it has one access mode, because CDI rejects several under pvc", () => {
+  const planned = planReceiver(block, true, { accessModes: ["ReadWriteOnce", "ReadWriteMany"] });
+  expect(planned).toMatchObject({ spec: { pvc: { accessModes: ["ReadWriteMany"] } } });
+});
+
+test.each([
+  ["topolvm.io", "2Gi"],
+  ["kubevirt.io.hostpath-provisioner", "1Gi"],
+  ["kubevirt.io/hostpath-provisioner", "1Gi"],
+])(
+  "[cdi-overhead] the copy of a claim of 1Gi, for which %s reports 2Gi, gets a claim of %s",
+  (provisioner, storage) => {
+    const annotations = { "volume.kubernetes.io/storage-provisioner": provisioner };
+    const { spec } = planReceiver({ resources: { requests: { storage: "1Gi" } } }, true, { annotations });
+    expect(renderClaimSpec(readObject(spec))?.resources).toEqual({ requests: { storage } });
+  },
+);

@@ -167,9 +167,20 @@ function planMissing(observed: Observed, input: VolumeInput, { volume, original 
   return { action: { tag: "createObject", object } };
 }
 
-function readSize({ spec, status }: Claim, policy: SideStorage["sizePolicy"]): string | undefined {
-  return policy === "Capacity" ? status?.capacity?.["storage"] : readText(spec, "resources", "requests", "storage");
+export const PROVISIONER_ANNOTATION = "volume.kubernetes.io/storage-provisioner";
+/** These report the size of their whole pool as a volume's capacity. No node has that much free for a second volume. */
+const POOL_PROVISIONERS = ["kubevirt.io.hostpath-provisioner", "kubevirt.io/hostpath-provisioner"];
+
+function readSize({ metadata, spec, status }: Claim, policy: SideStorage["sizePolicy"]): string | undefined {
+  const isPool = POOL_PROVISIONERS.includes(readText(metadata, "annotations", PROVISIONER_ANNOTATION) ?? "");
+  return policy === "Capacity" && !isPool
+    ? status?.capacity?.["storage"]
+    : readText(spec, "resources", "requests", "storage");
 }
+
+/** CDI accepts only one access mode under `pvc`. ReadWriteMany allows all that the others do. */
+const chooseAccessModes = ({ accessModes }: SideStorage): readonly string[] =>
+  accessModes.includes("ReadWriteMany") ? ["ReadWriteMany"] : accessModes.slice(0, 1);
 
 type SideStorage = ProtectedVmSpec["storage"]["first"];
 
@@ -194,7 +205,10 @@ function encodeFilled(volume: SideVolume, storage: SideStorage, identity: GuestI
       },
     },
     spec: mergeJson(spec, {
-      [field]: { accessModes: storage.accessModes, storageClassName: storage.storageClassName },
+      [field]: {
+        accessModes: field === "pvc" ? chooseAccessModes(storage) : storage.accessModes,
+        storageClassName: storage.storageClassName,
+      },
     }),
   };
 }
@@ -230,7 +244,11 @@ function encodeDataVolume(receiver: Receiver, { identity, unfetched = [] }: Volu
     apiVersion: "cdi.kubevirt.io/v1beta1",
     kind: "DataVolume",
     metadata: { ...metadata, annotations: { ...metadata.annotations, ...mark } },
-    spec: { source: source ?? { blank: {} }, storage: encodeRoom(receiver) },
+    // Under `storage`, CDI would add the file system's overhead to a size that includes it already.
+    spec: {
+      source: source ?? { blank: {} },
+      pvc: { ...encodeRoom(receiver), accessModes: chooseAccessModes(receiver.storage) },
+    },
   };
 }
 

@@ -1,6 +1,15 @@
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
@@ -34,6 +43,15 @@ test("a file takes the size that it is told", async () => {
   const content = readFileSync(file);
   expect(content.subarray(BYTES / 2, 2 * BYTES - 4).every((byte) => byte === 0)).toBe(true);
   expect(content.subarray(-4).toString()).toBe("tail");
+});
+
+test("a file does not grow beyond the space of its volume", async () => {
+  const { blocks, bsize } = statfsSync(directory);
+  const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
+  disk.resize(blocks * bsize + BYTES);
+  await disk.close();
+  expect(disk.failure?.detail).toMatchObject({ code: "StandbyDiskFailed", errno: "ENOSPC" });
+  expect([disk.bytes, statSync(file).size]).toEqual([BYTES, BYTES]);
 });
 
 test.each(Array.from({ length: 16 }, (_, index) => index))(

@@ -18,6 +18,7 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { type OpenedDisk, openForWriting, tryZeroRange } from "../../../platform/memory/block-device.ts";
 import { sayDiskFault } from "./disk-faults.ts";
+import { findSpaceShortage } from "./image-space.ts";
 import { type PlacedDisk } from "./placed-disks.ts";
 
 export type StandbyDiskFailureDetail = {
@@ -113,11 +114,17 @@ export class StandbyDisk {
     return this.#bytes;
   }
 
-  /** Gives a file the size of the primary's disk. Call it before the first write of a session. */
+  /** Gives a file the size of the primary's disk, or sets `failure`. Call it before the first write of a session. */
   resize(bytes: number): void {
-    if (bytes !== this.#bytes) {
+    if (bytes === this.#bytes) {
+      return;
+    }
+    const shortage = findSpaceShortage(`/proc/self/fd/${this.file.fd}`, bytes);
+    if (shortage === undefined) {
       ftruncateSync(this.file.fd, bytes);
       this.#bytes = bytes;
+    } else {
+      this.#fail("extending", Object.assign(new Error(`ENOSPC: ${shortage}`), { code: "ENOSPC" }));
     }
   }
 
@@ -326,10 +333,10 @@ export class StandbyDisk {
     }
   }
 
-  #fail(operation: "reading" | "writing", cause: unknown): StandbyDiskFailure {
+  #fail(operation: "reading" | "writing" | "extending", cause: unknown): StandbyDiskFailure {
     if (this.failure === undefined) {
       const { code: errno = "unknown", message } = cause as NodeJS.ErrnoException;
-      const remedy = "free or replace the standby's volume, then it is synchronised anew";
+      const remedy = `${operation === "extending" ? "enlarge" : "free"} or replace the standby's volume, then it is synchronised anew`;
       const says = sayDiskFault(this.id, `${operation} ${this.path} failed: ${message}; ${remedy}`);
       const detail = { code: "StandbyDiskFailed", disk: this.id, path: this.path, errno } as const;
       this.failure = new StandbyDiskFailure(detail, says, { cause });

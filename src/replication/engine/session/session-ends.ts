@@ -137,6 +137,11 @@ export class HostSessionEnds implements SessionEnds<Replication, Reception> {
       return undefined;
     }
     const disks = attached.listInPeersOrder(this.#peerDisks);
+    const failure = disks.find((disk) => disk.failure !== undefined)?.failure;
+    if (failure !== undefined) {
+      events.onFailed(failure.message);
+      return undefined;
+    }
     recovery.openDisks({
       // Ours may be larger than what the guest has of it.
       disks: attached.standbyDisks.map(({ id, bytes, path }) => {

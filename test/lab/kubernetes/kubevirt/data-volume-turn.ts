@@ -33,7 +33,10 @@ export class DataVolumeTurn {
     if (claim === undefined) {
       const from = dataVolume.spec.source?.pvc;
       const original = from && this.#caches.claims.get(`${from.namespace}/${from.name}`);
-      await this.#cluster.create(planClaim(dataVolume, original) as KubeObject);
+      const planned = planClaim(dataVolume, original);
+      if (planned !== undefined) {
+        await this.#cluster.create(planned as KubeObject);
+      }
     }
   }
 }

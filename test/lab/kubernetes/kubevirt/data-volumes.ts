@@ -1,10 +1,13 @@
 /**
  * CDI's part: a DataVolume becomes a claim of its name, with content.
  *
- *   source blank                      an empty disk, made by virt-launcher as for any claim without one
+ *   source blank                      an empty disk
  *   source pvc                        an empty disk of the size of that claim: content is not cloned
  *   source http, url lab://NAME       the file that the lab knows by this name, copied when the first launcher has the volume
  *   source http, url WEB_IMAGES/NAME  the same, for forms that take only addresses of web servers
+ *
+ * A size under `storage` is the disk's, and the claim gets a file system's overhead on top. One under `pvc` is the claim's.
+ * Only the lab's own class has a StorageProfile; CDI has none for local-path and OpenEBS. Admission is in cdi-admission.ts.
  *
  * In CDI a pod of its own imports before a VMI may start; here the launcher waits, for the volume's place is known only then.
  */
@@ -12,6 +15,7 @@ import { execFile } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { promisify } from "node:util";
+import { storageClass } from "../storage.ts";
 import { diskPathOf, type ObjectMeta, parseQuantity } from "./vmi.ts";
 
 const run = promisify(execFile);
@@ -34,7 +38,7 @@ export type DataVolume = {
       readonly pvc?: { readonly namespace: string; readonly name: string };
     };
     readonly pvc?: ClaimSpec;
-    readonly storage?: ClaimSpec;
+    readonly storage?: Partial<ClaimSpec>;
   };
   readonly status?: { readonly phase?: string };
 };
@@ -54,10 +58,39 @@ const scheme = "lab://";
 /** No server has this name, and nobody looks it up. */
 export const WEB_IMAGES = "https://images.lab.invalid";
 
+const MIB = 2 ** 20;
+const OVERHEAD_FACTOR = 1.06;
+
+/** CDI's GetUsableSpace: the length of the image that it creates in a claim of this size. */
+export const usableBytesOf = (size: string): number =>
+  Math.floor(Math.ceil(parseQuantity(size) / OVERHEAD_FACTOR) / MIB) * MIB;
+
+/** CDI's renderPvcSpec. Undefined if neither the DataVolume nor a StorageProfile has an access mode. */
+export function renderClaimSpec({ pvc, storage }: DataVolume["spec"]): Partial<ClaimSpec> | undefined {
+  if (storage === undefined) {
+    return pvc;
+  }
+  if (storage.accessModes === undefined && (storage.storageClassName ?? storageClass) !== storageClass) {
+    return undefined;
+  }
+  const completed = { accessModes: ["ReadWriteOnce"], ...storage };
+  if (storage.resources === undefined || storage.volumeMode === "Block") {
+    return completed;
+  }
+  const alignedBytes = Math.ceil(parseQuantity(storage.resources.requests.storage) / MIB) * MIB;
+  return { ...completed, resources: { requests: { storage: String(Math.ceil(alignedBytes * OVERHEAD_FACTOR)) } } };
+}
+
 /** `original` is the claim that is cloned, if one is. */
-export function planClaim({ apiVersion, kind, metadata, spec }: DataVolume, original: Claim | undefined): object {
+export function planClaim(
+  { apiVersion, kind, metadata, spec }: DataVolume,
+  original: Claim | undefined,
+): object | undefined {
   const { name, namespace, uid, labels } = metadata;
-  const given = spec.pvc ?? spec.storage;
+  const given = renderClaimSpec(spec);
+  if (given === undefined) {
+    return undefined;
+  }
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
@@ -68,7 +101,7 @@ export function planClaim({ apiVersion, kind, metadata, spec }: DataVolume, orig
       annotations: { "cdi.kubevirt.io/storage.contentType": "kubevirt" },
       ownerReferences: [{ apiVersion, kind, name, uid, controller: true, blockOwnerDeletion: true }],
     },
-    spec: { accessModes: ["ReadWriteOnce"], resources: original?.spec.resources, ...given },
+    spec: { resources: original?.spec.resources, ...given },
   };
 }
 
@@ -93,19 +126,27 @@ export async function fillVolume(
 ): Promise<void> {
   const url = spec.source?.http?.url;
   const path = `${launcherRoot}${diskPathOf(volumeName)}`;
-  if (url === undefined || existsSync(path)) {
+  // Block and hotplug volumes have no directory in the launcher.
+  const isBlankFile = spec.source?.blank !== undefined && existsSync(dirname(path));
+  if ((url === undefined && !isBlankFile) || existsSync(path)) {
     return;
   }
+  const bytes = usableBytesOf(renderClaimSpec(spec)?.resources?.requests.storage ?? "");
+  if (url !== undefined) {
+    mkdirSync(dirname(path), { recursive: true });
+    await run("cp", ["--sparse=always", findImage(url, images), `${path}.part`]);
+  }
+  // An image may be smaller than its volume, and never the other way round.
+  await run("truncate", ["--size", `>${bytes}`, `${path}.part`]);
+  await run("chown", ["107:107", `${path}.part`]);
+  await run("mv", [`${path}.part`, path]);
+}
+
+function findImage(url: string, images: Readonly<Record<string, string>>): string {
   const prefix = [scheme, `${WEB_IMAGES}/`].find((each) => url.startsWith(each));
   const image = prefix === undefined ? undefined : images[url.slice(prefix.length)];
   if (image === undefined) {
     throw new Error(`${url} is no image of the lab: ${scheme}{${Object.keys(images).join(",")}}`);
   }
-  const bytes = parseQuantity((spec.pvc ?? spec.storage)?.resources.requests.storage ?? "");
-  mkdirSync(dirname(path), { recursive: true });
-  await run("cp", ["--sparse=always", image, `${path}.part`]);
-  // An image may be smaller than its volume, and never the other way round.
-  await run("truncate", ["--size", `>${bytes}`, `${path}.part`]);
-  await run("chown", ["107:107", `${path}.part`]);
-  await run("mv", [`${path}.part`, path]);
+  return image;
 }

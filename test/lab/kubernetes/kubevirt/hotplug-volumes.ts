@@ -8,7 +8,7 @@ import { chownSync, existsSync, linkSync, mkdirSync, truncateSync, writeFileSync
 import { dirname, join, relative } from "node:path";
 import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
 import { selectedNode, volumePathOf } from "../storage.ts";
-import { type Claim } from "./data-volumes.ts";
+import { type Claim, usableBytesOf } from "./data-volumes.ts";
 import { type LauncherProcess } from "./pod-processes.ts";
 import { type LauncherPod } from "./vmi-status.ts";
 import { type VmiTurnOptions } from "./vmi-turn.ts";
@@ -47,7 +47,8 @@ function linkDisk(volume: string, { metadata, spec }: Claim, { pod, launcher }: 
   const image = `${node}${volumePathOf(metadata.uid)}/disk.img`;
   if (!existsSync(image)) {
     writeFileSync(image, "");
-    truncateSync(image, parseQuantity(spec.resources.requests.storage));
+    const isOfCdi = metadata.labels?.["app.kubernetes.io/managed-by"] === "cdi-controller";
+    truncateSync(image, (isOfCdi ? usableBytesOf : parseQuantity)(spec.resources.requests.storage));
     chownSync(image, qemuUser, qemuUser);
   }
   if (!existsSync(inPod)) {
