@@ -12,7 +12,8 @@
  *                                                 unless there is a ProtectedVM
  *   node src/main/preflight.ts installation --namespace NAMESPACE [--quorum-service NAME] [--quorum HOST:PORT]... [--patience-ms MS]
  *       --cert FILE --key FILE --ca FILE          `helm test`: operator, agents and the Deployment NAME are ready, every replica
- *                                                 of the quorum answers this certificate and reaches its store
+ *                                                 of the quorum answers this certificate and reaches its store, and
+ *                                                 KubeVirt admits the hook
  *
  * Says what it found, a line each. Exit status 1: something is not as it should be, with the remedy; 2: the flags are wrong.
  */
@@ -36,6 +37,9 @@ import { QuorumLink } from "../replication/quorum/client/quorum-link.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { type KubeVirt } from "../cluster/core/objects/object-views.ts";
+import { type Workload as WorkloadView } from "../cluster/core/objects/pod-views.ts";
+import { checkHook } from "../ui/doctor/core/kubevirt-checks.ts";
 
 const USAGE = `usage: node src/main/preflight.ts COMMAND [--kubeconfig FILE]
 
@@ -82,10 +86,8 @@ function readArguments() {
 const openCluster = ({ kubeconfig }: Flags): Cluster =>
   kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(kubeconfig);
 
-/** The names of the first few ProtectedVMs; undefined if there is none. */
-async function nameProtectedVms(cluster: Cluster): Promise<string | undefined> {
-  const kind = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
-  const items = await cluster.list<KubeObject>(kind).then(
+function listIfDefined<T extends KubeObject>(cluster: Cluster, kind: ResourceKind): Promise<readonly T[]> {
+  return cluster.list<T>(kind).then(
     (list) => list.items,
     (error: unknown) => {
       if (hasKubeCode(error, "NotFound")) {
@@ -94,6 +96,11 @@ async function nameProtectedVms(cluster: Cluster): Promise<string | undefined> {
       throw error;
     },
   );
+}
+
+/** The names of the first few ProtectedVMs; undefined if there is none. */
+async function nameProtectedVms(cluster: Cluster): Promise<string | undefined> {
+  const items = await listIfDefined(cluster, kindOf("twinrun.dev/v1alpha1", "ProtectedVM"));
   const names = items.map(({ metadata: { namespace = "", name } }) => `${namespace}/${name}`);
   return names.length === 0 ? undefined : names.slice(0, 5).join(", ") + (names.length > 5 ? ", ..." : "");
 }
@@ -196,7 +203,18 @@ async function checkInstallation(flags: Flags): Promise<Finding[]> {
   const quorum = await Promise.all(endpoints.map((endpoint) => askQuorum(endpoint, credentials)));
   credentials.close();
   const none = { isGood: false, says: "there is no replica of the quorum: look at the pods of twinrun-quorum" };
-  return [...workloads, ...(quorum.length > 0 ? quorum : [none])];
+  return [...workloads, ...(quorum.length > 0 ? quorum : [none]), await checkHookAdmission(cluster, namespace)];
+}
+
+async function checkHookAdmission(cluster: Cluster, namespace: string): Promise<Finding> {
+  const [kubevirt] = await listIfDefined<KubeObject & KubeVirt>(cluster, kindOf("kubevirt.io/v1", "KubeVirt"));
+  if (kubevirt === undefined) {
+    return { isGood: false, says: "there is no KubeVirt in this cluster: install it" };
+  }
+  const ref = { kind: kindOf("apps/v1", "Deployment"), namespace, name: "twinrun-operator" };
+  const operator = await cluster.read<KubeObject & WorkloadView>(ref);
+  const { level, message, remedy } = checkHook(kubevirt, operator === undefined ? [] : [operator]);
+  return { isGood: level !== "failure", says: remedy === undefined ? message : `${message}: ${remedy}` };
 }
 
 type WorkloadRef = {

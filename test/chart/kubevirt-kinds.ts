@@ -1,5 +1,6 @@
 /** KubeVirt's kinds as far as the chart's rights and policies go: names and places, without schemas. */
 const kinds = [
+  { kind: "KubeVirt", plural: "kubevirts", group: "kubevirt.io", version: "v1" },
   { kind: "VirtualMachineInstance", plural: "virtualmachineinstances", group: "kubevirt.io", version: "v1" },
   { kind: "VirtualMachine", plural: "virtualmachines", group: "kubevirt.io", version: "v1" },
   {

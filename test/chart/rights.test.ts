@@ -239,6 +239,7 @@ async function waitForPolicies(): Promise<void> {
       "owner-overrides",
       "prober-pods",
       "prober-secrets",
+      "unprotected-migrations",
       "replica-pods",
       "vm-services",
     ]) {
@@ -703,6 +704,28 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "POST", `${migrations}?dryRun=All`, { body: migration("other") }));
     });
 
+    test("[unprotected-migration] live-migrates an instance whose protection has ended, before its restart", async () => {
+      const migrate = (vmiName: string): Promise<ApiAnswer> =>
+        send(administrator, "POST", `${migrations}?dryRun=All`, {
+          body: {
+            apiVersion: "kubevirt.io/v1",
+            kind: "VirtualMachineInstanceMigration",
+            metadata: { name: "move" },
+            spec: { vmiName },
+          },
+        });
+      const annotations = { "twinrun.dev/guest": "returned" };
+      expectDone(await send(virtController, "POST", vmis(shop), { body: vmi("ordinary") }));
+      expectDone(await send(virtController, "POST", vmis(shop), { body: vmi("returned", { annotations }) }));
+      // The API server reads the instances from a cache.
+      while ((await migrate("returned")).status === 201) {
+        await sleep(100);
+      }
+      expectRefused(await migrate("returned"), "virtctl restart returned -n shop");
+      expectDone(await migrate("ordinary"));
+      await Promise.all(["ordinary", "returned"].map((name) => ask("DELETE", `${vmis(shop)}/${name}`)));
+    });
+
     test("boots the old disks of a guest that migrates; once it has stayed, or its pair is gone, it may be started", async () => {
       const sides = ["node-a", "node-b"].map((node) =>
         buildSide(node, { vmi: { namespace: shop, name: `till-${node}` } }),
@@ -1056,6 +1079,8 @@ async function waitForPolicies(): Promise<void> {
     const service = spawn(process.execPath, quorumArgs, { cwd: root, stdio: "ignore" });
     try {
       await waitForListener(port);
+      const kubevirt = { apiVersion: "kubevirt.io/v1", kind: "KubeVirt", metadata: { name: "without-gates" } };
+      await ask("POST", "/apis/kubevirt.io/v1/namespaces/default/kubevirts", kubevirt);
       const args = ["installation", "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath];
       const quorum = ["--quorum-service", "twinrun-quorum", "--quorum", address];
       const asked = [...args, ...quorum, ...(await tls({ service: "operator", name: "twinrun" }))];
@@ -1069,6 +1094,7 @@ async function waitForPolicies(): Promise<void> {
         expect.stringMatching(/^WRONG: DaemonSet twinrun-agent: 0 of 0/),
         expect.stringMatching(/^WRONG: Deployment twinrun-quorum: 0 of \d/),
         expect.stringContaining(`good: quorum ${address}`),
+        expect.stringMatching(/^WRONG: .*patch kubevirt without-gates .*"Sidecar"/),
       ]);
     } finally {
       service.kill("SIGKILL");

@@ -188,7 +188,7 @@ describe("signing in at the provider", () => {
     const user = await signIn();
     expect(user.cookies.size).toBeGreaterThan(1);
     expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
-    provider.groups = [...provider.groups, ...provider.groups];
+    provider.groups = [...provider.groups, ...provider.groups.slice(0, 35)];
     expect((await visit().signInAtProvider("berlin", "tenant")).body).toMatchObject({ code: "TokenTooLong" });
   });
 

@@ -28,7 +28,10 @@ export async function examine(
       ? checkPolicies(facts)
       : [{ subject: "Status", findings: [{ level: "failure", check: "OperatorLease", message: outage.message }] }];
   const groups: FindingGroup[] = [checkCluster(facts), ...checkNodes(facts), ...policies];
-  if (vms.tag !== "known") {
+  if (vms.tag === "absent") {
+    return groups; // The cluster's findings name the missing definition.
+  }
+  if (vms.tag === "unknown") {
     return [
       ...groups,
       { subject: "ProtectedVMs", findings: [cannotTell("ProtectedVMs", vms, "list of ProtectedVMs")] },

@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-{{- /* `helm test`: is the operator ready, are the agents, do the replicas of the quorum answer. */}}
+{{- /* `helm test`: is the operator ready, are the agents, do the replicas of the quorum answer, does KubeVirt admit the hook. */}}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $hook = merge $hook .Values.commonAnnotations }}
 apiVersion: v1
@@ -45,6 +45,36 @@ metadata:
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
+  name: twinrun-test
+subjects:
+  - { kind: ServiceAccount, name: twinrun-test, namespace: {{ .Namespace | quote }} }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: twinrun-test
+  labels:
+    {{- include "twinrun.labels" (list . "test") | nindent 4 }}
+  annotations:
+    {{- toYaml $hook | nindent 4 }}
+    helm.sh/hook-weight: "-2"
+rules:
+  - apiGroups: [kubevirt.io]
+    resources: [kubevirts]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: twinrun-test
+  labels:
+    {{- include "twinrun.labels" (list . "test") | nindent 4 }}
+  annotations:
+    {{- toYaml $hook | nindent 4 }}
+    helm.sh/hook-weight: "-2"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
   name: twinrun-test
 subjects:
   - { kind: ServiceAccount, name: twinrun-test, namespace: {{ .Namespace | quote }} }

@@ -8,12 +8,15 @@ import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning
 import { type Known } from "../../../lib/known.ts";
 import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { checkKubeVirt } from "./kubevirt-checks.ts";
-import { listFitNodes } from "./node-checks.ts";
+import { checkNodes, isNotInstalled, listFitNodes } from "./node-checks.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
 import { isOlder } from "./versions.ts";
 import { checkWatchdog } from "./watchdog-checks.ts";
 
 export function checkCluster(facts: ClusterFacts): FindingGroup {
+  if (isNotInstalled(facts)) {
+    return { subject: "Cluster", findings: checkPrerequisites(facts) };
+  }
   const findings = [
     checkKubernetes(facts),
     checkResources(facts),
@@ -30,6 +33,16 @@ export function checkCluster(facts: ClusterFacts): FindingGroup {
     ),
   ];
   return { subject: "Cluster", findings };
+}
+
+/** Before the installation, one finding stands for everything that follows from Twinrun's absence. */
+function checkPrerequisites(facts: ClusterFacts): readonly Finding[] {
+  const resources = checkResources(facts);
+  const absence =
+    resources.level === "failure"
+      ? [{ ...resources, message: `Twinrun is not installed; ${resources.message}` }]
+      : [resources, ...checkWorkloads(facts)];
+  return [checkKubernetes(facts), ...absence, ...checkKubeVirt(facts)];
 }
 
 function checkKubernetes({ kubernetesVersion }: ClusterFacts): Finding {
@@ -198,7 +211,9 @@ function checkFitNodes(facts: ClusterFacts): Finding {
     return failure(
       "FitNodes",
       `${fit.length} of ${facts.nodes.value.length} nodes can be one of the two of a guest`,
-      "below, each node says what it lacks",
+      checkNodes(facts).length > fit.length
+        ? "below, each node says what it lacks"
+        : "run KubeVirt on at least two nodes: kubectl get nodes -L kubevirt.io/schedulable",
     );
   }
   return fit.length === 2

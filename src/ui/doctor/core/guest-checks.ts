@@ -138,7 +138,8 @@ function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
   return (pair.value.status?.sides ?? []).flatMap((side) => {
     const { node, trouble, reportedAt, role, conditions, traffic } = side;
     const isSilent = nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
-    const healthy = conditions.every(({ status }) => status === "True");
+    // A healthy standby reports only changes, and its latency is Unknown because it has no output.
+    const healthy = conditions.every(({ status, reason }) => status !== "False" && reason !== "NotReported");
     return [
       ...(trouble === undefined
         ? []

@@ -48,7 +48,7 @@ function checkVersion(kubevirt: KubeVirt): Finding {
 }
 
 /** Checks how the hook gets access to a guest's domain, which the chart's value hook.mode decides. */
-function checkHook(kubevirt: KubeVirt, workloads: readonly Workload[]): Finding {
+export function checkHook(kubevirt: KubeVirt, workloads: readonly Workload[]): Finding {
   const [mode] = listFlagValues(workloads, "operator", "hook-mode");
   if (mode === "Plugin") {
     return checkPlugin(kubevirt);

@@ -61,6 +61,9 @@ export function listFitNodes({ nodes, pods }: ClusterFacts): readonly Node[] {
   return valueOr(nodes, []).filter((node) => findUnfitness(node, valueOr(pods, [])) === undefined);
 }
 
+export const isNotInstalled = ({ workloads }: ClusterFacts): boolean =>
+  workloads.tag === "known" && workloads.value.every((each) => componentOf(each) === undefined);
+
 /** A group for each node on which KubeVirt or an agent is; others are not looked at. */
 export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
   const pods = valueOr(facts.pods, []);
@@ -72,11 +75,15 @@ export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
   const namesMachines = !isOlder(kubevirt?.status?.observedKubeVirtVersion ?? "", 1, 6);
   return concerned.map((node) => ({
     subject: `Node ${node.metadata.name}`,
-    findings: [...checkNode(node, pods), checkOffers(node, namesMachines)],
+    findings: [...checkNode(node, pods, isNotInstalled(facts)), checkOffers(node, namesMachines)],
   }));
 }
 
-function checkNode(node: Node, pods: readonly ShownPod[]): readonly Finding[] {
+function checkNode(node: Node, pods: readonly ShownPod[], isBeforeInstallation: boolean): readonly Finding[] {
+  const links = [checkLinks(node), ...checkLinkCapacity(node)];
+  if (isBeforeInstallation && findNodeObstacle(node, []) === "agentMissing") {
+    return links;
+  }
   const unfitness = findUnfitness(node, pods);
   const fitness =
     unfitness === undefined
@@ -84,7 +91,7 @@ function checkNode(node: Node, pods: readonly ShownPod[]): readonly Finding[] {
       : warning("NodeFit", `cannot be one of the two nodes of a guest: ${unfitness.why}`, unfitness.remedy);
   const agents = pods.filter((pod) => isAgentOn(pod, node.metadata.name));
   const probed = agents.length === 0 ? [] : checkNodeReport(findNodeReport(node.metadata.name, agents));
-  return [fitness, ...probed, checkLinks(node), ...checkLinkCapacity(node)];
+  return [fitness, ...probed, ...links];
 }
 
 function checkLinks({ metadata, status }: Node): Finding {
