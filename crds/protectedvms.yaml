@@ -899,6 +899,11 @@ spec:
                   minLength: 1
                   maxLength: 63
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                originNode:
+                  description: The node whose replica has the VM's original volumes; empty after that replica was
+                    replaced.
+                  type: string
+                  maxLength: 253
                 guest:
                   description: The name of the guest for agents, engines and the quorum, and the name of its
                     GuestPair.

@@ -65,9 +65,12 @@ kubevirt:
   # live-migrate a guest.
   renewLaunchers: true
 
-# The namespace of the second sides of guests. Give tenants no rights there.
+# The shared namespace in which release 0.1.0 created second replicas. Give tenants no rights there.
 guests:
+  # Set it to "" if no replica is there. The operator then loses its right to read the Secrets and ConfigMaps of all namespaces.
   namespace: twinrun-guests
+  # Moves those replicas into the namespaces of their VMs, one VM at a time.
+  move: true
   create: true
   # The Pod Security Standard that the namespace enforces. It applies to KubeVirt's pods of virtual machines.
   podSecurity: privileged

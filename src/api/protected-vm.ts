@@ -237,6 +237,11 @@ const status = struct({
   operatorNamespace: shortName()
     .optional()
     .describe("The namespace of the Lease twinrun-operator. This status is current only while that Lease is renewed."),
+  originNode: z
+    .string()
+    .max(253)
+    .optional()
+    .describe("The node whose replica has the VM's original volumes; empty after that replica was replaced."),
   guest: shortName()
     .optional()
     .describe("The name of the guest for agents, engines and the quorum, and the name of its GuestPair."),

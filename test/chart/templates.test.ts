@@ -116,7 +116,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
   test("says how the hook is pulled from a private registry in the namespaces of guests", () => {
     expect(renderNotes("--set", "imagePullSecrets={registry}")).toContain(
-      `kubectl patch serviceaccount default --namespace twinrun-guests --patch '{"imagePullSecrets":[{"name":"registry"}]}'`,
+      `kubectl patch serviceaccount default --namespace NAMESPACE --patch '{"imagePullSecrets":[{"name":"registry"}]}'`,
     );
   });
 
@@ -221,6 +221,14 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
         ports: { low: 7_100, high: 8_099 },
       },
     });
+    const unshared = { guests: { namespace: "", move: false } };
+    expect(parseOperatorFlags(argsOf(unshared, "Deployment twinrun-operator"))).toMatchObject({
+      settings: { guestsNamespace: "", movesReplicas: false },
+    });
+    const role = ofKind(renderChart(unshared), "ClusterRole").find(
+      ({ metadata }) => metadata.name === "twinrun-operator",
+    );
+    expect(JSON.stringify(role)).not.toContain("secrets");
     // Leases it removes itself; other records only the quorum can.
     const quorumOf = (quorum: Json): unknown => {
       const { quorumService, quorum: others } = parseOperatorFlags(argsOf({ quorum }, "Deployment twinrun-operator"));

@@ -4,23 +4,27 @@
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has
  * stored is opened by the next one: the guest that is shut down stays so, and starts from its disks when it is asked to.
+ * The earlier releases create second replicas in a shared namespace. One VM runs there, and the upgrade has to empty it.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { parseGuestPair } from "../../src/api/guest-pair.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-roll.ts";
-import { kindOf } from "../../src/platform/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
+import { mergeJson } from "../../src/lib/json-merge.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
 import { tellGuest } from "../lab/guest-acts.ts";
 import { twinrunImage } from "../lab/kubernetes/images.ts";
-import { buildProtectedGuest } from "./guest-manifests.ts";
+import { buildProtectedGuest, type ManifestWish } from "./guest-manifests.ts";
 import { chart, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
 import { ProtectionWatch, type Unprotected } from "./protection-watch.ts";
 import { provideEarlierRelease, provideNextProtocol, type Release } from "./releases.ts";
 import { componentOf, pods, type TwinrunPod, waitForRollout } from "./rollout.ts";
 import { diskOf } from "./side-files.ts";
+import { vmis } from "./strikes.ts";
+import { waitUntil } from "./wait-until.ts";
 import { ClusterWitness, faultMsMax, say, setUpMsMax } from "./witness.ts";
 
 /** How fast a fault is noticed is not looked at here; on a machine with other things to do there must be none. */
@@ -32,6 +36,20 @@ const working = [
 const resting = { name: "till", ...common, address: "10.77.0.63", placement: { nodes: ["node-c", "node-a"] } } as const;
 const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
 const ownTag = twinrunImage.replace(/^.*:/, "");
+
+const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
+const sharedKinds = [
+  ...[vmis, kindOf("cdi.kubevirt.io/v1beta1", "DataVolume")],
+  ...["Pod", "PersistentVolumeClaim", "Secret"].map((kind) => kindOf("v1", kind)),
+];
+const secret = { apiVersion: "v1", kind: "Secret", metadata: { namespace: tenantNamespace, name: "registry" } };
+
+/** The earlier releases copy the Secret into the shared namespace. */
+function buildWithSecret(vm: ManifestWish): KubeObject {
+  const domain = { firmware: { kernelBoot: { container: { imagePullSecret: secret.metadata.name } } } };
+  const spec = { virtualMachineTemplate: { spec: { template: { spec: { domain } } } } };
+  return mergeJson(buildProtectedGuest(vm), { spec }) as KubeObject;
+}
 
 const readReason = ({ status }: ProtectedVm): string =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason ?? "";
@@ -107,16 +125,38 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   async function wake(): Promise<void> {
     const before = present(await platform.readProtectedVm(resting.name), "a ProtectedVM");
     expect(readReason(before)).toBe("NotRunning");
-    const ref = { kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), namespace: tenantNamespace, name: resting.name };
+    const ref = { kind: protectedVms, namespace: tenantNamespace, name: resting.name };
     await platform.cluster.patch(ref, { metadata: { annotations: { [requestAnnotations.start]: "true" } } });
     const { status } = await platform.waitUntilReady(resting.name, faultMsMax / 3);
     expect(status?.term).toBeGreaterThanOrEqual(before.status?.term ?? Infinity);
-    const disk = diskOf(status?.guest ?? "", status?.primary?.node ?? "");
+    expectWrites(diskOf(status?.guest ?? "", status?.primary?.node ?? ""));
+    say(`${resting.name} runs again, with all that it wrote`);
+  }
+
+  function expectWrites(disk: string): void {
     written.forEach((last, connection) => {
       expect(findMissingInImage([disk], connection, last)).toBeUndefined();
     });
-    say(`${resting.name} runs again, with all that it wrote`);
   }
+
+  async function switchOver(name: string): Promise<ProtectedVm> {
+    const node = (await platform.waitUntilReady(name, faultMsMax / 3)).status?.standby?.node;
+    const patch = { metadata: { annotations: { [requestAnnotations.switchoverTo]: node } } };
+    await platform.cluster.patch({ kind: protectedVms, namespace: tenantNamespace, name }, patch);
+    await platform.waitForProtectedVm(name, ({ status }) => status?.primary?.node === node);
+    return await platform.waitUntilReady(name, faultMsMax / 3);
+  }
+
+  async function listShared(): Promise<readonly string[]> {
+    const lists = await Promise.all(
+      sharedKinds.map((kind) => platform.cluster.list(kind, { namespace: "twinrun-guests" })),
+    );
+    return lists.flatMap(({ items }) => items.map(({ metadata }) => metadata.name));
+  }
+
+  const isMoved = (vm: ProtectedVm): boolean =>
+    readReason(vm) === "Protected" &&
+    [vm.status?.primary, vm.status?.standby].every((side) => side?.vmi.namespace === tenantNamespace);
 
   /** Resolves when all is of the other release and every guest protected. `agentsCount`: so many may have to be replaced for it. */
   async function change(
@@ -127,12 +167,13 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   ): Promise<readonly Unprotected[]> {
     const watch = new ProtectionWatch(platform);
     const silences = witnesses.map((witness, index) => watchSilence(witness, working[index]?.name ?? ""));
+    const before = await Promise.all(working.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
     await command();
     say(`${what}: Helm is done`);
     await waitForRollout(platform, isWanted);
     say(`${what}: every pod is new`);
     for (const { name } of working) {
-      await platform.waitUntilReady(name, faultMsMax / 3);
+      await platform.waitForProtectedVm(name, isMoved, faultMsMax / 2);
     }
     const seen = await watch.stop();
     for (const { guest, unprotectedMs, copyMs } of seen) {
@@ -149,7 +190,8 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
       const counts = working.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
-      expect(counts).toEqual([2, 2]);
+      // The move into the VM's namespace adds one.
+      expect(counts).toEqual(before.map((vm) => (isMoved(vm) ? 2 : 3)));
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
@@ -192,10 +234,13 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   test(
     "guests are protected by the earlier release",
     async () => {
-      await platform.apply(buildProtectedGuest(resting));
+      await platform.apply(secret);
+      await platform.apply(buildWithSecret(resting));
       await platform.waitUntilReady(resting.name, faultMsMax / 3);
       await putToRest();
       witnesses = await Promise.all(working.map((guest) => ClusterWitness.start(platform, guest)));
+      expect((await switchOver("db")).status?.primary?.vmi.namespace).toBe("twinrun-guests");
+      expect(await listShared()).toContainEqual(expect.stringContaining(secret.metadata.name));
     },
     faultMsMax,
   );
@@ -204,8 +249,24 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     test(
       "[upgrade-protected] to this one: every guest is protected until all new agents run",
       async () => {
-        await expectAgentsAhead(await change("upgrade", upgrade, isOf(target.tag)));
+        const seen = await change("upgrade", upgrade, isOf(target.tag));
+        await expectAgentsAhead(seen);
+        // The two moves come last, one after the other.
+        const first = present(seen.at(-2), "a move");
+        expect(seen.at(-1)?.sinceMs).toBeGreaterThan(first.sinceMs + first.unprotectedMs);
+      },
+      2 * faultMsMax,
+    );
+
+    test(
+      "[upgrade-namespace] the stopped VM moves after its start, the shared namespace is empty, and moved replicas work",
+      async () => {
         await wake();
+        const { status } = await platform.waitForProtectedVm(resting.name, isMoved, faultMsMax / 2);
+        await waitUntil("twinrun-guests is empty", async () => (await listShared()).length === 0);
+        say("twinrun-guests is empty");
+        expectWrites(diskOf(status?.guest ?? "", status?.standby?.node ?? ""));
+        await switchOver("web");
         await putToRest();
       },
       2 * faultMsMax,

@@ -29,6 +29,7 @@ kubevirt:
   renewLaunchers: true
 guests:
   namespace: twinrun-guests
+  move: true
   create: true
   podSecurity: privileged
 operator:

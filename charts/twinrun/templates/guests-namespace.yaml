@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-{{- if .Values.guests.create }}
+{{- if and .Values.guests.create .Values.guests.namespace }}
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -10,7 +10,7 @@ metadata:
     # Two interfaces with one MAC are what protection is made of, not a mistake to report.
     mutatevirtualmachines.kubemacpool.io: ignore
   annotations:
-    # Second sides of guests are in it: it goes when nobody needs it any more, by hand.
+    # Replicas of earlier releases may be in it, so only an administrator deletes it.
     helm.sh/resource-policy: keep
     {{- with omit .Values.commonAnnotations "helm.sh/resource-policy" }}
     {{- toYaml . | nindent 4 }}

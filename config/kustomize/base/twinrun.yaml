@@ -17,7 +17,7 @@ metadata:
     # Two interfaces with one MAC are what protection is made of, not a mistake to report.
     mutatevirtualmachines.kubemacpool.io: ignore
   annotations:
-    # Second sides of guests are in it: it goes when nobody needs it any more, by hand.
+    # Replicas of earlier releases may be in it, so only an administrator deletes it.
     helm.sh/resource-policy: keep
 ---
 # Source: twinrun/templates/network-policies.yaml
@@ -3604,6 +3604,11 @@ spec:
                   minLength: 1
                   maxLength: 63
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                originNode:
+                  description: The node whose replica has the VM's original volumes; empty after that replica was
+                    replaced.
+                  type: string
+                  maxLength: 253
                 guest:
                   description: The name of the guest for agents, engines and the quorum, and the name of its
                     GuestPair.
@@ -5456,7 +5461,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [twinrun-prober-tls]
-    verbs: [create, patch, delete]
+    verbs: [get, create, patch, delete]
   # The Services that guests depend on.
   - apiGroups: [""]
     resources: [services]
@@ -5506,16 +5511,16 @@ rules:
     resources: [virtualmachines]
     verbs: [get, list, watch, update, patch]
   - apiGroups: [subresources.kubevirt.io]
-    resources:
-      - virtualmachines/start
-      - virtualmachines/stop
-      - virtualmachines/restart
-      - virtualmachineinstances/unpause
-      - virtualmachineinstances/unfreeze
+    resources: [virtualmachineinstances/unfreeze]
     verbs: [update]
   # What it passes on to users who may get protectedvms/screen and protectedvms/serial.
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/vnc, virtualmachineinstances/console]
+    verbs: [get]
+  # How it authenticates API servers.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [extension-apiserver-authentication]
     verbs: [get]
   # What API servers trust of it.
   - apiGroups: [apiregistration.k8s.io]
@@ -5539,8 +5544,7 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Those that a guest's volumes name are copied beside its second side. Names are in the guest's template, so they cannot be
-  # here; to list them it has no right.
+  # A replica that is still in the shared namespace needs copies of those that its VM names.
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [get]
@@ -5771,7 +5775,7 @@ rules:
     verbs: [get, list, watch, create, update, patch, delete]
 ---
 # Source: twinrun/templates/operator/rbac.yaml
-# Copies of what volumes of second sides name.
+# The copies for replicas that are still in the shared namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -6265,6 +6269,13 @@ spec:
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
       affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - preference:
+              matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            weight: 100
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
           - podAffinityTerm:

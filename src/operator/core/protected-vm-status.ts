@@ -102,7 +102,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     operatorNamespace: observed.settings.namespace,
     guest,
     ...(quorum === undefined ? {} : { quorum }),
-    ...(view === undefined ? {} : encodePairStatus(view, previous)),
+    ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
     ...(groupStatus === undefined ? {} : { group: groupStatus }),
     ...encodeLiveProtection(observed, findings),
     ...encodeRecovery(observed, findings),
@@ -112,6 +112,8 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   };
   return { ...status, ...encodeHistory(observed, view, status) };
 }
+
+const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 
 /** Only the condition Stalled remembers these states, so an earlier refusal must not take its place. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {

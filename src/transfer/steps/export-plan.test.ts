@@ -165,6 +165,13 @@ describe("the volumes of its disks", () => {
     expect(list(second, vm)).toEqual([`system twinrun-guests/system-${markB}`, `data twinrun-guests/data-${markB}`]);
   });
 
+  test("a tenant exports the second replica's volumes, not the stale originals in the same namespace", () => {
+    const own = { ...second, vmi: { ...second.vmi, namespace: "shop" } };
+    const reported = { ...vm, status: { ...vm.status, originNode: "node-a" } };
+    expect(list(own, reported)).toEqual([`system shop/system-${markB}`, `data shop/data-${markB}`]);
+    expect(list(first, reported)).toContain("data shop/archive");
+  });
+
   test("of an adopted VirtualMachine they are its own", () => {
     expect(list(first, adopted)).toEqual(["system shop/web-system", "data shop/archive"]);
   });

@@ -134,15 +134,16 @@ const byBootOrder = (one: Json, other: Json): number => readBootOrder(one) - rea
 const readClaim = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
 
-/**
- * Whether the guest was started from this side's volumes. Who may not read the notes goes by the namespace, as the operator does.
- * A side that replaced the origin is in that namespace, too. Only an adopted VirtualMachine's name tells them apart.
- */
-function isOriginSide({ node, vmi }: CurrentSide, pair: ShownPair | undefined, vm: ShownVm): boolean {
-  const { namespace = "" } = vm.metadata;
-  const isReplacement = isAdopted(vm) && vmi.name !== machineNameOf(vm);
+/** Whether the guest was started from this side's volumes. Tenants may not read the notes, so the status repeats them. */
+function isOriginSide(side: CurrentSide, pair: ShownPair | undefined, vm: ShownVm): boolean {
   const notes = pair === undefined ? undefined : parseNotes(pair);
-  return notes === undefined ? vmi.namespace === namespace && !isReplacement : notes.origin === node;
+  const origin = notes === undefined ? vm.status?.originNode : (notes.origin ?? "");
+  return origin === undefined ? guessIsOrigin(side, vm) : origin === side.node;
+}
+
+/** For the status of an earlier operator, which created the second replica in another namespace. */
+function guessIsOrigin({ vmi }: CurrentSide, vm: ShownVm): boolean {
+  return vmi.namespace === vm.metadata.namespace && (!isAdopted(vm) || vmi.name === machineNameOf(vm));
 }
 
 /** The ones that are wanted: all for an OVA, else one. Throws Refused if zeros might be exported in the place of one of them. */

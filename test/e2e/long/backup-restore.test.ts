@@ -79,9 +79,7 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
     await waitForStalled(adopted.name, "LastCopy");
     await inTenant("annotate", "pvm", adopted.name, "twinrun.dev/discard-disks=true");
     await inTenant("delete", "pvm", "--all", TIMEOUT_FLAG);
-    for (const namespace of [tenantNamespace, "twinrun-guests"]) {
-      await kubectl(platform, "delete", "datavolumes,pvc", "--all", "-n", namespace, TIMEOUT_FLAG);
-    }
+    await inTenant("delete", "datavolumes,pvc", "--all", TIMEOUT_FLAG);
   }
 
   beforeAll(async () => {

@@ -133,13 +133,10 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     expect((await client.stop()).faults).toEqual([]);
   }
 
-  /** The newcomer exports it from the second side, once an administrator has given the right, and gets what went in. */
+  /** The newcomer exports it from the second side, and gets what went in. */
   async function exportAgain(): Promise<void> {
     await page.getByText("More", { exact: true }).click();
     await page.getByRole("link", { name: "Export", exact: true }).click();
-    await see(/twinrun-guests.*twinrun-transfer/);
-    await create("twinrun-guests", "rolebinding", "newcomer", "--clusterrole=twinrun-transfer", account);
-    await button("Check again").click();
     await page.getByRole("radio", { name: /^qcow2/ }).check();
     await button(`Export ${guest}`).click();
     await button("Export").click();

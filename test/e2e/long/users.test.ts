@@ -4,6 +4,7 @@
  * edited.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { readSideMark } from "../../../src/api/guest-names.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../../src/api/requests.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/kube/kube-object.ts";
@@ -15,7 +16,6 @@ import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax, ClusterWitness } from "../witness.ts";
 
-const guestsNamespace = "twinrun-guests";
 const graceSeconds = 30;
 /** What is looked at here is not how fast a fault is noticed; on a machine with other things to do there must be none. */
 const detectionTimeoutMs = 5_000;
@@ -175,7 +175,8 @@ describeOnCluster(import.meta.filename)("users", () => {
         expect(now.metadata.finalizers).toEqual(original.metadata.finalizers);
         expect(readText(instance, "status", "phase")).toBe("Running");
         await client.expectNothingLost();
-        expect((await platform.cluster.list(kinds.claim, { namespace: guestsNamespace })).items).toEqual([]);
+        const claims = await platform.cluster.list(kinds.claim, { namespace: tenantNamespace });
+        expect(claims.items.filter(({ metadata }) => readSideMark(metadata.name) !== undefined)).toEqual([]);
       },
       faultMsMax,
     );
@@ -259,11 +260,13 @@ describeOnCluster(import.meta.filename)("users", () => {
       "what somebody edits is put back",
       async () => {
         await platform.waitUntilReady(guest);
-        const volumes = await platform.cluster.list<KubeObject>(kinds.dataVolume, { namespace: guestsNamespace });
-        const volume = present(volumes.items[0], "a volume of the second side");
+        const volumes = await platform.cluster.list<KubeObject>(kinds.dataVolume, {
+          labelSelector: "twinrun.dev/guest",
+        });
+        const volume = present(volumes.items[0], "a volume of a replica");
         const pair = present((await platform.cluster.list<KubeObject>(kinds.pair, {})).items[0], "a GuestPair");
         const refs = [
-          refOf(kinds.dataVolume, volume.metadata.name, guestsNamespace),
+          refOf(kinds.dataVolume, volume.metadata.name),
           refOf(kinds.pair, pair.metadata.name, systemNamespace),
         ];
         const before = await Promise.all(refs.map(readMarks));

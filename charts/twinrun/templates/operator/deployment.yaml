@@ -44,6 +44,9 @@ spec:
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
             - --guests-namespace={{ .Values.guests.namespace }}
+            {{- if not .Values.guests.move }}
+            - --move-replicas=false
+            {{- end }}
             - --hook-image={{ include "twinrun.image" (list . .Values.hook.image) }}
             - --hook-mode={{ .Values.hook.mode }}
             - --ports={{ .Values.agent.enginePorts.first }}-{{ .Values.agent.enginePorts.last }}
@@ -157,7 +160,7 @@ spec:
         {{- with $operator.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- include "twinrun.scheduling" (list "operator" $operator "preferApart") | nindent 6 }}
+      {{- include "twinrun.scheduling" (list "operator" $operator "preferApart" "preferControlPlane") | nindent 6 }}
 {{- if gt (int $operator.replicas) 1 }}
 ---
 apiVersion: policy/v1

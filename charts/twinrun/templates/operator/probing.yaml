@@ -16,7 +16,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [twinrun-prober-tls]
-    verbs: [create, patch, delete]
+    verbs: [get, create, patch, delete]
   # The Services that guests depend on.
   - apiGroups: [""]
     resources: [services]

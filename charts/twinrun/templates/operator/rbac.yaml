@@ -46,17 +46,17 @@ rules:
     resources: [virtualmachines]
     verbs: [get, list, watch, update, patch]
   - apiGroups: [subresources.kubevirt.io]
-    resources:
-      - virtualmachines/start
-      - virtualmachines/stop
-      - virtualmachines/restart
-      - virtualmachineinstances/unpause
-      - virtualmachineinstances/unfreeze
+    resources: [virtualmachineinstances/unfreeze]
     verbs: [update]
   {{- if .Values.screens.enabled }}
   # What it passes on to users who may get protectedvms/screen and protectedvms/serial.
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/vnc, virtualmachineinstances/console]
+    verbs: [get]
+  # How it authenticates API servers.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [extension-apiserver-authentication]
     verbs: [get]
   # What API servers trust of it.
   - apiGroups: [apiregistration.k8s.io]
@@ -81,11 +81,12 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Those that a guest's volumes name are copied beside its second side. Names are in the guest's template, so they cannot be
-  # here; to list them it has no right.
+  {{- if .Values.guests.namespace }}
+  # A replica that is still in the shared namespace needs copies of those that its VM names.
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [get]
+  {{- end }}
   # Of volumes: on which nodes they can be used.
   - apiGroups: [""]
     resources: [nodes, persistentvolumes]
@@ -177,8 +178,9 @@ roleRef:
   name: twinrun-operator
 subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
+{{- if .Values.guests.namespace }}
 ---
-# Copies of what volumes of second sides name.
+# The copies for replicas that are still in the shared namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -206,3 +208,4 @@ roleRef:
   name: twinrun-operator
 subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
+{{- end }}

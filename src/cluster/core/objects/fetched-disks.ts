@@ -2,7 +2,7 @@
  * CDs and read-only disks that the other side fetches for itself. Engines copy only what the guest may write to; if they copied
  * these, too, a side with an empty one would overwrite the user's image.
  *
- * Only a plain address is fetched. The other side is in a namespace that all tenants share, where the name of a Secret or a claim in
+ * Only a plain address is fetched. A replica of an earlier release is in a shared namespace, where the name of a Secret or a claim in
  * a template would mean somebody else's, so nothing of the template is passed on but the address. A claim is not cloned: CDI waits
  * until no pod uses the original, and the guest would be unprotected for as long as it runs. Nor is it shared, whatever its access
  * modes: a pod mounts only claims of its own namespace.
