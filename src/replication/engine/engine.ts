@@ -560,7 +560,7 @@ export class Engine {
         });
       });
     } else if (message.tag === "hello") {
-      this.#links.send(link, { ...message, shape: this.#attached.withCpu(message.shape) });
+      this.#links.send(link, { ...message, shape: this.#attached.completeLayout(message.shape) });
     } else if (message.tag === "inSync" && !this.#generations.isDurable) {
       this.#links.send(link, withoutGeneration(message));
     } else {

@@ -163,3 +163,14 @@ test("a takeover waits for a disk that did not take all that was acknowledged, a
   expect(readFileSync(path).toString("latin1", 0, 12)).toBe("acknowledged");
   await attached.letGo();
 });
+
+test("after a failover the next standby is sent the length that an image got from the former primary", async () => {
+  const attached = createAttached();
+  const layout = (disks: unknown): unknown => ({ disks });
+  await attached.take({ ...waiting, layout, disks: [{ ...place, path, isElastic: true }] } as unknown as Guest);
+  const asStandby = present(attached.layout() ?? undefined, "a layout");
+  const disks = [{ id: "disk0", bytes: 2 << 20 }];
+  attached.listInPeersOrder(disks);
+  await attached.makeDurable({ isRetry: false });
+  expect(attached.completeLayout(asStandby).disks).toEqual(disks);
+});

@@ -46,6 +46,8 @@ export class AttachedGuest {
   #cpu: CpuLayout | undefined;
   #primaryDisks: PrimaryDisks | undefined;
   #standbyDisks: readonly StandbyDisk[] = [];
+  /** The standby's disks, also after a failover has closed them. */
+  #receivedDisks: readonly Pick<StandbyDisk, "id" | "bytes">[] = [];
   #lacking: PageSet | undefined;
   /** Resolves when every write is mirrored; no session begins before that. */
   #mirrorsReady: Promise<void> = Promise.resolve();
@@ -139,6 +141,7 @@ export class AttachedGuest {
     this.#lacking = new PageSet(guest.pageCount);
     if (guest.isIncoming) {
       this.#standbyDisks = await Promise.all(guest.disks.map((place) => StandbyDisk.open(place, applyHole)));
+      this.#receivedDisks = this.#standbyDisks;
       return "incoming";
     }
     if (guest.obstacles.length === 0) {
@@ -260,8 +263,17 @@ export class AttachedGuest {
     this.#cpu &&= { ...this.#cpu, ...(await readCpu(guest.qmp)) };
   }
 
+  /** The layout for a primary's hello. After a failover `layout` is still the standby's, in which images have no size. */
+  completeLayout(layout: MachineLayout): MachineLayout {
+    const disks = layout.disks.map(({ id, bytes }) => ({
+      id,
+      bytes: bytes ?? this.#receivedDisks.find((disk) => disk.id === id)?.bytes ?? null,
+    }));
+    return this.#withCpu({ ...layout, disks });
+  }
+
   /** Adds the CPU as it is now: at a takeover QEMU adopts the TSC frequency of the state that it loads. */
-  withCpu(layout: MachineLayout): MachineLayout {
+  #withCpu(layout: MachineLayout): MachineLayout {
     return this.#cpu === undefined ? layout : { ...layout, cpu: this.#cpu };
   }
 
@@ -272,7 +284,7 @@ export class AttachedGuest {
         const { id = "", isElastic = false } = this.#guest?.disks[index] ?? {};
         return { id, bytes: isElastic ? null : bytes };
       });
-    return this.#guest === undefined ? null : this.withCpu(this.#guest.layout(sizes));
+    return this.#guest === undefined ? null : this.#withCpu(this.#guest.layout(sizes));
   }
 
   /** Frames name a disk by its place in the primary's list, and this side's list may have another order. */
