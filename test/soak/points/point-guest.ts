@@ -46,6 +46,9 @@ const COMPARISON_PERIOD_MS = 6_000;
 const OUTAGE_PAGES = 150;
 const SLOW_BYTES_PER_SECOND = 1024 * 1024;
 const STEP_MS = 30;
+/** The VM fills its small log four times a second. A courier that gets little CPU time can catch up only if it writes less. */
+const STARVED_AFTER_MS = 20_000;
+const STARVED_SLOWDOWN = 20;
 
 const needsCourier = (side: PlayedSide): boolean => side.hasDuty || side.finalPoint !== undefined;
 
@@ -139,7 +142,8 @@ export class PointGuest {
           this.#options.onFault(name);
         }
       }
-      await sleep(random.between(1, 20));
+      const isStarved = Date.now() > this.newestAtMs + STARVED_AFTER_MS;
+      await sleep(random.between(1, 20) * (isStarved ? STARVED_SLOWDOWN : 1));
     }
   }
 
