@@ -678,7 +678,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await stopOperator();
       await lives;
       expect(deaths).toBeGreaterThanOrEqual(8);
-      const { items } = await cluster.list(secrets, { namespace: "twinrun-guests" });
+      const { items } = await cluster.list(secrets, { labelSelector: "twinrun.dev/guest" });
       expect(items).toEqual([]);
     },
     startMsMax,

@@ -334,14 +334,6 @@ describe("of the cluster", () => {
       check: "Certificates",
       says: /forbidden/,
     },
-    {
-      when: "kubemacpool",
-      facts: { hasMacPool: known(true) },
-      level: "warning",
-      check: "MacPool",
-      says: "MAC",
-      remedy: /label namespace twinrun-guests/,
-    },
   ])("$when", ({ facts, ...wrong }) => {
     expectFinding(checkCluster(buildClusterFacts(facts)).findings, wrong);
   });
@@ -355,28 +347,21 @@ describe("of the cluster", () => {
     const wrong = { level: "warning", check: "PullSecrets", says: [] } as const;
     const remedyIn = (namespace: string): RegExp =>
       new RegExp(`serviceaccount default -n ${namespace} -p '{"imagePullSecrets":\\[{"name":"registry"}]}'`);
-    expectFinding(checkCluster(cluster).findings, { when: "", ...wrong, remedy: remedyIn("twinrun-guests") });
     expectFinding(checkGuest(cluster, buildGuestFacts()).findings, { when: "", ...wrong, remedy: remedyIn("shop") });
     const account = known({ ...buildObject("ServiceAccount", "default"), imagePullSecrets: [{ name: "own" }] });
     expect(wrongOf(checkGuest(cluster, buildGuestFacts({ account })).findings)).toEqual([]);
   });
 
-  test("a quorum elsewhere and kubemacpool that is told are no trouble", () => {
+  test("a quorum elsewhere and kubemacpool are no problem of the cluster", () => {
     const external = { ...without("quorum") };
     const workloads = [...(external.workloads?.tag === "known" ? external.workloads.value : [])].map((each) =>
       each.kind === "DaemonSet"
         ? buildWorkload("agent", { kind: "DaemonSet", args: ["--quorum=192.0.2.9:7000"] })
         : each,
     );
-    const namespace = buildObject("Namespace", "twinrun-guests");
-    const labelled = {
-      ...namespace,
-      metadata: { ...namespace.metadata, labels: { "mutatevirtualmachines.kubemacpool.io": "ignore" } },
-    };
     const facts = buildClusterFacts({
       workloads: known(workloads),
       hasMacPool: known(true),
-      guestsNamespace: known(labelled),
     });
     const wrong = wrongOf(checkCluster(facts).findings);
     expect(wrong.map(({ check }) => check)).toEqual(["QuorumStore"]); // Elsewhere nobody knows.

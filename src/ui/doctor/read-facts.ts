@@ -3,11 +3,17 @@ import { machineNameOf } from "../../api/recover-from.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { X509Certificate } from "node:crypto";
 import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
-import { type CertificateFact, type ClusterFacts, findGuestSpec, type GuestFacts } from "./core/facts.ts";
-import { componentOf, listFlagValues } from "../../cluster/core/objects/workloads.ts";
+import {
+  type CertificateFact,
+  type ClusterFacts,
+  findGuestSpec,
+  type GuestFacts,
+  type NamespaceFacts,
+} from "./core/facts.ts";
+import { componentOf } from "../../cluster/core/objects/workloads.ts";
 import { listClaims, listNetworkNames } from "./core/guest-checks.ts";
 import { known, type Known, valueOr } from "../../lib/known.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import {
   type KubeVirt,
   type Node,
@@ -27,7 +33,6 @@ import { readIncidents } from "./watchdog-pod.ts";
 
 /** The label of everything that belongs to the chart. */
 export const OURS = "app.kubernetes.io/name=twinrun";
-const DEFAULT_GUESTS_NAMESPACE = "twinrun-guests";
 
 /** Without `readsSecrets` the facts say nothing about certificates. */
 export async function readClusterFacts(
@@ -68,12 +73,7 @@ export async function readClusterFacts(
     ask(readHasMacPool(inquiry)),
   ]);
   const workloads = join([deployments, daemonSets, statefulSets]);
-  const [guests = DEFAULT_GUESTS_NAMESPACE] = listFlagValues(valueOr(workloads, []), "operator", "guests-namespace");
-  const [guestsNamespace, guestsAccount, watchdog] = await Promise.all([
-    ask(findObject<KubeObject>(inquiry, { kind: kinds.namespace, name: guests })),
-    readAccount(inquiry, guests),
-    readsSecrets ? readWatchdog(inquiry, valueOr(workloads, [])) : undefined,
-  ]);
+  const watchdog = readsSecrets ? await readWatchdog(inquiry, valueOr(workloads, [])) : undefined;
   return {
     nowMs: Date.now(),
     ownVersion,
@@ -88,8 +88,6 @@ export async function readClusterFacts(
     drPolicies,
     certificates,
     hasMacPool,
-    guestsNamespace,
-    guestsAccount,
     watchdog,
     readsSecrets,
   };
@@ -177,9 +175,23 @@ export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: 
   const guest: GuestFacts = { vm, virtualMachine, vmis, account, pair, volumes, networks, monitoring };
   return {
     ...guest,
+    namespace: await readNamespace(inquiry, namespace, claims),
     networks: await readNetworks(inquiry, guest),
     boundVolumes: await readBoundVolumes(inquiry, guest),
   };
+}
+
+async function readNamespace(
+  inquiry: Inquiry,
+  namespace: string,
+  claims: NamespaceFacts["claims"],
+): Promise<NamespaceFacts> {
+  const [object, quotas, limitRanges] = await Promise.all([
+    ask(findObject<KubeObject>(inquiry, { kind: kinds.namespace, name: namespace })),
+    ask(listObjects(inquiry, kindOf("v1", "ResourceQuota"), { namespace })),
+    ask(listObjects(inquiry, kindOf("v1", "LimitRange"), { namespace })),
+  ]);
+  return { object, quotas, limitRanges, claims };
 }
 
 async function readBoundVolumes(inquiry: Inquiry, guest: GuestFacts): Promise<NonNullable<GuestFacts["boundVolumes"]>> {

@@ -68,7 +68,10 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
       const { items } = await platform.cluster.list(vmis);
       const startedAs = (name: string): string =>
         present(
-          items.find(({ metadata }) => metadata.namespace === "shop" && metadata.name.startsWith(`${name}-`)),
+          items.find(
+            ({ metadata }) =>
+              metadata.annotations?.["twinrun.dev/started-as"] === "primary" && metadata.name.startsWith(`${name}-`),
+          ),
           `an instance of ${name}`,
         ).metadata.creationTimestamp ?? "";
       expect(startedAs("web") > startedAs("db")).toBe(true);

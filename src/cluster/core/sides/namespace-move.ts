@@ -9,6 +9,7 @@
  * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
  */
 import { sideName } from "../../../api/guest-names.ts";
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
 import { isMaintained, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
@@ -67,7 +68,11 @@ function viewSuccessor({ observed, identity }: Subject, old: PairSide): PairSide
   return { ...old, vmiName, vmi, isEvacuated, report: old.report && { ...old.report, wantedShape: "standby" } };
 }
 
-const isRunning = (vmi: Vmi | undefined): boolean => vmi?.status?.phase === "Running" && !isGoing(vmi);
+/** A user's instance of the same name lacks the annotation, and no agent would accept it. */
+const isRunning = (vmi: Vmi | undefined): boolean =>
+  vmi?.status?.phase === "Running" &&
+  !isGoing(vmi) &&
+  vmi.metadata.annotations?.[vmiAnnotations.startedAs] === "standby";
 
 const describeMove = ({ node, vmiName }: PairSide): string =>
   `the replica on ${node} moves out of namespace ${vmiName.namespace}`;

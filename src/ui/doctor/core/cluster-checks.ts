@@ -5,11 +5,9 @@ import { writeAge } from "../../../lib/age.ts";
 import { type CertificateFact, type ClusterFacts } from "./facts.ts";
 import { componentOf, listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
-import { type Known } from "../../../lib/known.ts";
 import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { checkKubeVirt } from "./kubevirt-checks.ts";
 import { checkNodes, isNotInstalled, listFitNodes } from "./node-checks.ts";
-import { checkPullSecrets } from "./pull-secrets.ts";
 import { isOlder } from "./versions.ts";
 import { checkWatchdog } from "./watchdog-checks.ts";
 
@@ -26,7 +24,6 @@ export function checkCluster(facts: ClusterFacts): FindingGroup {
     checkFitNodes(facts),
     ...checkCertificates(facts),
     checkMacPool(facts),
-    ...checkPullSecrets(facts, nameOfNamespace(facts.guestsNamespace), facts.guestsAccount),
     note(
       "OutputHolding",
       "what guests send is held by the preloaded shim; no kernel module (sch_plug) is needed on nodes",
@@ -246,24 +243,12 @@ function checkCertificate({ name, validFromMs, validUntilMs }: CertificateFact, 
     : ok("Certificates", `${name} is good for ${left}`);
 }
 
-const MAC_POOL_LABEL = "mutatevirtualmachines.kubemacpool.io";
-
-function checkMacPool({ hasMacPool, guestsNamespace }: ClusterFacts): Finding {
+function checkMacPool({ hasMacPool }: ClusterFacts): Finding {
   if (hasMacPool.tag !== "known") {
     return cannotTell("MacPool", hasMacPool, "the list of admission webhooks");
   }
   if (!hasMacPool.value) {
     return ok("MacPool", "no kubemacpool in this cluster");
   }
-  const name = nameOfNamespace(guestsNamespace);
-  return guestsNamespace.tag === "known" && guestsNamespace.value.metadata.labels?.[MAC_POOL_LABEL] === "ignore"
-    ? ok("MacPool", `kubemacpool leaves out ${name}`)
-    : warning(
-        "MacPool",
-        "kubemacpool takes the two sides of a guest, which have the same MAC address, for a collision and alerts",
-        `kubectl label namespace ${name} ${MAC_POOL_LABEL}=ignore`,
-      );
+  return note("MacPool", "kubemacpool is installed; the namespace of each VM is checked for its alert");
 }
-
-const nameOfNamespace = (namespace: Known<{ readonly metadata: { readonly name: string } }>): string =>
-  namespace.tag === "known" ? namespace.value.metadata.name : "twinrun-guests";

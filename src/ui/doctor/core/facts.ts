@@ -39,10 +39,6 @@ export type ClusterFacts = {
   readonly storageClasses: Known<readonly ObjectHead[]>;
   readonly drPolicies: Known<readonly ShownPolicy[]>;
   readonly certificates: Known<readonly CertificateFact[]>;
-  /** The namespace of the second sides of guests. */
-  readonly guestsNamespace: Known<ObjectHead>;
-  /** The default service account there. */
-  readonly guestsAccount: Known<ServiceAccount>;
   /** Whether kubemacpool watches over MAC addresses. */
   readonly hasMacPool: Known<boolean>;
   /** What the watchdog says; undefined where none is installed. */
@@ -63,8 +59,16 @@ export type MonitoringFacts = {
   readonly probers: Known<readonly ShownPod[]>;
 };
 
+export type NamespaceFacts = {
+  readonly object: Known<ObjectHead>;
+  readonly quotas: Known<readonly ObjectHead[]>;
+  readonly limitRanges: Known<readonly ObjectHead[]>;
+  readonly claims: Known<readonly ObjectHead[]>;
+};
+
 export type GuestFacts = {
   readonly vm: ShownVm;
+  readonly namespace?: NamespaceFacts;
   /** absent: the guest comes from a template, or there is no such VirtualMachine. */
   readonly virtualMachine: Known<ShownVirtualMachine>;
   /** The VirtualMachineInstance of a VM that is not protected yet, or those of both sides. */

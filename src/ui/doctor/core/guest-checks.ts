@@ -25,6 +25,7 @@ import { checkEmulation } from "./emulation-checks.ts";
 import { checkLiveProtection } from "./live-checks.ts";
 import { checkMonitoring } from "./monitoring-checks.ts";
 import { findGitTool } from "../../../cluster/core/objects/owners.ts";
+import { checkNamespace } from "./namespace-checks.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
 import { judgeReadOnlyDisks } from "./read-only-disks.ts";
 import { findVmCondition, isAdopted, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
@@ -49,6 +50,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkPlacement(cluster, guest.vm),
     ...checkVolumes(cluster, guest),
     ...checkNetworks(guest),
+    ...checkNamespace(cluster, guest),
     ...checkVmis(guest),
     ...checkQuorumPlaces(cluster, guest.vm),
     ...checkPullSecrets(cluster, guest.vm.metadata.namespace ?? "", guest.account),

@@ -8,7 +8,7 @@ import { isContentPinned, listFetchedDisks } from "../../../cluster/core/objects
 import { findGuestSpec, type GuestFacts } from "./facts.ts";
 
 const REFETCH =
-  "see that its address answers in the namespace of second sides; then, while that side is the standby, delete its DataVolume " +
+  "see that its address answers in the VM's namespace; then, while that side is the standby, delete its DataVolume " +
   "of this disk and its VirtualMachineInstance, and the disk is fetched again";
 
 const PIN =

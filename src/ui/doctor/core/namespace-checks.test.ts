@@ -1,0 +1,72 @@
+import { expect, test } from "@jest/globals";
+import { buildClusterFacts, buildGuestFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
+import { buildShownVm } from "../../../../test/fixtures/ui/vm-views.ts";
+import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { known } from "../../../lib/known.ts";
+import { type NamespaceFacts } from "./facts.ts";
+import { checkNamespace } from "./namespace-checks.ts";
+
+const build = (name: string, fields: Json = {}): ObjectHead => ({
+  apiVersion: "v1",
+  kind: "",
+  metadata: { name },
+  ...fields,
+});
+const buildClaim = (name: string): ObjectHead =>
+  build(name, { spec: { storageClassName: "fast", resources: { requests: { storage: "10Gi" } } } });
+const limit = (resource: string, used: string, hard: string): Partial<NamespaceFacts> => ({
+  quotas: known([build("tenant", { spec: { hard: { [resource]: hard } }, status: { used: { [resource]: used } } })]),
+});
+
+const spec = {
+  domain: { memory: { guest: "1Gi" } },
+  volumes: [{ name: "system", persistentVolumeClaim: { claimName: "disk" } }],
+};
+
+/** The checks that do not pass for a VM with one replica in its namespace, and another one in `standbyIn`. */
+function listProblems(facts: Partial<NamespaceFacts>, standbyIn?: string, hasMacPool = false): readonly string[] {
+  const primary = { node: "node-a", vmi: { namespace: "shop", name: "web-aaaaaa" } };
+  const standby = { node: "node-b", vmi: { namespace: standbyIn ?? "", name: "web-bbbbbb" } };
+  const vm = {
+    ...buildShownVm({ spec: { virtualMachineTemplate: { spec: { template: { spec } } } } }),
+    status: standbyIn === undefined ? { primary } : { primary, standby },
+  };
+  const namespace = {
+    object: known(build("shop")),
+    quotas: known([]),
+    limitRanges: known([build("defaults", { spec: { limits: [{ default: { memory: "128Mi" } }] } })]),
+    claims: known(["disk", ...(standbyIn === "shop" ? ["system-bbbbbb"] : [])].map(buildClaim)),
+    ...facts,
+  };
+  return checkNamespace(buildClusterFacts({ hasMacPool: known(hasMacPool) }), buildGuestFacts({ vm, namespace }))
+    .filter(({ level }) => level !== "ok")
+    .map(({ check }) => check);
+}
+
+test.each([
+  ["pods", "1", "2"],
+  ["memory", "1Gi", "2Gi"],
+  ["persistentvolumeclaims", "1", "2"],
+  ["requests.storage", "10Gi", "20Gi"],
+  ["fast.storageclass.storage.k8s.io/requests.storage", "10Gi", "20Gi"],
+])("a quota on %s needs room for the second replica", (resource, one, two) => {
+  expect(listProblems(limit(resource, one, one))).toEqual(["Quota"]);
+  expect(listProblems(limit(resource, one, one), "twinrun-guests")).toEqual(["SharedNamespace", "Quota"]);
+  expect(listProblems(limit(resource, one, two))).toEqual([]);
+  expect(listProblems(limit(resource, two, two), "shop")).toEqual([]);
+});
+
+test("a quota on memory needs a default for the hook sidecar", () => {
+  expect(listProblems({ ...limit("memory", "1Gi", "9Gi"), limitRanges: known([]) })).toEqual(["Quota"]);
+});
+
+test("quotas that cannot be read do not pass", () => {
+  expect(listProblems({ quotas: { tag: "unknown", why: "forbidden" } })).toEqual(["Quota"]);
+});
+
+test("kubemacpool alerts unless it ignores the VM's namespace", () => {
+  const metadata = { name: "shop", labels: { "mutatevirtualmachines.kubemacpool.io": "ignore" } };
+  expect(listProblems({}, "shop", true)).toEqual(["MacPool"]);
+  expect(listProblems({ object: known(build("shop", { metadata })) }, "shop", true)).toEqual([]);
+});
