@@ -49,6 +49,9 @@ hook:
   # sidecar of a network binding plugin named twinrun; it needs no gate, but an entry in the KubeVirt object, which helm prints.
   # Plugin: a Plugin of KubeVirt 1.9 or later; it needs KubeVirt's feature gate Plugins, and MutatingAdmissionPolicies in Kubernetes.
   mode: Sidecar
+  # Images of tenants' own hook sidecars that may run in guests.namespace, exactly as their VMs name them; "*" allows all.
+  # Replicas in the VM's namespace need no entry.
+  allowedSidecarImages: []
   image:
     registry: ""
     repository: docker.io/twinrun/twinrun-hook
@@ -74,6 +77,8 @@ guests:
   create: true
   # The Pod Security Standard that the namespace enforces. It applies to KubeVirt's pods of virtual machines.
   podSecurity: privileged
+  # A node with this many replicas, of any namespace, gets no more. Each costs about 70 MiB in the agent's pod. 0 means no limit.
+  maxReplicasPerNode: 100
 
 operator:
   replicas: 2
@@ -409,6 +414,9 @@ certManager:
 # another user.
 admissionPolicies:
   enabled: true
+  # The failurePolicy of the policies that look up whether a VM is protected. With Fail, every start, migration and snapshot of any
+  # VM is refused while the API server cannot read Twinrun's objects, for example without the CustomResourceDefinitions.
+  lookupFailurePolicy: Ignore
 
 monitoring:
   # Each object is made only if the cluster knows its kind.

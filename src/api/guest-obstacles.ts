@@ -19,6 +19,7 @@ export type GuestObstacle = {
     | "DeviceStateIsElsewhere"
     | "DiskIsShared"
     | "HookHasNoWayIn"
+    | "SidecarKeyUnknown"
     | "LivenessProbe"
     | "MemoryEncrypted"
     | "ObjectIsOfTheNamespace"

@@ -14,6 +14,8 @@ describe("the operator's flags", () => {
         movesReplicas: true,
         hookImage: "twinrun:1",
         hookMode: "Sidecar",
+        allowedSidecarImages: [],
+        maxReplicasPerNode: 100,
         ports: { low: 7_100, high: 8_099 },
         renewsLaunchers: true,
         hardwarePolicy: "Report",
@@ -55,6 +57,7 @@ describe("the operator's flags", () => {
 
   test.each([
     { args: ["--identity=a", "--hook-image=i"], says: "--namespace" },
+    { args: [...calm, "--max-replicas-per-node=many"], says: "--max-replicas-per-node" },
     { args: [...calm, "--hook-mode=Webhook"], says: "Sidecar, NetworkBinding, Plugin" },
     { args: [...calm, "--ports=9-1"], says: "LOW-HIGH" },
     { args: [...calm, "--metrics=9443"], says: "HOST:PORT" },

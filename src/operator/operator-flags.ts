@@ -50,6 +50,7 @@ export const OPERATOR_USAGE = `usage: node src/main/operator.ts --namespace NAME
     [--guests-namespace NAMESPACE] [--hook-mode ${HOOK_MODES.join("|")}] [--ports LOW-HIGH] [--kubeconfig FILE]
     [--authority ${AUTHORITIES.join("|")}] [--renew-launchers ${YES_OR_NO.join("|")}] [--quorum-service NAME] [--quorum HOST:PORT]...
     [--watchdog HOST:PORT]... [--hardware-policy ${HARDWARE_POLICIES.join("|")}] [--move-replicas ${YES_OR_NO.join("|")}]
+    [--max-replicas-per-node COUNT] [--allowed-sidecar-images IMAGE,...]
     ${VAULT_FLAGS_USAGE}
     ${OTLP_FLAGS_USAGE}
     [--health HOST:PORT] [--streams HOST:PORT]
@@ -64,6 +65,8 @@ const OPTIONS = {
   "guests-namespace": TEXT,
   "move-replicas": TEXT,
   "hook-mode": TEXT,
+  "allowed-sidecar-images": TEXT,
+  "max-replicas-per-node": TEXT,
   ports: TEXT,
   authority: TEXT,
   "quorum-service": TEXT,
@@ -101,6 +104,7 @@ export function parseOperatorFlags(args: readonly string[], environment: NodeJS.
       movesReplicas: parseChoice(values, "move-replicas", YES_OR_NO) === "true",
       hookImage: required(values, "hook-image"),
       hookMode: parseChoice(values, "hook-mode", HOOK_MODES),
+      ...parseTenantLimits(values),
       ports: parsePorts(values.ports ?? "7100-8099"),
       renewsLaunchers: parseChoice(values, "renew-launchers", YES_OR_NO) === "true",
       hardwarePolicy: parseChoice(values, "hardware-policy", HARDWARE_POLICIES),
@@ -156,6 +160,14 @@ function parseChoice<Choice extends string>(values: Values, flag: TextFlag, choi
     throw new FlagFailure(`--${flag} ${value ?? ""} is none of ${choices.join(", ")}`);
   }
   return choice;
+}
+
+function parseTenantLimits(values: Values): Pick<OperatorSettings, "allowedSidecarImages" | "maxReplicasPerNode"> {
+  const { "allowed-sidecar-images": images = "", "max-replicas-per-node": count = "100" } = values;
+  if (!/^\d+$/.test(count)) {
+    throw new FlagFailure(`--max-replicas-per-node ${count} must be a whole number; 0 means no limit`);
+  }
+  return { allowedSidecarImages: images.split(",").filter((image) => image !== ""), maxReplicasPerNode: Number(count) };
 }
 
 function parsePorts(text: string): OperatorSettings["ports"] {

@@ -229,6 +229,11 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       ({ metadata }) => metadata.name === "twinrun-operator",
     );
     expect(JSON.stringify(role)).not.toContain("secrets");
+    const limits = { guests: { maxReplicasPerNode: 0 }, hook: { allowedSidecarImages: ["*", "example/hook:1"] } };
+    expect(parseOperatorFlags(argsOf(limits, "Deployment twinrun-operator")).settings).toMatchObject({
+      ...limits.guests,
+      ...limits.hook,
+    });
     // Leases it removes itself; other records only the quorum can.
     const quorumOf = (quorum: Json): unknown => {
       const { quorumService, quorum: others } = parseOperatorFlags(argsOf({ quorum }, "Deployment twinrun-operator"));

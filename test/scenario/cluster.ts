@@ -75,6 +75,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   release: "earlier" | "current" = "current";
   /** Instances whose pods exceed a quota, as NAMESPACE/NAME-PREFIX. */
   overQuota: string | undefined;
+  maxReplicasPerNode = 100;
+  allowedSidecarImages: readonly string[] = [];
   hasDataVolumes = true;
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
@@ -309,6 +311,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
         hookMode: "Sidecar",
         ports: this.ports,
         renewsLaunchers: true,
+        maxReplicasPerNode: this.maxReplicasPerNode,
+        allowedSidecarImages: this.allowedSidecarImages,
         hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#keep("VirtualMachine", vmName, keepMachine),

@@ -18,6 +18,7 @@ crds:
   keep: true
 hook:
   mode: Sidecar
+  allowedSidecarImages: []
   image:
     registry: ""
     repository: docker.io/twinrun/twinrun-hook
@@ -32,6 +33,7 @@ guests:
   move: true
   create: true
   podSecurity: privileged
+  maxReplicasPerNode: 100
 operator:
   replicas: 2
   logLevel: info
@@ -289,6 +291,7 @@ certManager:
   duration: 87600h
 admissionPolicies:
   enabled: true
+  lookupFailurePolicy: Ignore
 monitoring:
   podMonitor: true
   prometheusRule: true

@@ -44,7 +44,6 @@ spec:
   ingress:
     - ports:
         - { port: 9443, protocol: TCP }
-        - { port: 8081, protocol: TCP }
         - { port: 10250, protocol: TCP }
 ---
 # Source: twinrun/templates/network-policies.yaml
@@ -7104,7 +7103,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  failurePolicy: Fail
+  failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
   matchConstraints:
     resourceRules:
@@ -7137,7 +7136,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  failurePolicy: Fail
+  failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
   matchConstraints:
     resourceRules:
@@ -7189,7 +7188,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  failurePolicy: Fail
+  failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
   matchConstraints:
     resourceRules:

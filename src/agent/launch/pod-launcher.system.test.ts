@@ -12,6 +12,7 @@ import { type GuestShape } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { type LaunchedGuest } from "./guest-launcher.ts";
 import { PodLauncher } from "./pod-launcher.ts";
+import { findInstanceQemu, type NodePod } from "./node-pods.ts";
 
 const disks = [{ id: "root", device: "ua-root" }];
 /** Of this run alone: other tests look for their QEMUs in the same /proc. */
@@ -26,11 +27,17 @@ const deaths: [string, number][] = [];
 /** Processes in pods of another namespace. */
 const strangers = new Set<number>();
 
+const findPod = (pid: number): NodePod => ({
+  namespace: strangers.has(pid) ? "elsewhere" : "shop",
+  name: "v",
+  uid: `uid-${pid}`,
+});
+
 function openLauncher(): PodLauncher {
   const opened = new PodLauncher({
     node: "node-a",
     runDirectory: directory,
-    findPod: (pid) => ({ namespace: strangers.has(pid) ? "elsewhere" : "shop", name: "v", uid: `uid-${pid}` }),
+    findPod,
     log: silentLog,
   });
   opened.onDied = (...death): void => {
@@ -161,6 +168,8 @@ describe("an engine that asks for a QEMU", () => {
     launcherPods = [`uid-${own.pid}`];
     expect((await starting).found.pid).toBe(own.pid);
     expect(other.isOver).toBe(false);
+    // The source of a live protection is found by the same rule.
+    expect(findInstanceQemu({ namespace: "shop", name: "web", uids: launcherPods }, findPod)?.pid).toBe(own.pid);
   });
 
   test("reads only the start of the domain's own status file, whatever else is in libvirt's folder", async () => {

@@ -10,7 +10,7 @@ import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { openShim, type Shim } from "../../platform/memory/shim.ts";
 import { StandbyTaps } from "../../platform/memory/standby-taps.ts";
 import { connectPinned, removeEntry } from "../../platform/linux/pinned-files.ts";
-import { pinFile } from "../../platform/linux/pinned-path.ts";
+import { pinDisk } from "../../platform/linux/pod-descriptors.ts";
 import { type OfferedDisk } from "../core/switch/link-messages.ts";
 import { type MigratorConfig } from "../../replication/core/migration-order.ts";
 import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
@@ -160,7 +160,7 @@ export class TargetQemu {
 
 /** Returns why the image cannot have this size, if so. */
 function resizeFile(name: string, bytes: number): string | undefined {
-  return pinFile(name).use((path) => {
+  return pinDisk(name).use((path) => {
     const obstacle = statSync(path).isFile() ? findSpaceShortage(path, bytes) : "its image is not a regular file";
     if (obstacle === undefined) {
       truncateSync(path, bytes);

@@ -7,6 +7,7 @@ import {
   openSync,
   readdirSync,
   readFileSync,
+  renameSync,
   statSync,
   symlinkSync,
   writeFileSync,
@@ -24,6 +25,7 @@ import { readRunState } from "../qemu/qmp-query.ts";
 import { BlockingPipe } from "../qemu/blocking-pipe.ts";
 import { QmpClient } from "../qemu/qmp-client.ts";
 import { connectPinned, makeDirectoryFor, readPinned, removeEntry, reopenDescriptor } from "./pinned-files.ts";
+import { walkInRoot } from "./pinned-path.ts";
 
 const OWNER = { uid: 107, gid: 107 };
 let pod: SwappingPod;
@@ -60,6 +62,7 @@ const SWAPS = [
 
 test.each(SWAPS)("a disk is the pod's after $swapped became a link", async ({ swapped, file }) => {
   writeFileSync(name, "");
+  renameSync(pod.pathOf("/tmp/disk"), pod.pathOf(`${pod.outside}/file`));
   writeFileSync(pod.pathOf(`${pod.outside}/file`), "the pod's");
   pod.swap(swapped, file);
   const [read, written] = [await openForReading(name), await openForWriting(name)];
@@ -69,6 +72,21 @@ test.each(SWAPS)("a disk is the pod's after $swapped became a link", async ({ sw
   expect(readPinned(name, 100).toString()).toBe("THE pod's");
   removeEntry(name);
   expect(() => readPinned(name, 100)).toThrow(/ENOENT/);
+});
+
+test.each([openForReading, openForWriting])("%p refuses a file that QEMU has not opened", async (open) => {
+  writeFileSync(name, "", { mode: 0o600 });
+  await expect(open(name)).rejects.toMatchObject({ detail: { code: "DiskNotOpen" } });
+  // An O_PATH descriptor needs no permission on the file. This process plays the QEMU that holds one.
+  const path = join(pod.outside, "file");
+  const { fd } = walkInRoot("/", path);
+  await expect(open(`/proc/${process.pid}/root${path}`)).rejects.toMatchObject({ detail: { code: "DiskNotOpen" } });
+  closeSync(fd);
+});
+
+test("a link that takes hundreds of steps is not followed", () => {
+  symlinkSync(`${"../shared/".repeat(400)}../../tmp/disk`, name);
+  expect(() => readPinned(name, 100)).toThrow(/steps/);
 });
 
 test.each(SWAPS)("a FIFO is made in the pod after $swapped became a link", async ({ swapped, file }) => {

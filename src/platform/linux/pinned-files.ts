@@ -124,6 +124,8 @@ export function makeDirectoryFor(name: string, { uid, gid }: { readonly uid: num
 /** Opens /proc/PID/fd/N for reading and writing; undefined if it is not the file with that link text any more. */
 export function reopenDescriptor(name: string, link: string): number | undefined {
   return pinDescriptor(name).use((path) =>
-    readlinkSync(path) === link && statSync(path).isFile() ? openSync(path, "r+") : undefined,
+    readlinkSync(path) === link && statSync(path).isFile()
+      ? openSync(path, constants.O_RDWR | constants.O_NONBLOCK)
+      : undefined,
   );
 }

@@ -17,12 +17,14 @@ import { join } from "node:path";
 import { hasErrorCode } from "../../lib/failure.ts";
 
 /** Refers to a file without opening it, so that neither a pipe nor a device in its place notices anything. */
-const O_PATH = 0o10_000_000;
+export const O_PATH = 0o10_000_000;
 const IN_POD = /^(\/proc\/\d+\/root)(\/.*)?$/s;
 /** The kernel follows at most as many links. */
 const LINKS_MAX = 40;
 /** A walk holds a descriptor for each directory that it is in. */
 const DEPTH_MAX = 64;
+/** Links full of `a/..` could otherwise make one walk block the event loop for tens of thousands of steps. */
+const STEPS_MAX = 256;
 
 const pathOfDescriptor = (fd: number): string => `/proc/self/fd/${fd}`;
 
@@ -77,6 +79,10 @@ export class Pin {
     }
   }
 }
+
+/** The process through whose root a name leads; undefined for a name that is in no pod. */
+export const findPodPid = (name: string): number | undefined =>
+  IN_POD.test(name) ? Number(name.split("/")[2]) : undefined;
 
 /** Pins the file that a name leads to: to open it, to connect to it or to look at it. In a pod the file has to exist. */
 export function pinFile(name: string): Pin {
@@ -160,6 +166,7 @@ class Walk {
   /** The root, and what lies between it and the place that the walk has reached. */
   readonly #steps: Step[];
   #linksCount = 0;
+  #stepsCount = 0;
 
   constructor(root: string) {
     this.#steps = [{ fd: openSync(root, O_PATH | constants.O_DIRECTORY), name: root }];
@@ -192,6 +199,10 @@ class Walk {
     const name = `${directory.name}/${part}`;
     if (depth > DEPTH_MAX) {
       throw new Error(`${name} lies more than ${DEPTH_MAX} directories deep`);
+    }
+    this.#stepsCount += 1;
+    if (this.#stepsCount > STEPS_MAX) {
+      throw new Error(`the path to ${name} takes more than ${STEPS_MAX} steps`);
     }
     const target = new Pin(name, `${pathOfDescriptor(directory.fd)}/${part}`).use((entry) => {
       const fd = openSync(entry, O_PATH | constants.O_NOFOLLOW);

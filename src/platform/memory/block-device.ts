@@ -7,7 +7,7 @@
  */
 import { constants } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
-import { pinFile } from "../linux/pinned-path.ts";
+import { pinDisk } from "../linux/pod-descriptors.ts";
 import { check, addressOf, fallocate, ioctl, posixFadvise, readErrno } from "./libc.ts";
 import { constants as system } from "node:os";
 
@@ -21,7 +21,7 @@ export type OpenedDisk = { readonly file: FileHandle; readonly bytes: number; re
 
 /** Opens a disk for reading while a running QEMU writes to it. A block device is read past the page cache. */
 export async function openForReading(name: string): Promise<OpenedDisk> {
-  return pinFile(name).useUntilSettled(openPastCache);
+  return pinDisk(name).useUntilSettled(openPastCache);
 }
 
 async function openPastCache(path: string): Promise<OpenedDisk> {
@@ -41,7 +41,7 @@ async function openPastCache(path: string): Promise<OpenedDisk> {
  * the kernel reports once and then treats as written.
  */
 export async function openForWriting(name: string): Promise<OpenedDisk> {
-  const file = await pinFile(name).useUntilSettled((path) => open(path, "r+"));
+  const file = await pinDisk(name).useUntilSettled((path) => open(path, "r+"));
   const stat = await file.stat();
   if (!stat.isBlockDevice()) {
     const DONT_NEED = 4;

@@ -10,12 +10,13 @@
  * A position is how many bytes of records the guest has put into the ring so far; taken while the guest is stopped it is the
  * boundary of an epoch. Positions are numbers of this gate object, not of the guest: they mean nothing to the next engine.
  *
- * The ring's format and the reason for `released` next to `tail` are in shim/shim.c.
+ * The ring's format and the reason for `released` next to `tail` are in shim/shim.c. The pod can write anything into the ring,
+ * so each record is validated. After an invalid one the next record cannot be found, and the rest is dropped.
  */
 import { closeSync, readSync, writeSync } from "node:fs";
 import { Failure } from "../../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
-import { isSameFile, openDuplicate, usleep, watchReadable } from "./libc.ts";
+import { isSameFile, usleep, watchReadable } from "./libc.ts";
 import {
   LOCK,
   MODES,
@@ -26,6 +27,7 @@ import {
   SKIP,
   WORD,
 } from "./shim-layout.ts";
+import { duplicateTap } from "./standby-taps.ts";
 
 export class OutputGateFailure extends Failure<{ readonly code: "OutputGateStuck"; readonly pid: number }> {}
 
@@ -223,13 +225,17 @@ export class OutputGate {
     for (let at = this.#load(WORD.released); (through - at) << 0 > 0;) {
       const place = at & this.#mask;
       const length = this.#ringWords[place >>> 2] as number;
+      const end = this.#findRecordEnd(at, length, through);
+      at = end ?? through;
+      this.#store(WORD.released, at);
+      if (end === undefined) {
+        this.#store(WORD.tail, at);
+        dropped++;
+        break;
+      }
       if (length === SKIP) {
-        at = (at + this.#options.ringBytes - place) >>> 0;
-        this.#store(WORD.released, at);
         continue;
       }
-      at = (at + RECORD_HEADER_BYTES + ((length + 7) & ~7)) >>> 0;
-      this.#store(WORD.released, at);
       Atomics.add(this.#words, WORD.packetsOut, 1);
       if (this.#send(this.#ringWords[(place >>> 2) + 1] as number, place + RECORD_HEADER_BYTES, length)) {
         packets++;
@@ -241,6 +247,16 @@ export class OutputGate {
     }
     this.#droppedHere += dropped;
     return { packets, bytes, dropped };
+  }
+
+  /** Undefined unless the record at `at` is aligned, lies within the ring and ends by `through`. */
+  #findRecordEnd(at: number, length: number, through: number): number | undefined {
+    const { ringBytes } = this.#options;
+    const untilWrap = ringBytes - (at & this.#mask);
+    const held = (through - at) >>> 0;
+    const bytes = length === SKIP ? untilWrap : RECORD_HEADER_BYTES + Math.ceil(length / 8) * 8;
+    const isValid = at % 8 === 0 && held <= ringBytes && bytes <= Math.min(untilWrap, held);
+    return isValid ? (at + bytes) >>> 0 : undefined;
   }
 
   /** Sends all that is held; the mode stays. */
@@ -285,9 +301,8 @@ export class OutputGate {
     for (let at = this.#load(WORD.released); at !== through;) {
       const place = at & this.#mask;
       const length = this.#ringWords[place >>> 2] as number;
-      const skip = length === SKIP;
-      at = (at + (skip ? this.#options.ringBytes - place : RECORD_HEADER_BYTES + ((length + 7) & ~7))) >>> 0;
-      count += skip ? 0 : 1;
+      at = this.#findRecordEnd(at, length, through) ?? through;
+      count += length === SKIP ? 0 : 1;
     }
     this.#store(WORD.released, through);
     this.#store(WORD.tail, through);
@@ -373,9 +388,11 @@ export class OutputGate {
       this.#taps.delete(fd);
     }
     try {
-      const tap = { fd, ownFd: openDuplicate(pidfd, fd), checkedAt: this.#releases };
-      this.#taps.set(fd, tap);
-      return tap;
+      const ownFd = duplicateTap(pidfd, fd);
+      if (ownFd !== undefined) {
+        this.#taps.set(fd, { fd, ownFd, checkedAt: this.#releases });
+      }
+      return this.#taps.get(fd);
     } catch {
       return undefined;
     }

@@ -10,7 +10,7 @@
  * cannot tell them: it sends no packet before its guest runs. So the announcement is written past it, as the RARP packet that
  * QEMU itself sends after a migration (net/announce.c).
  */
-import { closeSync, readdirSync, readSync, statSync, writeSync } from "node:fs";
+import { closeSync, fstatSync, readdirSync, readSync, statSync, writeSync } from "node:fs";
 import { ioctl, openDuplicate, openPidfd } from "./libc.ts";
 
 /** The device number of /dev/net/tun: major 10, minor 200. */
@@ -57,7 +57,12 @@ export class StandbyTaps {
   static open(pid: number): StandbyTaps {
     const pidfd = openPidfd(pid);
     try {
-      return new StandbyTaps(listTaps(pid).map((fdInQemu) => openTap(fdInQemu, openDuplicate(pidfd, fdInQemu))));
+      return new StandbyTaps(
+        listTaps(pid).flatMap((fdInQemu) => {
+          const fd = duplicateTap(pidfd, fdInQemu);
+          return fd === undefined ? [] : [openTap(fdInQemu, fd)];
+        }),
+      );
     } finally {
       closeSync(pidfd);
     }
@@ -102,6 +107,17 @@ export class StandbyTaps {
     }
     return PACKETS_MAX;
   }
+}
+
+/** Undefined if QEMU's descriptor is no tap. The duplicate is checked, because QEMU can reuse the number at any time. */
+export function duplicateTap(pidfd: number, fdInQemu: number): number | undefined {
+  const fd = openDuplicate(pidfd, fdInQemu);
+  const stats = fstatSync(fd);
+  if (stats.isCharacterDevice() && stats.rdev === TUN) {
+    return fd;
+  }
+  closeSync(fd);
+  return undefined;
 }
 
 function listTaps(pid: number): number[] {

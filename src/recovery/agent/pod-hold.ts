@@ -11,7 +11,7 @@ import { MAY_RUN, SHIM_LINK, SHIM_MAGIC, SHIM_VERSION, WORD } from "../../platfo
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
 import { reopenDescriptor } from "../../platform/linux/pinned-files.ts";
 import { type FoundGuest } from "../../replication/core/assignment.ts";
-import { listDescriptors } from "./open-files.ts";
+import { listDescriptors } from "../../platform/linux/pod-descriptors.ts";
 
 const WORD_BYTES = Uint32Array.BYTES_PER_ELEMENT;
 const LOOK_MS = 1_000;

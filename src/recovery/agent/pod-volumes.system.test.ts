@@ -106,7 +106,12 @@ async function startAgent(): Promise<void> {
       directory: join(directory, "recovery"),
     }),
   });
-  launcher = new PodLauncher({ node, runDirectory, findPod: () => ({ namespace: "shop", name }), log: silentLog });
+  launcher = new PodLauncher({
+    node,
+    runDirectory,
+    findPod: () => ({ namespace: "shop", name, uid: "pod" }),
+    log: silentLog,
+  });
   launcher.onDied = (_guest, pid) => {
     runner.guestDied(pid);
   };

@@ -6,14 +6,14 @@
  *
  * The courier writes as root, and all that the pod says may be a lie. So a volume has to be something that its QEMU has open.
  */
-import { closeSync, fstatSync, readlinkSync, statSync } from "node:fs";
+import { closeSync, fstatSync } from "node:fs";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { askMonitor } from "../../platform/qemu/qmp-query.ts";
 import { walkInRoot } from "../../platform/linux/pinned-path.ts";
 import { type DiskAssignment, type FoundGuest } from "../../replication/core/assignment.ts";
 import { type PodReturnOrder } from "../core/wire/pod-return.ts";
 import { isAlive } from "../../platform/linux/linux-process.ts";
-import { listDescriptors } from "./open-files.ts";
+import { isOpenIn } from "../../platform/linux/pod-descriptors.ts";
 
 export type PodVolumes = Omit<PodReturnOrder, "point"> & { readonly close: () => void };
 
@@ -52,11 +52,8 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
 }
 
 function isDiskOf(qemu: FoundGuest, fd: number): boolean {
-  const own = fstatSync(fd, { bigint: true });
-  const isOpen = listDescriptors(qemu.pid, readlinkSync(`/proc/self/fd/${fd}`))
-    .map((path) => statSync(path, { bigint: true, throwIfNoEntry: false }))
-    .some((theirs) => theirs?.dev === own.dev && theirs.ino === own.ino);
-  return (own.isFile() || own.isBlockDevice()) && isOpen && isAlive(qemu);
+  const own = fstatSync(fd);
+  return (own.isFile() || own.isBlockDevice()) && isOpenIn(qemu.pid, `/proc/self/fd/${fd}`) && isAlive(qemu);
 }
 
 function findFile(entries: readonly BlockEntry[], id: string, device: string): string {

@@ -61,6 +61,12 @@ spec:
             {{- end }}
             - --renew-launchers={{ .Values.kubevirt.renewLaunchers }}
             {{- /* Left out by default: the image of an earlier release does not take the flag. */}}
+            {{- if ne (int .Values.guests.maxReplicasPerNode) 100 }}
+            - --max-replicas-per-node={{ int .Values.guests.maxReplicasPerNode }}
+            {{- end }}
+            {{- with .Values.hook.allowedSidecarImages }}
+            - {{ printf "--allowed-sidecar-images=%s" (join "," .) | quote }}
+            {{- end }}
             {{- if eq .Values.hardware.policy "Move" }}
             - --hardware-policy=Move
             {{- end }}

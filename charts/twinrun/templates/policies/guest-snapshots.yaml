@@ -12,7 +12,7 @@ metadata:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 spec:
-  failurePolicy: Fail
+  failurePolicy: {{ .Values.admissionPolicies.lookupFailurePolicy }}
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
   matchConstraints:
     resourceRules:

@@ -34,6 +34,10 @@ export type OperatorSettings = {
   readonly movesReplicas: boolean;
   readonly hookImage: string;
   readonly hookMode: HookMode;
+  /** The images of tenants' hook sidecars that may run in `guestsNamespace`; `*` allows all. */
+  readonly allowedSidecarImages: readonly string[];
+  /** 0 means no limit. */
+  readonly maxReplicasPerNode: number;
   /** The ports for engines, on every node. */
   readonly ports: PortRange;
   /** Whether guests move to new launchers when KubeVirt was upgraded. */

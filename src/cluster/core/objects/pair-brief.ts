@@ -21,6 +21,8 @@ export type PairBrief = {
   readonly lacks: string | undefined;
   readonly lacksToMove: string | undefined;
   readonly turnAt: string | undefined;
+  /** The VM's namespace while the pair has no engines yet; see pair-admission.ts. */
+  readonly pendingIn?: string | undefined;
   /** What the agents of its nodes say of their hardware. */
   readonly hardwareFaults?: readonly HardwareFault[];
 };
@@ -54,9 +56,14 @@ export function summarizePair(pair: PairLike, findVmi: FindVmi = () => undefined
       primary,
       latest.find((report) => report !== primary),
     ),
-    turnAt: parseNotes(pair)?.turnAt,
+    ...summarizeNotes(pair),
     hardwareFaults: listReportedHardware(pair),
   };
+}
+
+function summarizeNotes(pair: PairLike): Pick<PairBrief, "turnAt" | "pendingIn"> {
+  const notes = parseNotes(pair);
+  return { turnAt: notes?.turnAt, pendingIn: isPairPending(notes) ? pair.spec?.sides?.[0]?.vmi.namespace : undefined };
 }
 
 const listReportedHardware = ({ status }: PairLike): readonly HardwareFault[] =>

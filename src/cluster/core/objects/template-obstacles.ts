@@ -15,7 +15,7 @@ export function listTemplateObstacles(template: Json, hookMode: string | undefin
   return [
     ...listGuestObstacles(spec),
     ...(hookMode === "NetworkBinding" && !hasBridge(spec) ? [noBridge] : []),
-    ...(hasSidecarWithVolume(template) ? [sidecarWithVolume] : []),
+    ...listSidecarObstacles(template),
   ];
 }
 
@@ -39,11 +39,27 @@ const noBridge: GuestObstacle = {
   remedy: "add one or install with hook.mode=Sidecar",
 };
 
-function hasSidecarWithVolume(template: Json): boolean {
-  const named = readText(template, "metadata", "annotations", HOOK_ANNOTATION);
-  const sidecars = named === undefined ? [] : listHookSidecars({ [HOOK_ANNOTATION]: named });
-  return sidecars.some((each) => isJson(each) && (isJson(each["pvc"]) || isJson(each["configMap"])));
+const SIDECAR_KEYS = ["image", "imagePullPolicy", "command", "args"];
+const VOLUME_KEYS = ["pvc", "configMap"];
+
+/** KubeVirt ignores the case of keys, so another spelling could hide a volume or replace the image that was checked. */
+function listSidecarObstacles(template: Json): readonly GuestObstacle[] {
+  const named = readText(template, "metadata", "annotations", HOOK_ANNOTATION) ?? "[]";
+  const sidecars = listHookSidecars({ [HOOK_ANNOTATION]: named }).filter(isJson);
+  const hasVolume = sidecars.some((sidecar) => VOLUME_KEYS.some((key) => isJson(sidecar[key])));
+  const unknown = sidecars
+    .flatMap((sidecar) => Object.keys(sidecar))
+    .find((key) => ![...SIDECAR_KEYS, ...VOLUME_KEYS].includes(key));
+  return [...(hasVolume ? [sidecarWithVolume] : []), ...(unknown === undefined ? [] : [refuseSidecarKey(unknown)])];
 }
+
+const refuseSidecarKey = (key: string): GuestObstacle => ({
+  code: "SidecarKeyUnknown",
+  severity: "refused",
+  field: `metadata.annotations[${HOOK_ANNOTATION}]`,
+  message: `a hook sidecar has the unknown key ${JSON.stringify(key.slice(0, 64))}`,
+  remedy: `use only ${SIDECAR_KEYS.join(", ")}, in this spelling`,
+});
 
 const sidecarWithVolume: GuestObstacle = {
   code: "ObjectIsOfTheNamespace",

@@ -1,10 +1,40 @@
 /**
  * When a new VM may begin to use its nodes. Engines run in the agent's pod, where no quota counts them. So a VM gets engines and a
- * second replica only after the API server has admitted the pod of its first replica, and the scheduler has found room for it.
+ * second replica only after the API server has admitted the pod of its first replica and the scheduler has found room for it, and
+ * only while both nodes are below their limit of replicas.
  */
 import { type PairView } from "../guest/pair-view.ts";
+import { type Observed } from "../guest/plan-types.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
 
-/** Agents of earlier releases start engines at once; the VM is not new any more when they report. */
-export const awaitsAdmission = (view: PairView): boolean =>
-  view.notes.isPending === true && view.isNew && !(view.pair.spec.roles.primary in planLauncherPods(view));
+type AdmissionHold = { readonly tag: "noPod" } | { readonly tag: "nodeFull"; readonly message: string };
+
+/** Undefined for a pair that is admitted, or can be now. */
+export function findAdmissionHold(observed: Observed, view: PairView): AdmissionHold | undefined {
+  // Agents of earlier releases start engines at once; the VM is not new any more when they report.
+  if (view.notes.isPending !== true || !view.isNew) {
+    return undefined;
+  }
+  if (planLauncherPods(view)[view.pair.spec.roles.primary] === undefined) {
+    return { tag: "noPod" };
+  }
+  const full = listFullNodes(observed);
+  const node = view.sides.find((side) => full.has(side.node))?.node;
+  return node === undefined ? undefined : { tag: "nodeFull", message: `${node}: ${full.get(node) ?? ""}` };
+}
+
+/**
+ * The nodes that take no further replica, each with the reason. Pending pairs count only if they are of `namespace`: a tenant without
+ * quota can then neither take the places of others nor use up the engine ports.
+ */
+export function listFullNodes(observed: Observed, namespace?: string): ReadonlyMap<string, string> {
+  const limit = observed.settings.maxReplicasPerNode;
+  const candidates = [...observed.load].flatMap(([node, count]) => (limit > 0 && count >= limit ? [node] : []));
+  if (candidates.length === 0) {
+    return new Map();
+  }
+  const counted = observed.others.filter(({ pendingIn }) => pendingIn === undefined || pendingIn === namespace);
+  const reason = `it has reached the limit of ${limit} replicas; remove a VM there, or raise the chart value guests.maxReplicasPerNode`;
+  const full = candidates.filter((node) => counted.filter(({ nodes }) => nodes.includes(node)).length >= limit);
+  return new Map(full.map((node) => [node, reason]));
+}

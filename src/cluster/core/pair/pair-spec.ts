@@ -34,7 +34,8 @@ import { planStartAt } from "./start-order.ts";
 import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
-import { awaitsAdmission } from "./pair-admission.ts";
+import { findAdmissionHold } from "./pair-admission.ts";
+import { awaitsResume } from "../objects/vm-identity.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
@@ -215,7 +216,7 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
       group: planGroupNote(viewGroup(subject.observed), view.pair.metadata.name),
       virtualMachineUid: readMachineUid(subject),
       claims,
-      ...planLauncherNotes(view, rolePlan),
+      ...planLauncherNotes(subject, view, rolePlan),
       takeover: planTakeoverNote(view, subject.observed.nowMs),
       fled: planFledNote(subject.observed, view, rolePlan, replacement?.lost),
       ...planFetchNotes(subject.observed, subject.source, view),
@@ -228,11 +229,16 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
   });
 }
 
-/** An override, which also confirms a restore, needs an engine to carry it out. */
-const planLauncherNotes = (view: PairView, { override }: RolePlan): Pick<GuestNotes, "launcherPods" | "isPending"> => ({
-  launcherPods: planLauncherPods(view),
-  isPending: (override === undefined && awaitsAdmission(view)) || undefined,
-});
+function planLauncherNotes(
+  { observed }: Subject,
+  view: PairView,
+  { override }: RolePlan,
+): Pick<GuestNotes, "launcherPods" | "isPending"> {
+  // A restored VM gets no pod before an engine has carried out the override that confirms the restore.
+  const isConfirmed = override !== undefined && awaitsResume(view.pair, observed.protectedVm.metadata);
+  const isPending = !isConfirmed && findAdmissionHold(observed, view) !== undefined;
+  return { launcherPods: planLauncherPods(view), isPending: isPending || undefined };
+}
 
 /** What a restore needs from the GuestPair. */
 function planIdentityNotes(

@@ -6,6 +6,7 @@ import { type Subject } from "./pair-spec.ts";
 import { type PlacementInput } from "./placement.ts";
 import { type PlacementRule, resolvePlacement } from "../objects/placement-rule.ts";
 import { type Observed } from "../guest/plan-types.ts";
+import { listFullNodes } from "./pair-admission.ts";
 
 type Own = { readonly faults: readonly FaultStatus[] } & Pick<
   PlacementInput,
@@ -18,7 +19,19 @@ export function encodePlacementInput({ observed, source }: Subject, { faults, ..
   const isolated = new Set(names.filter((name) => findIsolation(faults, name) !== undefined));
   const rule = ruleOf(observed);
   const avoided = listAvoided(observed);
-  return { rule, instanceSpec: source.spec, nodes, agents, load, isolated, isolatedForOthers, avoided, ...own };
+  const fullNodes = listFullNodes(observed, observed.protectedVm.metadata.namespace);
+  return {
+    rule,
+    instanceSpec: source.spec,
+    nodes,
+    agents,
+    load,
+    isolated,
+    isolatedForOthers,
+    avoided,
+    fullNodes,
+    ...own,
+  };
 }
 
 export const ruleOf = ({ protectedVm, splitSitePair }: Observed): PlacementRule =>

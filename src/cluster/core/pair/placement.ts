@@ -42,6 +42,8 @@ export type PlacementInput = {
   readonly avoided: ReadonlyMap<string, string>;
   /** For each node without room for another guest: what is wrong with its links. */
   readonly fullLinks: ReadonlyMap<string, string>;
+  /** For each node that has reached its limit of replicas: the message. */
+  readonly fullNodes?: ReadonlyMap<string, string>;
   /** The group whose nodes are the only ones; the guest is to run on `first` of them. */
   readonly group?: { readonly name: string; readonly nodes: readonly string[]; readonly first: string } | undefined;
 };
@@ -158,6 +160,7 @@ function listCandidates(input: PlacementInput): readonly Candidate[] {
         sayIsolation(input, name) ??
         sayCompany(input, name) ??
         input.fullLinks.get(name) ??
+        input.fullNodes?.get(name) ??
         findLackOfRoom(state.node, instanceSpec),
     };
   });

@@ -30,7 +30,7 @@ import { findLostVolume } from "./owner-volumes.ts";
 import { sayMisplacedVolume } from "./rebound-volume.ts";
 import { planVolumes } from "./volumes.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import { awaitsAdmission } from "../pair/pair-admission.ts";
+import { findAdmissionHold } from "../pair/pair-admission.ts";
 
 const nothing: SidePlan = { actions: [] };
 
@@ -172,7 +172,7 @@ function planMissing(subject: Subject, view: PairView, missing: Missing): SidePl
   if (side.state.obstacle !== undefined && !hasLostAgent(view, side)) {
     return { actions: [], waitsFor: `node ${side.node}: ${side.state.obstacle}` };
   }
-  const idle = shape === "standby" ? findReasonForNone(subject, view, side) : findReasonNotToBoot(subject, view, side);
+  const idle = findReasonNotToCreate(subject, view, missing);
   if (idle !== undefined) {
     return idle;
   }
@@ -197,6 +197,25 @@ function planMissing(subject: Subject, view: PairView, missing: Missing): SidePl
   };
 }
 
+const findReasonNotToCreate = (subject: Subject, view: PairView, { side, shape }: Missing): SidePlan | undefined =>
+  (shape === "standby" ? findReasonForNone : findReasonNotToBoot)(subject, view, side) ??
+  findRefusedSidecar(subject, side);
+
+/** In the shared namespace a tenant's container would run beside other tenants' replicas, outside its own policies. */
+function findRefusedSidecar({ observed, source, identity }: Subject, { vmiName }: PairSide): SidePlan | undefined {
+  const { hookImage, allowedSidecarImages: allowed } = observed.settings;
+  if (vmiName.namespace === identity.namespace || allowed.includes("*")) {
+    return undefined;
+  }
+  const refused = listOtherSidecars(source.annotations, hookImage)
+    .map((sidecar) => readText(sidecar, "image") ?? "")
+    .find((image) => !allowed.includes(image));
+  const message =
+    `the hook sidecar with image "${refused ?? ""}" may not run in the shared namespace ${vmiName.namespace}: ` +
+    "remove it, or add the image to the chart value hook.allowedSidecarImages";
+  return refused === undefined ? undefined : { actions: [], trouble: { reason: "NotProtectable", message } };
+}
+
 function findReasonNotToBoot(subject: Subject, view: PairView, side: PairSide): SidePlan | undefined {
   const message = findLostVolume(subject, view, side);
   return message === undefined ? undefined : { actions: [], trouble: { reason: "VolumeLost", message } };
@@ -206,8 +225,11 @@ function findReasonForNone(subject: Subject, view: PairView, side: PairSide): Si
   if (findIsolation(view.faults, side.node) !== undefined) {
     return nothing; // The condition Stalled says why.
   }
-  if (awaitsAdmission(view)) {
-    return { actions: [], waitsFor: "the pod of the first replica" };
+  const hold = findAdmissionHold(subject.observed, view);
+  if (hold !== undefined) {
+    return hold.tag === "noPod"
+      ? { actions: [], waitsFor: "the pod of the first replica" }
+      : { actions: [], trouble: { reason: "NodesMissing", message: hold.message } };
   }
   return isLeftAlone(subject, view)
     ? { actions: [], waitsFor: "a person to set failover.reprotect to Automatic, for a side was lost" }

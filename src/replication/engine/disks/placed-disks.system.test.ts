@@ -16,7 +16,11 @@ const disk = (difference: Partial<MachineDisk>): MachineDisk => ({
   ...difference,
 });
 
-const files = { own: (path: string): string => `/proc/7/root${path}`, isFile: () => false };
+const files = {
+  isDisk: (): boolean => true,
+  own: (path: string): string => `/proc/7/root${path}`,
+  isFile: () => false,
+};
 const root = { id: "root", device: "ua-root" };
 
 test("a disk of a plain host is where its assignment says, and QEMU knows it by its id", () => {
@@ -100,5 +104,12 @@ test.each([
   expect(placeDisks([root], { disks }, files)).toMatchObject({
     disks: [],
     missing: [textWith(says)],
+  });
+});
+
+test("a disk that QEMU names but has not opened is missing", () => {
+  expect(placeDisks([root], { disks: [disk({})] }, { ...files, isDisk: () => false })).toEqual({
+    disks: [],
+    missing: [expect.stringContaining(root.id)],
   });
 });

@@ -34,7 +34,7 @@ export type DiskPlacing = {
 export function placeDisks(
   wanted: readonly DiskAssignment[],
   machine: { readonly disks: readonly MachineDisk[] },
-  files: { own(path: string): string; isFile(ownPath: string): boolean },
+  files: { own(path: string): string; isFile(ownPath: string): boolean; isDisk(ownPath: string): boolean },
 ): DiskPlacing {
   const disks: PlacedDisk[] = [];
   const missing: string[] = [];
@@ -57,6 +57,10 @@ export function placeDisks(
     }
     const { isReadOnly, bytes } = found;
     const ownPath = files.own(path);
+    if (!files.isDisk(ownPath)) {
+      missing.push(`disk ${id} (${path}) is no file or block device that QEMU has open: restart the VM`);
+      continue;
+    }
     disks.push({
       id,
       device: found.node,

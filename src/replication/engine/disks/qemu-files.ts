@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { statPinned } from "../../../platform/linux/pinned-files.ts";
 import { nameInRoot } from "../../../platform/linux/pinned-path.ts";
 import { type FoundGuest } from "../../core/assignment.ts";
+import { isOpenDisk } from "../../../platform/linux/pod-descriptors.ts";
 
 /** The paths of one file for this process and for QEMU. */
 export type SharedPath = { readonly own: string; readonly inQemu: string };
@@ -31,6 +32,11 @@ export class QemuFiles {
   /** Whether what is at a path as {@link own} gives it is a regular file; it need not be there. */
   isFile(ownPath: string): boolean {
     return statPinned(ownPath)?.isFile() === true;
+  }
+
+  /** Whether a path as {@link own} gives it leads to a file or block device that QEMU has open. */
+  isDisk(ownPath: string): boolean {
+    return isOpenDisk(ownPath);
   }
 
   shared(name: string): SharedPath {
