@@ -8,6 +8,8 @@
  * that QEMU where the named disks are. Until there is one of the shape the engine needs, `wantedShape` in the agent's report
  * asks the operator for a VirtualMachineInstance of that shape.
  *
+ * That QEMU must be in a launcher pod whose uid is in the pair's notes (cluster/core/pair/launcher-pods.ts).
+ *
  * Who runs the guest is in the quorum's record, never here: the operator may be late or gone. `roles` counts only against the
  * term of the record:
  *
