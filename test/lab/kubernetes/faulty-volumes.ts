@@ -48,7 +48,7 @@ export class FaultyVolumes {
     }
     const file = this.#nodeOf(node).diskPath(`${path}.device`);
     writeFileSync(file, "");
-    truncateSync(file, ROOM * claimedBytes);
+    truncateSync(file, Math.ceil((ROOM * claimedBytes) / 2 ** 20) * 2 ** 20);
     runCommand(["mkfs.ext4", "-q", "-m", "0", "-O", "^has_journal", "-E", "lazy_itable_init=0", file]);
     const volume = { node, path, disk: await FaultyDisk.insertHere(file) };
     this.#volumes.push(volume);

@@ -1,4 +1,4 @@
-/** An image is sparse, so it can be extended beyond its volume. The VM would then run out of space on a disk that looks half empty. */
+/** A sparse image can be longer than its volume. The VM would then run out of space on a disk that is not full. */
 import { statfsSync, statSync } from "node:fs";
 
 const STAT_BLOCK_BYTES = 512;
