@@ -9,6 +9,8 @@
  *     hamburg:
  *       guestsMax: 100
  *       gibMax: 2000                           # of this computer's disk; left out: all of it
+ *       guestsPerNamespaceMax: 50              # left out: half of guestsMax, but at least 10
+ *       gibPerNamespaceMax: 500                # left out: all of the site's
  *       memory: true                           # points may have the memory of their guest; left out: false, see below
  *       objectiveMax: 15m                      # a point is late after this time, whatever objective the site has told
  *       guests:                                # left out: each guest starts from its first disk, on `network`
@@ -24,6 +26,7 @@
  *   lockedFor: 10d                             # daily points are locked, and so kept, this long; left out: as `daily`, up to 10d
  *   timeZone: Europe/Berlin                    # of `tests.at`, `verify.at`, weeks and months; left out: that of this host
  *   encryptionKeyPath: /etc/twinrun/points.key # left out: points are not encrypted
+ *   previousEncryptionKeyPath: /etc/twinrun/old.key       # at its start the vault replaces this key with the one above
  *   copies:                                    # of points, in an S3 store with Object Lock; left out: none
  *     endpoint: https://s3.example.org
  *     bucket: twinrun-copies                   # made with Object Lock
@@ -42,6 +45,7 @@
  *   network: { bridge: br0 }                   # of guests that are started here; or { tap: tap0 }
  *   accelerator: kvm                           # left out: kvm where this computer has it, else tcg
  *   qemu: /usr/libexec/qemu-kvm                # left out: qemu-system-x86_64
+ *   sandbox: { enabled: true, firstUid: 1879048192, uidsCount: 16777216 }   # QEMU's chroot and users, if the vault runs as root
  *   firmware: { code: /usr/share/OVMF/OVMF_CODE_4M.fd, variables: /usr/share/OVMF/OVMF_VARS_4M.fd }      # left out: looked for
  *   metrics: { host: 0.0.0.0, port: 9443 }     # over mutual TLS; left out: none
  *   logLevel: info
@@ -124,6 +128,8 @@ const guest = object("an object such as { proof: { port: 5432 } }", {
 const site = object("an object such as { guestsMax: 100 }", {
   guestsMax: wholeNumber("the greatest number of guests", 1, 1_000).default(100),
   gibMax: wholeNumber("the room for this site's points in GiB", 1, 1_000_000_000).optional(),
+  guestsPerNamespaceMax: wholeNumber("the greatest number of VMs of one namespace", 1, 1_000).optional(),
+  gibPerNamespaceMax: wholeNumber("the storage for one namespace's points in GiB", 1, 1_000_000_000).optional(),
   memory: z.boolean("true or false").default(false),
   objectiveMax: duration("how old the newest point may be").optional(),
   guests: z.record(z.string(), guest, "guests by their names, such as shop/web").default({}),
@@ -166,6 +172,13 @@ const tests = object("an object such as { everyDays: 7 }", {
   at: timeOfDay.default("03:00"),
   patienceSeconds: wholeNumber("how long a guest may take to start, in seconds", 10, 7_200).default(300),
   proof: proof.optional(),
+});
+
+/** The default range begins above the uids that useradd and systemd give to users and containers. */
+const sandbox = object("an object such as { enabled: true }", {
+  enabled: z.boolean("true or false").default(true),
+  firstUid: wholeNumber("the first uid for QEMU", 1, 2_000_000_000).default(0x7000_0000),
+  uidsCount: wholeNumber("the number of uids for QEMU", 1, 2 ** 24).default(2 ** 24),
 });
 
 /** Each copied point is one more layer to read through. */
@@ -227,12 +240,14 @@ export const vaultConfig = object("an object", {
     .refine(isTimeZone, `must be ${TIME_ZONE_HINT}`)
     .optional(),
   encryptionKeyPath: path("the file with the key").optional(),
+  previousEncryptionKeyPath: path("the file with the previous key").optional(),
   copies: copies.optional(),
   tests: tests.prefault({}),
   verify: verify.prefault({}),
   network: network.optional(),
   accelerator: z.enum(["kvm", "tcg"], "kvm or tcg").optional(),
   qemu: path("QEMU").default("/usr/bin/qemu-system-x86_64"),
+  sandbox: sandbox.prefault({}),
   firmware: object("an object with code and variables", {
     code: path("the code of a UEFI"),
     variables: path("the variables that a new machine begins with"),

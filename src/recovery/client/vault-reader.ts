@@ -20,6 +20,7 @@ import {
   type FromVault,
   HASH_BYTES,
   type ToVault,
+  type GuestScope,
   VAULT_PROTOCOL_1,
   VAULT_PROTOCOLS,
   type VaultFrame,
@@ -87,8 +88,9 @@ export class VaultReader {
   }
 
   /** With a name, returns that guest with its manifest; with null, all guests that this reader may see, without manifests. */
-  async listGuests(name: string | null): Promise<readonly KeptGuest[]> {
-    const { guests } = await this.#ask({ tag: "guestsWanted", name }, "guests");
+  async listGuests(name: string | null, scope: GuestScope = {}): Promise<readonly KeptGuest[]> {
+    const known = this.#socket.alpnProtocol === VAULT_PROTOCOL_1 ? {} : scope;
+    const { guests } = await this.#ask({ tag: "guestsWanted", name, ...known }, "guests");
     return guests;
   }
 

@@ -15,7 +15,16 @@ export class ConfigFileFailure extends Failure<{ readonly code: "ConfigUnreadabl
 
 const LOOK_EVERY_MS = 5_000;
 /** Fields whose change needs a restart. */
-const FIXED = ["listen", "directory", "runDirectory", "tls", "encryptionKeyPath", "metrics", "logLevel"] as const;
+const FIXED = [
+  "listen",
+  "directory",
+  "runDirectory",
+  "tls",
+  "encryptionKeyPath",
+  "previousEncryptionKeyPath",
+  "metrics",
+  "logLevel",
+] as const;
 
 export class ConfigFile {
   readonly #path: string;

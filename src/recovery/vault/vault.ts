@@ -30,6 +30,9 @@ import { VaultRefusal } from "./guests/vault-refusal.ts";
 import { type VaultHost } from "./server/vault-server.ts";
 import { planRetention } from "../api/retention-policy.ts";
 import { type RefusedSender, RefusedSenders } from "./guests/refused-senders.ts";
+import { assertPlaceLeft, shareNamespace } from "./guests/site-limits.ts";
+import { changeGuestKey } from "./guests/key-change.ts";
+import { messageOf } from "../../lib/failure.ts";
 
 const GIB = 1024 ** 3;
 const WARNED_DAYS = 7;
@@ -48,9 +51,10 @@ export class Vault implements VaultHost {
   readonly #ages: AgeWatch;
   readonly #returns = new ClusterReturns();
   readonly #guests = new Map<string, VaultGuest>();
-  readonly #creating = new Map<string, Promise<VaultGuest>>();
+  readonly #creating = new Map<string, { readonly name: string; readonly guest: Promise<VaultGuest> }>();
   /** Why a folder's guest is not served. */
   readonly #unreadable = new Map<string, string>();
+  readonly #keyErrors: string[] = [];
   #config: VaultConfig;
 
   private constructor(config: VaultConfig, log: Log) {
@@ -79,6 +83,7 @@ export class Vault implements VaultHost {
     await mkdir(config.directory, { recursive: true, mode: 0o700 });
     for (const site of await listFolders(config.directory)) {
       for (const uid of await listFolders(join(config.directory, site))) {
+        await vault.#changeKey(join(config.directory, site, uid));
         await vault.#load(`${site}/${uid}`);
       }
     }
@@ -106,7 +111,7 @@ export class Vault implements VaultHost {
 
   /** What could not be read when the vault was started, for people. */
   get problems(): readonly string[] {
-    return [...this.#unreadable.values()];
+    return [...this.#unreadable.values(), ...this.#keyErrors];
   }
 
   async admit(site: string, hello: Hello): Promise<VaultGuest> {
@@ -123,7 +128,7 @@ export class Vault implements VaultHost {
     if (problem !== undefined) {
       throw new VaultRefusal("StorageFailed", problem);
     }
-    const known = this.#guests.get(key) ?? (await this.#creating.get(key));
+    const known = this.#guests.get(key) ?? (await this.#creating.get(key)?.guest);
     if (known !== undefined) {
       if (known.name !== name) {
         throw new VaultRefusal(
@@ -133,7 +138,13 @@ export class Vault implements VaultHost {
       }
       return known;
     }
-    this.#assertBelowLimit(site, limits.guestsMax);
+    const ofSite = [...this.#guests, ...this.#creating].filter(([other]) => other.startsWith(`${site}/`));
+    assertPlaceLeft(
+      site,
+      limits,
+      ofSite.map(([, other]) => other.name),
+      name,
+    );
     // On plain hosts the uid is the guest's name, so sites can share one.
     const isTaken = [this.#guests, this.#creating, this.#unreadable].some((map) =>
       [...map.keys()].some((other) => other !== key && other.endsWith(`/${uid}`)),
@@ -142,7 +153,7 @@ export class Vault implements VaultHost {
       operatorUid: isTaken ? `${site}:${uid}` : undefined,
       sequence: 1 + Math.max(0, ...this.guests.map(({ record }) => record.sequence ?? 0)),
     });
-    this.#creating.set(key, creating);
+    this.#creating.set(key, { name, guest: creating });
     try {
       const guest = await creating;
       this.#add(key, guest);
@@ -174,18 +185,25 @@ export class Vault implements VaultHost {
     return this.#config.sites[site]?.memory === true;
   }
 
-  roomOf(site: string): number {
-    const { gibMax } = this.#config.sites[site] ?? {};
-    const used = [...this.#guests.values()].filter(({ record }) => record.site === site);
-    return gibMax === undefined
-      ? Number.MAX_SAFE_INTEGER
-      : Math.max(0, gibMax * GIB - used.reduce((sum, guest) => sum + guest.usedBytes + guest.memory.usedBytes, 0));
+  roomOf(site: string, name = ""): number {
+    const { gibMax, gibPerNamespaceMax } = this.#config.sites[site] ?? {};
+    const ofSite = [...this.#guests.values()].filter(({ record }) => record.site === site);
+    const ofNamespace = ofSite.filter((other) => shareNamespace(name, other.name));
+    return Math.min(
+      countBytesLeft(gibMax, ofSite),
+      countBytesLeft(name.includes("/") ? gibPerNamespaceMax : undefined, ofNamespace),
+    );
   }
 
-  outlookOf({ record: { site }, history: { lastTest } }: VaultGuest, freeBytes: number): VaultOutlook {
+  outlookOf({ name, record: { site }, history: { lastTest } }: VaultGuest, freeBytes: number): VaultOutlook {
     const all = [...this.#guests.values()];
     const ofSite = all.filter(({ record }) => record.site === site);
-    const days = Math.min(countDaysLeft(freeBytes, all), countDaysLeft(this.roomOf(site), ofSite));
+    const ofNamespace = ofSite.filter((other) => shareNamespace(name, other.name));
+    const days = Math.min(
+      countDaysLeft(freeBytes, all),
+      countDaysLeft(this.roomOf(site), ofSite),
+      countDaysLeft(this.roomOf(site, name), ofNamespace),
+    );
     return {
       fullInDays: days < WARNED_DAYS ? days : undefined,
       lastTest: lastTest && {
@@ -300,12 +318,18 @@ export class Vault implements VaultHost {
     this.#guests.set(key, guest);
   }
 
-  #assertBelowLimit(site: string, guestsMax: number): void {
-    const all = [...this.#guests.values()].map(({ record }) => record);
-    const coming = [...this.#creating.keys()].filter((key) => key.startsWith(`${site}/`));
-    if (all.filter((record) => record.site === site).length + coming.length >= guestsMax) {
-      const says = `site ${site} has ${guestsMax} guests here, and may have no more: raise sites.${site}.guestsMax in the vault's configuration`;
-      throw new VaultRefusal("NotAllowed", says);
+  async #changeKey(directory: string): Promise<void> {
+    const { previousEncryptionKeyPath: oldKey, encryptionKeyPath: newKey } = this.#config;
+    if (oldKey === undefined || newKey === undefined) {
+      return;
+    }
+    try {
+      await changeGuestKey(directory, { oldKey, newKey });
+      this.#log.info({ directory }, "the VM's points use the new key");
+    } catch (error) {
+      const message = `the key change in ${directory} is incomplete; check previousEncryptionKeyPath and restart the vault: ${messageOf(error)}`;
+      this.#keyErrors.push(message);
+      this.#log.error({ error }, message);
     }
   }
 
@@ -331,6 +355,11 @@ export class Vault implements VaultHost {
     };
   }
 }
+
+const countBytesLeft = (gibMax: number | undefined, guests: readonly VaultGuest[]): number =>
+  gibMax === undefined
+    ? Number.MAX_SAFE_INTEGER
+    : Math.max(0, gibMax * GIB - guests.reduce((sum, guest) => sum + guest.usedBytes + guest.memory.usedBytes, 0));
 
 /** Whole days until the points of these guests have filled `bytes`. */
 function countDaysLeft(bytes: number, guests: readonly VaultGuest[]): number {

@@ -265,7 +265,7 @@ const aMessageToVault = aVariant<ToVault>({
   },
   hashesWanted: { disk: aNumber, firstGranule: aNumber, count: aNumber },
   memoryOf: { point: aName },
-  guestsWanted: { name: orNull(aName) },
+  guestsWanted: { name: orNull(aName), uid: optional(aName), point: optional(aNumber) },
   readWanted: { guest: aName, point: aNumber, disk: aNumber, offset: aNumber, bytes: aNumber },
   pinWanted: { guest: aName, point: aNumber },
   tested: {

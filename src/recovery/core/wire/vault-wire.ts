@@ -23,8 +23,8 @@
  *
  * Whoever recovers a guest reads: the operator of the vault's own site all guests, a site only those that are returning to it.
  *
- *   reader  -> vault   guestsWanted {name}
- *   vault   -> reader  guests {guests}              without their manifests unless `name` was given
+ *   reader  -> vault   guestsWanted {name, uid, point}
+ *   vault   -> reader  guests {guests}              with a manifest only if the request selects a single guest
  *   reader  -> vault   readWanted {guest, point, disk, offset, bytes}
  *   vault   -> reader  blocks* zeros* readEnd       all of the part, in the order of the disk
  *   reader  -> vault   pinWanted {guest, point}     it is read later, or more than once: retention leaves it alone for an hour
@@ -83,7 +83,10 @@ import {
   type KeptGuest,
 } from "../../../replication/core/journal/recovery-order.ts";
 
-/** Version 2 adds `superseded` to `siteWanted`, longer lists of points to `guests`, and `zeros` as a reply to `hashesWanted`. */
+/**
+ * Version 2 adds `superseded` to `siteWanted`, a {@link GuestScope} to `guestsWanted`, longer lists of points to `guests`, and
+ * `zeros` as a reply to `hashesWanted`.
+ */
 export const VAULT_PROTOCOL_1 = "twinrun-vault/1";
 export const VAULT_PROTOCOLS = ["twinrun-vault/2", VAULT_PROTOCOL_1] as const;
 /** A vault that does not know this protocol refuses the connection. */
@@ -117,6 +120,9 @@ export const VAULT_PAYLOAD_BYTES_MAX: Readonly<Record<VaultFrameTag, number>> = 
   hashes: 8 + HASHES_PER_FRAME_MAX * HASH_BYTES,
 };
 
+/** Selects one of the VMs of a name. With `point` it is described as it was then, without its later points. */
+export type GuestScope = { readonly uid?: string | undefined; readonly point?: number | undefined };
+
 export type ToVault =
   | ReturnWanted
   | {
@@ -144,7 +150,7 @@ export type ToVault =
   /** The id of a point of the guest's disks. */
   | { readonly tag: "memoryOf"; readonly point: string }
   /** Asks for one guest by its name, such as shop/web, or with null for all that the reader may see. */
-  | { readonly tag: "guestsWanted"; readonly name: string | null }
+  | ({ readonly tag: "guestsWanted"; readonly name: string | null } & GuestScope)
   /** `guest` is its uid. */
   | ({ readonly tag: "readWanted"; readonly guest: string; readonly point: number; readonly disk: number } & DiskRun)
   | { readonly tag: "pinWanted"; readonly guest: string; readonly point: number }

@@ -1,8 +1,8 @@
 /**
  * What a vault knows of a guest beside its points: `guest.json` in the guest's folder, whole at any moment.
  *
- * The record keeps each machine description for the points that were made with it, so that a later description, which
- * may be wrong, makes no older point unusable.
+ * The record keeps each machine description and manifest for the points that were made with it, so that a later one, which
+ * may be an intruder's, changes no older point.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -98,6 +98,9 @@ export type GuestRunRecord = {
   readonly isWanted: boolean;
 };
 
+type Span = { readonly fromPoint: number };
+type PointsManifest = Span & { readonly manifest?: string | undefined };
+
 export type GuestRecord = {
   readonly version: 1;
   readonly site: string;
@@ -112,6 +115,8 @@ export type GuestRecord = {
   readonly sourceAheadMs: number;
   /** The guest's machine descriptions, the oldest first. Each applies from its point on. */
   readonly machines: readonly { readonly fromPoint: number; readonly machine: RecoveredMachine }[];
+  /** Likewise its manifests. Absent in records of 0.1.0, where all points have that of `guest`. */
+  readonly manifests?: readonly PointsManifest[] | undefined;
   /** Node and term of the courier that has written what came since the newest point; empty if no courier has. */
   readonly sender: string;
   /** The size of its points when last measured. */
@@ -165,10 +170,35 @@ export function machineAt({ machines, guest }: GuestRecord, point: number): Reco
   return machines.findLast(({ fromPoint }) => fromPoint <= point)?.machine ?? guest.machine;
 }
 
-/** Adds the machine of the newest point, and drops those that no point uses any more. */
-export function noteMachine(record: GuestRecord, newest: number, oldest: number): GuestRecord {
-  const { machines, guest } = record;
-  const isNew = JSON.stringify(machines.at(-1)?.machine) !== JSON.stringify(guest.machine);
-  const all = isNew ? [...machines, { fromPoint: newest, machine: guest.machine }] : machines;
-  return { ...record, machines: all.filter((_, index) => (all[index + 1]?.fromPoint ?? Infinity) > oldest) };
+export const manifestsOf = ({ manifests, guest }: GuestRecord): readonly PointsManifest[] =>
+  manifests ?? [{ fromPoint: 0, manifest: guest.manifest }];
+
+/** The VM as its site had described it when that point was made. */
+export function guestAt(record: GuestRecord, point: number): RecoveredGuest {
+  const { uid, name } = record.guest;
+  const manifest = manifestsOf(record).findLast(({ fromPoint }) => fromPoint <= point)?.manifest;
+  return { uid, name, machine: machineAt(record, point), ...(manifest === undefined ? {} : { manifest }) };
+}
+
+/**
+ * Stores the description of the point that will follow `points`, and drops those that none of them uses. It is stored before that
+ * point, so that no crash leaves a point without one. Returns the same record if the description has not changed.
+ */
+export function describeNextPoint(
+  record: GuestRecord,
+  { machine, manifest }: RecoveredGuest,
+  points: readonly number[],
+): GuestRecord {
+  const [{ machines }, manifests] = [record, manifestsOf(record)];
+  if (JSON.stringify(machines.at(-1)?.machine) === JSON.stringify(machine) && manifests.at(-1)?.manifest === manifest) {
+    return record;
+  }
+  const isUsed = ({ fromPoint }: Span, index: number, all: readonly Span[]): boolean =>
+    points.some((point) => fromPoint <= point && point < (all[index + 1]?.fromPoint ?? Infinity));
+  const fromPoint = Math.max(0, ...points) + 1;
+  return {
+    ...record,
+    machines: [...machines.filter(isUsed), { fromPoint, machine }],
+    manifests: [...manifests.filter(isUsed), { fromPoint, manifest }],
+  };
 }

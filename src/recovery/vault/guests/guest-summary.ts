@@ -1,9 +1,9 @@
 /**
  * A guest as readers are told of it. Pure.
  *
- * Disks and machine are taken from the points. What a source has announced since belongs to no point yet, and may be a lie.
+ * Disks, machine and manifest are taken from the points. What a source has announced since belongs to no point, and may be a lie.
  */
-import { type GuestRecord, machineAt } from "./guest-record.ts";
+import { guestAt, type GuestRecord, machineAt } from "./guest-record.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
 import { type PointHardware, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
 
@@ -13,10 +13,10 @@ type Guest = { readonly record: GuestRecord; readonly points: readonly StoredPoi
  * Describes a guest with at most `pointsMax` points. `isWhole` adds the manifest and the hardware of earlier points.
  */
 export function describeKeptGuest({ record, points }: Guest, pointsMax: number, isWhole: boolean): KeptGuest {
-  const { uid, name, manifest } = record.guest;
   const listed = choosePoints({ record, points }, pointsMax);
   const [newest] = points;
-  const { disks, machine } = newest === undefined ? { ...record, ...record.guest } : hardwareAt(record, newest);
+  const { uid, name, machine, manifest } = newest === undefined ? record.guest : guestAt(record, newest.number);
+  const { disks } = newest ?? record;
   const earlier = isWhole ? listEarlierHardware(listed.map((point) => hardwareAt(record, point))) : [];
   return {
     guest: { uid, name, machine, ...(isWhole && manifest !== undefined ? { manifest } : {}) },

@@ -9,6 +9,8 @@ import { type RecoveredGuestConfig, type StartProof, type VaultConfig } from "..
 import { assertMachine, type MachinePlan } from "../machine/machine-arguments.ts";
 import { storeOf, type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { prepareSandbox } from "../machine/qemu-sandbox.ts";
+import { assertOwnBacking } from "../store/overlay-files.ts";
 
 export type PlannedMachine = Omit<MachinePlan, "network" | "consoleLog">;
 
@@ -69,6 +71,9 @@ export async function planMachine({
     disks.map(({ id }) => id),
   );
   const { kernel, initrd, append } = configOf(config, guest) ?? {};
+  const overlays = disks.map(({ path }) => path);
+  await Promise.all(overlays.map((path) => assertOwnBacking(storeOf(guest.directory), path)));
+  const firmware = machine.firmware === "UEFI" ? await provideFirmware(config, home) : undefined;
   return {
     name: guest.name,
     machine,
@@ -76,7 +81,8 @@ export async function planMachine({
     directory,
     keyFile: config.encryptionKeyPath,
     accelerator: config.accelerator ?? (hasKvm() ? "kvm" : "tcg"),
-    firmware: machine.firmware === "UEFI" ? await provideFirmware(config, home) : undefined,
+    firmware,
+    sandbox: await prepareSandbox(config, home, firmware === undefined ? overlays : [...overlays, firmware.variables]),
     ...(kernel === undefined ? {} : { boot: { kernel, initrd, append } }),
   };
 }

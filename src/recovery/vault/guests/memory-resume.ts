@@ -74,6 +74,7 @@ async function load(going: ResumeOptions, store: GuestStore, number: number): Pr
     const args = listSavedArguments(memory.machine, { ...plan, consoleLog, networks, processor });
     return await loadMemory({
       launch: { ...launch, args, directory: plan.directory },
+      sandbox: plan.sandbox,
       machine: memory.machine,
       deviceState: state,
       readPages: (offset, bytes) => reader.read(MEMORY_PLACE, offset, bytes),

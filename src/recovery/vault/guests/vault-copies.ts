@@ -13,6 +13,7 @@ import { GuestCopier } from "../s3/guest-copier.ts";
 import { ObjectStore } from "../s3/object-store.ts";
 import { storeOf, type VaultGuest } from "./vault-guest.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { guestAt } from "./guest-record.ts";
 
 export type GuestCopyState = {
   /** The newest point that is in the store; null if there is none yet. */
@@ -212,7 +213,7 @@ const loadCopier = (guest: VaultGuest): Promise<GuestCopier> =>
     store: storeOf(guest.directory),
     site: guest.record.site,
     uid: guest.record.guest.uid,
-    describe: (point) => ({ ...guest.record.guest, machine: guest.machineAt(point) }),
+    describe: (point) => guestAt(guest.record, point),
     listDamaged: () => guest.damagedPoints,
     useStore: (act) => guest.store.use(act),
   });

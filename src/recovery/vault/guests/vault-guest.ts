@@ -10,10 +10,12 @@ import { findClusterReturn, findOpenReturn, findSiteBeyond, listReturnPoints } f
 import { GuestHistory } from "./guest-history.ts";
 import {
   type DamageMark,
+  describeNextPoint,
+  guestAt,
   type GuestRecord,
   hasBegunReturn,
   machineAt,
-  noteMachine,
+  manifestsOf,
   readGuestRecord,
   writeGuestRecord,
 } from "./guest-record.ts";
@@ -357,7 +359,12 @@ export class VaultGuest implements PointSink {
         this.#clockStepMs = watchClockStep();
       }
       // The guest stays what its site has described, whatever a cluster has made of it.
-      return { ...record, ...(isOwn ? describe(hello) : { disks: hello.disks }), heardAt: new Date().toISOString() };
+      return {
+        ...record,
+        manifests: manifestsOf(record),
+        ...(isOwn ? describe(hello) : { disks: hello.disks }),
+        heardAt: new Date().toISOString(),
+      };
     });
     return isOther;
   }
@@ -434,6 +441,7 @@ export class VaultGuest implements PointSink {
     // Neither a whole copy nor what a cluster has gathered since a recovery says how fast the guest writes.
     const isCatchingUp = store.basePoint === undefined || this.isSuperseded;
     const wasUsual = this.unusualChange === undefined;
+    await this.#describeNextPoint(this.isSuperseded ? store.points[0]?.number : undefined);
     const kept = await this.#noteKept(store, await store.keep(point), isCatchingUp ? 0 : incompressibleBytes);
     const { unusualChange } = this;
     if (wasUsual && unusualChange !== undefined) {
@@ -461,6 +469,7 @@ export class VaultGuest implements PointSink {
       if (base !== undefined && base.damage === undefined && this.#record.needsWholeCopy === true) {
         await this.setDisks(store, base.disks); // An intact run must not be laid over damaged layers.
       }
+      await this.#describeNextPoint(written.base);
       const kept = await store.keepOverlays(written, point);
       const damage = findBase()?.damage; // The copy may have found some.
       if (damage !== undefined && markDamaged(this.#record, kept).damage === undefined) {
@@ -473,17 +482,24 @@ export class VaultGuest implements PointSink {
     });
   }
 
+  /** A point that the VM's site has not sent inherits the description of `base`. */
+  #describeNextPoint(base: number | undefined): Promise<void> {
+    const numbers = this.store.points.map(({ number }) => number);
+    return this.change((record) =>
+      describeNextPoint(record, base === undefined ? record.guest : guestAt(record, base), numbers),
+    );
+  }
+
   async #noteKept(store: GuestStore, kept: StoredPoint, incompressibleBytes = 0): Promise<StoredPoint> {
     this.#keptUptimeMs = monotonicMs();
     const { usedBytes, growthBytesPerDay } = await store.room();
     this.usedBytes = usedBytes;
     this.growthBytesPerDay = growthBytesPerDay;
-    const oldest = store.points.at(-1)?.number ?? kept.number;
     const heardAt = new Date().toISOString();
     const stepMs = this.#clockStepMs();
     this.#clockStepMs = watchClockStep();
     await this.change((record) => ({
-      ...noteMachine(record, kept.number, oldest),
+      ...record,
       usedBytes,
       heardAt,
       firstHeardAt: record.firstHeardAt > heardAt ? heardAt : record.firstHeardAt,

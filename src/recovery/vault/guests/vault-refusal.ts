@@ -3,6 +3,7 @@ import { Failure } from "../../../lib/failure.ts";
 import { type VaultRefusalCode } from "../../core/wire/vault-wire.ts";
 import { MachineFailure } from "../machine/machine-arguments.ts";
 import { VaultStoreFailure, type VaultStoreFailureDetail } from "../store/vault-store-failure.ts";
+import { SandboxFailure } from "../machine/qemu-sandbox.ts";
 
 export class VaultRefusal extends Failure<{ readonly code: VaultRefusalCode }> {
   constructor(code: VaultRefusalCode, message: string, cause?: unknown) {
@@ -32,6 +33,9 @@ export function toRefusal(error: unknown): VaultRefusal | undefined {
   }
   if (error instanceof MachineFailure) {
     return new VaultRefusal("BadRequest", error.message, error);
+  }
+  if (error instanceof SandboxFailure) {
+    return new VaultRefusal("NotAllowed", error.message, error);
   }
   const { syscall, message } = error as Partial<NodeJS.ErrnoException>;
   return syscall === undefined

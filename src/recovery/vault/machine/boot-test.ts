@@ -2,7 +2,7 @@
  * Starts a guest in a network that leads nowhere, watches until it is known whether it came up, and takes the machine away again.
  * What it writes goes to its overlays, which belong to the caller.
  */
-import { mkdirSync, openSync, closeSync, fstatSync, readFileSync, readSync, rmSync } from "node:fs";
+import { mkdirSync, openSync, closeSync, fstatSync, readFileSync, readSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
@@ -19,6 +19,7 @@ import { listMachineArguments, MACHINE_FILES, type MachinePlan } from "./machine
 import { type LoadedGuest } from "./memory-load.ts";
 import { endQemu, launchQemu, QemuStartFailure, readLastWords } from "./qemu-process.ts";
 import { TestNetwork } from "./test-network.ts";
+import { shareWithQemu } from "./qemu-sandbox.ts";
 
 export type BootTestOptions = {
   readonly plan: Omit<MachinePlan, "network" | "consoleLog">;
@@ -57,9 +58,9 @@ export async function testBoot(options: BootTestOptions): Promise<BootReport> {
   const network = await TestNetwork.open(join(directory, "lan.sock"), { macs, ...proof });
   try {
     const qmp = loaded?.qmp ?? (await launch(options, network.path));
-    await loaded?.goOn();
+    await (loaded?.goOn() ?? qmp.execute("cont", {}));
     const verdict = await watch(qmp, { options, network, consoleLog, startedMs });
-    const screenshot = await takeScreenshot(qmp, directory);
+    const screenshot = await takeScreenshot(qmp, plan.sandbox?.root ?? directory);
     await endQemu(directory, qmp);
     signal.throwIfAborted();
     return { ...verdict, durationSeconds: secondsSince(startedMs), lastLines: readLastLines(consoleLog), screenshot };
@@ -80,7 +81,8 @@ function launch({ plan, binary, workDirectory }: BootTestOptions, socket: string
   const { directory } = plan;
   const network = { tag: "isolated", socket } as const;
   const args = listMachineArguments({ ...plan, consoleLog: testConsoleOf(directory), network });
-  return launchQemu({ binary, args, directory, workDirectory, isNiced: true });
+  // Without -S the VM would run before QEMU has given up root.
+  return launchQemu({ binary, args: [...args, "-S"], directory, workDirectory, isNiced: true });
 }
 
 type Watched = {
@@ -129,6 +131,8 @@ const secondsSince = (startedMs: number): number => Math.round((performance.now(
 async function takeScreenshot(qmp: QmpClient, directory: string): Promise<Buffer | undefined> {
   const filename = join(directory, "screen.png");
   try {
+    writeFileSync(filename, "", { mode: 0o600 });
+    await shareWithQemu(filename);
     await qmp.execute("screendump", { filename, format: "png" });
     return readFileSync(filename);
   } catch {

@@ -10,6 +10,7 @@ import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { diskNodeOf, encodeDiskNode, MACHINE_FILES } from "./machine-arguments.ts";
 import { type LoadedGuest } from "./memory-load.ts";
 import { endQemu, isQemuThere, launchQemu, type QemuLaunch, readLastWords } from "./qemu-process.ts";
+import { shareWithQemu } from "./qemu-sandbox.ts";
 
 export type GuestRunOptions = {
   /** Supplies QEMU's arguments. It is called at each start, because the configuration may have changed. */
@@ -88,6 +89,7 @@ export class GuestRun {
       throw new Error("the guest does not run");
     }
     for (const [index, path] of paths.entries()) {
+      await shareWithQemu(path);
       await qmp.execute("blockdev-add", {
         ...encodeDiskNode(`${diskNodeOf(index)}-next`, path, isEncrypted),
         backing: null,

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { Failure } from "../../../lib/failure.ts";
 import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
 import { KEY_ID } from "../store/layer-file.ts";
+import { type QemuSandbox } from "./qemu-sandbox.ts";
 
 export type MachineNetwork = { readonly bridge?: string | undefined; readonly tap?: string | undefined };
 
@@ -18,6 +19,7 @@ export type MachinePlan = {
   readonly disks: readonly { readonly id: string; readonly path: string }[];
   /** The key of an encrypted store. */
   readonly keyFile?: string | undefined;
+  readonly sandbox?: QemuSandbox | undefined;
   readonly accelerator: "kvm" | "tcg";
   /** The kernel of a guest that does not boot from its disks. */
   readonly boot?: {
@@ -118,8 +120,7 @@ export function listSurroundings(plan: Surroundings): readonly string[] {
   const file = (which: keyof typeof MACHINE_FILES): string => escape(join(directory, MACHINE_FILES[which]));
   return [
     ...["-name", `guest=${escape(name)}`, "-nodefaults", "-no-user-config"],
-    // The guest comes from elsewhere, so QEMU is sandboxed. Joining a bridge needs a helper program with more rights.
-    ...["-sandbox", plan.hasBridge ? "on,obsolete=deny" : "on,obsolete=deny,elevateprivileges=deny,spawn=deny"],
+    ...listConfinement(plan),
     ...["-no-shutdown", "-action", "panic=none"],
     ...["-qmp", `unix:${file("monitor")},server=on,wait=off`],
     ...[
@@ -132,6 +133,12 @@ export function listSurroundings(plan: Surroundings): readonly string[] {
     ...listFirmware(machine, firmware),
     ...listBoot(boot),
   ];
+}
+
+/** Joining a bridge needs a helper program, and QEMU needs setuid to give up root. */
+function listConfinement({ hasBridge, sandbox }: Surroundings): readonly string[] {
+  const denied = sandbox === undefined ? ",elevateprivileges=deny,spawn=deny" : ",spawn=deny";
+  return ["-sandbox", `on,obsolete=deny${hasBridge ? "" : denied}`, ...(sandbox?.args ?? [])];
 }
 
 const NIC_DEVICES: Readonly<Record<RecoveredMachine["nics"][number]["model"], string>> = {

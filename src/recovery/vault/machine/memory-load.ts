@@ -19,10 +19,12 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
 import { endQemu, launchQemu, type QemuLaunch } from "./qemu-process.ts";
 import { MemoryMisfit } from "./saved-arguments.ts";
+import { type QemuSandbox, shareSocket } from "./qemu-sandbox.ts";
 
 export type MemoryLoad = {
   /** How to launch QEMU, with the arguments from saved-arguments.ts. */
   readonly launch: QemuLaunch;
+  readonly sandbox: QemuSandbox | undefined;
   readonly machine: SavedMachine;
   readonly deviceState: Buffer;
   /** Reads pages of the guest by their offset in bytes. Resolves with "zeros" if the range holds nothing else. */
@@ -62,7 +64,8 @@ export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
     const open = openShim(pid);
     shim = open;
     await fillMemory(load, { qmp, pid, shim });
-    const standby = await Standby.prepare(qmp, join(launch.directory, "incoming.sock"));
+    const incoming = join(launch.directory, "incoming.sock");
+    const standby = await shareSocket(load.sandbox, incoming, () => Standby.prepare(qmp, incoming));
     putForward(shim, load.ageMs());
     await standby.load(load.deviceState);
     const drop = (): void => {

@@ -41,8 +41,8 @@ export interface CourierHost {
   findReturning(site: string, uid: string): { readonly guest: VaultGuest; readonly back: ClusterReturn } | undefined;
   /** Whether this site may send the memory of its guests. */
   takesMemory(site: string): boolean;
-  /** How many more bytes this site may keep here; practically unlimited if it has no quota. */
-  roomOf(site: string): number;
+  /** How many more bytes this site may keep here, with `name` in the namespace of that VM; practically unlimited without a quota. */
+  roomOf(site: string, name?: string): number;
   /** Returns the vault's outlook for the guest. `freeBytes` is the free space on the vault's disk. */
   outlookOf(guest: VaultGuest, freeBytes: number): VaultOutlook;
   noteReceived(guest: VaultGuest, bytes: number): void;
@@ -105,7 +105,7 @@ export class CourierSession {
       await loan.store.begin(isOther);
       await shelf.noteSender(hello);
       const { freeBytes } = await loan.store.room();
-      const room = Math.min(freeBytes, host.roomOf(guest.record.site));
+      const room = Math.min(freeBytes, host.roomOf(guest.record.site, guest.name));
       send(
         encodeVaultMessage(
           welcomeTo(
@@ -166,7 +166,7 @@ export class CourierSession {
   async #checkRoom(bytes: number): Promise<void> {
     const { site } = this.guest.record;
     this.#unmeasuredBytes += bytes;
-    if (this.#unmeasuredBytes < this.#host.roomOf(site)) {
+    if (this.#unmeasuredBytes < this.#host.roomOf(site, this.guest.name)) {
       return;
     }
     this.#unmeasuredBytes = 0;
@@ -175,14 +175,17 @@ export class CourierSession {
     }
     await this.#loan.store.makeRoom();
     if (!(await this.#hasRoom())) {
-      const says = `the points of site ${site} take all the room that this vault gives it; more is given by sites.${site}.gibMax`;
+      const says =
+        this.#host.roomOf(site) > 0
+          ? `the namespace of ${this.guest.name} has used up its storage in this vault: raise sites.${site}.gibPerNamespaceMax`
+          : `the points of site ${site} take all the room that this vault gives it; more is given by sites.${site}.gibMax`;
       throw new VaultRefusal("StorageFull", says);
     }
   }
 
   async #hasRoom(): Promise<boolean> {
     this.#shelf.usedBytes = (await this.#loan.store.room()).usedBytes;
-    return this.#host.roomOf(this.guest.record.site) > 0;
+    return this.#host.roomOf(this.guest.record.site, this.guest.name) > 0;
   }
 
   async #writeBlocks({ disk, runs, isCompressed, rawBytes, data }: Blocks): Promise<void> {
@@ -266,7 +269,7 @@ export class CourierSession {
       tag: "pointKept",
       id,
       points: listPoints(this.guest, this.#shelf),
-      freeBytes: Math.min(freeBytes, this.#host.roomOf(this.guest.record.site)),
+      freeBytes: Math.min(freeBytes, this.#host.roomOf(this.guest.record.site, this.guest.name)),
       outlook: this.#host.outlookOf(this.guest, freeBytes),
       nowMs: Date.now(),
     };

@@ -51,6 +51,7 @@ export interface ReaderHost {
 
 export type StartWanted = Extract<ToVault, { readonly tag: "startWanted" }>;
 type ReturnCalledOff = Extract<ToVault, { readonly tag: "returnCalledOff" }>;
+type GuestsWanted = Extract<ToVault, { readonly tag: "guestsWanted" }>;
 type SiteWanted = Extract<ToVault, { readonly tag: "siteWanted" }>;
 type ReadWanted = Extract<ToVault, { readonly tag: "readWanted" }>;
 type OpenPoint = {
@@ -83,7 +84,7 @@ export class ReaderSession {
 
   async answer(message: ToVault | FromVault): Promise<void> {
     if (message.tag === "guestsWanted") {
-      return this.#send(encodeVaultMessage({ tag: "guests", guests: this.#listGuests(message.name) }));
+      return this.#send(encodeVaultMessage({ tag: "guests", guests: this.#listGuests(message) }));
     }
     if (message.tag === "readWanted") {
       return this.#read(message);
@@ -170,17 +171,28 @@ export class ReaderSession {
   }
 
   /** A message has a greatest length, so a long list has fewer points of each guest: ask for one by its name to get them all. */
-  #listGuests(name: string | null): readonly KeptGuest[] {
+  #listGuests({ name, uid, point = Infinity }: GuestsWanted): readonly KeptGuest[] {
     const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
-    const guests = readable.filter((guest) => name === null || guest.name === name);
+    const guests = readable.filter(
+      (guest) => (name === null || guest.name === name) && (uid === undefined || this.#host.uidOf(guest) === uid),
+    );
+    // The manifests of many VMs of one name would not fit. A reader of version 2 requests the one that it needs by uid.
+    const omitted = guests.length > 1 && this.#acceptsFullLists ? { manifest: undefined } : {};
     const limit = name !== null && this.#acceptsFullLists ? FULL_LIST_POINTS_MAX : SHORT_LIST_POINTS_MAX;
     for (let pointsMax = limit; ; pointsMax = Math.floor(pointsMax / 2)) {
       const list = guests.slice(0, GUESTS_MAX).map((guest) => {
-        const kept = describeKeptGuest(guest, pointsMax, name !== null);
-        return { ...kept, guest: { ...kept.guest, uid: this.#host.uidOf(guest) } };
+        const points = guest.points.filter(({ number }) => number <= point);
+        const kept = describeKeptGuest({ record: guest.record, points }, pointsMax, name !== null);
+        return { ...kept, guest: { ...kept.guest, ...omitted, uid: this.#host.uidOf(guest) } };
       });
-      if (pointsMax === 0 || Buffer.byteLength(JSON.stringify(list)) < VAULT_PAYLOAD_BYTES_MAX.message - 64) {
+      if (Buffer.byteLength(JSON.stringify(list)) < VAULT_PAYLOAD_BYTES_MAX.message - 64) {
         return list;
+      }
+      if (pointsMax === 0) {
+        throw new VaultRefusal(
+          "BadRequest",
+          `${guests.length} VMs do not fit into one reply: select one by its uid, which needs Twinrun 0.2.0 or newer`,
+        );
       }
     }
   }

@@ -3,8 +3,8 @@
  *
  * A new layer is a sparse copy of an empty one, with its own size and backing file written into the header
  * (https://www.qemu.org/docs/master/interop/qcow2.html). That takes a millisecond where `qemu-img create` takes fifty, and an
- * encrypted one would take seconds, because LUKS measures the processor first. So all layers of a store have one LUKS master
- * key.
+ * encrypted one would take seconds, because LUKS measures the processor first. So the layers of a store share a LUKS master
+ * key until the empty one is replaced.
  *
  * All names of a chain are of one length. A merge that gives a layer another backing file changes a few digits within one sector,
  * which a loss of power leaves as they were or as they are to be.
@@ -30,7 +30,7 @@ const BACKING_LENGTH_MAX = 1023;
 const FEATURES_AT = 79;
 const CORRUPT_FEATURE = 1 << 1;
 const EMPTY_BLOCK = Buffer.alloc(4096);
-const EMPTY_FILE = "empty.qcow2";
+export const EMPTY_FILE = "empty.qcow2";
 /** The smallest size of the empty layer. Its table of clusters takes 64 KiB to cover disks of this size. */
 const EMPTY_BYTES_MIN = 2 ** 41;
 /**
@@ -180,7 +180,7 @@ export class LayerMaker {
     const encryption = isEncrypted ? `,encrypt.format=luks,encrypt.key-secret=${KEY_ID},encrypt.iter-time=10` : "";
     const backing = ["-u", "-F", "qcow2", "-b", nameBacking(layerFile(0, 0), isEncrypted)];
     const options = ["-o", `extended_l2=on${encryption}`];
-    await runQemuImg([
+    await runLayerTool("made no empty layer", [
       "create",
       "-q",
       "-f",
@@ -199,16 +199,17 @@ export class LayerMaker {
   }
 }
 
-async function runQemuImg(args: readonly string[], triesLeft = TIMING_TRIES): Promise<void> {
+/** `failed` is what the error says that qemu-img did, such as "made no empty layer". */
+export async function runLayerTool(failed: string, args: readonly string[], triesLeft = TIMING_TRIES): Promise<void> {
   try {
     await promisify(execFile)("qemu-img", args);
   } catch (error) {
     if (triesLeft > 1 && String(error).includes(TIMING_FAILURE)) {
-      await runQemuImg(args, triesLeft - 1);
+      await runLayerTool(failed, args, triesLeft - 1);
       return;
     }
     const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
     const remedy = isMissing ? "install it (Debian: qemu-utils)" : "look at the volume's room and rights";
-    throw new VaultStoreFailure("StoreBroken", `qemu-img made no empty layer: ${String(error)}; ${remedy}`, error);
+    throw new VaultStoreFailure("StoreBroken", `qemu-img ${failed}: ${String(error)}; ${remedy}`, error);
   }
 }

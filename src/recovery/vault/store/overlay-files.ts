@@ -4,11 +4,17 @@ import { basename, dirname, resolve, sep } from "node:path";
 import { ignoreMissing } from "./durable-files.ts";
 import { nameBacking, readLayerHeader } from "./layer-file.ts";
 import { type PointManifest } from "./point-manifest.ts";
+import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 /** Offsets in a qcow2 header. */
+const VERSION_AT = 4;
 const NAME_OFFSET_AT = 8;
 const NAME_LENGTH_AT = 16;
 const ENCRYPTION_AT = 32;
+const FEATURES_AT = 79;
+const DATA_FILE_FEATURE = 1 << 2;
+/** The header and the name of the backing file are in the first cluster. */
+const CLUSTER_BYTES = 65_536;
 
 /** The file to which a guest writes after its overlay was cut. */
 export const followerOf = (overlay: string): string => overlay.replace(/[.]qcow2$/, "+.qcow2");
@@ -24,6 +30,39 @@ export async function rebaseOverlays(directory: string, { disks, overlays }: Poi
     }
   }
 }
+
+/** A VM that has taken over its QEMU can rewrite its overlay's header, to have the vault open any file as a part of the disk. */
+export async function readSafeHeader(overlay: string): Promise<Buffer> {
+  const file = await open(overlay, "r");
+  const { buffer: head } = await file.read(Buffer.alloc(CLUSTER_BYTES), { position: 0 }).finally(() => file.close());
+  if (head.readUInt32BE(VERSION_AT) !== 3 || (head.readUInt8(FEATURES_AT) & DATA_FILE_FEATURE) !== 0) {
+    throw foreignHeader(overlay);
+  }
+  return head;
+}
+
+/** Throws unless the overlay's header leads to a layer of the store in `directory`, and to no other file. */
+export async function assertOwnBacking(directory: string, overlay: string): Promise<void> {
+  const head = await readSafeHeader(overlay);
+  const below = overlay.replace(/[+][.]qcow2$/, ".qcow2");
+  const layer = (await readLayerHeader(overlay))?.backing ?? "none";
+  const expected = below === overlay ? resolve(directory, "layers", layer) : below;
+  const at = Number(head.readBigUInt64BE(NAME_OFFSET_AT));
+  const name = head.toString("utf8", at, at + head.readUInt32BE(NAME_LENGTH_AT));
+  const isCutOff = at + head.readUInt32BE(NAME_LENGTH_AT) > head.length;
+  if (isCutOff || name !== nameBacking(expected, head.readUInt32BE(ENCRYPTION_AT) !== 0)) {
+    throw foreignHeader(overlay);
+  }
+  if (below !== overlay) {
+    await assertOwnBacking(directory, below);
+  }
+}
+
+const foreignHeader = (overlay: string): VaultStoreFailure =>
+  new VaultStoreFailure(
+    "StoreUnreadable",
+    `the header of ${overlay} is damaged or names a foreign file; restore the run from a backup, or start from a point`,
+  );
 
 async function setBacking(path: string, backing: string): Promise<void> {
   if ((await readLayerHeader(path)) === undefined) {

@@ -14,6 +14,7 @@ import { OpenDisk } from "./open-disk.ts";
 import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
 import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
+import { readSafeHeader } from "./overlay-files.ts";
 
 const STAT_BLOCK_BYTES = 512;
 /**
@@ -274,6 +275,7 @@ export class StoreLayers {
     };
     try {
       for (const path of paths) {
+        await readSafeHeader(path);
         const file = `overlay-${this.#nextExport++}`;
         await this.#openLayer(file, { path, backing: opened.at(-1) ?? layer, isWritable: false });
         opened.push(file);

@@ -131,7 +131,7 @@ function checkDisks(disks: readonly StoredDisk[]): void {
   }
 }
 
-async function checkKeyFile(path: string): Promise<string> {
+export async function checkKeyFile(path: string): Promise<string> {
   const remedy = "make one with: head -c 48 /dev/urandom | base64 -w 0 > FILE";
   const key = await readFile(path, "utf8").catch((error: unknown) => {
     throw new VaultStoreFailure("StoreKey", `the key file cannot be read: ${String(error)}; ${remedy}`, error);
