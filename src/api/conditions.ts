@@ -284,6 +284,8 @@ export const PROTECTED_VM_REASONS = {
     "PolicyNotFound",
     /** The DRPolicy cannot be used yet; its condition Stalled says why. */
     "PolicyNotReady",
+    /** allowedNamespaces of the DRPolicy does not include the namespace. */
+    "PolicyNotAllowed",
     /** No side runs the guest, so that there is nothing to make points of. */
     "NotRunning",
     NOT_REPORTED,

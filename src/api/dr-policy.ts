@@ -7,7 +7,7 @@ import { type z } from "zod";
 import { parseInput } from "./checked-input.ts";
 import { condition, DR_POLICY_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
-import { counter, listByKey, measure, objectName, struct, text, time } from "./fields.ts";
+import { counter, listByKey, measure, objectName, setOf, shortName, struct, text, time } from "./fields.ts";
 import {
   consistency,
   recoveryBandwidth,
@@ -47,6 +47,11 @@ const timeZone = withRule(
 
 const spec = struct({
   target,
+  allowedNamespaces: setOf(shortName(), { max: 1_000 })
+    .optional()
+    .describe(
+      "The namespaces whose VMs may begin to use this DRPolicy. VMs that already use it continue. Default: all.",
+    ),
   recoveryPointObjectiveSeconds: recoveryObjectiveSeconds
     .default(60)
     .describe(
@@ -114,6 +119,9 @@ export type DrPolicyStatus = z.output<typeof status>;
 export function parseDrPolicy(value: unknown, subject: string): DrPolicy {
   return parseInput(drPolicyObject, value, subject);
 }
+
+export const allowsNamespace = ({ spec: { allowedNamespaces } }: DrPolicy, namespace = ""): boolean =>
+  allowedNamespaces?.includes(namespace) ?? true;
 
 const conditionStatus = (type: string): string => `.status.conditions[?(@.type=="${type}")].status`;
 

@@ -80,7 +80,8 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
       await until(() => cluster.hasResource(kind));
     }
     for (const name of ["twinrun", "twinrun-guests", "shop"]) {
-      await apply({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
+      const annotations = { "twinrun.dev/may-recover": `far:${name}` };
+      await apply({ apiVersion: "v1", kind: "Namespace", metadata: { name, annotations } });
       await until(async () => (await read(kindOf("v1", "ServiceAccount"), name, "default")) !== undefined);
     }
     await addNode(cluster, { name: "node-a", address: "10.1.0.1", memory: "8Gi", namespace: "twinrun" });

@@ -6,12 +6,14 @@ import {
   type ReturnAnswer,
   type ReturnStep,
   type VaultAnswer,
+  type VaultQuestion,
 } from "../../src/cluster/core/guest/recovery-facts.ts";
 import { TEST_LABEL } from "../../src/recovery/core/plan/recovery-names.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isJson, type Json, readText } from "../../src/lib/json-merge.ts";
 import { type SimulatedCluster } from "./cluster.ts";
 import { type KeptGuest, type ReturnProgress } from "../../src/replication/core/journal/recovery-order.ts";
+import { mayAskVault } from "../../src/recovery/core/plan/recovery-consent.ts";
 
 const FILL_SECONDS = 3;
 const BOOT_SECONDS = 4;
@@ -36,6 +38,12 @@ export class SimulatedRecoverySite {
   /** When each return began, by its id. */
   readonly #returns = new Map<string, number | "CalledOff">();
   readonly #overtaken = new Set<string>();
+  /** The uids of the VMs that were stopped at their sites. */
+  readonly superseded: string[] = [];
+  /** The entries of the Namespace's annotation twinrun.dev/may-recover. */
+  sources: readonly string[] = ["*:shop"];
+  /** What a site has sent after the points that are recovered. */
+  newestManifest: string | undefined;
   isOn = true;
   /** What pods that fill volumes end with. */
   fillFailure: string | undefined;
@@ -163,17 +171,8 @@ export class SimulatedRecoverySite {
     switch (step.tag) {
       case "askVault":
       case "supersedeSource":
-        if (this.isOn && step.tag === "supersedeSource") {
-          known.started ??= this.#supersede(step);
-        }
         known.answer = this.isOn
-          ? {
-              tag: "listed",
-              atMs: nowMs,
-              guests: this.#guests.filter(({ guest }) => guest.name === step.guest),
-              sources: [],
-              started: known.started,
-            }
+          ? this.#answer(step, known)
           : { tag: "failed", atMs: nowMs, message: "the vault does not answer" };
         return;
       case "pinPoint":
@@ -200,6 +199,20 @@ export class SimulatedRecoverySite {
     }
   }
 
+  #answer(step: VaultQuestion, known: Known): VaultAnswer {
+    const { sources, newestManifest } = this;
+    const { uid, point } = step;
+    const isAllowed = mayAskVault(sources, step);
+    if (isAllowed && step.tag === "supersedeSource") {
+      known.started ??= this.#supersede(step);
+    }
+    const later = point === undefined && newestManifest !== undefined ? { manifest: newestManifest } : {};
+    const guests = this.#guests
+      .filter(({ guest }) => isAllowed && guest.name === step.guest && (uid ?? guest.uid) === guest.uid)
+      .map((kept) => ({ ...kept, guest: { ...kept.guest, ...later } }));
+    return { tag: "listed", atMs: this.#cluster.nowMs, guests, sources, uid, point, started: known.started };
+  }
+
   /** One that moves in order sends its last point before the vault agrees. */
   #supersede(step: Extract<RecoveryStep, { readonly tag: "supersedeSource" }>): { uid: string; generation: number } {
     const index = this.#guests.findIndex(({ guest }) => guest.uid === step.uid);
@@ -211,6 +224,7 @@ export class SimulatedRecoverySite {
       this.#cluster.say("vault", `${kept.site} stops ${step.guest}, and sends point ${last.number}`);
     }
     this.#cluster.say("vault", `${step.guest} runs here from now on: ${step.reason}`);
+    this.superseded.push(step.uid);
     return { uid: step.uid, generation: 1 };
   }
 

@@ -192,11 +192,15 @@ function decideElsewhere(
   { view, deleting }: Findings,
   recovery: RecoveryReport | undefined,
 ): Verdict<ReadyReason> | undefined {
-  const isOff = view?.primary === undefined || isCold(view.primary);
+  const isOff = view?.primary === undefined || isCold(view.primary) || stopsAlone(view);
   return recovery?.verdict.reason === "Superseded" && isOff && deleting === undefined
     ? { status: "False", reason: "NotRunning", message: recovery.verdict.message }
     : undefined;
 }
+
+/** A primary that has stopped its superseded VM still reports itself as running alone. */
+const stopsAlone = ({ pair, isInSync }: PairView): boolean =>
+  !isInSync && pair.spec.recovery?.whenSuperseded === "Stop";
 
 function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict<ReadyReason> {
   const { view, deleting } = findings;

@@ -3,6 +3,7 @@ import { Failure } from "../../lib/failure.ts";
 import { NetFailure } from "../../platform/net/net-failure.ts";
 import { VaultReadFailure } from "../client/vault-reader.ts";
 import { type Supersession, type RecoveryTroubleReason } from "../../replication/core/journal/recovery-order.ts";
+import { RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 
 export type CourierFailureDetail =
   /** The guest's engine is not there, or lets somebody else send the points. */
@@ -18,7 +19,10 @@ export function parseCourierFailure(error: unknown): CourierFailure {
     return error;
   }
   if (error instanceof NetFailure) {
-    return new CourierFailure({ code: "VaultUnreachable" }, error.message, { cause: error });
+    const message = isUndelivered(error)
+      ? "the credentials of the DRPolicy are on their way to the node, which takes up to two minutes"
+      : error.message;
+    return new CourierFailure({ code: "VaultUnreachable" }, message, { cause: error });
   }
   if (error instanceof VaultReadFailure) {
     const code = error.detail.code === "Silent" ? "VaultUnreachable" : "Refused";
@@ -26,6 +30,12 @@ export function parseCourierFailure(error: unknown): CourierFailure {
   }
   throw error;
 }
+
+/** The kubelet updates the files of a Secret only about once a minute. */
+const isUndelivered = ({ detail, cause }: NetFailure): boolean =>
+  detail.code === "CertificateUnusable" &&
+  detail.path.startsWith(`${RECOVERY_CREDENTIALS_DIRECTORY}/`) &&
+  (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";
 
 type Delays = { readonly firstMs: number; readonly maxMs: number };
 

@@ -67,7 +67,7 @@ const build = (annotations: Readonly<Record<string, string>> = {}): ProtectedVm 
   return parseProtectedVm({ ...object, metadata }, "the test's ProtectedVM");
 };
 
-const open = (port = vault.port, nowMs = 5): Recoveries =>
+const open = (port = vault.port, nowMs = 5, allowsSameNamespace = false): Recoveries =>
   new Recoveries({
     cluster,
     namespace: "twinrun",
@@ -78,6 +78,7 @@ const open = (port = vault.port, nowMs = 5): Recoveries =>
       tlsSecret: "tls",
       image: "twinrun",
       pullSecrets: [],
+      allowsSameNamespace,
     },
     openCredentials: () => Promise.resolve(credentials),
     nowMs: () => nowMs,
@@ -90,23 +91,55 @@ async function answerTo(step: RecoveryStep, protectedVm = build(), recoveries = 
 
 test("the vault is asked at its Service's address, and the Namespace says whose guests may come", async () => {
   put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
-  const annotations = { "twinrun.dev/may-recover": "bank, mail," };
+  const annotations = { "twinrun.dev/may-recover": "bank, far:shop," };
   objects.set("Namespace /shop", { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop", annotations } });
   expect(await answerTo({ tag: "askVault", guest: "shop/web" })).toEqual({
     tag: "listed",
     atMs: 5,
     guests: [kept],
-    sources: ["bank", "mail"],
+    sources: ["bank", "far:shop"],
     started: undefined,
   });
   // Pods find it without a DNS.
   expect(open().observe(build())?.site?.host).toBe("$(TWINRUN_VAULT_SERVICE_HOST)");
 });
 
+test("without consent nothing reaches the vault, unless the installation allows the same namespace", async () => {
+  const unannotated = { ...build(), metadata: { ...build().metadata, namespace: "mail" } };
+  const ask = { tag: "askVault", guest: "mail/web" } as const;
+  const stop = {
+    tag: "supersedeSource",
+    guest: "shop/web",
+    site: "near",
+    uid: "1",
+    reason: "",
+    isPlanned: true,
+  } as const;
+  const count = vault.questions.length;
+  expect(await answerTo(ask, unannotated)).toMatchObject({ guests: [], sources: [] });
+  expect(await answerTo(stop)).toMatchObject({ guests: [], started: undefined });
+  expect(vault.questions).toHaveLength(count);
+  expect(await answerTo(ask, unannotated, open(vault.port, 5, true))).toMatchObject({ sources: ["mail"] });
+  expect(vault.questions).toHaveLength(count + 1);
+});
+
+test("the VM is requested as it was at its point", async () => {
+  const scope = { uid: "1", point: 7 };
+  expect(await answerTo({ tag: "askVault", guest: "shop/web", ...scope })).toMatchObject(scope);
+  expect(vault.questions.at(-1)?.question).toEqual({ tag: "guestsWanted", name: "shop/web", ...scope });
+});
+
 test("a takeover is told with the name of the person who asked, and remembered", async () => {
   const recoveries = open();
   const protectedVm = build({ "twinrun.dev/recovery-asked-by": "ann" });
-  const step = { tag: "supersedeSource", guest: "shop/web", uid: "1", reason: "fire", isPlanned: false } as const;
+  const step = {
+    tag: "supersedeSource",
+    guest: "shop/web",
+    site: "far",
+    uid: "1",
+    reason: "fire",
+    isPlanned: false,
+  } as const;
   const started = { uid: "1", generation: 1 };
   expect(await answerTo(step, protectedVm, recoveries)).toMatchObject({ tag: "listed", started });
   expect(vault.questions.map(({ question }) => question)).toContainEqual({
@@ -139,7 +172,14 @@ test("the vault is told the result of a test, and one that is away is known not 
 });
 
 test("what stands in the way is said with its consequence", async () => {
-  const step = { tag: "supersedeSource", guest: "shop/web", uid: "1", reason: "fire", isPlanned: false } as const;
+  const step = {
+    tag: "supersedeSource",
+    guest: "shop/web",
+    site: "far",
+    uid: "1",
+    reason: "fire",
+    isPlanned: false,
+  } as const;
   expect(await answerTo(step, build(), open(1))).toMatchObject({
     tag: "failed",
     message: textWith(),

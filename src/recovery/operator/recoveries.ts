@@ -15,6 +15,7 @@ import {
   type ReturnAnswer,
   type ReturnStep,
   type VaultAnswer,
+  type VaultQuestion,
 } from "../../cluster/core/guest/recovery-facts.ts";
 import { findOpenPolicy } from "../core/plan/open-policies.ts";
 import { TEST_LABEL } from "../core/plan/recovery-names.ts";
@@ -32,6 +33,7 @@ import { readSecretText, type SecretObject } from "../../cluster/certificates/au
 import { judgeCredentials } from "./site-secret.ts";
 import { type VaultFlags } from "./vault-flags.ts";
 import { type KeptGuest } from "../../replication/core/journal/recovery-order.ts";
+import { CONSENT_ANNOTATION, mayAskVault } from "../core/plan/recovery-consent.ts";
 
 export type RecoveriesOptions = {
   readonly cluster: Cluster;
@@ -42,9 +44,6 @@ export type RecoveriesOptions = {
   readonly openCredentials: () => Promise<TlsCredentials>;
   readonly nowMs?: (() => number) | undefined;
 };
-
-/** On a Namespace: the namespaces whose guests may be recovered in it, beside its own; `*`: all. */
-const SOURCES_ANNOTATION = "twinrun.dev/may-recover";
 
 const MOVE_SETTLES_MS = 300;
 const FIELD_MANAGER = "twinrun-operator";
@@ -60,7 +59,6 @@ const NAME_LENGTH_MAX = 253;
 /** The vault answers at once how far a return is, and the operator has more to do for the guest. */
 const RETURN_SILENCE_MS = 10_000;
 
-type Question = Extract<RecoveryStep, { readonly tag: "askVault" | "supersedeSource" }>;
 type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
 
 type Known = {
@@ -168,18 +166,26 @@ export class Recoveries {
   }
 
   /** What fails becomes part of the status. */
-  async #ask(step: Question, protectedVm: ProtectedVm, known: Known): Promise<VaultAnswer> {
+  async #ask(step: VaultQuestion, protectedVm: ProtectedVm, known: Known): Promise<VaultAnswer> {
     const { nowMs = Date.now } = this.#options;
     try {
       const sources = await this.#readSources(protectedVm.metadata.namespace ?? "");
-      const guests = await this.#talk(step, protectedVm, known);
-      return { tag: "listed", atMs: nowMs(), guests, sources, started: known.started };
+      const guests = mayAskVault(sources, step) ? await this.#talk(step, protectedVm, known) : [];
+      return {
+        tag: "listed",
+        atMs: nowMs(),
+        guests,
+        sources,
+        uid: step.uid,
+        point: step.point,
+        started: known.started,
+      };
     } catch (error) {
       return { tag: "failed", atMs: nowMs(), message: sayFailure(step, error) };
     }
   }
 
-  async #talk(step: Question, protectedVm: ProtectedVm, known: Known): Promise<readonly KeptGuest[]> {
+  async #talk(step: VaultQuestion, protectedVm: ProtectedVm, known: Known): Promise<readonly KeptGuest[]> {
     const credentials = await this.#options.openCredentials();
     // A guest that moves in order has to stop before the vault answers.
     const silenceMs = step.tag === "supersedeSource" && step.isPlanned ? MOVE_MS_MAX : undefined;
@@ -190,7 +196,7 @@ export class Recoveries {
         const generation = await reader.supersede({ guest: uid, by: nameAsker(protectedVm), reason, isPlanned });
         known.started = { uid: step.uid, generation };
       }
-      return await reader.listGuests(step.guest);
+      return await reader.listGuests(step.guest, { uid: step.uid, point: step.point });
     } finally {
       reader.close();
     }
@@ -291,11 +297,9 @@ export class Recoveries {
       namespace: undefined,
       name,
     });
-    const text = found?.metadata.annotations?.[SOURCES_ANNOTATION] ?? "";
-    return text
-      .split(",")
-      .map((each) => each.trim())
-      .filter((each) => each !== "");
+    const text = found?.metadata.annotations?.[CONSENT_ANNOTATION] ?? "";
+    const own = this.#options.vault?.allowsSameNamespace === true ? [name] : [];
+    return [...text.split(","), ...own].map((each) => each.trim()).filter((each) => each !== "");
   }
 
   /** Reads the progress from the log of the pod that fills a volume; undefined until the pod has logged any. */
@@ -369,7 +373,7 @@ function sayReturnFailure(error: unknown, wasConnected: boolean): string {
   return `${messageOf(error)}${isCutOff ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
 }
 
-function sayFailure({ tag, guest }: Question, error: unknown): string {
+function sayFailure({ tag, guest }: VaultQuestion, error: unknown): string {
   const why = messageOf(error);
   return tag === "askVault"
     ? `the vault of this site does not say which recovery points there are: ${why}`

@@ -14,6 +14,8 @@ export type VaultFlags = {
   /** The image of the pods that fill volumes. */
   readonly image: string;
   readonly pullSecrets: readonly string[];
+  /** A namespace needs no consent for the VMs of namespaces with its name. */
+  readonly allowsSameNamespace: boolean;
 };
 
 const OWN_SECRET = "twinrun-operator-tls";
@@ -23,10 +25,12 @@ export const VAULT_OPTIONS = {
   "vault-service": TEXT,
   vault: TEXT,
   "vault-secret": TEXT,
+  "recovery-consent": TEXT,
   image: TEXT,
   "pull-secrets": TEXT,
 };
-export const VAULT_FLAGS_USAGE = `[--image IMAGE (--vault-service NAME | --vault HOST:PORT) [--vault-secret NAME] [--pull-secrets NAME,...]]`;
+export const VAULT_FLAGS_USAGE = `[--image IMAGE (--vault-service NAME | --vault HOST:PORT) [--vault-secret NAME] [--pull-secrets NAME,...]
+    [--recovery-consent always|other-namespaces]]`;
 
 type VaultValues = Readonly<Partial<Record<keyof typeof VAULT_OPTIONS, string>>>;
 
@@ -40,7 +44,22 @@ export function parseVaultFlags(values: VaultValues): VaultFlags | undefined {
     throw new FlagFailure("--image is missing: the image of the pods that read from the vault");
   }
   const endpoint = vault === undefined ? undefined : parseEndpoint(vault);
-  return { service, port: VAULT_PORT, endpoint, tlsSecret, image, pullSecrets: parseNames(values["pull-secrets"]) };
+  return {
+    service,
+    port: VAULT_PORT,
+    endpoint,
+    tlsSecret,
+    image,
+    pullSecrets: parseNames(values["pull-secrets"]),
+    allowsSameNamespace: parseConsent(values["recovery-consent"]) === "other-namespaces",
+  };
+}
+
+function parseConsent(text = "always"): string {
+  if (text !== "always" && text !== "other-namespaces") {
+    throw new FlagFailure(`--recovery-consent must be always or other-namespaces, not ${text}`);
+  }
+  return text;
 }
 
 function parseEndpoint(text: string): VaultFlags["endpoint"] {

@@ -96,6 +96,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
     "lets a guest move into its cluster and return, with all that it has written at either site",
     async () => {
       const homeCount = await writeFrom(platform.lab, 0);
+      await kubectl(platform, "annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=hamburg:shop");
       await platform.apply(encodeRecovery("moved", { use: "Takeover", source: "Running", reason: "new switches" }));
       for (const disk of listDisks(await platform.waitUntilReady("moved", patienceMs))) {
         expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();

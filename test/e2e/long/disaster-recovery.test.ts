@@ -259,6 +259,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       // It writes until the guest stands still for the move.
       const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, thinkMs: 200 };
       const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
+      await kubectl(platform, "annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=here:shop");
       await platform.apply(encodeRecovery("moved", { use: "Takeover", source: "Running", reason: "new switches" }));
       const moved = await platform.waitUntilReady("moved", patienceMs);
       await waitForFreshness("Superseded");

@@ -24,7 +24,10 @@ export type VaultAnswer =
       readonly atMs: number;
       /** Guests of the name that was asked for. */
       readonly guests: readonly KeptGuest[];
-      /** The namespaces whose guests may be recovered in that of the ProtectedVM; `*`: all. */
+      /** What the request was restricted to. */
+      readonly uid?: string | undefined;
+      readonly point?: number | undefined;
+      /** Whose VMs may be recovered in the namespace of the ProtectedVM; see recovery-consent.ts. */
       readonly sources: readonly string[];
       /** The guest runs here by now, as far as the vault is concerned. */
       readonly started?: { readonly uid: string; readonly generation: number } | undefined;
@@ -66,7 +69,7 @@ export type RecoveryFacts = {
 /** Every step may be repeated without harm. */
 export type RecoveryStep =
   | ReturnStep
-  | { readonly tag: "askVault"; readonly guest: string }
+  | { readonly tag: "askVault"; readonly guest: string; readonly uid?: string | undefined; readonly point?: number }
   /**
    * Tells the vault that the guest runs here from now on, then asks it for the guest's points once more. `isPlanned`: its source
    * stops it in order and sends its last point before the vault agrees.
@@ -74,6 +77,7 @@ export type RecoveryStep =
   | {
       readonly tag: "supersedeSource";
       readonly guest: string;
+      readonly site: string;
       readonly uid: string;
       readonly reason: string;
       readonly isPlanned: boolean;
@@ -89,3 +93,9 @@ export type RecoveryStep =
   /** Lets nothing into the pods with this label, and nothing out. */
   | { readonly tag: "isolate"; readonly name: ObjectName; readonly label: string }
   | { readonly tag: "removeIsolation"; readonly name: ObjectName };
+
+/** A step that results in a {@link VaultAnswer}. */
+export type VaultQuestion = Extract<RecoveryStep, { readonly tag: "askVault" | "supersedeSource" }> & {
+  readonly site?: string;
+  readonly point?: number;
+};

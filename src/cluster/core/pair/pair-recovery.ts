@@ -13,6 +13,7 @@ import { type GuestSource } from "../guest/guest-source.ts";
 import { type Observed } from "../guest/plan-types.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
 import { type GuestIdentity } from "../guest/twin-template.ts";
+import { allowsNamespace } from "../../../api/dr-policy.ts";
 
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
 
@@ -76,7 +77,10 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
 
 /** A deletion that has called a return off would take the last report on that return for the word of the DRPolicy's vault. */
 const mayBegin = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
-  isTrue(drPolicy?.status?.conditions, "Ready") && !(isGoing(protectedVm) && previous?.recovery?.return !== undefined);
+  drPolicy !== undefined &&
+  allowsNamespace(drPolicy, protectedVm.metadata.namespace) &&
+  isTrue(drPolicy.status?.conditions, "Ready") &&
+  !(isGoing(protectedVm) && previous?.recovery?.return !== undefined);
 
 type Extras = Pick<PairRecovery, "memory" | "tests" | "timeZone">;
 

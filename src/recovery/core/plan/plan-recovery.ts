@@ -46,6 +46,7 @@ import { encodeTime } from "../../../lib/encode-time.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { newGuestName } from "../../../cluster/core/objects/vm-identity.ts";
+import { CONSENT_ANNOTATION, describeMissingConsent, hasConsent } from "./recovery-consent.ts";
 
 type RecoveryRequest = NonNullable<ProtectedVmSpec["recoverFrom"]>;
 type Trouble = { readonly reason: StalledReason; readonly message: string };
@@ -140,7 +141,7 @@ function planChoice(subject: Subject): RecoveryPlan {
       "this installation has no vault to recover from: install one (vault.enabled), or name one (vault.endpoint)";
     return stall("VaultUnreachable", says);
   }
-  if (answer === undefined) {
+  if (answer === undefined || isForEarlierRequest(answer, request)) {
     return waitFor("the vault to say which recovery points there are", ask);
   }
   const isOld = elapsedSince(answer.atMs, observed.nowMs) >= ANSWER_MS;
@@ -153,7 +154,15 @@ function planChoice(subject: Subject): RecoveryPlan {
     : planPoint(subject, answer, choice);
 }
 
-const askVault = ({ guest }: RecoveryRequest): Action => ({ tag: "recover", step: { tag: "askVault", guest } });
+const askVault = ({ guest, uid }: RecoveryRequest): Action => ({
+  tag: "recover",
+  step: { tag: "askVault", guest, uid },
+});
+
+/** Such an answer may lack newer points, or other VMs of the same name. */
+const isForEarlierRequest = (answer: VaultAnswer, { uid }: RecoveryRequest): boolean =>
+  answer.tag === "listed" &&
+  (answer.point !== undefined || ![undefined, uid, answer.started?.uid].includes(answer.uid));
 
 const waitFor = (waitsFor: string, action: Action): RecoveryPlan => ({
   actions: [action],
@@ -168,12 +177,20 @@ function judgeAnswer({ observed, identity, request }: Subject, answer: VaultAnsw
   if (answer.tag === "failed") {
     return { tag: "stalled", reason: "VaultUnreachable", message: answer.message };
   }
-  const guest = chooseGuest(answer.guests, request);
-  const point = guest.tag === "found" ? choosePoint(guest.value, request.at) : guest;
-  if (guest.tag === "missing" || point.tag === "missing") {
-    return { tag: "stalled", reason: "PointNotFound", message: "message" in point ? point.message : "" };
+  if (!hasConsent(answer.sources, request.guest)) {
+    return { tag: "stalled", ...refuseWithoutConsent(request, identity) };
   }
-  const refusal = findRefusal(observed, identity, { request, sources: answer.sources });
+  const allowed = answer.guests.filter(({ site }) => hasConsent(answer.sources, request.guest, site));
+  const guest = chooseGuest(allowed, request);
+  if (guest.tag === "missing") {
+    const hint = allowed.length === 0 ? `, and ${CONSENT_ANNOTATION} of this Namespace must include that site` : "";
+    return { tag: "stalled", reason: "PointNotFound", message: guest.message + hint };
+  }
+  const point = choosePoint(guest.value, request.at);
+  if (point.tag === "missing") {
+    return { tag: "stalled", reason: "PointNotFound", message: point.message };
+  }
+  const refusal = findObstacleHere(observed, identity);
   return refusal === undefined
     ? { tag: "found", kept: viewAtPoint(guest.value, point.value.number), point: point.value }
     : { tag: "stalled", ...refusal };
@@ -185,7 +202,10 @@ function planPoint({ observed, identity, request }: Subject, answer: VaultAnswer
   const started = answer.tag === "listed" && answer.started?.uid === uid ? answer.started : undefined;
   const isTakeover = request.use === "Takeover" && !isMove(request);
   if (isTakeover && started === undefined) {
-    return waitFor(`the vault to know that ${request.guest} runs here from now on`, supersede(request, uid));
+    return waitFor(
+      `the vault to know that ${request.guest} runs here from now on`,
+      supersede(request, uid, found.kept.site),
+    );
   }
   const generation = isTakeover ? started?.generation : undefined;
   const recovery = encodeChoice(identity, request, { ...found, generation });
@@ -197,9 +217,9 @@ function planPoint({ observed, identity, request }: Subject, answer: VaultAnswer
   };
 }
 
-function supersede(request: RecoveryRequest, uid: string): Action {
+function supersede(request: RecoveryRequest, uid: string, site: string): Action {
   const { guest, reason = "" } = request;
-  return { tag: "recover", step: { tag: "supersedeSource", guest, uid, reason, isPlanned: isMove(request) } };
+  return { tag: "recover", step: { tag: "supersedeSource", guest, site, uid, reason, isPlanned: isMove(request) } };
 }
 
 /** Removes the requester's name once the vault has it. Otherwise another person could not restore the object from a backup. */
@@ -208,22 +228,12 @@ const planForgetAsker = ({ protectedVm }: Observed): readonly Action[] =>
     ? []
     : [{ tag: "clearRequest", annotation: RECOVERY_ASKED_BY_ANNOTATION }];
 
-type Asked = { readonly request: RecoveryRequest; readonly sources: readonly string[] };
+const refuseWithoutConsent = ({ guest }: RecoveryRequest, { namespace }: GuestIdentity): Trouble => ({
+  reason: "RecoveryNotAllowed",
+  message: describeMissingConsent(guest, namespace),
+});
 
 /** Finds obstacles before the guest is stopped at its former site. */
-function findRefusal(observed: Observed, { namespace, name }: GuestIdentity, asked: Asked): Trouble | undefined {
-  const { guest } = asked.request;
-  const source = guest.includes("/") ? (guest.split("/")[0] ?? "") : "";
-  if (source !== namespace && !asked.sources.includes("*") && !asked.sources.includes(source)) {
-    const message =
-      `${guest} is a guest of ${source === "" ? "no namespace" : `namespace ${source}`}, and its data may not be read in namespace ` +
-      `${namespace}: recover it in its own, or let an administrator annotate Namespace ${namespace} with ` +
-      `twinrun.dev/may-recover=${source === "" ? "*" : source}`;
-    return { reason: "RecoveryNotAllowed", message };
-  }
-  return findObstacleHere(observed, { namespace, name });
-}
-
 function findObstacleHere(observed: Observed, name: ObjectName): Trouble | undefined {
   const taken = observed.virtualMachine ?? observed.findVmi(name);
   if (taken !== undefined) {
@@ -313,15 +323,15 @@ function planLastPoint(subject: Subject, recovery: RecoveryStatus): RecoveryPlan
   const { observed, request, facts } = subject;
   const { answer } = facts;
   const { uid } = recovery;
-  if (answer?.tag === "failed" && elapsedSince(answer.atMs, observed.nowMs) < ANSWER_MS) {
-    const stalled = { reason: "VaultUnreachable", message: answer.message } as const;
+  const stalled = findMoveObstacle(subject, recovery);
+  if (stalled !== undefined) {
     return { actions: [], findings: { recovery, stalled }, events: [] };
   }
   const last = answer === undefined ? undefined : findLastPoint(answer, uid);
   if (last === undefined) {
     const waitsFor = `${recovery.site} to stop ${recovery.guest} and to send its last point`;
     return {
-      actions: [supersede(request, uid)],
+      actions: [supersede(request, uid, recovery.site)],
       findings: { recovery, waitsFor, settlesInMs: SOON_MS },
       events: [],
     };
@@ -344,6 +354,20 @@ function planLastPoint(subject: Subject, recovery: RecoveryStatus): RecoveryPlan
     findings: { recovery: moved, waitsFor, settlesInMs: SOON_MS },
     events: [],
   };
+}
+
+/** Undefined also when it is time to try again. */
+function findMoveObstacle(
+  { observed, identity, request, facts: { answer } }: Subject,
+  { site }: RecoveryStatus,
+): Trouble | undefined {
+  if (answer === undefined || elapsedSince(answer.atMs, observed.nowMs) >= ANSWER_MS) {
+    return undefined;
+  }
+  if (answer.tag === "failed") {
+    return { reason: "VaultUnreachable", message: answer.message };
+  }
+  return hasConsent(answer.sources, request.guest, site) ? undefined : refuseWithoutConsent(request, identity);
 }
 
 /** Undefined while the vault has not agreed that the guest runs here. */
@@ -396,8 +420,11 @@ function listHostnames(observed: Observed): readonly string[] {
 
 function planMachine(subject: Subject, recovery: RecoveryStatus, origin: string): RecoveryPlan {
   const { observed, identity, request, facts } = subject;
-  const { answer } = facts;
-  const kept = answer?.tag === "listed" ? answer.guests.find(({ guest }) => guest.uid === recovery.uid) : undefined;
+  const answer = findAnswerForPoint(facts, recovery);
+  const kept =
+    answer?.tag === "listed"
+      ? answer.guests.find(({ guest, points }) => guest.uid === recovery.uid && points.length > 0)
+      : undefined;
   if (recovery.test !== undefined) {
     return planJudged(subject, recovery, recovery.test);
   }
@@ -407,7 +434,8 @@ function planMachine(subject: Subject, recovery: RecoveryStatus, origin: string)
   const claims = new Map(recovery.disks.map(({ name, claim }) => [name, claim]));
   const machine = buildMachine({ kept: viewAtPoint(kept, recovery.point), claims, template: facts.template });
   if (request.use === "Test") {
-    return planTest(subject, recovery, { machine, origin });
+    const hadAgent = kept.points.some(({ kind }) => kind === "Application");
+    return planTest(subject, recovery, { machine, origin, hadAgent });
   }
   if (observed.virtualMachine !== undefined) {
     return { actions: [], findings: { recovery, stalled: sayTaken(observed.virtualMachine) }, events: [] };
@@ -429,11 +457,15 @@ function sayRecovered({ point, at, site }: RecoveryStatus, { leftOut }: MadeMach
   return `the guest is made from point ${point}, which is ${minutes} min old${without}`;
 }
 
-/** A restarted operator has the point in the status, but must ask the vault for the machine again. */
-function askForMachine({ observed, request, facts }: Subject, recovery: RecoveryStatus): RecoveryPlan {
-  const { answer } = facts;
+/** Any other answer has the manifest of the newest point, which an intruder may have sent. */
+const findAnswerForPoint = ({ answer }: RecoveryFacts, { uid, point }: RecoveryStatus): VaultAnswer | undefined =>
+  answer?.tag === "listed" && (answer.uid !== uid || answer.point !== point) ? undefined : answer;
+
+function askForMachine({ observed, facts }: Subject, recovery: RecoveryStatus): RecoveryPlan {
+  const { guest, uid, point } = recovery;
+  const answer = findAnswerForPoint(facts, recovery);
   const isFresh = answer !== undefined && elapsedSince(answer.atMs, observed.nowMs) < ANSWER_MS;
-  const actions = isFresh ? [] : [askVault(request)];
+  const actions: readonly Action[] = isFresh ? [] : [{ tag: "recover", step: { tag: "askVault", guest, uid, point } }];
   if (answer === undefined) {
     const waitsFor = "the vault to describe the machine";
     return { actions, findings: { recovery, waitsFor, settlesInMs: SOON_MS }, events: [] };
@@ -443,7 +475,7 @@ function askForMachine({ observed, request, facts }: Subject, recovery: Recovery
       ? { reason: "VaultUnreachable", message: answer.message }
       : {
           reason: "PointNotFound",
-          message: `the vault has no guest ${recovery.guest} with the uid ${recovery.uid} any more`,
+          message: `the vault has no point ${point} of ${guest} with the uid ${uid} any more`,
         };
   return { actions, findings: { recovery, stalled }, events: [] };
 }
@@ -459,7 +491,7 @@ function encodeMachine({ namespace, name }: GuestIdentity, machine: MadeMachine,
   };
 }
 
-type Tested = { readonly machine: MadeMachine; readonly origin: string };
+type Tested = { readonly machine: MadeMachine; readonly origin: string; readonly hadAgent: boolean };
 
 const policyOf = ({ namespace, guest }: GuestIdentity): ObjectName => ({ namespace, name: `recovery-test-${guest}` });
 
@@ -472,7 +504,7 @@ function planTest(subject: Subject, recovery: RecoveryStatus, tested: Tested): R
     return { actions: [], findings: { recovery, stalled: sayTaken(vmi) }, events: [] };
   }
   if (vmi !== undefined) {
-    const judged = judgeTest(vmi, tested.machine, observed.nowMs);
+    const judged = judgeTest(vmi, { spec: tested.machine.spec, hadAgent: tested.hadAgent }, observed.nowMs);
     const waitsFor = `the guest to boot (${vmi.status?.phase ?? "Pending"})`;
     return judged === undefined
       ? { actions: [], findings: { recovery, waitsFor }, events: [] }

@@ -27,6 +27,7 @@ type Situation = {
   readonly previous?: Partial<ProtectedVmStatus>;
   readonly isShutDown?: boolean;
   readonly afterMs?: number;
+  readonly spec?: Json;
   readonly policy?: Json | null;
   readonly recovery?: Json | undefined;
 };
@@ -44,7 +45,7 @@ function report(situation: Situation = {}): RecoveryReport | undefined {
   const pair = parseGuestPair(buildGuestPair({ ...(recovery && { recovery }) }, { sides }), "pair");
   const observed = {
     protectedVm: parseProtectedVm(buildProtectedVm({ disasterRecovery: { policyRef: { name: "far-away" } } }), "vm"),
-    drPolicy: policy === null ? undefined : parseDrPolicy(buildDrPolicy({}, policy), "policy"),
+    drPolicy: policy === null ? undefined : parseDrPolicy(buildDrPolicy(situation.spec, policy), "policy"),
     pair,
     previous,
     nodes: ["node-a", "node-b"].map((name) => ({ metadata: { name }, status: { conditions: [] } })),
@@ -99,6 +100,12 @@ test.each<[string, Situation, string]>([
   ],
   ["no agent has said anything", { couriers: [] }, "Unknown NotReported"],
   ["there is no such policy", { policy: null }, "False PolicyNotFound"],
+  [
+    "the policy is for other namespaces",
+    { spec: { allowedNamespaces: ["bank"] }, recovery: undefined },
+    "False PolicyNotAllowed",
+  ],
+  ["the policy was restricted while points are sent", { spec: { allowedNamespaces: ["bank"] } }, "True Fresh"],
   ["the policy is not ready", { policy: {}, recovery: undefined }, "False PolicyNotReady"],
   ["the certificate ended while points are sent", { policy: {} }, "True Fresh"],
   [

@@ -8,6 +8,7 @@ import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { recordObjective } from "./objective-record.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
+import { allowsNamespace, type DrPolicy } from "../../../api/dr-policy.ts";
 
 type RecoveryVerdict = Verdict<ProtectedVmReason["RecoveryPointFresh"]>;
 
@@ -129,13 +130,22 @@ function findReturn(view: PairView | undefined): string | undefined {
 }
 
 /** What was told to the agents once goes on, whatever becomes of the credentials. */
-function judgePolicy({ drPolicy, pair }: Observed, { policy }: Situation): RecoveryVerdict | undefined {
+function judgePolicy({ drPolicy, pair, protectedVm }: Observed, { policy }: Situation): RecoveryVerdict | undefined {
   if (drPolicy === undefined) {
     const message = `there is no DRPolicy ${policy}: make it, or name another in spec.disasterRecovery.policyRef`;
     return { status: "False", reason: "PolicyNotFound", message };
   }
+  return pair?.spec.recovery?.policy === policy ? undefined : judgeFirstUse(drPolicy, protectedVm.metadata.namespace);
+}
+
+function judgeFirstUse(drPolicy: DrPolicy, namespace = ""): RecoveryVerdict | undefined {
+  const policy = drPolicy.metadata.name;
+  if (!allowsNamespace(drPolicy, namespace)) {
+    const message = `DRPolicy ${policy} does not allow namespace ${namespace}: have an administrator add it to spec.allowedNamespaces, or name another policy`;
+    return { status: "False", reason: "PolicyNotAllowed", message };
+  }
   const { conditions = [] } = drPolicy.status ?? {};
-  if (pair?.spec.recovery?.policy === policy || isTrue(conditions, "Ready")) {
+  if (isTrue(conditions, "Ready")) {
     return undefined;
   }
   const stalled = conditions.find(({ type, status }) => type === "Stalled" && status === "True");

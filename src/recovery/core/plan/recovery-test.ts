@@ -42,13 +42,16 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachin
 type TestResult = NonNullable<RecoveryStatus["test"]>;
 type Judged = Pick<TestResult, "result" | "message">;
 
-/** How long a guest may take until its probe answers, and how long one without a probe and an agent is watched. */
+/** `hadAgent`: a guest agent has frozen one of its points. */
+type TestedMachine = Pick<MadeMachine, "spec"> & { readonly hadAgent: boolean };
+
+/** How long a VM may take until its probe or agent answers, and how long one that may have neither is watched. */
 const BOOT_MS_MAX = 15 * 60_000;
 const WATCHED_MS = 5 * 60_000;
 const TELL_AGAIN_MS = 60_000;
 
 /** Undefined while the test is still running. */
-export function judgeTest(vmi: Vmi, machine: MadeMachine, nowMs: number): TestResult | undefined {
+export function judgeTest(vmi: Vmi, machine: TestedMachine, nowMs: number): TestResult | undefined {
   const ageMs = readAgeMs(vmi, nowMs);
   const judged = judgeBoot(vmi, machine, ageMs);
   return judged && { ...judged, at: encodeTime(nowMs), durationSeconds: Math.round(ageMs / 1_000) };
@@ -68,7 +71,7 @@ export function planTestReport(
   return [{ tag: "recover", step: { tag: "tellTest", uid, test } }];
 }
 
-function judgeBoot(vmi: Vmi, { spec }: MadeMachine, ageMs: number): Judged | undefined {
+function judgeBoot(vmi: Vmi, { spec, hadAgent }: TestedMachine, ageMs: number): Judged | undefined {
   const { phase = "Pending" } = vmi.status ?? {};
   const after = `after ${Math.round(ageMs / 1_000)} s`;
   if (isFinal(vmi)) {
@@ -79,11 +82,18 @@ function judgeBoot(vmi: Vmi, { spec }: MadeMachine, ageMs: number): Judged | und
   if (proof !== undefined) {
     return { result: "Passed", message: `${proof} ${after}` };
   }
-  if (ageMs >= BOOT_MS_MAX) {
-    return { result: "Failed", message: `${sayLack(vmi)} ${after}` };
+  if (phase === "Running" && !hasProbe) {
+    return judgeSilence(vmi, hadAgent, ageMs);
   }
-  const isQuiet = phase === "Running" && !hasProbe;
-  return isQuiet && ageMs >= WATCHED_MS ? { result: "Unproven", message: sayUnproven(vmi, after) } : undefined;
+  return ageMs >= BOOT_MS_MAX ? { result: "Failed", message: `${sayLack(vmi)} ${after}` } : undefined;
+}
+
+function judgeSilence({ metadata }: Vmi, hadAgent: boolean, ageMs: number): Judged | undefined {
+  const timeoutMs = hadAgent ? BOOT_MS_MAX : WATCHED_MS;
+  const message =
+    `the VM runs, but has no readiness probe, and no guest agent has answered within ${timeoutMs / 60_000} minutes: ` +
+    `run the test with --no-wait, which keeps the VM, and look at it with virtctl vnc ${metadata.name}`;
+  return ageMs < timeoutMs ? undefined : { result: hadAgent ? "Failed" : "Unproven", message };
 }
 
 const readAgeMs = ({ metadata }: Vmi, nowMs: number): number =>
@@ -103,7 +113,3 @@ function sayLack(vmi: Vmi): string {
   const why = findCondition(vmi, "Synchronized")?.message ?? findCondition(vmi, "PodScheduled")?.message;
   return `it does not start${why === undefined ? "" : ` (${why})`}`;
 }
-
-const sayUnproven = ({ metadata }: Vmi, after: string): string =>
-  `it still runs ${after}, but has neither a readiness probe nor an agent that could say whether it has booted: look at it with ` +
-  `virtctl vnc ${metadata.name}`;
