@@ -102,6 +102,17 @@ spec:
                     - endpoint
                     - credentialsSecretRef
                   description: The vault that keeps the recovery points.
+                allowedNamespaces:
+                  description: "The namespaces whose VMs may begin to use this DRPolicy. VMs that already use it
+                    continue. Default: all."
+                  maxItems: 1000
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                  x-kubernetes-list-type: set
                 recoveryPointObjectiveSeconds:
                   default: 60
                   description: "How old the newest recovery point of a guest may become, in seconds: so much is lost

@@ -246,6 +246,9 @@ vault:
   # With endpoint: the Secret in the namespace of the release with the certificate that this vault takes from an operator (ca.crt,
   # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/recover-elsewhere.md.
   tlsSecret: ""
+  # A recovery needs the annotation twinrun.dev/may-recover on its Namespace, and a takeover also the ClusterRole twinrun-takeover.
+  # With false, whoever may edit a namespace can read and stop the VMs of every site's namespace of that name.
+  requireConsent: true
   # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
   # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/recovery/api/vault-config.ts has all fields.
   sites: {}
@@ -264,6 +267,8 @@ vault:
   verify: { everyDays: 7, at: "01:00" }
   # A Secret in the namespace of the release whose entry `key` encrypts the points. If it is lost, so are they.
   encryptionSecret: ""
+  # To change the key: the Secret that encryptionSecret named before. See docs/recovery-vault.md.
+  previousEncryptionSecret: ""
   # A second copy of the points in an S3 store with Object Lock: endpoint, bucket and the other fields of `copies` in
   # src/recovery/api/vault-config.ts, for example { endpoint: "https://s3.example.org", bucket: twinrun-copies }.
   copies: {}
@@ -411,7 +416,7 @@ certManager:
 # ValidatingAdmissionPolicies. Without them a stolen token of an agent can write the reports of other nodes. Users can then
 # live-migrate a protected guest or change its devices, which ends its protection; they can take a snapshot of one side, which
 # may be incomplete; they can boot the old disks of a guest that has just migrated; and they can override the quorum in the name of
-# another user.
+# another user. Nothing checks who takes over a VM of another site, or who annotates a Namespace to allow that.
 admissionPolicies:
   enabled: true
   # The failurePolicy of the policies that look up whether a VM is protected. With Fail, every start, migration and snapshot of any

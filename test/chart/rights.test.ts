@@ -239,6 +239,8 @@ async function waitForPolicies(): Promise<void> {
       "owner-overrides",
       "prober-pods",
       "prober-secrets",
+      "recovery-consent",
+      "recovery-starts",
       "unprotected-migrations",
       "replica-pods",
       "vm-services",
@@ -966,6 +968,45 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await change({ ...larger, volumes: [...volumes, { name: "scratch", emptyDisk: {} }] }));
       expectRefused(await change(renamed), keeps);
       await ask("DELETE", `${own}/shelf`);
+    });
+
+    test("takes over another site's VM, or consents to its recovery, without the verb for it", async () => {
+      const own = `${twinrun}/namespaces/${shop}/protectedvms`;
+      const roles = `/apis/rbac.authorization.k8s.io/v1/namespaces/${shop}/rolebindings`;
+      const recovery = (use: string): Call => {
+        const spec = { virtualMachineRef: undefined, recoverFrom: { guest: "shop/web", use, reason: "fire" } };
+        return { body: { ...buildProtectedVm(spec), metadata: { name: "recovered" } } };
+      };
+      const patch = (caller: Caller, path: string, body: Json): Promise<ApiAnswer> =>
+        send(caller, "PATCH", path, { body, type: jsonMergePatch });
+      const bind = async (group: string, name: string, call: () => Promise<ApiAnswer>): Promise<void> => {
+        const subjects = [{ kind: "Group", name: group }];
+        await ask("POST", roles, { metadata: { name: group }, roleRef: { kind: "ClusterRole", name }, subjects });
+        while ((await call()).status === 403) {
+          await sleep(50);
+        }
+      };
+      const takeover = { spec: { recoverFrom: { use: "Takeover" } } };
+      const path = `${own}/recovered`;
+      expectRefused(await send(tenant, "POST", own, recovery("Takeover")), "twinrun-takeover");
+      expectDone(await send(tenant, "POST", own, recovery("Test")));
+      expectRefused(await patch(tenant, path, takeover), "twinrun-takeover");
+      await bind("rescuers", "twinrun-takeover", () => patch({ ...tenant, groups: ["rescuers"] }, path, takeover));
+      expectDone(await patch(tenant, path, { spec: { mode: "HighAvailability" } }));
+      expectRefused(await patch(tenant, path, { spec: { recoverFrom: { uid: "other" } } }), "twinrun-takeover");
+      await ask("DELETE", path);
+
+      const [owner, namespace] = [{ user: "owner", groups: ["owners"] }, `/api/v1/namespaces/${shop}`];
+      const consent = (value: string | null): Json => ({
+        metadata: { annotations: { "twinrun.dev/may-recover": value } },
+      });
+      await bind("owners", "cluster-admin", () => patch(owner, namespace, {}));
+      expectDone(await patch(administrator, namespace, consent("far:shop")));
+      expectDone(await patch(owner, namespace, { metadata: { annotations: { note: "mine" } } }));
+      for (const target of [namespace, `${namespace}/status`]) {
+        expectRefused(await patch(owner, target, consent("*")), byPolicy("recovery-consent"));
+      }
+      expectDone(await patch(owner, namespace, consent(null)));
     });
 
     test("overrides the quorum in another's name, or says that somebody did", async () => {

@@ -423,6 +423,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       enabled: true,
       sites: { hamburg: { guestsMax: 7 } },
       encryptionSecret: "points-key",
+      previousEncryptionSecret: "old-key",
       copies: { endpoint: "https://s3.example.org", bucket: "twinrun-copies", every: "1h", wholeEvery: "1d" },
       copiesSecret: "s3-account",
       service: { type: "NodePort", nodePort: 30_443 },
@@ -473,6 +474,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
         retention: { recent: 1_800_000, recentMax: 30, hourly: 86_400_000, daily: 864_000_000 },
         lockedFor: 864_000_000,
         tests: { everyDays: 0, at: "03:00" },
+        previousEncryptionKeyPath: "/etc/twinrun/previous-encryption/key",
         encryptionKeyPath: "/etc/twinrun/encryption/key",
         copies: {
           endpoint: "https://s3.example.org",
@@ -494,10 +496,15 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
         tlsSecret: "twinrun-operator-tls",
         image,
         pullSecrets: ["one", "two"],
+        allowsSameNamespace: false,
       });
-      const elsewhere = { endpoint: "10.0.0.9:7443", tlsSecret: "vault-operator" };
+      const elsewhere = { endpoint: "10.0.0.9:7443", tlsSecret: "vault-operator", requireConsent: false };
       const { tlsSecret } = elsewhere;
-      expect(flagsOf({ vault: elsewhere })).toMatchObject({ endpoint: { host: "10.0.0.9", port: 7_443 }, tlsSecret });
+      expect(flagsOf({ vault: elsewhere })).toMatchObject({
+        endpoint: { host: "10.0.0.9", port: 7_443 },
+        tlsSecret,
+        allowsSameNamespace: true,
+      });
     });
   });
 

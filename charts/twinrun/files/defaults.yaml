@@ -159,6 +159,7 @@ vault:
   enabled: false
   endpoint: ""
   tlsSecret: ""
+  requireConsent: true
   sites: {}
   retention:
     recent: 30m
@@ -175,6 +176,7 @@ vault:
     everyDays: 7
     at: "01:00"
   encryptionSecret: ""
+  previousEncryptionSecret: ""
   copies: {}
   copiesSecret: ""
   storageClassName: ""

@@ -983,6 +983,17 @@ spec:
                     - endpoint
                     - credentialsSecretRef
                   description: The vault that keeps the recovery points.
+                allowedNamespaces:
+                  description: "The namespaces whose VMs may begin to use this DRPolicy. VMs that already use it
+                    continue. Default: all."
+                  maxItems: 1000
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                  x-kubernetes-list-type: set
                 recoveryPointObjectiveSeconds:
                   default: 60
                   description: "How old the newest recovery point of a guest may become, in seconds: so much is lost
@@ -5590,6 +5601,24 @@ rules:
     resources: [services]
     verbs: [list, watch, patch, delete]
 ---
+# Source: twinrun/templates/vault/takeover-role.yaml
+# A takeover stops a VM at another site, so this role is not aggregated to edit or admin. See policies/recovery-starts.yaml.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: twinrun-takeover
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+rules:
+  - apiGroups: [twinrun.dev]
+    resources: [protectedvms]
+    verbs: [takeover]
+---
 # Source: twinrun/templates/agent/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -7498,6 +7527,37 @@ spec:
       message: Secret twinrun-prober-tls holds a certificate and nothing else
       reason: Forbidden
 ---
+# Source: twinrun/templates/policies/recovery-consent.yaml
+# Users who may create namespaces must not give themselves consent to recover the VMs of other sites.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-recovery-consent
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [namespaces, namespaces/status, namespaces/finalize]
+        operations: [CREATE, UPDATE]
+  matchConditions:
+    - name: consent-is-set
+      expression: >-
+        !(object.metadata.?annotations[?'twinrun.dev/may-recover'].orValue('') in
+        ['', oldObject == null ? '' : oldObject.metadata.?annotations[?'twinrun.dev/may-recover'].orValue('')])
+  validations:
+    - expression: authorizer.group('twinrun.dev').resource('protectedvms').check('allow-recovery').allowed()
+      message: annotation twinrun.dev/may-recover needs the cluster-wide verb allow-recovery on protectedvms; ask an administrator
+      reason: Forbidden
+---
 # Source: twinrun/templates/policies/recovery-starts.yaml
 # The vault keeps for years who started a guest at another site, so the name has to be true.
 apiVersion: admissionregistration.k8s.io/v1
@@ -7529,6 +7589,15 @@ spec:
     - expression: variables.after in ['', variables.before, request.userInfo.username]
       messageExpression: >-
         'annotation twinrun.dev/recovery-asked-by must be your own name, ' + request.userInfo.username + ', or be left out'
+      reason: Forbidden
+    - expression: >-
+        object.spec.?recoverFrom.?use.orValue('') != 'Takeover'
+        || (oldObject != null && has(oldObject.spec.recoverFrom) && oldObject.spec.recoverFrom == object.spec.recoverFrom)
+        || authorizer.group('twinrun.dev').resource('protectedvms').namespace(request.namespace).name(request.name)
+        .check('takeover').allowed()
+      message: >-
+        spec.recoverFrom.use Takeover stops the VM at its site and needs the verb takeover on protectedvms; ask an administrator
+        for the ClusterRole twinrun-takeover in this namespace
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/service-routing.yaml
@@ -7858,6 +7927,22 @@ metadata:
     helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-prober-secrets
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/recovery-consent.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-recovery-consent
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  policyName: twinrun-recovery-consent
   validationActions: [Deny]
 ---
 # Source: twinrun/templates/policies/recovery-starts.yaml

@@ -75,6 +75,9 @@ spec:
             {{- end }}
             {{- if or .Values.vault.enabled .Values.vault.endpoint }}
             - --image={{ include "twinrun.image" (list . .Values.image) }}
+            {{- if not .Values.vault.requireConsent }}
+            - --recovery-consent=other-namespaces
+            {{- end }}
             {{- if .Values.vault.endpoint }}
             - --vault={{ .Values.vault.endpoint }}
             - --vault-secret={{ .Values.vault.tlsSecret }}

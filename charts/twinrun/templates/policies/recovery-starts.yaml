@@ -27,6 +27,17 @@ spec:
       messageExpression: >-
         'annotation twinrun.dev/recovery-asked-by must be your own name, ' + request.userInfo.username + ', or be left out'
       reason: Forbidden
+    {{- if .Values.vault.requireConsent }}
+    - expression: >-
+        object.spec.?recoverFrom.?use.orValue('') != 'Takeover'
+        || (oldObject != null && has(oldObject.spec.recoverFrom) && oldObject.spec.recoverFrom == object.spec.recoverFrom)
+        || authorizer.group('twinrun.dev').resource('protectedvms').namespace(request.namespace).name(request.name)
+        .check('takeover').allowed()
+      message: >-
+        spec.recoverFrom.use Takeover stops the VM at its site and needs the verb takeover on protectedvms; ask an administrator
+        for the ClusterRole twinrun-takeover in this namespace
+      reason: Forbidden
+    {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -38,6 +38,9 @@ data:
     {{- if $vault.encryptionSecret }}
     encryptionKeyPath: /etc/twinrun/encryption/key
     {{- end }}
+    {{- if $vault.previousEncryptionSecret }}
+    previousEncryptionKeyPath: /etc/twinrun/previous-encryption/key
+    {{- end }}
     {{- if $vault.copies }}
     copies:
       {{- $keys := dict "accessKeyIdPath" "/etc/twinrun/copies/accessKeyId"
@@ -103,8 +106,8 @@ spec:
           livenessProbe:
             {{- include "twinrun.probe" "alive" | nindent 12 }}
             periodSeconds: 30
-            # After a loss of power it looks through its points first.
-            initialDelaySeconds: 60
+            # After a loss of power it looks through its points first. A change of the key takes seconds for each VM.
+            initialDelaySeconds: {{ if $vault.previousEncryptionSecret }}3600{{ else }}60{{ end }}
             failureThreshold: 10
           resources:
             {{- toYaml $vault.resources | nindent 12 }}
@@ -118,6 +121,9 @@ spec:
             - { name: tls, mountPath: /etc/twinrun/tls, readOnly: true }
             {{- if $vault.encryptionSecret }}
             - { name: encryption, mountPath: /etc/twinrun/encryption, readOnly: true }
+            {{- end }}
+            {{- if $vault.previousEncryptionSecret }}
+            - { name: previous-encryption, mountPath: /etc/twinrun/previous-encryption, readOnly: true }
             {{- end }}
             {{- if $vault.copiesSecret }}
             - { name: copies, mountPath: /etc/twinrun/copies, readOnly: true }
@@ -138,6 +144,10 @@ spec:
         {{- if $vault.encryptionSecret }}
         - name: encryption
           secret: { secretName: {{ $vault.encryptionSecret | quote }}, defaultMode: 0440 }
+        {{- end }}
+        {{- with $vault.previousEncryptionSecret }}
+        - name: previous-encryption
+          secret: { secretName: {{ quote . }}, defaultMode: 0440 }
         {{- end }}
         {{- if $vault.copiesSecret }}
         - name: copies
