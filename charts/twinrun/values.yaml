@@ -313,7 +313,7 @@ watchdog:
   enabled: false
   # HOST:PORT of watchdogs outside the cluster, for example at a third site. Agents and operator tell them as well how they are.
   externalEndpoints: []
-  # Who delivers the notices, for example [{ url: "http://alertmanager-operated.monitoring:9093" }].
+  # Every Alertmanager replica, for example [{ url: "http://alertmanager-main-0.alertmanager-operated.monitoring:9093" }].
   alertmanagers: []
   # In place of Alertmanagers: { url: ... } gets each change once, as the same JSON.
   webhook: {}
@@ -367,7 +367,7 @@ console:
     clientId: ""
     # The Secret in the namespace of the release with the key clientSecret; empty for a public client.
     secretName: ""
-    # Beside openid. Some providers want groups here, and some refuse offline_access.
+    # Beside openid. Some providers want groups here. offline_access is left out if the provider does not offer it.
     scopes: [email, profile, offline_access]
     # PEM, if a private authority has signed the provider's certificate.
     certificateAuthority: ""
