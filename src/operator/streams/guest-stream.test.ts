@@ -103,7 +103,8 @@ describe("a screen", () => {
   /** Each request takes the next of `responses`, which is a delay in ms or a refusal. The last one repeats. */
   async function open(...responses: readonly (number | "inUse")[]): Promise<{ result: string; waitedMs: number }> {
     let [count, waitedMs] = [0, 0];
-    const openStream: Cluster["openStream"] = async (_ref, _kind, _request, { timeoutMs = 0 } = {}) => {
+    const openStream: Cluster["openStream"] = async (_ref, _kind, _request, options) => {
+      const timeoutMs = options?.timeoutMs ?? 0;
       const response = responses[count] ?? responses.at(-1) ?? 0;
       count += 1;
       if (response === "inUse") {

@@ -1,4 +1,4 @@
-/** Opens a secret URL in the user's browser. Other users can read a process's arguments, so these name a private file that redirects. */
+/** Opens a secret URL in a browser. Other users can read a process's arguments, so these name a private file that redirects. */
 import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
