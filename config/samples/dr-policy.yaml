@@ -12,6 +12,8 @@ spec:
   target:
     endpoint: vault.example.org:7443
     credentialsSecretRef: { name: far-away }
+  # Without this list, every namespace may use the policy.
+  # allowedNamespaces: [shop]
   recoveryPointObjectiveSeconds: 60
   # For one point an hour the agent in the guest freezes its file systems. Crash: for none.
   consistency: Application
