@@ -447,7 +447,12 @@ describe("what the client makes of faults", () => {
     let isDown = false;
     const read: RecordStore["read"] = (guest) =>
       isDown ? Promise.reject(new StoreFailure({ code: "StoreUnavailable", why: "" }, "no leader")) : store.read(guest);
-    const { port } = await serve({ read, compareAndSet: store.compareAndSet.bind(store), close: () => store.close() });
+    const { port } = await serve({
+      read,
+      compareAndSet: store.compareAndSet.bind(store),
+      count: () => store.count(),
+      close: () => store.close(),
+    });
     const a = ask("a", [port], { timing });
     await until(() => a.reachable, "reachable");
     isDown = true;
@@ -467,7 +472,12 @@ describe("what the client makes of faults", () => {
       hungCount += guest === "guest" ? 1 : 0;
       return new Promise(() => undefined);
     };
-    const hung = await serve({ read, compareAndSet: store.compareAndSet.bind(store), close: () => store.close() });
+    const hung = await serve({
+      read,
+      compareAndSet: store.compareAndSet.bind(store),
+      count: () => store.count(),
+      close: () => store.close(),
+    });
     const good = await serve(store);
     const slowly = { hedgeMs: 300, answerTimeoutMs: 60_000, healthEveryMs: 60_000 };
     const a = ask("a", [hung.port, good.port], { timing: slowly });
