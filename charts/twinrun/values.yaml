@@ -60,7 +60,8 @@ hook:
     pullPolicy: IfNotPresent
 
 kubevirt:
-  # The namespace of KubeVirt's own components. Their service accounts may make changes that Twinrun refuses to users.
+  # The namespace of KubeVirt's own components. Its controller may make changes that Twinrun refuses to users. The controller is also
+  # recognized in any other namespace, by its cluster-wide rights.
   namespace: kubevirt
   # Whether guests move to new launcher pods after an upgrade of KubeVirt (label kubevirt.io/outdatedLauncherImage). Twinrun replaces
   # the standby, switches the guest over, and replaces the other side: one guest at a time, and only while all guests are protected.

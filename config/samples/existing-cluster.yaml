@@ -12,6 +12,16 @@ metadata:
   name: lan
   namespace: twinrun-demo
 spec:
+  # Without ipam: the VM sets its own address.
+  config: '{ "cniVersion": "0.3.1", "type": "bridge", "bridge": "br1" }'
+---
+# The same network for the client, which requests its address.
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata:
+  name: lan-pods
+  namespace: twinrun-demo
+spec:
   config: '{ "cniVersion": "0.3.1", "type": "bridge", "bridge": "br1", "ipam": { "type": "static" } }'
 ---
 apiVersion: v1
@@ -20,7 +30,7 @@ metadata:
   name: client
   namespace: twinrun-demo
   annotations:
-    k8s.v1.cni.cncf.io/networks: '[{ "name": "lan", "ips": ["10.77.0.1/24"] }]'
+    k8s.v1.cni.cncf.io/networks: '[{ "name": "lan-pods", "ips": ["10.77.0.1/24"] }]'
 spec:
   terminationGracePeriodSeconds: 0
   containers:

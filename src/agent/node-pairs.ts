@@ -23,6 +23,7 @@ import { type GuestRunner, type GuestStatus } from "./guest-runner.ts";
 import { PairAssignmentSource, type PairWatch } from "./assignments/pair-assignment-source.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 import { PairRequests, type WishControl, type WishedGuest } from "./pair-requests.ts";
+import { StandbyFilter } from "./standby-filter.ts";
 
 export type NodePairsOptions = {
   readonly cluster: Pick<Cluster, "listPages" | "watch" | "applyStatus">;
@@ -33,6 +34,7 @@ export type NodePairsOptions = {
   readonly stateDirectory: string;
   /** A file that exists while the agent's pod is to count as not ready (agent/core/rollback.ts). */
   readonly unreadyPath?: string | undefined;
+  readonly filter?: Pick<StandbyFilter, "update" | "close">;
   readonly log: Log;
 };
 
@@ -58,6 +60,8 @@ export class NodePairs {
   readonly source: PairAssignmentSource;
   readonly #options: NodePairsOptions;
   readonly #watch: ReflectedPairs;
+  readonly #filter: Pick<StandbyFilter, "update" | "close">;
+  #updateFilter: () => void = () => undefined;
   #wishes: PairRequests | undefined;
   #reporter: PairReporter | undefined;
 
@@ -65,6 +69,7 @@ export class NodePairs {
     const { node, runDirectory, stateDirectory, log } = options;
     this.#options = options;
     this.#watch = new ReflectedPairs(options);
+    this.#filter = options.filter ?? new StandbyFilter(log);
     const recoveryDirectory = join(stateDirectory, "recovery");
     this.source = new PairAssignmentSource({ watch: this.#watch, node, runDirectory, recoveryDirectory, log });
   }
@@ -101,6 +106,11 @@ export class NodePairs {
     this.#wishes = wishes;
     this.#reporter = reporter;
     this.source.onWishes = (all): void => {
+      this.#updateFilter = (): void => {
+        const elsewhere = all.filter(({ guest }) => control.findGuest(guest)?.readStatus().report?.role !== "primary");
+        void this.#filter.update(elsewhere.flatMap(({ filteredMacs = [] }) => filteredMacs));
+      };
+      this.#updateFilter();
       wishes.setWishes(all);
       all.forEach(({ guest }) => {
         reporter.guestChanged(guest);
@@ -110,6 +120,7 @@ export class NodePairs {
 
   /** To be called when the status of a guest may read differently. */
   guestChanged(guest: string): void {
+    this.#updateFilter();
     this.#wishes?.guestChanged(guest);
     this.#reporter?.guestChanged(guest);
   }
@@ -120,6 +131,7 @@ export class NodePairs {
 
   close(): void {
     this.source.close();
+    this.#filter.close();
     this.#reporter?.close();
   }
 

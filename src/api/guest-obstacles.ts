@@ -24,6 +24,11 @@ export type GuestObstacle = {
     | "MemoryEncrypted"
     | "ObjectIsOfTheNamespace"
     | "OutputCannotBeHeld"
+    | "BridgeOnPodNetwork"
+    | "NetworkIsOvn"
+    | "AddressIsFromIpam"
+    /** The guest can be protected, but its clients may wait while a new standby starts. */
+    | "StandbyAttractsTraffic"
     /** The guest can be protected, but connections to this address end when it moves. */
     | "AddressBelongsToPod"
     /** The guest can be protected, but this disk is gone when both sides have ended. */
@@ -51,7 +56,7 @@ export function listGuestObstacles(given: Json): readonly GuestObstacle[] {
   return [
     ...listMachineObstacles(domain),
     ...listDeviceObstacles(objectAt(domain, "devices")),
-    ...listInterfaceObstacles(spec),
+    ...listInterfaceObstacles(spec, listAt(given, "networks").length === 0),
     ...listDiskObstacles(spec),
     ...listNamespaceObstacles(spec),
     ...(spec["livenessProbe"] === undefined ? [] : [livenessProbe]),
@@ -188,7 +193,8 @@ function listDeviceObstacles(devices: Json): readonly GuestObstacle[] {
   }));
 }
 
-function listInterfaceObstacles(spec: Json): readonly GuestObstacle[] {
+/** `isImplicit`: the VM names no network, and has the interface of kubevirt-defaults.ts. */
+function listInterfaceObstacles(spec: Json, isImplicit: boolean): readonly GuestObstacle[] {
   const networks = new Map(listAt(spec, "networks").map((network) => [nameOf(network), network]));
   const interfaces = listAt(objectAt(objectAt(spec, "domain"), "devices"), "interfaces");
   return interfaces.flatMap((each, index) => {
@@ -199,20 +205,30 @@ function listInterfaceObstacles(spec: Json): readonly GuestObstacle[] {
         { ...refusal, severity: "refused" as const, field, message: `interface ${nameOf(each)}: ${refusal.message}` },
       ];
     }
-    return isOnPodNetwork(networks.get(nameOf(each))) ? [onPodNetwork(nameOf(each), field)] : [];
+    const subject = isImplicit
+      ? "the VM names no interface, and gets one with masquerade"
+      : `interface ${nameOf(each)} is`;
+    return isOnPodNetwork(networks.get(nameOf(each))) && !isBridged(each) ? [onPodNetwork(subject, field)] : [];
   });
 }
 
 /** A network that is not multus is the pod's. */
 const isOnPodNetwork = (network: Json | undefined): boolean => network !== undefined && network["multus"] === undefined;
 
-const onPodNetwork = (name: string, field: string): GuestObstacle => ({
+const onPodNetwork = (subject: string, field: string): GuestObstacle => ({
   code: "AddressBelongsToPod",
   severity: "limited",
   field,
-  message: `interface ${name} is on the pod network: its address is the pod's, so connections to it end when the guest moves`,
-  remedy: "give it a bridge binding on a layer-2 network (multus) that both nodes reach",
+  message: `${subject} on the pod network: Services follow the VM when it moves, but open connections end`,
+  remedy: "to keep them, use a bridge binding on a layer-2 network (multus) that both nodes reach",
 });
+
+/** The names under which Twinrun, Harvester and OpenShift register KubeVirt's managedTap. */
+const TAP_BINDINGS = ["twinrun", "managedtap", "l2bridge"];
+
+/** Whether the interface is a tap that is bridged to its network. An interface that names no binding is one. */
+export const isBridged = (device: Json): boolean =>
+  !isThere(device["masquerade"]) && findBindingRefusal(device) === undefined;
 
 const useBridge = "use a bridge binding on a multus network";
 
@@ -230,7 +246,7 @@ function findBindingRefusal(each: Json): Pick<GuestObstacle, "code" | "message" 
       message: `${passt} is no tap, and only what leaves by a tap can be held back`,
     };
   }
-  if (typeof plugin === "string" && plugin !== "twinrun") {
+  if (typeof plugin === "string" && !TAP_BINDINGS.includes(plugin)) {
     return {
       code: "OutputCannotBeHeld",
       remedy: useBridge,

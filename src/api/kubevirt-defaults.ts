@@ -1,6 +1,9 @@
 /**
  * A VirtualMachineInstance's spec with what KubeVirt adds when the instance is made (pkg/defaults). A spec is judged and copied with
  * it: a volume that no disk names is attached all the same.
+ *
+ * One difference: KubeVirt gives a VM without interfaces the bridge binding by default, which cannot follow a failover. Here it gets
+ * masquerade.
  */
 import { type Json, mergeJson, readObject, readObjects } from "../lib/json-merge.ts";
 

@@ -658,6 +658,23 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "PATCH", `${vms}/web-z`, run));
     });
 
+    test("[kubevirt-namespace] passes for KubeVirt's controller in another namespace without its cluster-wide rights", async () => {
+      const create = (caller: Caller): Promise<ApiAnswer> =>
+        send(caller, "POST", `${vmis(shop)}?dryRun=All`, { body: vmi("elsewhere", guestMarks) });
+      expectDone(await create({ ...virtController, user: "system:serviceaccount:openshift-cnv:kubevirt-controller" }));
+
+      const user = `system:serviceaccount:${shop}:kubevirt-controller`;
+      await ask("POST", `/apis/rbac.authorization.k8s.io/v1/namespaces/${shop}/rolebindings`, {
+        metadata: { name: "namesake" },
+        roleRef: { kind: "ClusterRole", name: "cluster-admin" },
+        subjects: [{ kind: "User", name: user }],
+      });
+      while (rbac.test(JSON.stringify((await create({ user })).body))) {
+        await sleep(20);
+      }
+      expectRefused(await create({ user }), byPolicy("guest-marks"));
+    });
+
     test("lets KubeVirt make such a VirtualMachine or replica set, as a clone or a restored snapshot would be", async () => {
       const clone = byPolicy("guest-marks");
       expectRefused(await send(virtController, "POST", vms, { body: vm("web-clone", guestMarks) }), clone);

@@ -71,9 +71,15 @@ function buildParts(): readonly PlayedObject[] {
     ...customResources.map(({ plural }) => buildObject("CustomResourceDefinition", `${plural}.twinrun.dev`)),
     buildObject("StorageClass", "local", { "storageclass.kubernetes.io/is-default-class": "true" }),
     ...["shop", "bank", "office"].map((namespace) =>
-      alter(buildObject("NetworkAttachmentDefinition", "lan"), { metadata: { namespace } }),
+      alter(buildObject("NetworkAttachmentDefinition", "lan"), {
+        metadata: { namespace },
+        spec: { config: '{ "type": "bridge" }' },
+      }),
     ),
-    alter(buildObject("NetworkAttachmentDefinition", "backup"), { metadata: { namespace: "shop" } }),
+    alter(buildObject("NetworkAttachmentDefinition", "backup"), {
+      metadata: { namespace: "shop" },
+      spec: { config: '{ "type": "bridge" }' },
+    }),
   ];
 }
 

@@ -139,6 +139,17 @@ describePages("tasks in the console", (browser) => {
     expect([...first.said, ...said]).toEqual([]);
   });
 
+  test("the protection stays if a new network would be refused", async () => {
+    const { api } = browser();
+    changeSample(api, "NetworkAttachmentDefinition", "backup", { spec: { config: '{ "type": "kube-ovn" }' } });
+    const { page } = await browser().openPage("machines/shop/web/change");
+    await fill(page, "Network of new card 1", "backup");
+    await press(page, "End protection");
+    await page.getByRole("dialog").getByRole("button", { name: "End protection" }).click();
+    await see(page, /kube-ovn/);
+    expect(listChanges(api)).toEqual([]);
+  });
+
   test("the protection stays if a volume cannot grow", async () => {
     const { api } = browser();
     api.admit = ({ method }) => (method === "PATCH" ? "the storage class does not support resize" : undefined);

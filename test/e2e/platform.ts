@@ -50,6 +50,8 @@ export type PlatformOptions = {
 };
 
 export const systemNamespace = "twinrun";
+/** Not the chart's default, as on OpenShift and Harvester. */
+export const kubevirtNamespace = "virtualization";
 export const tenantNamespace = "shop";
 /** The NetworkAttachmentDefinition that gives a pod an address in the guests' network. Guests use `lan`, which gives none. */
 export const podAttachment = "lan-pods";
@@ -102,6 +104,8 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
     kubevirt = await startKubevirt({
       plane: lab.plane,
       launcher,
+      // Earlier releases know KubeVirt's controller only by the chart's value.
+      namespace: releases.length === 0 ? kubevirtNamespace : "kubevirt",
       address: lab.network.machineAddress,
       images: disks,
       featureGates: listFeatureGates(options),
@@ -248,6 +252,8 @@ export class Platform extends Installation {
   /** Used while the platform is being made; again for an upgrade. */
   async install({ store, installChart, say, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });
+    // Earlier releases name the tenant's network from another namespace.
+    await this.setNamespaceIsolation(first === undefined);
     await this.apply(buildAttachment("lan"));
     await this.apply(buildAttachment(podAttachment, lanIpam));
     say(`helm install twinrun, quorum store ${store}`);

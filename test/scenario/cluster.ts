@@ -77,6 +77,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   overQuota: string | undefined;
   maxReplicasPerNode = 100;
   allowedSidecarImages: readonly string[] = [];
+  findAttachment: Observed["findAttachment"];
   hasDataVolumes = true;
   /** What the kubelet says of the pods of new instances, none of which starts. */
   startFailure: string | undefined;
@@ -334,6 +335,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       findClaim: (each) => this.#keep("PersistentVolumeClaim", each, keepClaim),
       findVolume: (each) => this.#keep("PersistentVolume", { name: each }, keepAffinity),
       findDataVolume: (each) => this.#keep("DataVolume", each, keepDataVolume),
+      findAttachment: this.findAttachment,
       hasDataVolumes: this.hasDataVolumes,
       usedPorts: listUsedPorts(pairs.filter(({ metadata }) => metadata.name !== guest)),
       load: this.#countSides(pairs),

@@ -146,3 +146,13 @@ exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
   "agentPort" (int .Values.agent.metricsPort)) -}}
 {{- end -}}
 {{- end -}}
+
+{{/*
+A CEL expression: whether KubeVirt's controller makes the request. Takes the root. Outside kubevirt.namespace, as on OpenShift and
+Harvester, it is known by its right to create pods in all namespaces, which a tenant's service account of the same name lacks.
+*/}}
+{{- define "twinrun.isKubevirtController" -}}
+(request.userInfo.username == 'system:serviceaccount:{{ .Values.kubevirt.namespace }}:kubevirt-controller'
+{{- " " }}|| (request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$')
+{{- " " }}&& authorizer.group('').resource('pods').check('create').allowed()))
+{{- end -}}

@@ -5516,6 +5516,14 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
+  # A kubelet reports errors of a pod's network and volumes only as events.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  # Whether a VM's network can follow it.
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [list, watch]
   # Adopted ones; it makes none and deletes none.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
@@ -6984,7 +6992,7 @@ spec:
     - name: not-by-twinrun
       expression: request.userInfo.username != 'system:serviceaccount:twinrun:twinrun-operator'
     - name: not-kubevirt-writing-a-machine
-      expression: "!(request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' && request.resource.resource == 'virtualmachines')"
+      expression: "!((request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' || (request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$') && authorizer.group('').resource('pods').check('create').allowed())) && request.resource.resource == 'virtualmachines')"
   variables:
     - name: before
       expression: >-
@@ -7064,7 +7072,7 @@ spec:
       expression: request.userInfo.username != 'system:serviceaccount:twinrun:twinrun-operator'
     - name: not-kubevirt-making-an-instance
       expression: >-
-        !(request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' && request.operation == 'CREATE'
+        !((request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' || (request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$') && authorizer.group('').resource('pods').check('create').allowed())) && request.operation == 'CREATE'
         && request.resource.resource == 'virtualmachineinstances')
     # A backup has an adopted VirtualMachine with its marks. Whoever may restore GuestPairs may restore that too.
     - name: not-a-restore

@@ -15,6 +15,7 @@ import { type GuestAssignment, type Link, type Quorums } from "../../replication
 import { type QuorumSeat } from "../../replication/core/quorum-record.ts";
 import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
 import { type GuestNotes, isPairPending, parseNotes, readNotedTerm } from "../../cluster/core/objects/guest-notes.ts";
+import { parseMacAddresses } from "../../api/mac-addresses.ts";
 
 /** The object that a guest comes from, as far as an agent writes to it. */
 export type PairObject = {
@@ -41,6 +42,8 @@ export type RoleRequest = {
   readonly latestTerm: number;
   /** The quorum that is to be in force; undefined for a guest without quorums of its own. */
   readonly quorumSeat?: QuorumSeat | undefined;
+  /** The MAC addresses to filter unless this node is the primary (standby-filter.ts). */
+  readonly filteredMacs?: readonly string[] | undefined;
 };
 
 export type PlannedGuest = {
@@ -117,6 +120,7 @@ export function planPair(
       override: findOverride(annotations, node),
       latestTerm: Math.max(notedTerm, ...reports.map(({ term }) => term)),
       quorumSeat: spec.quorum?.inForce,
+      filteredMacs: findFilteredMacs(spec, annotations, node),
     },
   };
 }
@@ -161,6 +165,16 @@ function encodeMigration(
   );
   const role = sourceNode === node ? "source" : "target";
   return { migration: { attempt, role, instance, maxPauseMs, isCalledOff, hasMoved } };
+}
+
+/** A VM runs without an engine at the source of a migration, and after its release. */
+function findFilteredMacs(
+  { intent, liveProtection }: GuestPair["spec"],
+  annotations: Readonly<Record<string, string>>,
+  node: string,
+): readonly string[] | undefined {
+  const macs = parseMacAddresses(annotations);
+  return macs.length === 0 || intent === "Release" || liveProtection?.sourceNode === node ? undefined : macs;
 }
 
 function findOverride(annotations: Readonly<Record<string, string>>, node: string): OverrideRequest | undefined {

@@ -5,6 +5,7 @@ import { type PairView } from "../core/guest/pair-view.ts";
 import { findStartFailure } from "../core/sides/start-failure.ts";
 import { planThaw } from "../core/sides/thaw.ts";
 import { type Given, keepLauncher, keepVmi } from "./cache-transforms.ts";
+import { keepPodWarning } from "./pod-warnings.ts";
 
 const instance = {
   apiVersion: "kubevirt.io/v1",
@@ -53,4 +54,40 @@ test.each([
   expect(findStartFailure([keepLauncher(pod)], { ...instance, metadata: { name: "other", uid: "uid-2" } })).toBe(
     undefined,
   );
+});
+
+const creationTimestamp = "2026-11-28T02:00:00Z";
+const buildLauncher = (status: object): Given =>
+  ({
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { name: "virt-launcher-web", creationTimestamp, labels: { "kubevirt.io/created-by": "uid-1" } },
+    status,
+  }) as Given;
+
+test("a sandbox error counts without its wrapping, and only until a container has started", () => {
+  const event = {
+    apiVersion: "v1",
+    kind: "Event",
+    metadata: { name: "event" },
+    involvedObject: { name: "virt-launcher-web" },
+    reason: "FailedCreatePodSandBox",
+    message: `network for sandbox "0a1b": 'ContainerID:"0a1b" ERRORED: namespace isolation enabled\n': StdinData: {}`,
+  };
+  const find = (state: object): string | undefined => {
+    const pod = keepLauncher(buildLauncher({ containerStatuses: [{ name: "compute", state }] }));
+    return findStartFailure([{ ...pod, warning: keepPodWarning(event).message }], keepVmi(instance))?.message;
+  };
+  expect(find({ waiting: { reason: "ContainerCreating" } })).toMatch(
+    /FailedCreatePodSandBox: namespace isolation enabled$/,
+  );
+  expect(find({ running: {} })).toBeUndefined();
+});
+
+test("a kubelet's rejection of the pod is known", () => {
+  const pod = keepLauncher(buildLauncher({ reason: "OutOfmemory", message: "Pod was rejected" }));
+  expect(findStartFailure([pod], keepVmi(instance))).toEqual({
+    message: textWith("OutOfmemory"),
+    gaveUpAtMs: Date.parse(creationTimestamp),
+  });
 });

@@ -55,8 +55,8 @@ export function keepMachine(object: Given): VirtualMachine {
   const { apiVersion, kind, metadata, spec } = keepWhole(object);
   const { desiredGeneration, runStrategy, conditions = [] } = (object as VirtualMachine).status ?? {};
   const kept = conditions
-    .filter(({ type }) => type === "RestartRequired")
-    .map(({ type, status }) => ({ type, status }));
+    .filter(({ type }) => type === "RestartRequired" || type === "Failure")
+    .map(({ type, status, message }) => (type === "Failure" ? { type, status, message } : { type, status }));
   const status: Kept<VirtualMachine>["status"] = { desiredGeneration, runStrategy, conditions: kept };
   return { apiVersion, kind, metadata, spec, status };
 }
@@ -141,7 +141,7 @@ export function findGuestAddress(given: readonly unknown[]): string | undefined 
 }
 
 export function keepLauncher(object: Given): Kept<LauncherPod> {
-  const { initContainerStatuses, containerStatuses } = (object as LauncherPod).status ?? {};
+  const { initContainerStatuses, containerStatuses, reason, message } = (object as LauncherPod).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
@@ -149,6 +149,8 @@ export function keepLauncher(object: Given): Kept<LauncherPod> {
     status: {
       initContainerStatuses: initContainerStatuses?.map(keepContainer),
       containerStatuses: containerStatuses?.map(keepContainer),
+      reason,
+      message,
     },
   };
 }

@@ -42,6 +42,8 @@ import {
   keepWhole,
 } from "./cache-transforms.ts";
 import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
+import { findLatestWarning, keepPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
+import { type FindAttachment } from "../../api/network-obstacles.ts";
 
 export const cachedKinds = {
   protectedVm: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
@@ -55,6 +57,8 @@ export const cachedKinds = {
   volume: kindOf("v1", "PersistentVolume"),
   node: kindOf("v1", "Node"),
   pod: kindOf("v1", "Pod"),
+  event: kindOf("v1", "Event"),
+  attachment: kindOf("k8s.cni.cncf.io/v1", "NetworkAttachmentDefinition"),
   secret: kindOf("v1", "Secret"),
   configMap: kindOf("v1", "ConfigMap"),
   lease: kindOf("coordination.k8s.io/v1", "Lease"),
@@ -109,6 +113,8 @@ export class ObjectCaches {
   readonly volumes: Reflector<Given, Volume>;
   readonly nodes: Reflector<Given, ClusterNode>;
   readonly agents: Reflector<Given, Pod>;
+  readonly #attachments: Reflector<Given, Pick<Given, "spec">>;
+  readonly #podWarnings: Reflector<Given, PodWarning>;
   #isStopped = false;
   #hasDataVolumes = false;
 
@@ -179,6 +185,31 @@ export class ObjectCaches {
       onChange: this.#nodeChanged,
     });
     this.agents = this.#openAgents(namespace);
+    this.#attachments = this.#openAttachments();
+    this.#podWarnings = this.#openPodWarnings();
+  }
+
+  #openAttachments(): Reflector<Given, Pick<Given, "spec">> {
+    return this.#open<Given, Pick<Given, "spec">>({
+      kind: cachedKinds.attachment,
+      isOptional: true,
+      keep: ({ spec }) => ({ spec }),
+      // VMs of other namespaces notice the change at their next recheck.
+      onChange: ({ key }) => {
+        this.#tell(this.protectedVms.listBy("namespace", key.split("/")[0] ?? ""));
+      },
+    });
+  }
+
+  #openPodWarnings(): Reflector<Given, PodWarning> {
+    return this.#open<Given, PodWarning>({
+      kind: cachedKinds.event,
+      scope: { fieldSelector: POD_WARNINGS },
+      keep: keepPodWarning,
+      indexes: { pod: ({ podUid }) => (podUid === undefined ? [] : [podUid]) },
+      // A VM that waits for a pod is rechecked every few seconds.
+      onChange: () => undefined,
+    });
   }
 
   #openPolicies(): Reflector<StoredPolicy> {
@@ -214,8 +245,8 @@ export class ObjectCaches {
       each.start();
     });
     const started = optional.flatMap(([, { reflector }], index) => (present[index] === true ? [reflector] : []));
-    // Launcher pods only improve messages, so the start does not wait for their cache.
-    const awaited = [...required, ...started].filter((each) => each !== this.launchers);
+    // Launcher pods and their events only improve messages, so the start does not wait for their caches.
+    const awaited = [...required, ...started].filter((each) => each !== this.launchers && each !== this.#podWarnings);
     await Promise.all(awaited.map((each) => each.synced()));
   }
 
@@ -225,6 +256,18 @@ export class ObjectCaches {
       clearTimeout(timer);
     }
     await Promise.all(this.#all.map((each) => each.stop()));
+  }
+
+  /** Undefined if the cluster has no Multus. */
+  get findAttachment(): FindAttachment | undefined {
+    return this.#attachments.isSynced ? (key) => this.#attachments.get(key) : undefined;
+  }
+
+  /** The pods of a VM's replicas, each with its kubelet's latest warning. */
+  listLaunchers(guest: string): readonly LauncherPod[] {
+    return this.launchers
+      .listBy("guest", guest)
+      .map((pod) => ({ ...pod, warning: findLatestWarning(this.#podWarnings.listBy("pod", pod.metadata.uid ?? "")) }));
   }
 
   get hasDataVolumes(): boolean {

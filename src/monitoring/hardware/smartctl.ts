@@ -1,7 +1,8 @@
 /** Starts smartctl, also in a container and on a root disk that stalls. */
 import { execFile } from "node:child_process";
-import { access, readFile } from "node:fs/promises";
-import { delimiter, join } from "node:path";
+import { access } from "node:fs/promises";
+import { join } from "node:path";
+import { loadProgram } from "../../platform/linux/load-program.ts";
 
 /** Resolves with what smartctl has printed; with nothing if it is not installed, or was ended for taking too long. */
 export type RunSmartctl = (args: readonly string[]) => Promise<string>;
@@ -16,7 +17,7 @@ export async function runSmartctl(
   for (const arg of args) {
     found.push(arg.startsWith("/dev/") ? await findDevice(arg, hostRoot) : arg);
   }
-  const program = await loadProgram(searchPath);
+  const program = await loadProgram("smartctl", searchPath);
   if (program === undefined) {
     return "";
   }
@@ -36,17 +37,3 @@ const succeeds = (work: Promise<unknown>): Promise<boolean> =>
 /** The /dev of a privileged container is a copy from its start, and lacks a disk that was plugged in later. */
 const findDevice = async (path: string, hostRoot: string): Promise<string> =>
   (await succeeds(access(path))) ? path : join(hostRoot, path);
-
-/**
- * Reads the program into the page cache, outside the event loop. `execFile` holds the loop until the kernel has opened the program,
- * which on a disk that stalls would stop the agent's heartbeats.
- */
-async function loadProgram(searchPath: string): Promise<string | undefined> {
-  for (const directory of searchPath.split(delimiter).filter((each) => each !== "")) {
-    const program = join(directory, "smartctl");
-    if (await succeeds(readFile(program))) {
-      return program;
-    }
-  }
-  return undefined;
-}

@@ -55,6 +55,8 @@ export type Findings = {
   readonly work?: string | undefined;
   /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
   readonly deferred?: string | undefined;
+  /** What will not follow the VM at a failover, with the fix. */
+  readonly warning?: string | undefined;
   /** How the end is coming along. */
   readonly deleting?: string | undefined;
   /** Left out where nothing is being recovered. */
@@ -248,7 +250,7 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
     return { status: "False", reason: "NotConverging", message };
   }
   if (view.isInSync) {
-    return decideReadyInSync(view, primary);
+    return decideReadyInSync(view, primary, findings);
   }
   if (found?.reason === "Synchronising") {
     // The message has no percentage, because an event would be sent with every change.
@@ -258,14 +260,15 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
   return decideAlone(primary, findings, found?.message);
 }
 
-function decideReadyInSync(view: ModeView, primary: PairSide): Verdict<ReadyReason> {
+function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {
   if (isBeingRaised(view, primary)) {
     const message = `${sayWhere(primary)}; its standby has its disks and receives its memory as well`;
     return { status: "False", reason: "Synchronising", message };
   }
   const could = boots(view.mode) ? "boot it from its disks" : "go on";
   const message = `${sayWhere(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
-  return { status: "True", reason: "Protected", message: `${message}${sayBlankDisks(view)}` };
+  const caveat = warning === undefined ? "" : `; but ${warning}`;
+  return { status: "True", reason: "Protected", message: `${message}${sayBlankDisks(view)}${caveat}` };
 }
 
 /** Whoever only applies a ProtectedVM sees no warning of doctor's, and would find out after a takeover. */

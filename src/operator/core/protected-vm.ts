@@ -96,6 +96,7 @@ import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../clu
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findIdentityConflict, planRestore } from "./restore.ts";
+import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -157,7 +158,8 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   }
   const subject = subjectOf(choice.source);
   const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
-  const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings }];
+  const warning = findNetworkProblem(observed, choice.source.spec);
+  const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings, warning }];
   return concludeWithReturn(observed, { actions, findings, events: plan.events }, back);
 }
 

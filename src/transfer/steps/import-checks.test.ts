@@ -61,6 +61,7 @@ async function judge({ flags = [], template = {}, objects = [], hidden = [], ref
 const taken = /^taken$/;
 const fast = ["--storage-class", "fast"];
 const madeByHand = { ...buildObject("PersistentVolume", "one"), spec: { storageClassName: "fast" } };
+const onOvn = { ...buildObject("NetworkAttachmentDefinition", "overlay"), spec: { config: '{ "type": "kube-ovn" }' } };
 const asBinding = buildWorkload("operator", { args: ["--hook-mode=NetworkBinding"] });
 const inOffice = {
   domain: { devices: { interfaces: [{ name: "lan", bridge: {} }] } },
@@ -93,6 +94,12 @@ test.each<Case>([
     flags: ["--network", "office"],
     hidden: ["NetworkAttachmentDefinition"],
     says: taken,
+  },
+  {
+    when: "the network is on OVN",
+    flags: ["--network", "overlay"],
+    objects: [onOvn],
+    says: ["shop/overlay", "kube-ovn"],
   },
   { when: "the storage class is missing", flags: fast, says: ["StorageClass fast", "local"] },
   {

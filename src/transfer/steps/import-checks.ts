@@ -2,13 +2,15 @@
 import { type Workload } from "../../cluster/core/objects/pod-views.ts";
 import { listFlagValues } from "../../cluster/core/objects/workloads.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
-import { readObject, readObjects, readText } from "../../lib/json-merge.ts";
+import { readObject, readText } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { valueOr } from "../../lib/known.ts";
 import { ask, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
 import { type TransferSession } from "./transfer-session.ts";
 import { type ImportPlan, type ImportSpec, judgeGuest, type PlannedVolume } from "./import-plan.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../api/network-obstacles.ts";
+import { sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
 
 /** Throws a CliFailure, or the refusal of the API server. */
 export async function assertAcceptable(session: TransferSession, wish: ImportSpec, plan: ImportPlan): Promise<void> {
@@ -49,9 +51,10 @@ async function assertNodes(session: TransferSession, names: readonly string[]): 
 }
 
 async function assertNetworks(session: TransferSession, vm: KubeObject, own: string): Promise<void> {
-  const networks = readObjects(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec", "networks");
-  for (const network of new Set(networks.flatMap((each) => readText(each, "multus", "networkName") ?? []))) {
-    const [name = "", namespace = own] = network.split("/").toReversed();
+  const spec = readObject(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec");
+  const attachments = new Map<string, KubeObject | undefined>();
+  for (const key of new Set(listAttachmentKeys(spec, own))) {
+    const [namespace = "", name = ""] = key.split("/");
     const found = await ask(listObjects<KubeObject>(session, kinds.network, { namespace }));
     const there = valueOr(found, []).map(({ metadata }) => metadata.name);
     if (found.tag !== "unknown" && !there.includes(name)) {
@@ -62,6 +65,14 @@ async function assertNetworks(session: TransferSession, vm: KubeObject, own: str
           "network with --network",
       );
     }
+    attachments.set(
+      key,
+      valueOr(found, []).find(({ metadata }) => metadata.name === name),
+    );
+  }
+  const refusal = sayRefusal(listNetworkObstacles(spec, own, (key) => attachments.get(key)));
+  if (refusal !== undefined && !allowsNetworkLoss(vm)) {
+    throw new CliFailure("Refused", `the guest could not be protected: ${refusal}`);
   }
 }
 

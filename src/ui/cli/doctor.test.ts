@@ -736,7 +736,7 @@ describe("of a ProtectedVM", () => {
     },
     {
       when: "a network that is not there",
-      guest: { networks: known(new Set<string>()) },
+      guest: { networks: known(new Map<string, object>()) },
       level: "failure",
       check: "Networks",
       says: /shop[/]lan/,

@@ -171,7 +171,7 @@ export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: 
     claims,
     (items) => new Set([...items, ...valueOr(dataVolumes, [])].map(({ metadata }) => metadata.name)),
   );
-  const networks = known(new Set<string>());
+  const networks = known(new Map<string, object>());
   const guest: GuestFacts = { vm, virtualMachine, vmis, account, pair, volumes, networks, monitoring };
   return {
     ...guest,
@@ -230,7 +230,7 @@ async function readVmis(inquiry: Inquiry, vm: ShownVm): Promise<Known<readonly S
   return join(found.map((fact) => change(fact, (vmi) => [vmi])));
 }
 
-async function readNetworks(inquiry: Inquiry, guest: GuestFacts): Promise<Known<ReadonlySet<string>>> {
+async function readNetworks(inquiry: Inquiry, guest: GuestFacts): Promise<GuestFacts["networks"]> {
   const namespaces = new Set(listNetworkNames(guest).map((name) => name.split("/")[0] ?? ""));
   const lists = await Promise.all(
     [...namespaces].map((namespace) =>
@@ -239,6 +239,6 @@ async function readNetworks(inquiry: Inquiry, guest: GuestFacts): Promise<Known<
   );
   return change(
     join(lists),
-    (items) => new Set(items.map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`)),
+    (items) => new Map(items.map((item) => [`${item.metadata.namespace ?? ""}/${item.metadata.name}`, item])),
   );
 }

@@ -4,10 +4,12 @@ import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.t
 import { readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
 import { encodeChangeTask, encodeProtectionAgain, findChangeTask } from "../core/change-steps.ts";
 import { type HardwareChange, planHardwareChange } from "../core/hardware-change.ts";
-import { type Json } from "../../lib/json-merge.ts";
-import { type Known } from "../../lib/known.ts";
+import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
+import { type Known, valueOr } from "../../lib/known.ts";
 import { asProtectedVm, makeObject } from "./new-objects.ts";
 import { call, ServerRefusal } from "./api-client.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../api/network-obstacles.ts";
+import { sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
 
 /** A VirtualMachine, and the cluster that it is in. */
 export type MachineInCluster = { readonly cluster: string; readonly machine: ClusterObject };
@@ -28,9 +30,38 @@ async function enlargeClaims(where: MachineInCluster, { enlarged }: HardwareChan
 export const keepChangeTask = (where: MachineInCluster, task: ChangeTask | undefined): Promise<unknown> =>
   patchMachine(where, encodeChangeTask(task));
 
-/** A volume that cannot grow is found before the protection ends for nothing. */
+/** Throws if a network in the spec of a VirtualMachine cannot follow it. */
+export async function assertNetworksFollow(
+  place: { readonly cluster: string; readonly namespace: string },
+  machineSpec: Json,
+): Promise<void> {
+  const spec = readObject(machineSpec, "template", "spec");
+  const attachments = new Map<string, ClusterObject | undefined>();
+  for (const key of listAttachmentKeys(spec, place.namespace)) {
+    const [namespace = "", name] = key.split("/");
+    const listed = await call<Known<readonly ClusterObject[]>>({
+      verb: "list",
+      cluster: place.cluster,
+      namespace,
+      kind: "NetworkAttachmentDefinition",
+    });
+    attachments.set(
+      key,
+      valueOr(listed, []).find(({ metadata }) => metadata.name === name),
+    );
+  }
+  const refusal = sayRefusal(listNetworkObstacles(spec, place.namespace, (key) => attachments.get(key)));
+  if (refusal !== undefined) {
+    throw new Error(`The changed VM could not be protected: ${refusal}.`);
+  }
+}
+
+/** A volume that cannot grow, or a network that is refused, is found before the protection ends for nothing. */
 export async function endForChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
   const { name, uid } = task.protection;
+  if (!allowsNetworkLoss({ metadata: task.protection })) {
+    await assertNetworksFollow(placeOf(where), mergeJson(readOriginalSpec(where.machine), change.patch));
+  }
   await enlargeClaims(where, change, true);
   await keepChangeTask(where, task);
   await call({ verb: "remove", ...placeOf(where), kind: "ProtectedVM", name, uid });

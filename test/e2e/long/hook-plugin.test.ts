@@ -6,7 +6,7 @@ import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readObjects, readText } from "../../../src/lib/json-merge.ts";
 import { hookImage } from "../../lab/kubernetes/images.ts";
-import { chartValues, type Platform, startPlatform, systemNamespace } from "../platform.ts";
+import { chartValues, kubevirtNamespace, type Platform, startPlatform, systemNamespace } from "../platform.ts";
 import { component, coreFaults } from "../strikes.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "../witness.ts";
 
@@ -86,7 +86,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
     "a standby whose hook is a network binding takes over",
     async () => {
       const binding = { twinrun: { sidecarImage: hookImage, domainAttachmentType: "managedTap" } };
-      const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: "kubevirt", name: "kubevirt" };
+      const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };
       await platform.cluster.patch(kubevirt, { spec: { configuration: { network: { binding } } } });
       await changeMode("NetworkBinding");
       await endure("standby-vmi-deleted");

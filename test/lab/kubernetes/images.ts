@@ -1,7 +1,7 @@
 /**
  * The container images of Twinrun for a lab, made without Docker and without a registry: docker-archives as `ctr images import` takes
- * them. What is in them is what config/image/Containerfile puts there, but for the base: instead of a Debian only what Node and
- * openssl load, and busybox.
+ * them. What is in them is what config/image/Containerfile puts there, but for the base: instead of a Debian only what Node,
+ * openssl and nft load, and busybox.
  *
  *   docker.io/twinrun/twinrun:VERSION         node in /opt/twinrun: arguments begin with src/main/operator.ts or the like
  *   docker.io/twinrun/twinrun-hook:VERSION    the same files, starts the hook with the arguments it is given, if any
@@ -132,7 +132,7 @@ const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "e
 const opensslConfig = "/etc/ssl/openssl.cnf";
 
 function listBaseFiles(): string[] {
-  const libraries = [...listLoaded("/usr/bin/openssl"), ...listLoaded(findNode()).slice(1)];
+  const libraries = [...["/usr/bin/openssl", "/usr/sbin/nft"].flatMap(listLoaded), ...listLoaded(findNode()).slice(1)];
   return [...new Set([...libraries, opensslConfig])];
 }
 

@@ -41,6 +41,14 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
+  # A kubelet reports errors of a pod's network and volumes only as events.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  # Whether a VM's network can follow it.
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [list, watch]
   # Adopted ones; it makes none and deletes none.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]

@@ -4,7 +4,7 @@
 # itself without a disk or a card; and both sides have to have the same processors and memory. KubeVirt plugs by changing the
 # instance's spec, whoever asked for it and however; and it does so when a VirtualMachine that runs is changed, which is refused
 # where a person sees it. What KubeVirt's controller writes into a VirtualMachine it does not act upon there.
-{{- $controller := printf "system:serviceaccount:%s:kubevirt-controller" .Values.kubevirt.namespace }}
+{{- $controller := include "twinrun.isKubevirtController" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -32,7 +32,7 @@ spec:
     - name: not-by-twinrun
       expression: request.userInfo.username != '{{ include "twinrun.username" (list . "twinrun-operator") }}'
     - name: not-kubevirt-writing-a-machine
-      expression: "!(request.userInfo.username == '{{ $controller }}' && request.resource.resource == 'virtualmachines')"
+      expression: "!({{ $controller }} && request.resource.resource == 'virtualmachines')"
   variables:
     - name: before
       expression: >-

@@ -5,7 +5,7 @@
 # into the instance, and may do no more: what it makes for others (clones, restored snapshots, pools, replica sets) has to be
 # without them, and so have the templates it makes that from. What undoes an adoption is written back by the operator with its own
 # rights, so nobody else may say what that is.
-{{- $controller := printf "system:serviceaccount:%s:kubevirt-controller" .Values.kubevirt.namespace }}
+{{- $controller := include "twinrun.isKubevirtController" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -26,7 +26,7 @@ spec:
       expression: request.userInfo.username != '{{ include "twinrun.username" (list . "twinrun-operator") }}'
     - name: not-kubevirt-making-an-instance
       expression: >-
-        !(request.userInfo.username == '{{ $controller }}' && request.operation == 'CREATE'
+        !({{ $controller }} && request.operation == 'CREATE'
         && request.resource.resource == 'virtualmachineinstances')
     # A backup has an adopted VirtualMachine with its marks. Whoever may restore GuestPairs may restore that too.
     - name: not-a-restore

@@ -9,6 +9,7 @@ import { type VirtualMachine } from "../objects/cluster-objects.ts";
 import { listTemplateObstacles, sayRefusal } from "../objects/template-obstacles.ts";
 import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
 import { type Observed } from "./plan-types.ts";
+import { findNetworkRefusal } from "./guest-networks.ts";
 
 export type GuestSource = {
   readonly labels: Readonly<Record<string, string>>;
@@ -35,7 +36,7 @@ export function findSource(observed: Observed): SourceChoice {
   const ofPreset = preset === undefined ? undefined : `${preset.message}; ${preset.remedy}`;
   // The hook and the engine check again what KubeVirt makes of the template.
   const obstacles = listTemplateObstacles({ metadata: { annotations }, spec }, observed.settings.hookMode);
-  const obstacle = ofPreset ?? sayRefusal(obstacles);
+  const obstacle = ofPreset ?? sayRefusal(obstacles) ?? findNetworkRefusal(observed, spec);
   return obstacle === undefined
     ? choice
     : { tag: "stalled", reason: "NotProtectable", message: `the guest cannot be protected: ${obstacle}` };

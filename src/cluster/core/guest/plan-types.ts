@@ -22,6 +22,7 @@ import { type PairTraffic } from "../objects/link-capacity.ts";
 import { type Neighbour } from "../objects/neighbours.ts";
 import { type PairBrief } from "../objects/pair-brief.ts";
 import { type RecoveryFacts, type RecoveryStep } from "./recovery-facts.ts";
+import { type FindAttachment } from "../../../api/network-obstacles.ts";
 
 export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 
@@ -80,6 +81,8 @@ export type Observed = {
   /** A PersistentVolume, which is in no namespace. */
   readonly findVolume: (name: string) => Volume | undefined;
   readonly findDataVolume: (name: ObjectName) => DataVolume | undefined;
+  /** Undefined if the cluster has no Multus. */
+  readonly findAttachment?: FindAttachment | undefined;
   /** Whether the cluster has CDI. */
   readonly hasDataVolumes: boolean;
   /** Ports that engines of other guests use. */

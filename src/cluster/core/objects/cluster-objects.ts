@@ -69,9 +69,13 @@ export type ContainerStatus = {
 
 /** The pod that KubeVirt runs an instance in. It has the labels of the instance. */
 export type LauncherPod = ObjectHead & {
+  /** The kubelet's latest event about the pod's sandbox or volumes. */
+  readonly warning?: string | undefined;
   readonly status?: {
     readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
     readonly containerStatuses?: readonly ContainerStatus[] | undefined;
+    readonly reason?: string | undefined;
+    readonly message?: string | undefined;
   };
 };
 
@@ -82,8 +86,9 @@ export type VirtualMachine = ClusterObject & {
     readonly desiredGeneration?: number | undefined;
     /** The strategy that KubeVirt has read last. */
     readonly runStrategy?: string | undefined;
-    /** Only RestartRequired is kept. */
-    readonly conditions?: readonly { readonly type: string; readonly status: string }[] | undefined;
+    /** Only RestartRequired and Failure are kept. */
+    readonly conditions?:
+      readonly { readonly type: string; readonly status: string; readonly message?: string | undefined }[] | undefined;
   };
 };
 

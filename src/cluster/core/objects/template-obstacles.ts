@@ -28,7 +28,7 @@ export function sayRefusal(obstacles: readonly GuestObstacle[]): string | undefi
 /** An adopted VirtualMachine has Twinrun's binding where it had the bridge. */
 const hasBridge = (spec: Json): boolean =>
   readObjects(spec, "domain", "devices", "interfaces").some(
-    (each) => isJson(each["bridge"]) || isJson(each["binding"]),
+    (each) => isJson(each["bridge"]) || readText(each, "binding", "name") === "twinrun",
   );
 
 const noBridge: GuestObstacle = {

@@ -9,7 +9,7 @@ import {
   SETTLED_ANNOTATION,
   VERIFY_ANNOTATION,
 } from "../../../api/requests.ts";
-import { hasJson, isSameJson } from "../../../lib/json-merge.ts";
+import { hasJson, isSameJson, readObjects } from "../../../lib/json-merge.ts";
 import { type ClusterNode } from "../objects/cluster-objects.ts";
 import { listIsolatedLinks } from "../faults/component-faults.ts";
 import { findFreePort } from "../objects/engine-ports.ts";
@@ -31,11 +31,13 @@ import { planFetchNotes } from "../guest/fetch-notes.ts";
 import { planMachineNotes } from "../guest/running-twin.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-order.ts";
-import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
+import { encodeMarks, type GuestIdentity, macAddressOf } from "../guest/twin-template.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
 import { findAdmissionHold } from "./pair-admission.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
+import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
+import { isBridged } from "../../../api/guest-obstacles.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
@@ -66,6 +68,8 @@ function encodeFrame({ observed, source, identity }: Subject, frame: Frame): Des
   const disks = listCopiedDisks(source);
   const podDisks = disks.filter(({ isOfPod }) => isOfPod).map(({ name }) => name);
   const recovery = planPairRecovery(observed, source, identity);
+  const bridged = readObjects(source.spec, "domain", "devices", "interfaces").filter(isBridged);
+  const macs = encodeMacAddresses(bridged.map((device) => macAddressOf(device, identity.uid)));
   const requests = {
     ...(frame.failoverFrom === undefined ? {} : { [requestAnnotations.failoverFrom]: frame.failoverFrom }),
     ...(frame.isStartAsked ? { [requestAnnotations.start]: "true" } : {}),
@@ -79,7 +83,7 @@ function encodeFrame({ observed, source, identity }: Subject, frame: Frame): Des
       name: identity.guest,
       namespace: observed.settings.namespace,
       labels,
-      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(frame.notes), ...requests },
+      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(frame.notes), ...macs, ...requests },
     },
     spec: {
       guest: identity.guest,

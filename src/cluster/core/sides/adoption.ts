@@ -136,8 +136,14 @@ export function planAdoptedInstance(subject: Subject, view: PairView, { side, sh
   const patch = planPatch(virtualMachine, desired, shape === undefined ? "Manual" : "Once");
   return {
     actions: patch === undefined ? [] : [patchMachine(virtualMachine, patch)],
-    waitsFor: `KubeVirt to start VirtualMachine ${virtualMachine.metadata.name}`,
+    waitsFor: `KubeVirt to start VirtualMachine ${virtualMachine.metadata.name}${describeFailure(virtualMachine)}`,
   };
+}
+
+/** KubeVirt reports here why it cannot create the VMI, such as a quota on their number. */
+function describeFailure({ status }: VirtualMachine): string {
+  const message = status?.conditions?.find((each) => each.type === "Failure" && each.status === "True")?.message;
+  return message === undefined ? "" : `: ${message}`;
 }
 
 /** Changes the VirtualMachine before the foreign instance ends, so that nothing starts that instance again. */

@@ -12,17 +12,35 @@ export type StartFailure = {
 const USUAL_REASONS = ["PodInitializing", "ContainerCreating"];
 /** The container's program never ran. */
 const START_REASONS = ["StartError", "ContainerCannotRun"];
+/** The kubelet has rejected the pod. */
+const REJECTION = /^(OutOf.+|UnexpectedAdmissionError|TopologyAffinityError|SMTAlignmentError|NodeAffinity)$/;
 
 /** The first failure in the order in which containers are started; undefined if there is none. */
 export function findStartFailure(launchers: readonly LauncherPod[], { metadata }: Vmi): StartFailure | undefined {
   const pod = launchers.find((launcher) => launcher.metadata.labels?.[CREATED_BY_LABEL] === metadata.uid);
   const { initContainerStatuses = [], containerStatuses = [] } = pod?.status ?? {};
   const failures = [
+    pod && readRejection(pod),
     ...initContainerStatuses.map((container) => readFailure(container, true)),
     ...containerStatuses.map((container) => readFailure(container, false)),
+    readWarning(pod?.warning, [...initContainerStatuses, ...containerStatuses]),
   ];
   return failures.find((failure) => failure !== undefined);
 }
+
+/** The pod's age counts, so that an old pod that is rejected after its node's reboot is replaced at once. */
+function readRejection({ metadata, status }: LauncherPod): StartFailure | undefined {
+  const { reason = "", message = "" } = status ?? {};
+  return REJECTION.test(reason)
+    ? { message: `its pod: ${reason}: ${message}`, gaveUpAtMs: Date.parse(metadata.creationTimestamp ?? "") || 0 }
+    : undefined;
+}
+
+/** An event outlives its cause. Once a container has started, the sandbox and the volumes are there. */
+const readWarning = (warning: string | undefined, containers: readonly ContainerStatus[]): StartFailure | undefined =>
+  warning !== undefined && containers.every(({ state }) => state?.waiting !== undefined)
+    ? { message: `its pod: ${warning}`, gaveUpAtMs: undefined }
+    : undefined;
 
 function readFailure({ name, state }: ContainerStatus, isInit: boolean): StartFailure | undefined {
   const { waiting, terminated } = state ?? {};

@@ -7,6 +7,7 @@ import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { type Action, type DesiredPair, type Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { encodeMarks, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { isApplied } from "../../../cluster/core/pair/pair-spec.ts";
+import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 
 export type MigratingNotes = GuestNotes & { readonly migration: MigrationNote };
 
@@ -40,6 +41,7 @@ export function encodeMigratingPair(
   const { labels, annotations } = encodeMarks(identity);
   const force = override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(override) };
   const calledOff = (callOff ?? end) === undefined ? {} : { calledOff: true };
+  const macs = encodeMacAddresses(Object.values(notes.running?.macs ?? {}));
   const kept = Object.entries(spec).filter(([field]) => field !== "recovery");
   return {
     apiVersion,
@@ -48,7 +50,7 @@ export function encodeMigratingPair(
       name: metadata.name,
       namespace: metadata.namespace,
       labels,
-      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(notes), ...force },
+      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(notes), ...macs, ...force },
     },
     spec: {
       ...(Object.fromEntries(kept) as typeof spec),

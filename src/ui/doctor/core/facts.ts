@@ -80,8 +80,8 @@ export type GuestFacts = {
   readonly volumes: Known<ReadonlySet<string>>;
   /** The volumes of both replicas; `claim` is `NAMESPACE/NAME`. Claims that are not bound yet are left out. */
   readonly boundVolumes?: readonly { readonly claim: string; readonly volume: Known<Volume> }[];
-  /** `NAMESPACE/NAME` of NetworkAttachmentDefinitions in the namespaces its networks name. */
-  readonly networks: Known<ReadonlySet<string>>;
+  /** The NetworkAttachmentDefinitions in the namespaces that its networks name, by `NAMESPACE/NAME`. */
+  readonly networks: Known<ReadonlyMap<string, object>>;
   /** Undefined for a guest without `spec.monitoring`. */
   readonly monitoring?: MonitoringFacts | undefined;
 };

@@ -6,6 +6,8 @@ import { type Json } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
 import { NOTES_ANNOTATION } from "../../../cluster/core/objects/guest-notes.ts";
 import { checkGuest } from "./guest-checks.ts";
+import { encodeSmokeTestVm } from "./smoke-test-vm.ts";
+import { parseProtectedVm } from "../../../api/protected-vm.ts";
 
 function listWarnings(check: string, guest: Json, cluster: Json = {}): readonly string[] {
   const facts = { ...buildClusterFacts(), ...cluster };
@@ -66,3 +68,30 @@ test.each([
     );
   },
 );
+
+test.each([
+  { when: "a draft", status: undefined, level: "failure" },
+  { when: "a refused VM", status: { guest: "web" }, level: "failure" },
+  { when: "a protected VM", status: { guest: "web", term: 1 }, level: "warning" },
+])("an OVN network of $when is a $level", ({ status, level }) => {
+  const guest = buildGuestFacts({
+    networks: known(new Map([["shop/lan", { spec: { config: '{ "type": "kube-ovn" }' } }]])),
+  });
+  const changed: Json = { vm: { ...guest.vm, status } };
+  const { findings } = checkGuest(buildClusterFacts(), { ...guest, ...changed });
+  expect(findings.filter(({ check }) => check === "Networks")).toMatchObject([
+    { level, message: textWith("interfaces[0]", "kube-ovn") },
+  ]);
+});
+
+test("the smoke test's bridge on the pod network gets only a warning", () => {
+  const vm = encodeSmokeTestVm({
+    namespace: "shop",
+    name: "smoke",
+    hookImage: "hook",
+    hookMode: "NetworkBinding",
+    placement: undefined,
+    network: undefined,
+  });
+  expect(listWarnings("Networks", { vm: parseProtectedVm(vm, "the smoke test") })).toEqual([textWith("interfaces[0]")]);
+});

@@ -33,6 +33,7 @@ import { checkPlacement, checkQuorumPlaces } from "./placement-checks.ts";
 import { checkTracking } from "./tracking-checks.ts";
 import { checkVolumeLocality } from "./volume-checks.ts";
 import { explainVmState, findVmState } from "../../core/vm-state.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../../api/network-obstacles.ts";
 
 const keyOf = ({ namespace = "", name }: ShownVm["metadata"]): string => `${namespace}/${name}`;
 
@@ -322,15 +323,27 @@ export function listClaims(spec: Json): readonly string[] {
 }
 
 /** Names the definitions of the guest's layer-2 networks; a name without a namespace is in the guest's namespace. */
-export function listNetworkNames(guest: GuestFacts): readonly string[] {
-  const namespace = guest.vm.metadata.namespace ?? "";
-  return listOf(findGuestSpec(guest)?.["networks"]).flatMap((network) => {
-    const name = (network["multus"] as Json | undefined)?.["networkName"];
-    return typeof name !== "string" ? [] : [name.includes("/") ? name : `${namespace}/${name}`];
-  });
-}
+export const listNetworkNames = (guest: GuestFacts): readonly string[] =>
+  listAttachmentKeys(findGuestSpec(guest) ?? {}, guest.vm.metadata.namespace ?? "");
 
 function checkNetworks(guest: GuestFacts): readonly Finding[] {
+  const { vm, networks } = guest;
+  const attachments = valueOr(networks, undefined);
+  const obstacles = listNetworkObstacles(findGuestSpec(guest) ?? {}, vm.metadata.namespace ?? "", (key) =>
+    attachments?.get(key),
+  );
+  // As in the operator: cluster/core/guest/guest-networks.ts.
+  const isAccepted = vm.status?.term !== undefined || allowsNetworkLoss(vm);
+  return [
+    ...checkAttachments(guest).filter(({ level }) => level !== "ok" || obstacles.length === 0),
+    ...obstacles.map((obstacle) => ({
+      ...encodeObstacle(isAccepted ? { ...obstacle, severity: "limited" } : obstacle, isAdopted(vm)),
+      check: "Networks",
+    })),
+  ];
+}
+
+function checkAttachments(guest: GuestFacts): readonly Finding[] {
   const wanted = listNetworkNames(guest);
   if (wanted.length === 0) {
     return [];

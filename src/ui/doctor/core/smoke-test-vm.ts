@@ -3,6 +3,7 @@ import { API_VERSION } from "../../../api/custom-resource.ts";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { encodeCard, POD_NETWORK } from "../../core/machine-hardware.ts";
+import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-obstacles.ts";
 
 export type SmokeTestSettings = {
   readonly namespace: string;
@@ -20,6 +21,9 @@ export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { r
   const { card, network } = encodeCard("default", networkName, {});
   // In this mode the hook gets into the pod only through a bridge interface.
   const interfaces = [hookMode === "NetworkBinding" ? { name: "default", bridge: {} } : card];
+  // That is refused on the pod network, but this VM does not use its network.
+  const isPodBridge = hookMode === "NetworkBinding" && networkName === POD_NETWORK;
+  const consent = isPodBridge ? { annotations: { [ALLOW_NETWORK_LOSS_ANNOTATION]: "true" } } : {};
   const spec = {
     terminationGracePeriodSeconds: 0,
     networks: [network],
@@ -32,7 +36,7 @@ export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { r
   return {
     apiVersion: API_VERSION,
     kind: "ProtectedVM",
-    metadata: { namespace, name, labels: { "twinrun.dev/smoke-test": "true" } },
+    metadata: { namespace, name, labels: { "twinrun.dev/smoke-test": "true" }, ...consent },
     spec: {
       mode: "FaultTolerant",
       placement: settings.placement ?? { nodeSelector: { "kubernetes.io/arch": "amd64" } },

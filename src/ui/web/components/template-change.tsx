@@ -11,6 +11,9 @@ import { useForm } from "./form-controls.tsx";
 import { HardwareControls } from "./hardware-controls.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "./operation-button.tsx";
 import { StepList } from "./step-list.tsx";
+import { assertNetworksFollow } from "../change-operations.ts";
+import { mergeJson, readPath } from "../../../lib/json-merge.ts";
+import { allowsNetworkLoss } from "../../../api/network-obstacles.ts";
 
 const STEPS = [
   ["Shut it down", "From inside, when it suits you. It stays off."],
@@ -46,6 +49,9 @@ export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
       refused={missingRight ?? (form.isRight && says.length === 0 ? "Nothing is changed yet." : undefined)}
       attempt={form.attempt}
       onConfirm={async () => {
+        if (readPath(patch, "template", "spec", "networks") !== undefined && !allowsNetworkLoss(vm)) {
+          await assertNetworksFollow({ cluster, namespace }, mergeJson(machine.spec, patch));
+        }
         await patchVm(cluster, vm, {
           metadata: { uid, resourceVersion },
           spec: { virtualMachineTemplate: { spec: patch } },

@@ -217,7 +217,7 @@ function MachineControls({ form, namespace }: { readonly form: Form<Fields>; rea
           <SelectField says="Disk and card" options={DEVICES} {...form.bind("devices")} />
           <TextField
             says="Network"
-            hint="On pod, connections end when the guest moves."
+            hint="On pod, Services follow a failover, but open connections end."
             suggestions={networks}
             {...form.bind("network")}
           />

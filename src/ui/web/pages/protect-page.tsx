@@ -24,6 +24,7 @@ import { type Form, SelectField, TextField, TickField, useForm } from "../compon
 import { NoticeBox } from "../components/notice-box.tsx";
 import { PageHead } from "../components/page-head.tsx";
 import { ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
+import { listNetworkObstacles } from "../../../api/network-obstacles.ts";
 
 const keyOf = ({ metadata }: ClusterObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
 
@@ -135,7 +136,8 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
 /** Said at once, before the rest of the form is filled in for nothing. Doctor says what only limits the protection. */
 function listRefusals({ spec = {} }: ClusterObject): readonly string[] {
   const preset = findPresetObstacle(spec);
-  const refused = listTemplateObstacles(readObject(spec, "template"), undefined).filter(
+  const ofPodNetwork = listNetworkObstacles(readObject(spec, "template", "spec"), "", () => undefined);
+  const refused = [...listTemplateObstacles(readObject(spec, "template"), undefined), ...ofPodNetwork].filter(
     ({ severity }) => severity === "refused",
   );
   return [...(preset === undefined ? [] : [preset]), ...refused].map(({ message, remedy }) => `${message}: ${remedy}`);

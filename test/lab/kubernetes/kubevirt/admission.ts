@@ -6,8 +6,7 @@
  */
 
 /** KubeVirt's own, who may change everything. */
-export const controllerUser = "system:serviceaccount:kubevirt:kubevirt-controller";
-export const kubevirtNamespace = "kubevirt";
+export const controllerUserIn = (namespace: string): string => `system:serviceaccount:${namespace}:kubevirt-controller`;
 
 const immutableLabels = ["created-by", "migrationJobUID", "nodeName", "migrationTargetNodeName", "schedulable"];
 
@@ -79,10 +78,10 @@ const policies: readonly Policy[] = [
   },
 ];
 
-export const admissionPolicies: readonly object[] = policies.flatMap(
-  ({ name, operations, resources, rules, hasParams }) => {
+export const listAdmissionPolicies = (namespace: string): readonly object[] =>
+  policies.flatMap(({ name, operations, resources, rules, hasParams }) => {
     const params = { apiVersion: "kubevirt.io/v1", kind: "KubeVirt" };
-    const paramRef = { name: "kubevirt", namespace: kubevirtNamespace, parameterNotFoundAction: "Allow" };
+    const paramRef = { name: "kubevirt", namespace, parameterNotFoundAction: "Allow" };
     const apiVersion = "admissionregistration.k8s.io/v1";
     return [
       {
@@ -95,7 +94,9 @@ export const admissionPolicies: readonly object[] = policies.flatMap(
           matchConstraints: {
             resourceRules: [{ apiGroups: ["kubevirt.io"], apiVersions: ["*"], operations, resources }],
           },
-          matchConditions: [{ name: "by-others", expression: `request.userInfo.username != '${controllerUser}'` }],
+          matchConditions: [
+            { name: "by-others", expression: `request.userInfo.username != '${controllerUserIn(namespace)}'` },
+          ],
           validations: rules.map((rule) => ({ ...rule, reason: "Forbidden" })),
         },
       },
@@ -106,5 +107,4 @@ export const admissionPolicies: readonly object[] = policies.flatMap(
         spec: { policyName: name, validationActions: ["Deny"], ...(hasParams === true ? { paramRef } : {}) },
       },
     ];
-  },
-);
+  });

@@ -11,12 +11,12 @@ import { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type ControlPlane } from "../control-plane.ts";
-import { admissionPolicies, controllerUser, kubevirtNamespace } from "./admission.ts";
+import { controllerUserIn, listAdmissionPolicies } from "./admission.ts";
 import { cdiPolicies } from "./cdi-admission.ts";
 import { Controller } from "./controller.ts";
 import { customResourceDefinitions } from "./custom-resources.ts";
 import { launcherImageName, type LauncherImage } from "./launcher-image.ts";
-import { serverName, SubresourceServer } from "./subresource-server.ts";
+import { serverNameIn, SubresourceServer } from "./subresource-server.ts";
 
 export type KubevirtOptions = {
   readonly plane: ControlPlane;
@@ -29,6 +29,8 @@ export type KubevirtOptions = {
   readonly address?: string;
   /** Files that DataVolumes may ask for as lab://NAME. */
   readonly images?: Readonly<Record<string, string>>;
+  /** Default: kubevirt. */
+  readonly namespace?: string;
   /** Sidecar, if nobody says otherwise. */
   readonly featureGates?: readonly string[];
   readonly say?: (line: string) => void;
@@ -36,19 +38,19 @@ export type KubevirtOptions = {
 
 /** Resolves when VMIs may be made. */
 export async function startKubevirt(options: KubevirtOptions): Promise<LabKubevirt> {
-  const { plane, launcher, address, images = {}, say = () => undefined } = options;
+  const { plane, launcher, address, namespace = "kubevirt", images = {}, say = () => undefined } = options;
   const certificate = await plane.authority.issue({
     name: `kubevirt-${randomUUID().slice(0, 8)}`,
-    subject: `/O=system:masters/CN=${controllerUser}`,
+    subject: `/O=system:masters/CN=${controllerUserIn(namespace)}`,
   });
   const cluster = Cluster.fromKubeconfig(plane.writeKubeconfig("kubevirt", certificate));
-  await install(cluster, options.featureGates ?? ["Sidecar"]);
+  await install(cluster, namespace, options.featureGates ?? ["Sidecar"]);
   const controller = new Controller({ cluster, launcherImage: launcherImageName, images, launcher, say });
   await controller.start();
   if (address === undefined) {
     return new LabKubevirt(cluster, controller, undefined);
   }
-  const hosts = [address, serverName];
+  const hosts = [address, serverNameIn(namespace)];
   const own = await plane.authority.issue({
     name: `virt-api-${randomUUID().slice(0, 8)}`,
     subject: "/CN=virt-api",
@@ -57,7 +59,7 @@ export async function startKubevirt(options: KubevirtOptions): Promise<LabKubevi
   return new LabKubevirt(
     cluster,
     controller,
-    await SubresourceServer.start({ cluster, controller, address, certificate: own }),
+    await SubresourceServer.start({ cluster, controller, namespace, address, certificate: own }),
   );
 }
 
@@ -82,11 +84,11 @@ export class LabKubevirt {
 }
 
 /** May be done again. */
-async function install(cluster: Cluster, featureGates: readonly string[]): Promise<void> {
+async function install(cluster: Cluster, namespace: string, featureGates: readonly string[]): Promise<void> {
   const kubevirt = {
     apiVersion: "kubevirt.io/v1",
     kind: "KubeVirt",
-    metadata: { name: "kubevirt", namespace: kubevirtNamespace },
+    metadata: { name: "kubevirt", namespace },
     spec: {
       configuration: {
         developerConfiguration: { useEmulation: true, featureGates },
@@ -95,17 +97,21 @@ async function install(cluster: Cluster, featureGates: readonly string[]): Promi
   };
   const status = { phase: "Deployed", observedKubeVirtVersion: "v1.9.0", operatorVersion: "v1.9.0" };
   const objects = [
-    { apiVersion: "v1", kind: "Namespace", metadata: { name: kubevirtNamespace } },
+    { apiVersion: "v1", kind: "Namespace", metadata: { name: namespace } },
     ...(customResourceDefinitions as KubeObject[]),
   ];
   for (const object of objects) {
     await createOnce(cluster, object);
   }
   await waitForKinds(cluster);
-  for (const object of [...(admissionPolicies as KubeObject[]), ...(cdiPolicies as KubeObject[]), kubevirt]) {
+  for (const object of [
+    ...(listAdmissionPolicies(namespace) as KubeObject[]),
+    ...(cdiPolicies as KubeObject[]),
+    kubevirt,
+  ]) {
     await createOnce(cluster, object);
   }
-  const ref = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };
+  const ref = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace, name: "kubevirt" };
   await cluster.patch(ref, { status }, { subresource: "status" });
 }
 

@@ -17,7 +17,6 @@ import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type Certificate } from "../certificates.ts";
-import { kubevirtNamespace } from "./admission.ts";
 import { type Controller } from "./controller.ts";
 import { InstanceStreams } from "./instance-streams.ts";
 import { type StateChangeRequest, type Vm } from "./vm-plan.ts";
@@ -27,13 +26,14 @@ import { type Vmi } from "./vmi.ts";
 export type ServerOptions = {
   readonly cluster: Cluster;
   readonly controller: Controller;
+  readonly namespace: string;
   readonly address: string;
   readonly certificate: Certificate;
 };
 
 const service = "virt-api";
 /** What the API server expects in the certificate. */
-export const serverName = `${service}.${kubevirtNamespace}.svc`;
+export const serverNameIn = (namespace: string): string => `${service}.${namespace}.svc`;
 const group = "subresources.kubevirt.io";
 
 type Answer = { readonly status: number; readonly body: object };
@@ -76,9 +76,9 @@ export class SubresourceServer {
 
   /** Replaces what an earlier server left: it had another port. */
   async #register(port: number): Promise<void> {
-    const { cluster, address, certificate } = this.#options;
+    const { cluster, namespace, address, certificate } = this.#options;
     const caBundle = readFileSync(certificate.authorityPath).toString("base64");
-    for (const object of listRegistrations(address, port, caBundle)) {
+    for (const object of listRegistrations(namespace, address, port, caBundle)) {
       await cluster.apply(object as KubeObject, "lab-kubevirt");
     }
   }
@@ -260,9 +260,9 @@ function discover(path: string): object | undefined {
 }
 
 /** Aggregated APIs are found by a service, whose endpoint here is this machine; the webhook has its address itself. */
-function listRegistrations(address: string, port: number, caBundle: string): object[] {
-  const metadata = { name: service, namespace: kubevirtNamespace };
-  const serviceRef = { name: service, namespace: kubevirtNamespace, port: 443 };
+function listRegistrations(namespace: string, address: string, port: number, caBundle: string): object[] {
+  const metadata = { name: service, namespace };
+  const serviceRef = { name: service, namespace, port: 443 };
   return [
     { apiVersion: "v1", kind: "Service", metadata, spec: { ports: [{ name: "https", port: 443, targetPort: port }] } },
     {

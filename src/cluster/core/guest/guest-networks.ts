@@ -1,0 +1,26 @@
+/** What the operator does about networks that cannot follow a VM. */
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../../api/network-obstacles.ts";
+import { type Json } from "../../../lib/json-merge.ts";
+import { sayRefusal } from "../objects/template-obstacles.ts";
+import { type Observed } from "./plan-types.ts";
+
+/** The problems with their fixes; undefined if there are none. `spec` is that of the VM's VMIs. */
+export function findNetworkProblem({ protectedVm, findAttachment }: Observed, spec: Json): string | undefined {
+  const { namespace = "" } = protectedVm.metadata;
+  return sayRefusal(listNetworkObstacles(spec, namespace, (key) => findAttachment?.(key)));
+}
+
+/** A VM that has a pair is never refused, because it would get no new standby. */
+export function findNetworkRefusal(observed: Observed, spec: Json): string | undefined {
+  const { protectedVm, pair, findAttachment } = observed;
+  if (pair !== undefined || allowsNetworkLoss(protectedVm)) {
+    return undefined;
+  }
+  // A definition that is created after the pair would never be refused.
+  const missing = listAttachmentKeys(spec, protectedVm.metadata.namespace ?? "").find(
+    (key) => findAttachment !== undefined && findAttachment(key) === undefined,
+  );
+  return missing === undefined
+    ? findNetworkProblem(observed, spec)
+    : `there is no NetworkAttachmentDefinition ${missing}; create it, or correct networkName`;
+}

@@ -1,0 +1,17 @@
+/** Finds a program that the agent is about to start. */
+import { readFile } from "node:fs/promises";
+import { delimiter, join } from "node:path";
+
+/**
+ * Returns the program's path, and reads it into the page cache outside the event loop. `execFile` holds the loop until the kernel has
+ * opened the program, which on a disk that stalls would stop the agent's heartbeats.
+ */
+export async function loadProgram(name: string, searchPath: string): Promise<string | undefined> {
+  for (const directory of searchPath.split(delimiter).filter((each) => each !== "")) {
+    const program = join(directory, name);
+    if ((await readFile(program).catch(() => undefined)) !== undefined) {
+      return program;
+    }
+  }
+  return undefined;
+}
