@@ -322,7 +322,7 @@ function findVolumeObstacle(volume: Json, isWritten: boolean): Omit<GuestObstacl
   return pod === undefined ? undefined : livesInPod(pod);
 }
 
-/** Volumes and fields that name objects of the guest's namespace which the operator does not bring along to the second side's. */
+/** Volumes and fields that name objects of which the operator makes no identical copy for the second replica. */
 const OF_THE_NAMESPACE: readonly { readonly list: string; readonly kind?: string; readonly what: string }[] = [
   { list: "volumes", kind: "ephemeral", what: "a PersistentVolumeClaim (ephemeral)" },
   { list: "volumes", kind: "memoryDump", what: "a PersistentVolumeClaim (memoryDump)" },
@@ -341,7 +341,7 @@ function listNamespaceObstacles(spec: Json): readonly GuestObstacle[] {
               code: "ObjectIsOfTheNamespace",
               severity: "refused",
               field: `spec.${list}[${index}]`,
-              message: `${nameOf(item)} names ${what} of this namespace, and the guest's second side is in another`,
+              message: `${nameOf(item)} names ${what}, which Twinrun does not replicate`,
               remedy: `remove it from ${list}`,
             },
           ],

@@ -1,6 +1,6 @@
 /** Replicas that an earlier release created in the shared namespace move into their VMs', and go when that is deleted. */
 import { describe, expect, test } from "@jest/globals";
-import { REVISION_LABEL } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { REVISION_LABEL, VERSION_LABEL } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { summarizePair } from "../../src/cluster/core/objects/pair-brief.ts";
 import { type Json, readObjects, readPath } from "../../src/lib/json-merge.ts";
 import { GUESTS, SYSTEM } from "./cluster.ts";
@@ -79,13 +79,16 @@ describe("a replica in the shared namespace", () => {
     expectMoved(story);
   });
 
-  test("stays while agents of two releases run", async () => {
-    const story = await upgradeFrom(WEB);
-    const metadata = { labels: { [REVISION_LABEL]: "next" } };
-    story.cluster.patch("Pod", { namespace: SYSTEM, name: "agent-node-a" }, { metadata });
-    await run(story, "wait 9");
-    expectDeferred(story, "upgrade");
-  });
+  test.each([{ [REVISION_LABEL]: "next" }, { [VERSION_LABEL]: "0.1.0" }])(
+    "stays while an agent has %j",
+    async (labels) => {
+      const story = await upgradeFrom(WEB);
+      const metadata = { labels };
+      story.cluster.patch("Pod", { namespace: SYSTEM, name: "agent-node-a" }, { metadata });
+      await run(story, "wait 9");
+      expectDeferred(story, "upgrade");
+    },
+  );
 
   test("that runs a VM on the pod network waits for the user's switchover", async () => {
     const story = await upgradeFrom(`${ADOPTED}; wait 4; ${ON_SECOND}`);

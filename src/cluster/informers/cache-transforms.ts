@@ -14,6 +14,7 @@ import {
   type LauncherPod,
   type Pod,
   REVISION_LABEL,
+  VERSION_LABEL,
   type VirtualMachine,
   type Vmi,
   type VmiCondition,
@@ -246,7 +247,7 @@ export function keepPod(object: Given): Kept<Pod> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object, { labels: [REVISION_LABEL] }),
+    metadata: keepMarks(object, { labels: [REVISION_LABEL, VERSION_LABEL] }),
     spec: { nodeName },
     status: {
       conditions: keepReady(conditions),

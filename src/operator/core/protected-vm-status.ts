@@ -357,6 +357,8 @@ function decideReconciling(findings: Findings, ready: ReadyReason): Verdict<Prot
     : decideProgress(findings, ready);
 }
 
+const describeSettled = ({ deferred }: Findings): string => deferred ?? "the cluster is as the spec wants it";
+
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
   const waiting = sayWaiting(findings);
   if (ready === "Synchronising") {
@@ -370,7 +372,7 @@ function decideProgress(findings: Findings, ready: ReadyReason): Verdict<Protect
   }
   return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasEnded === false
     ? { status: "True", reason: "ChangingSides", message: "waiting for a side to run the guest" }
-    : { status: "False", reason: "Settled", message: findings.deferred ?? "the cluster is as the spec wants it" };
+    : { status: "False", reason: "Settled", message: describeSettled(findings) };
 }
 
 function decideStalled({ stalled }: Findings): Verdict<StalledReason> {

@@ -8,7 +8,7 @@ import {
   type ClusterFacts,
   findGuestSpec,
   type GuestFacts,
-  type NamespaceFacts,
+  type VmNamespaceFacts,
 } from "./core/facts.ts";
 import { componentOf } from "../../cluster/core/objects/workloads.ts";
 import { listClaims, listNetworkNames } from "./core/guest-checks.ts";
@@ -184,8 +184,8 @@ export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: 
 async function readNamespace(
   inquiry: Inquiry,
   namespace: string,
-  claims: NamespaceFacts["claims"],
-): Promise<NamespaceFacts> {
+  claims: VmNamespaceFacts["claims"],
+): Promise<VmNamespaceFacts> {
   const [object, quotas, limitRanges] = await Promise.all([
     ask(findObject<KubeObject>(inquiry, { kind: kinds.namespace, name: namespace })),
     ask(listObjects(inquiry, kindOf("v1", "ResourceQuota"), { namespace })),

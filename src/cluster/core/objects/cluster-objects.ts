@@ -178,3 +178,4 @@ export type PairReport = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[
 
 /** On the pods of a DaemonSet: the revision of its template. */
 export const REVISION_LABEL = "controller-revision-hash";
+export const VERSION_LABEL = "app.kubernetes.io/version";

@@ -65,7 +65,6 @@ const sidecarWithVolume: GuestObstacle = {
   code: "ObjectIsOfTheNamespace",
   severity: "refused",
   field: `metadata.annotations[${HOOK_ANNOTATION}]`,
-  message:
-    "a hook sidecar of its own names a ConfigMap or PersistentVolumeClaim, which is not where its second side is",
+  message: "a hook sidecar of its own names a ConfigMap or PersistentVolumeClaim, which Twinrun does not replicate",
   remedy: "put what it needs into the sidecar's image",
 };

@@ -89,7 +89,7 @@ function findWish(observed: Observed, view: PairView, { substitute, misplaced, m
   const standby = peerOf(view, primary);
   if (!isMaintained(primary) && !isMaintained(standby)) {
     const renewal = observed.settings.renewsLaunchers ? findRenewal(primary, standby) : undefined;
-    return mindHardware(observed, view, findBetterPlace({ substitute, misplaced }) ?? move ?? renewal);
+    return mindHardware(observed, view, findBetterPlace({ substitute, misplaced, move }) ?? renewal);
   }
   if (isMaintained(primary)) {
     return isMaintained(standby) ? undefined : { tag: "leave", why: `${primary.node} is in maintenance` };
@@ -106,9 +106,9 @@ function mindHardware(observed: Observed, view: PairView, wish: Wish | undefined
   return wish?.tag === "leave" && isStandbyShunned(observed, view) ? undefined : wish;
 }
 
-function findBetterPlace({ substitute, misplaced }: Need): Wish | undefined {
+function findBetterPlace({ substitute, misplaced, move }: Need): Wish | undefined {
   if (misplaced === undefined || substitute === undefined) {
-    return undefined;
+    return move;
   }
   return { tag: misplaced.side === "primary" ? "leave" : "giveUp", why: misplaced.why };
 }

@@ -14,7 +14,14 @@ import { elapsedSince } from "../../../lib/elapsed.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
 import { isMaintained, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
-import { findCondition, isFinal, isGoing, REVISION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
+import {
+  findCondition,
+  isFinal,
+  isGoing,
+  REVISION_LABEL,
+  VERSION_LABEL,
+  type Vmi,
+} from "../objects/cluster-objects.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { type Wish } from "../pair/planned-work.ts";
 import { planSideInstance } from "./side-instance.ts";
@@ -22,6 +29,8 @@ import { planSideInstance } from "./side-instance.ts";
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
 const START_TIMEOUT_MS = 120_000;
 const RETRY_MS = 600_000;
+/** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
+const EARLIER_RELEASE = "0.1.0";
 
 export type NamespaceMove = {
   /** The future replica, whose instance and volumes are not garbage. */
@@ -88,6 +97,9 @@ function findMoveObstacle(observed: Observed, view: PairView, { old, successor }
   if (spec.failover.reprotect === "Manual") {
     return "set spec.failover.reprotect to Automatic";
   }
+  if (areAgentsUpgrading(observed)) {
+    return "waiting for the upgrade of the agents";
+  }
   const drained = [...view.sides, successor].find((side) => isMaintained(side) || side.isEvacuated);
   if (drained !== undefined) {
     return `waiting for the end of the maintenance of ${drained.node}`;
@@ -110,9 +122,6 @@ function usesPodNetwork(observed: Observed, { pair }: PairView): boolean {
 }
 
 function planProtected(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
-  if (areAgentsUpgrading(subject.observed)) {
-    return defer(old, "waiting for the upgrade of the agents");
-  }
   const unfit = view.sides.find(({ state }) => state.obstacle !== undefined);
   if (unfit !== undefined) {
     return defer(old, `waiting for node ${unfit.node}: ${unfit.state.obstacle ?? ""}`);
@@ -133,16 +142,27 @@ function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
   const ready = nodes.filter((node) => findCondition(node, "Ready")?.status === "True");
   const names = new Set(ready.map(({ metadata }) => metadata.name));
   const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
-  return new Set(running.map(({ metadata }) => metadata.labels?.[REVISION_LABEL])).size > 1;
+  const list = (label: string): ReadonlySet<unknown> =>
+    new Set(running.map(({ metadata }) => metadata.labels?.[label]));
+  return list(REVISION_LABEL).size > 1 || list(VERSION_LABEL).has(EARLIER_RELEASE);
+}
+
+function planSuccessorInstance(
+  subject: Subject,
+  view: PairView,
+  successor: PairSide,
+): { readonly actions: readonly Action[]; readonly progress: string } {
+  // A CD that the old replica could not fetch must not block the move.
+  const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => sideName(disk, successor.mark)) };
+  const { actions, waitsFor = "its successor", trouble } = planSideInstance(subject, { ...view, notes }, successor);
+  return { actions, progress: trouble?.message ?? `waiting for ${waitsFor}` };
 }
 
 function planSuccessor(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
   const { nowMs, refusal } = subject.observed;
-  const { vmi, mark } = successor;
-  // A CD that the old replica could not fetch must not block the move.
-  const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => sideName(disk, mark)) };
-  const { actions, waitsFor = "its successor", trouble } = planSideInstance(subject, { ...view, notes }, successor);
-  const waiting = defer(old, trouble?.message ?? `waiting for ${waitsFor}`);
+  const { vmi } = successor;
+  const { actions, progress } = planSuccessorInstance(subject, view, successor);
+  const waiting = defer(old, progress);
   const starting: NamespaceMove = { wish: { tag: "prepare", why: describeMove(old), actions } };
   if (vmi === undefined) {
     return actions.length > 0 && refusal === undefined ? starting : { ...waiting, actions };
@@ -156,13 +176,16 @@ function planSuccessor(subject: Subject, view: PairView, { old, successor }: Rep
 
 /** Needs no turn, because the VM is unprotected already. */
 function planCutOver(view: PairView, { old, successor }: Replicas): NamespaceMove {
-  if (!isRunning(successor.vmi) || view.primary === old || old.report?.wantedShape !== "standby") {
-    return {};
-  }
-  const peer = peerOf(view, old);
+  const runsOnPeer = view.primary === peerOf(view, old) || view.isBetween;
+  return runsOnPeer && isRunning(successor.vmi) && old.report?.wantedShape === "standby"
+    ? planRetirement(view, { old, successor })
+    : {};
+}
+
+function planRetirement({ primary }: PairView, { old, successor }: Replicas): NamespaceMove {
   const retiredNode = old.node;
-  if (view.primary !== peer || peer.report?.state !== "alone") {
-    return view.primary === peer || view.isBetween ? { retiredNode } : {};
+  if (primary?.report?.state !== "alone") {
+    return { retiredNode };
   }
   if (old.vmi === undefined || isFinal(old.vmi)) {
     return { retiredNode, moved: successor };

@@ -2,6 +2,7 @@
 import { GROUP } from "../../../api/custom-resource.ts";
 import { customResources } from "../../../api/custom-resources.ts";
 import { writeAge } from "../../../lib/age.ts";
+import { VERSION_LABEL } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type CertificateFact, type ClusterFacts } from "./facts.ts";
 import { componentOf, listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
@@ -182,8 +183,6 @@ function checkEtcd(workloads: readonly Workload[], urls: readonly string[]): Fin
     ? warning("QuorumStore", `${says}: the loss of another may end failovers`, remedy)
     : ok("QuorumStore", `${says}: a failover needs no API server`);
 }
-
-const VERSION_LABEL = "app.kubernetes.io/version";
 
 function checkVersions({ ownVersion }: ClusterFacts, workloads: readonly Workload[]): Finding {
   const versions = new Set(workloads.flatMap(({ metadata }) => metadata.labels?.[VERSION_LABEL] ?? []));

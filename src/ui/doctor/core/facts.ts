@@ -59,7 +59,7 @@ export type MonitoringFacts = {
   readonly probers: Known<readonly ShownPod[]>;
 };
 
-export type NamespaceFacts = {
+export type VmNamespaceFacts = {
   readonly object: Known<ObjectHead>;
   readonly quotas: Known<readonly ObjectHead[]>;
   readonly limitRanges: Known<readonly ObjectHead[]>;
@@ -68,7 +68,7 @@ export type NamespaceFacts = {
 
 export type GuestFacts = {
   readonly vm: ShownVm;
-  readonly namespace?: NamespaceFacts;
+  readonly namespace?: VmNamespaceFacts;
   /** absent: the guest comes from a template, or there is no such VirtualMachine. */
   readonly virtualMachine: Known<ShownVirtualMachine>;
   /** The VirtualMachineInstance of a VM that is not protected yet, or those of both sides. */

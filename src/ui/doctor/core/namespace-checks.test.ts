@@ -4,7 +4,7 @@ import { buildShownVm } from "../../../../test/fixtures/ui/vm-views.ts";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
-import { type NamespaceFacts } from "./facts.ts";
+import { type VmNamespaceFacts } from "./facts.ts";
 import { checkNamespace } from "./namespace-checks.ts";
 
 const build = (name: string, fields: Json = {}): ObjectHead => ({
@@ -15,7 +15,7 @@ const build = (name: string, fields: Json = {}): ObjectHead => ({
 });
 const buildClaim = (name: string): ObjectHead =>
   build(name, { spec: { storageClassName: "fast", resources: { requests: { storage: "10Gi" } } } });
-const limit = (resource: string, used: string, hard: string): Partial<NamespaceFacts> => ({
+const limit = (resource: string, used: string, hard: string): Partial<VmNamespaceFacts> => ({
   quotas: known([build("tenant", { spec: { hard: { [resource]: hard } }, status: { used: { [resource]: used } } })]),
 });
 
@@ -25,7 +25,7 @@ const spec = {
 };
 
 /** The checks that do not pass for a VM with one replica in its namespace, and another one in `standbyIn`. */
-function listProblems(facts: Partial<NamespaceFacts>, standbyIn?: string, hasMacPool = false): readonly string[] {
+function listProblems(facts: Partial<VmNamespaceFacts>, standbyIn?: string, hasMacPool = false): readonly string[] {
   const primary = { node: "node-a", vmi: { namespace: "shop", name: "web-aaaaaa" } };
   const standby = { node: "node-b", vmi: { namespace: standbyIn ?? "", name: "web-bbbbbb" } };
   const vm = {

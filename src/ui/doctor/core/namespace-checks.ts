@@ -9,7 +9,7 @@ import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
-import { type ClusterFacts, findGuestSpec, type GuestFacts, type NamespaceFacts } from "./facts.ts";
+import { type ClusterFacts, findGuestSpec, type GuestFacts, type VmNamespaceFacts } from "./facts.ts";
 import { cannotTell, type Finding, ok, warning } from "./findings.ts";
 
 const MAC_POOL_LABEL = "mutatevirtualmachines.kubemacpool.io";
@@ -49,7 +49,7 @@ function checkSharedReplica(guest: GuestFacts): readonly Finding[] {
   ];
 }
 
-function checkMacAlert({ hasMacPool }: ClusterFacts, { object }: NamespaceFacts): readonly Finding[] {
+function checkMacAlert({ hasMacPool }: ClusterFacts, { object }: VmNamespaceFacts): readonly Finding[] {
   if (!valueOr(hasMacPool, false)) {
     return [];
   }
@@ -82,7 +82,7 @@ const listLimited = (quota: ObjectHead): readonly string[] => Object.keys(readOb
 const isUnscoped = (quota: ObjectHead): boolean =>
   ["scopes", "scopeSelector"].every((field) => readPath(quota, "spec", field) === undefined);
 
-function checkQuotas(guest: GuestFacts, facts: NamespaceFacts): readonly Finding[] {
+function checkQuotas(guest: GuestFacts, facts: VmNamespaceFacts): readonly Finding[] {
   if (facts.quotas.tag === "unknown") {
     return [cannotTell("Quota", facts.quotas, "the namespace's ResourceQuotas")];
   }
@@ -168,7 +168,7 @@ function measureClaim(spec: unknown, storageClass = readText(spec, "storageClass
 /** A quota on CPU or memory refuses a pod unless every container declares it, and KubeVirt declares none for a hook sidecar. */
 function checkHookResources(
   { kubevirts, workloads }: ClusterFacts,
-  { quotas, limitRanges }: NamespaceFacts,
+  { quotas, limitRanges }: VmNamespaceFacts,
 ): readonly Finding[] {
   const [mode = "Sidecar"] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
   if (mode === "Plugin" || kubevirts.tag !== "known" || limitRanges.tag !== "known") {
