@@ -66,7 +66,7 @@ export class StandbyFilter {
   }
 }
 
-/** One transaction. */
+/** One transaction. The node's own nft may be older than the image's: 1.0.6 reads these sets from 1.1.3. */
 function listCommands(addresses: readonly string[]): readonly string[] {
   if (addresses.length === 0) {
     return [`add table ${TABLE}`, `delete table ${TABLE}`];

@@ -35,8 +35,10 @@ const knownKinds: readonly ResourceKind[] = [
   ...define("v1", namespaced, {
     ConfigMap: "configmaps",
     Event: "events",
+    LimitRange: "limitranges",
     PersistentVolumeClaim: "persistentvolumeclaims",
     Pod: "pods",
+    ResourceQuota: "resourcequotas",
     Secret: "secrets",
     Service: "services",
     ServiceAccount: "serviceaccounts",

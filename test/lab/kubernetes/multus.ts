@@ -114,7 +114,7 @@ function parseSelections(annotation: string): Selection[] {
     if (groups === undefined) {
       throw new Error(`invalid network object: ${item}`);
     }
-    return groups as Selection;
+    return groups as Omit<Selection, "ips">;
   });
 }
 
