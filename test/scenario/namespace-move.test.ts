@@ -117,6 +117,13 @@ describe("a replica in the shared namespace", () => {
     );
   });
 
+  test("that cannot start there moves although its VM is unprotected", async () => {
+    const story = await upgradeFrom(WEB);
+    story.cluster.overQuota = GUESTS;
+    await run(story, "kill node-b; wait 5; skip 120; wait 16");
+    expectMoved(story);
+  });
+
   test("whose node is lost is replaced in the VM's namespace", async () => {
     const story = await upgradeFrom("apply web select=pool=x secret");
     await run(story, "node node-c pool=x; power node-b off; wait 6; skip 600; wait 12; power node-b on; wait 2");

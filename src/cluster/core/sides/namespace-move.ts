@@ -59,7 +59,9 @@ export function planNamespaceMove(subject: Subject, view: PairView): NamespaceMo
   if (obstacle !== undefined) {
     return defer(old, obstacle);
   }
-  const step = view.isWhole ? planProtected(subject, view, { old, successor }) : planCutOver(view, { old, successor });
+  const step = view.isWhole
+    ? planProtected(subject, view, { old, successor })
+    : planUnprotected(subject, view, { old, successor });
   return { successor, ...step };
 }
 
@@ -82,6 +84,9 @@ const isRunning = (vmi: Vmi | undefined): boolean =>
   vmi?.status?.phase === "Running" &&
   !isGoing(vmi) &&
   vmi.metadata.annotations?.[vmiAnnotations.startedAs] === "standby";
+
+const ageOf = ({ metadata }: Vmi, nowMs: number): number =>
+  elapsedSince(Date.parse(metadata.creationTimestamp ?? ""), nowMs);
 
 const describeMove = ({ node, vmiName }: PairSide): string =>
   `the replica on ${node} moves out of namespace ${vmiName.namespace}`;
@@ -167,7 +172,7 @@ function planSuccessor(subject: Subject, view: PairView, { old, successor }: Rep
   if (vmi === undefined) {
     return actions.length > 0 && refusal === undefined ? starting : { ...waiting, actions };
   }
-  const ageMs = elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs);
+  const ageMs = ageOf(vmi, nowMs);
   if (ageMs < START_TIMEOUT_MS && !isFinal(vmi)) {
     return starting;
   }
@@ -175,11 +180,23 @@ function planSuccessor(subject: Subject, view: PairView, { old, successor }: Rep
 }
 
 /** Needs no turn, because the VM is unprotected already. */
-function planCutOver(view: PairView, { old, successor }: Replicas): NamespaceMove {
+function planUnprotected(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
   const runsOnPeer = view.primary === peerOf(view, old) || view.isBetween;
-  return runsOnPeer && isRunning(successor.vmi) && old.report?.wantedShape === "standby"
-    ? planRetirement(view, { old, successor })
-    : {};
+  if (!runsOnPeer || old.report?.wantedShape !== "standby") {
+    return {};
+  }
+  if (isRunning(successor.vmi)) {
+    return planRetirement(view, { old, successor });
+  }
+  return cannotStart(subject, view, old) ? { actions: planSuccessorInstance(subject, view, successor).actions } : {};
+}
+
+/** The shared namespace itself may be the cause, as with Multus's namespace isolation. Then only the move protects the VM. */
+function cannotStart(subject: Subject, view: PairView, old: PairSide): boolean {
+  const { vmi } = old;
+  const isOverdue = vmi === undefined || isFinal(vmi) || ageOf(vmi, subject.observed.nowMs) >= START_TIMEOUT_MS;
+  const isEnding = vmi !== undefined && (isGoing(vmi) || vmi.status?.phase === "Running");
+  return isOverdue && !isEnding && planSideInstance(subject, view, old).actions.length === 0;
 }
 
 function planRetirement({ primary }: PairView, { old, successor }: Replicas): NamespaceMove {
