@@ -19,6 +19,15 @@ import {
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
 import { helloOf, plainMachine } from "../../fixtures/recovery/vault-peer.ts";
 import { readPoint } from "../../fixtures/recovery/vault-writer.ts";
+import { readMachine } from "../../../src/platform/qemu/machine.ts";
+import { GuestMemory } from "../../../src/platform/memory/guest-memory.ts";
+import { placeRamBlocks } from "../../../src/platform/memory/ram-blocks.ts";
+import { openShim } from "../../../src/platform/memory/shim.ts";
+import { silentLog } from "../../../src/platform/telemetry/log.ts";
+import { planMachine, workDirectoryOf } from "../../../src/recovery/vault/guests/machine-plan.ts";
+import { listMachineArguments } from "../../../src/recovery/vault/machine/machine-arguments.ts";
+import { loadMemory } from "../../../src/recovery/vault/machine/memory-load.ts";
+import { endQemu, launchQemu, type QemuLaunch } from "../../../src/recovery/vault/machine/qemu-process.ts";
 
 jest.setTimeout(200_000);
 
@@ -42,8 +51,8 @@ function createKey(name: string): string {
   return path;
 }
 
-async function sendPoint(id: string, offset: number): Promise<void> {
-  const guest = { uid: "web", name: "shop/web", machine: { ...plainMachine, memoryMiB: 32, nics: [] } };
+async function sendPoint(id: string, offset: number, firmware = plainMachine.firmware): Promise<void> {
+  const guest = { uid: "web", name: "shop/web", machine: { ...plainMachine, firmware, memoryMiB: 32, nics: [] } };
   const courier = await bench.connect("site", "here");
   await courier.ask(helloOf("web", 2 ** 21, { guest }), "welcome");
   await courier.send(encodeBlocks(0, [{ offset, bytes: 512 }], bootSector));
@@ -83,6 +92,50 @@ test.each([true, false])("with sandbox.enabled %s a VM is tested, started, and r
   }
   await vault.starts.start(guest, { ...request, from: present(guest.record.start?.run ?? undefined, "the run") });
   await stop();
+});
+
+test("a confined QEMU loads the saved state of a VM with UEFI", async () => {
+  const { config } = await bench.start({ sites, encryptionKeyPath: createKey("key") });
+  await sendPoint("one", 0, "UEFI");
+  const guest = theGuest();
+  const [home, directory] = [join(guest.directory, "test"), socketsOf(config, guest)];
+  const disks = await guest.store.use((store) => store.makeOverlays(1, home));
+  const plan = await planMachine({ guest, config, point: 1, disks, home, directory });
+  const launchIn = (sandbox: typeof plan.sandbox, ...more: readonly string[]): QemuLaunch => {
+    const network = { tag: "real", networks: [] } as const;
+    const own = listMachineArguments({ ...plan, sandbox, network, consoleLog: join(home, "console.log") });
+    const args = [...own, "-global", "migration.send-configuration=off", ...more];
+    return { binary: config.qemu, args, directory, workDirectory: workDirectoryOf(guest), isNiced: true };
+  };
+  const shimPath = new URL("../../../build/twinrun-shim.so", import.meta.url).pathname;
+  const filename = join(directory, "state");
+  let qmp = await launchQemu({ ...launchIn(undefined, "-S"), preload: shimPath });
+  try {
+    const { qemuVersion, ramBlocks } = await readMachine(qmp);
+    const pid = Number(readFileSync(join(directory, "qemu.pid"), "utf8"));
+    const shim = openShim(pid);
+    const memory = GuestMemory.open({ pid, blocks: placeRamBlocks(ramBlocks, shim.mappings), shim, method: "auto" });
+    memory.close();
+    shim.close();
+    await qmp.execute("xen-save-devices-state", { filename, live: false });
+    await endQemu(directory, qmp);
+    const unused = { type: "pc", processor: null, arguments: [], unknown: [], drives: [] };
+    const loaded = await loadMemory({
+      launch: launchIn(plan.sandbox),
+      sandbox: present(plan.sandbox, "a sandbox"),
+      machine: { ...unused, qemuVersion, accelerator: plan.accelerator, ramBlocks: memory.blocks },
+      deviceState: readFileSync(filename),
+      readPages: async () => "zeros",
+      ageMs: () => 0,
+      shimPath,
+      log: silentLog,
+    });
+    qmp = loaded.qmp;
+    await loaded.goOn();
+    expect(await qmp.execute("query-status", {})).toMatchObject({ status: "running" });
+  } finally {
+    await endQemu(directory, qmp);
+  }
 });
 
 test("after a change of the key only the new one opens points and runs, also if the change was interrupted", async () => {
