@@ -28,10 +28,7 @@ export function chooseGroupInstant(
   atMs = Infinity,
   allowsDamage = false,
 ): GroupInstant {
-  const [group = "", ...uids] = name.split("@");
-  const all = listInstants(guests, group).filter((instant) =>
-    uids.every((wanted) => instant.guests.some(({ uid }) => uid === wanted)),
-  );
+  const all = listSelectedInstants(guests, name);
   const found = all.filter(({ at }) => Date.parse(at) <= atMs);
   const whole = found.filter((instant) => instant.guests.length === instant.size);
   const sorted = listUpTo(
@@ -74,6 +71,13 @@ function assertUnambiguous(instants: readonly KeptInstant[], group: string): voi
       throw new VaultRefusal("BadRequest", `${group} has several VMs named ${name}: use ${[...choices].join(" or ")}`);
     }
   }
+}
+
+function listSelectedInstants(guests: readonly GroupGuest[], name: string): readonly KeptInstant[] {
+  const [group = "", ...uids] = name.split("@");
+  return listInstants(guests, group).filter((instant) =>
+    uids.every((wanted) => instant.guests.some(({ uid }) => uid === wanted)),
+  );
 }
 
 function listInstants(all: readonly GroupGuest[], wanted: string): readonly KeptInstant[] {
