@@ -248,7 +248,7 @@ vault:
   # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/recover-elsewhere.md.
   tlsSecret: ""
   # A recovery needs the annotation twinrun.dev/may-recover on its Namespace, and a takeover also the ClusterRole twinrun-takeover.
-  # With false, whoever may edit a namespace can read and stop the VMs of every site's namespace of that name.
+  # With false, a user who may edit a namespace can read and stop the VMs of every site's namespace of that name.
   requireConsent: true
   # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
   # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/recovery/api/vault-config.ts has all fields.

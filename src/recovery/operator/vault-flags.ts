@@ -29,8 +29,8 @@ export const VAULT_OPTIONS = {
   image: TEXT,
   "pull-secrets": TEXT,
 };
-export const VAULT_FLAGS_USAGE = `[--image IMAGE (--vault-service NAME | --vault HOST:PORT) [--vault-secret NAME] [--pull-secrets NAME,...]
-    [--recovery-consent always|other-namespaces]]`;
+export const VAULT_FLAGS_USAGE = `[--image IMAGE (--vault-service NAME | --vault HOST:PORT) [--vault-secret NAME]
+    [--pull-secrets NAME,...] [--recovery-consent always|other-namespaces]]`;
 
 type VaultValues = Readonly<Partial<Record<keyof typeof VAULT_OPTIONS, string>>>;
 
