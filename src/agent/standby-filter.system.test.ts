@@ -30,10 +30,7 @@ test("[standby-pod-silent] a bridge learns the VM's address from a new pod only 
     await filter.update([mac, "02:00:00:00:00:02"]);
 
     connect("veth1", "pod");
-    await until(
-      "the pod has sent",
-      () => findPort() ?? /counter packets [1-9]/.exec(run("nft", "list", "ruleset"))?.[0],
-    );
+    await until("the pod has sent", () => findPort() ?? /packets [1-9]/.exec(run("nft", "list", "ruleset"))?.[0]);
     expect(findPort()).toBeUndefined();
 
     connect("uplink", "primary");

@@ -1,6 +1,6 @@
 /**
- * Networks that cannot follow a VM to its other replica. Unlike the obstacles of guest-obstacles.ts they refuse only a new protection:
- * replication itself works on them, so a VM that is protected already gets a warning.
+ * Networks that cannot follow a VM to its other replica. Unlike the obstacles of guest-obstacles.ts they refuse only a new
+ * protection: replication itself works on them, so a VM that is protected already gets a warning.
  */
 import { isJson, type Json, readObjects, readPath, readText } from "../lib/json-merge.ts";
 import { type GuestObstacle, isBridged } from "./guest-obstacles.ts";

@@ -65,6 +65,16 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
   );
 
   test(
+    "has dropped what the new standby's pod sent from the VM's MAC address",
+    async () => {
+      const { standby } = await witness.readScene();
+      const table = await platform.lab.nodeExec(standby, ["nft", "list", "table", "bridge", "twinrun"]);
+      expect(table).toMatch(/counter dropped \{\s*packets [1-9]/);
+    },
+    faultMsMax,
+  );
+
+  test(
     "fails over to that standby",
     async () => {
       await witness.endure({

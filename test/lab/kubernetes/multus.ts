@@ -5,8 +5,8 @@
  * the real plugin that the definition names, and the annotation k8s.v1.cni.cncf.io/network-status. As with Multus, the pod does not
  * start while a definition is missing. The IPAM `whereabouts` is played by host-local in a directory that all nodes share.
  *
- * A requested `mac` and `ips` go to the plugin. With `namespaceIsolation` in Multus's ConfigMap, a pod may use only the definitions of
- * its own namespace and of `default`.
+ * A requested `mac` and `ips` go to the plugin. With `namespaceIsolation` in Multus's ConfigMap, a pod may use only the
+ * definitions of its own namespace and of `default`.
  *
  * Each node has a copy of this file on its disk, so it imports only Node's own modules.
  */
