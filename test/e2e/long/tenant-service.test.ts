@@ -3,7 +3,7 @@
  * ResourceQuota and Multus isolation. The VMs run on node-a and node-b, the operators on node-b and node-c, the clients on node-c.
  * The lab's CNI enforces no NetworkPolicy, so the API server evaluates the policy's selector.
  */
-import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { present } from "../../../src/lib/assert.ts";
@@ -11,6 +11,7 @@ import { type Json, mergeJson, readObject, readObjects, readPath, readText } fro
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../../src/platform/kube/reflector.ts";
 import type { ConnectionAttempt } from "../../lab/clients/reconnecting.ts";
+import { provideContainerDisk } from "../../lab/kubernetes/kubevirt/launcher-image.ts";
 import { buildMachine, buildProtectedGuest, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { findLeader } from "../operator-metrics.ts";
@@ -27,9 +28,8 @@ import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 const PORT = 7700;
 const HOSTNAME = "kubernetes.io/hostname";
 const ID = "vmi.kubevirt.io/id";
-const NAMES = ["testvm", "web"];
 const guest = { kind: "busybox", address: "10.0.2.2", role: "twinrun.ledger" } as const;
-const protection = { placement: { nodes: ["node-a", "node-b"] }, detectionTimeoutMs: 2_000 };
+const protection = { placement: { nodes: ["node-a", "node-b"] }, detectionTimeoutMs: 1_500 };
 const kinds = { pod: kindOf("v1", "Pod"), vmi: kindOf("kubevirt.io/v1", "VirtualMachineInstance") };
 
 const onNodes = (...values: string[]): Json => ({ matchExpressions: [{ key: HOSTNAME, operator: "In", values }] });
@@ -74,13 +74,12 @@ const operatorAffinity = {
   },
 };
 
-type Client = { readonly name: string; readonly hosts: readonly string[]; readonly attempts: ConnectionAttempt[] };
+type Client = { readonly hosts: readonly string[]; readonly attempts: ConnectionAttempt[]; stop(): void };
 
 describeOnCluster(import.meta.filename)("VMs on the pod network behind Services", () => {
   let platform: Platform;
   let slices: Reflector<KubeObject>;
-  const clients: Client[] = [];
-  const cleanups: (() => unknown)[] = [];
+  let client: Client;
   /** The nodes that had a ready endpoint at any time since the last change of the primary. */
   const seenNodes = new Set<unknown>();
 
@@ -108,7 +107,7 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
       return items.find((vmi) => readText(vmi, "status", "phase") === "Running");
     });
 
-  function startClient(name: string, hosts: readonly string[]): void {
+  function startClient(hosts: readonly string[]): Client {
     const program = join(import.meta.dirname, "../../lab/clients/reconnecting.ts");
     const command = [process.execPath, program, String(PORT), ...hosts];
     const child = platform.lab.node("node-c").spawn(command, ["pipe", "pipe", "inherit"]);
@@ -116,14 +115,18 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     createInterface(present(child.stdout ?? undefined, "a pipe")).on("line", (line) => {
       attempts.push(JSON.parse(line) as ConnectionAttempt);
     });
-    clients.push({ name, hosts, attempts });
-    cleanups.push(() => child.stdin?.end());
+    return { hosts, attempts, stop: () => child.stdin?.end() };
   }
 
-  const listEndpointNodes = (name = ""): unknown[] =>
+  /** A connection that is open while the VM moves would block the client until its timeout. */
+  function restartClient(): void {
+    client.stop();
+    client = startClient(client.hosts);
+  }
+
+  const listEndpointNodes = (): unknown[] =>
     slices
       .list()
-      .filter(({ metadata }) => metadata.name.startsWith(name))
       .flatMap((slice) => readObjects(slice, "endpoints"))
       .filter((endpoint) => readPath(endpoint, "conditions", "ready") === true)
       .map(({ nodeName }) => nodeName);
@@ -140,39 +143,62 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     return running.map((pod) => readText(pod, "spec", "nodeName")).sort();
   }
 
-  /** Waits until every Service has `node` as its only endpoint and answers, and prints how long that took. */
-  async function waitForServices(node: string, sinceMs = Date.now()): Promise<void> {
-    const waits = clients.map(async ({ name, hosts, attempts }) => {
-      const wanted = hosts.map(() => node).join();
-      await waitUntil(`the Services of ${name} have only ${node}`, () => listEndpointNodes(name).join() === wanted);
-      const routedAtMs = Date.now();
-      const findReply = (host: string): ConnectionAttempt | undefined =>
-        attempts.find((each) => each.host === host && each.isAnswered && each.startedAtMs > routedAtMs);
-      await waitUntil(`each Service of ${name} answers`, () => hosts.every((host) => findReply(host) !== undefined));
-      say(
-        `${name}: endpoints after ${routedAtMs - sinceMs} ms, replies on all Services after ${Date.now() - sinceMs} ms`,
-      );
-    });
-    await Promise.all(waits);
+  async function waitForEndpoints(node: string): Promise<void> {
+    const wanted = client.hosts.map(() => node).join();
+    await waitUntil(`each Service has one endpoint, on ${node}`, () => listEndpointNodes().join() === wanted);
     seenNodes.clear();
   }
 
-  async function waitForProtection(): Promise<void> {
-    for (const name of NAMES) {
-      await platform.waitUntilReady(name, faultMsMax / 2);
-      expect(await listPolicyNodes(name)).toEqual(["node-a", "node-b"]);
-    }
+  const listAttempts = (sinceMs: number): ConnectionAttempt[] =>
+    client.attempts.filter(({ startedAtMs }) => startedAtMs > sinceMs);
+
+  async function waitForReplies(sinceMs = Date.now()): Promise<void> {
+    const answers = (host: string): boolean =>
+      listAttempts(sinceMs).some((each) => each.host === host && each.isAnswered);
+    await waitUntil("each Service answers", () => client.hosts.every(answers));
   }
 
-  async function loseNode(lost: string, survivor: string): Promise<void> {
+  async function waitForProtection(name: string): Promise<void> {
+    await platform.waitUntilReady(name, faultMsMax / 2);
+    expect(await listPolicyNodes(name)).toEqual(["node-a", "node-b"]);
+  }
+
+  /** Prints the times since the power loss, which include the detection timeout. */
+  async function loseNode(name: string, lost: string, survivor: string): Promise<void> {
+    const poweringOff = platform.lab.powerOff(lost);
     const lostAtMs = Date.now();
-    say(`${lost} loses power`);
-    await Promise.all([platform.lab.powerOff(lost), waitForServices(survivor, lostAtMs)]);
+    restartClient();
+    await waitForEndpoints(survivor);
+    say(`${name}: ${lost} lost power; endpoints changed after ${Date.now() - lostAtMs} ms`);
     const node = await platform.cluster.read({ kind: kindOf("v1", "Node"), name: lost });
+    await waitUntil("a Service answers", () => listAttempts(lostAtMs).some(({ isAnswered }) => isAnswered));
+    say(`${name}: first reply after ${Date.now() - lostAtMs} ms`);
+    await waitForReplies(lostAtMs);
+    say(`${name}: replies on all Services after ${Date.now() - lostAtMs} ms`);
+    await poweringOff;
     expect(readObjects(node, "status", "conditions").find(({ type }) => type === "Ready")?.["status"]).toBe("True");
-    for (const name of NAMES) {
-      expect(await listPolicyNodes(name)).toContain(survivor);
-    }
+    expect(await listPolicyNodes(name)).toContain(survivor);
+  }
+
+  async function adoptQuickstart(name: string): Promise<string[]> {
+    const manifest = mergeJson(buildMachine({ ...guest, name, disks: "pod" }), buildQuickstart(name));
+    const machine = await platform.apply(manifest as KubeObject);
+    const hosts = [
+      await expose("by-vm", { [ID]: name }, machine),
+      await expose("by-vmi", { "vm.kubevirt.io/name": name }, await findVmi(name, "node-a")),
+      await expose("by-labels", labelsOf(name), machine),
+    ];
+    await platform.apply(buildProtection({ ...protection, name }));
+    return hosts;
+  }
+
+  async function createFromTemplate(name: string): Promise<string[]> {
+    const manifest = buildProtectedGuest({ ...guest, ...protection, name, mode: "HighAvailability" });
+    await platform.apply(
+      mergeJson(manifest, { spec: { virtualMachineTemplate: buildQuickstart(name) } }) as KubeObject,
+    );
+    const vmi = await findVmi(name, "node-a");
+    return [await expose("by-vmi", { [ID]: vmi.metadata.name }, vmi), await expose("by-labels", labelsOf(name), vmi)];
   }
 
   beforeAll(async () => {
@@ -183,117 +209,107 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
       say,
       installChart: (started) => started.installChart(values, say),
     });
+    const archive = await provideContainerDisk("busybox");
+    await Promise.all(protection.placement.nodes.map((node) => platform.lab.importImage(node, archive)));
     await platform.setNamespaceIsolation(true);
     await create("v1", "ResourceQuota", "tenant", {
-      hard: { pods: "4", "count/virtualmachineinstances.kubevirt.io": "4" },
+      hard: { pods: "2", "count/virtualmachineinstances.kubevirt.io": "2" },
     });
-    for (const name of NAMES) {
-      const spec = { podSelector: { matchLabels: labelsOf(name) }, ingress: [{ ports: [{ port: PORT }] }] };
-      await create("networking.k8s.io/v1", "NetworkPolicy", name, spec);
-    }
     const kind = kindOf("discovery.k8s.io/v1", "EndpointSlice");
     slices = new Reflector({ cluster: platform.cluster, kind, scope: { namespace } });
     slices.onChange(() => {
       listEndpointNodes().forEach((node) => seenNodes.add(node));
     });
     slices.start();
-    cleanups.push(() => slices.stop());
   }, setUpMsMax);
 
   afterAll(async () => {
-    for (const cleanup of cleanups) {
-      await cleanup();
-    }
+    await slices.stop();
     await platform.stop();
   }, faultMsMax);
 
-  test(
-    "Services reach the VMs once they are protected, and the policies select both replicas",
-    async () => {
-      const manifest = mergeJson(buildMachine({ ...guest, name: "testvm", disks: "pod" }), buildQuickstart("testvm"));
-      const machine = await platform.apply(manifest as KubeObject);
-      const adopted = [
-        await expose("testvm-vm", { [ID]: "testvm" }, machine),
-        await expose("testvm-vmi", { "vm.kubevirt.io/name": "testvm" }, await findVmi("testvm", "node-a")),
-        await expose("testvm-labels", labelsOf("testvm")),
-      ];
-      await platform.apply(buildProtection({ ...protection, name: "testvm" }));
-      const web = buildProtectedGuest({ ...guest, ...protection, name: "web", mode: "HighAvailability" });
-      await platform.apply(mergeJson(web, { spec: { virtualMachineTemplate: buildQuickstart("web") } }) as KubeObject);
-      await waitForProtection();
-      const vmi = await findVmi("web", "node-a");
-      startClient("testvm", adopted);
-      startClient("web", [
-        await expose("web-vmi", { [ID]: vmi.metadata.name }, vmi),
-        await expose("web-labels", labelsOf("web")),
-      ]);
-      await waitForServices("node-a");
-    },
-    faultMsMax,
-  );
+  describe.each([
+    { what: "the adopted quickstart VM", name: "testvm", start: adoptQuickstart },
+    { what: "a HighAvailability VM from a template", name: "web", start: createFromTemplate },
+  ])("the Services of $what", ({ name, start }) => {
+    beforeAll(async () => {
+      const spec = { podSelector: { matchLabels: labelsOf(name) }, ingress: [{ ports: [{ port: PORT }] }] };
+      await create("networking.k8s.io/v1", "NetworkPolicy", name, spec);
+      client = startClient(await start(name));
+      await waitForProtection(name);
+      await waitForEndpoints("node-a");
+      restartClient();
+      await waitForReplies();
+    }, faultMsMax);
 
-  test(
-    "[service-failover] they follow a failover while the dead node is still Ready",
-    () => loseNode("node-a", "node-b"),
-    faultMsMax,
-  );
+    afterAll(() => {
+      client.stop();
+    });
 
-  test(
-    "[service-new-standby] a new standby never becomes an endpoint, and no request fails",
-    async () => {
-      const sinceMs = Date.now();
-      await platform.lab.powerOn("node-a");
-      await waitForProtection();
-      expect([...seenNodes]).toEqual(["node-b"]);
-      const attempts = clients.flatMap((client) => client.attempts).filter(({ startedAtMs }) => startedAtMs > sinceMs);
-      expect(attempts).not.toEqual([]);
-      expect(attempts.filter(({ isAnswered }) => !isAnswered)).toEqual([]);
-      say(`${attempts.length} requests were answered meanwhile`);
-    },
-    faultMsMax,
-  );
+    test(
+      "[service-failover] follow a failover while the dead node is still Ready",
+      () => loseNode(name, "node-a", "node-b"),
+      faultMsMax,
+    );
 
-  test(
-    "they follow when the operator's leader dies with the node",
-    async () => {
-      await waitUntil("the operator on node-b leads", async () => {
-        const { metadata, spec } = await findLeader(platform);
-        if (spec.nodeName !== "node-b") {
-          await kubectl(platform, "delete", "pod", metadata.name, "-n", systemNamespace);
+    test(
+      "[service-new-standby] never reach a new standby, and no request fails",
+      async () => {
+        const sinceMs = Date.now();
+        await platform.lab.powerOn("node-a");
+        await waitForProtection(name);
+        await waitForReplies();
+        expect([...seenNodes]).toEqual(["node-b"]);
+        expect(listAttempts(sinceMs).filter(({ isAnswered }) => !isAnswered)).toEqual([]);
+        say(`${name}: ${listAttempts(sinceMs).length} requests were answered while the standby was replaced`);
+      },
+      faultMsMax,
+    );
+
+    test(
+      "follow when the operator's leader dies with the node",
+      async () => {
+        await waitUntil("the operator on node-b leads", async () => {
+          const { metadata, spec } = await findLeader(platform);
+          if (spec.nodeName !== "node-b") {
+            await kubectl(platform, "delete", "pod", metadata.name, "-n", systemNamespace);
+          }
+          return spec.nodeName === "node-b";
+        });
+        await platform.waitForPods(say);
+        await loseNode(name, "node-b", "node-a");
+        await platform.lab.powerOn("node-b");
+        await waitForProtection(name);
+      },
+      faultMsMax,
+    );
+
+    test(
+      "follow a switchover",
+      async () => {
+        await twinrun(platform, "switchover", name, "--namespace", namespace);
+        await waitForEndpoints("node-b");
+        restartClient();
+        await waitForReplies();
+        await waitForProtection(name);
+        expect(seenNodes).not.toContain("node-a");
+      },
+      faultMsMax,
+    );
+
+    test(
+      "last as long as the VM",
+      async () => {
+        await kubectl(platform, "delete", "protectedvm", name, "--namespace", namespace);
+        if (start === adoptQuickstart) {
+          await waitForEndpoints("node-a");
+          restartClient();
+          await waitForReplies();
+          await kubectl(platform, "delete", "virtualmachine", name, "--namespace", namespace);
         }
-        return spec.nodeName === "node-b";
-      });
-      await platform.waitForPods(say);
-      await loseNode("node-b", "node-a");
-      await platform.lab.powerOn("node-b");
-      await waitForProtection();
-    },
-    faultMsMax,
-  );
-
-  test(
-    "they follow a switchover",
-    async () => {
-      await Promise.all(NAMES.map((name) => twinrun(platform, "switchover", name, "--namespace", namespace)));
-      await waitForServices("node-b");
-      await waitForProtection();
-      expect(seenNodes).not.toContain("node-a");
-    },
-    faultMsMax,
-  );
-
-  test(
-    "they reach the VirtualMachine after its protection has ended",
-    async () => {
-      await kubectl(platform, "delete", "protectedvm", "--all", "--namespace", namespace);
-      clients.pop();
-      await waitForServices("node-a");
-      await waitUntil("the Service that the template's VMI owned is gone", async () => {
-        return (
-          (await platform.cluster.read({ kind: kindOf("v1", "Service"), namespace, name: "web-vmi" })) === undefined
-        );
-      });
-    },
-    faultMsMax,
-  );
+        await waitUntil("the Services are gone", () => slices.size === 0);
+      },
+      faultMsMax,
+    );
+  });
 });

@@ -2,35 +2,40 @@
  * Opens a new connection for each request, to each of its addresses in turn, and prints every attempt as a line of JSON.
  * It runs on a node, where kube-proxy serves the addresses of Services, and ends with its standard input.
  *
+ * A dead node sends no reset, so attempts overlap until one connects. Later ones are sequential and cannot overload the VM.
+ *
  * usage: node reconnecting.ts PORT ADDRESS...
  */
 import { connect } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
 
-export type ConnectionAttempt = {
-  readonly host: string;
-  readonly startedAtMs: number;
-  readonly isAnswered: boolean;
-};
+export type ConnectionAttempt = { readonly host: string; readonly startedAtMs: number; readonly isAnswered: boolean };
 
-const INTERVAL_MS = 250;
+const INTERVAL_MS = 200;
 /** Long, so that a slow VM does not count as a wrong endpoint: retransmissions go to the same endpoint. */
-const TIMEOUT_MS = 20_000;
+const TIMEOUT_MS = 60_000;
 
 const [port, ...hosts] = process.argv.slice(2);
-let count = 0;
+const connected = new Set<string>();
 
-setInterval(() => {
-  count += 1;
-  const host = hosts[count % hosts.length] ?? "";
+async function request(host: string): Promise<void> {
   const startedAtMs = Date.now();
-  const socket = connect({ host, port: Number(port), timeout: TIMEOUT_MS }, () => socket.write("ping\n"));
+  const socket = connect({ host, port: Number(port), timeout: TIMEOUT_MS }, () => {
+    connected.add(host);
+    socket.write("ping\n");
+  });
   socket.on("data", () => socket.destroy());
   socket.on("timeout", () => socket.destroy());
   socket.on("error", () => undefined);
-  socket.on("close", () => {
-    const attempt: ConnectionAttempt = { host, startedAtMs, isAnswered: socket.bytesRead > 0 };
-    process.stdout.write(`${JSON.stringify(attempt)}\n`);
-  });
-}, INTERVAL_MS);
+  await new Promise((resolve) => socket.on("close", resolve));
+  const attempt: ConnectionAttempt = { host, startedAtMs, isAnswered: socket.bytesRead > 0 };
+  process.stdout.write(`${JSON.stringify(attempt)}\n`);
+}
 
 process.stdin.resume().on("end", () => process.exit(0));
+for (;;) {
+  for (const host of hosts) {
+    const ended = request(host);
+    await Promise.all([sleep(INTERVAL_MS), connected.has(host) ? ended : Promise.resolve()]);
+  }
+}
