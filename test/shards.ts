@@ -5,7 +5,7 @@
 import { type JestStep, type Shard } from "./runner/shard.ts";
 
 /** Groups of paths that a shard can ignore. */
-const manual = ["docs/", "README.md", "CONTRIBUTING.md", "charts/twinrun/README.md"];
+const manual = ["docs/", "README.md", "CONTRIBUTING.md", "SECURITY.md", "charts/twinrun/README.md"];
 const tooling = [".ci/", ".github/", "config/tools/eslint.mjs", "test/bench/", "test/bugs/"];
 const kvmMachine = ["test/kvm/"];
 const webPages = ["src/ui/web/", "test/console/"];
@@ -117,6 +117,7 @@ const inCi: readonly Shard[] = [
 ];
 
 const dataSafety = "test/integration/long/safety-*";
+const boundaries = "test/integration/long/trust-*";
 const s3Stores = "test/integration/long/s3-stores";
 const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notice,loud-guest,git-install}"];
 
@@ -142,7 +143,7 @@ const long: readonly Shard[] = [
       {
         name: "VMs",
         files: ["test/integration/long/*"],
-        except: [dataSafety, s3Stores, ...monitoringOnHosts],
+        except: [dataSafety, boundaries, s3Stores, ...monitoringOnHosts],
         workers: 1,
       },
     ],
@@ -158,6 +159,12 @@ const long: readonly Shard[] = [
     setup: ["for-contract", "for-system", "for-api"],
     ignores: notOnCluster,
     steps: [{ name: "data safety", files: [dataSafety], workers: 1 }],
+  },
+  {
+    name: "hosts-trust",
+    setup: ["for-lab", "for-system"],
+    ignores: notOnCluster,
+    steps: [{ name: "trust boundaries", files: [boundaries] }],
   },
   {
     name: "s3",
@@ -187,6 +194,7 @@ const long: readonly Shard[] = [
   onCluster("cluster-monitoring", ["long/{monitoring,watchdog}"], ["for-prometheus"]),
   onCluster("cluster-recovery", ["long/{disaster-recovery,chart-vault}"], ["for-images"]),
   onCluster("cluster-restore", ["long/backup-restore"]),
+  onCluster("cluster-tenants", ["long/tenant-*"]),
   onCluster("cluster-sites", ["long/split-site", "../lab/kubernetes/lab-command"], ["for-demo", "for-prometheus"]),
   onCluster("cluster-chart", ["long/{chart,hook-plugin}"]),
   onCluster("cluster-console", ["long/{console,newcomer}"], ["for-browser"], notInProduct),
