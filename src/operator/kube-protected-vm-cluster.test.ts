@@ -40,7 +40,7 @@ test("a quorum that was lost for good and is not named any more does not keep a 
 test("no side is replaced by a plan that is older than the agents' last report", async () => {
   const buildPair = (second: string, resourceVersion?: string): unknown => ({
     metadata: { namespace: "twinrun", name: "web", resourceVersion },
-    spec: { port: 7_100, sides: [{ node: "node-a" }, { node: second }] },
+    spec: { port: 7_100, sides: ["node-a", second].map((node) => ({ node, vmi: { namespace: "shop" } })) },
   });
   const options = { cluster: { read: () => Promise.resolve(buildPair("node-b", "8")) }, isLeader: () => true };
   const cluster = new KubeProtectedVmCluster(options as unknown as KubeClusterOptions);
