@@ -6,7 +6,7 @@ import { readMemorySize } from "../../../cluster/core/objects/guest-size.ts";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition } from "../../../cluster/core/objects/vm-views.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
-import { readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { type ClusterFacts, findGuestSpec, type GuestFacts, type VmNamespaceFacts } from "./facts.ts";
@@ -112,14 +112,18 @@ type Demand = Readonly<Record<string, number | undefined>>;
 /** One for each replica that has no pod in the namespace yet. */
 function listPodDemands(guest: GuestFacts): readonly Demand[] {
   const { vm, vmis } = guest;
-  const spec = findGuestSpec(guest) ?? {};
   const own = [vm.status?.primary?.vmi, vm.status?.standby?.vmi, ...valueOr(vmis, []).map(({ metadata }) => metadata)];
   const running = new Set(own.filter((vmi) => vmi?.namespace === vm.metadata.namespace).map((vmi) => vmi?.name));
+  const demand = measurePod(findGuestSpec(guest) ?? {});
+  return [demand, demand].slice(running.size);
+}
+
+function measurePod(spec: Json): Demand {
   const read = (resource: string): number | undefined =>
     readAmount(spec, "domain", "resources", ...resource.split("."));
   const memory = read("requests.memory") ?? parseQuantity(readMemorySize(spec) ?? "");
   const pageSize = readText(spec, "domain", "memory", "hugepages", "pageSize");
-  const demand = {
+  return {
     pods: 1,
     "count/pods": 1,
     "count/virtualmachineinstances.kubevirt.io": 1,
@@ -128,7 +132,6 @@ function listPodDemands(guest: GuestFacts): readonly Demand[] {
     [pageSize === undefined ? "requests.memory" : `requests.hugepages-${pageSize}`]: memory,
     "limits.memory": pageSize === undefined ? (read("limits.memory") ?? memory) : 0,
   };
-  return [demand, demand].slice(running.size);
 }
 
 /** One for each volume that has fewer than two claims in the namespace. */
