@@ -107,9 +107,9 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
       return items.find((vmi) => readText(vmi, "status", "phase") === "Running");
     });
 
-  function startClient(hosts: readonly string[]): Client {
+  function startClient(hosts: readonly string[], pace = "overlapping"): Client {
     const program = join(import.meta.dirname, "../../lab/clients/reconnecting.ts");
-    const command = [process.execPath, program, String(PORT), ...hosts];
+    const command = [process.execPath, program, pace, String(PORT), ...hosts];
     const child = platform.lab.node("node-c").spawn(command, ["pipe", "pipe", "inherit"]);
     const attempts: ConnectionAttempt[] = [];
     createInterface(present(child.stdout ?? undefined, "a pipe")).on("line", (line) => {
@@ -119,9 +119,9 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
   }
 
   /** A connection that is open while the VM moves would block the client until its timeout. */
-  function restartClient(): void {
+  function restartClient(pace?: "sequential"): void {
     client.stop();
-    client = startClient(client.hosts);
+    client = startClient(client.hosts, pace);
   }
 
   const listEndpointNodes = (): unknown[] =>
@@ -169,11 +169,12 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     const lostAtMs = Date.now();
     restartClient();
     await waitForEndpoints(survivor);
-    say(`${name}: ${lost} lost power; endpoints changed after ${Date.now() - lostAtMs} ms`);
+    const routedAtMs = Date.now();
+    say(`${name}: ${lost} lost power; endpoints changed after ${routedAtMs - lostAtMs} ms`);
     const node = await platform.cluster.read({ kind: kindOf("v1", "Node"), name: lost });
-    await waitUntil("a Service answers", () => listAttempts(lostAtMs).some(({ isAnswered }) => isAnswered));
+    await waitUntil("a Service answers", () => listAttempts(routedAtMs).some(({ isAnswered }) => isAnswered));
     say(`${name}: first reply after ${Date.now() - lostAtMs} ms`);
-    await waitForReplies(lostAtMs);
+    await waitForReplies(routedAtMs);
     say(`${name}: replies on all Services after ${Date.now() - lostAtMs} ms`);
     await poweringOff;
     expect(readObjects(node, "status", "conditions").find(({ type }) => type === "Ready")?.["status"]).toBe("True");
@@ -255,6 +256,7 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     test(
       "[service-new-standby] never reach a new standby, and no request fails",
       async () => {
+        restartClient("sequential");
         const sinceMs = Date.now();
         await platform.lab.powerOn("node-a");
         await waitForProtection(name);

@@ -2,9 +2,9 @@
  * Opens a new connection for each request, to each of its addresses in turn, and prints every attempt as a line of JSON.
  * It runs on a node, where kube-proxy serves the addresses of Services, and ends with its standard input.
  *
- * A dead node sends no reset, so attempts overlap until one connects. Later ones are sequential and cannot overload the VM.
+ * A dead node sends no reset, so with `overlapping` only an established connection delays the next attempt.
  *
- * usage: node reconnecting.ts PORT ADDRESS...
+ * usage: node reconnecting.ts overlapping|sequential PORT ADDRESS...
  */
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,19 +15,20 @@ const INTERVAL_MS = 200;
 /** Long, so that a slow VM does not count as a wrong endpoint: retransmissions go to the same endpoint. */
 const TIMEOUT_MS = 60_000;
 
-const [port, ...hosts] = process.argv.slice(2);
-const connected = new Set<string>();
+const [pace, port, ...hosts] = process.argv.slice(2);
+let established: Promise<unknown> = Promise.resolve();
 
 async function request(host: string): Promise<void> {
   const startedAtMs = Date.now();
   const socket = connect({ host, port: Number(port), timeout: TIMEOUT_MS }, () => {
-    connected.add(host);
+    established = closed;
     socket.write("ping\n");
   });
   socket.on("data", () => socket.destroy());
   socket.on("timeout", () => socket.destroy());
   socket.on("error", () => undefined);
-  await new Promise((resolve) => socket.on("close", resolve));
+  const closed: Promise<unknown> = new Promise((resolve) => socket.on("close", resolve));
+  await closed;
   const attempt: ConnectionAttempt = { host, startedAtMs, isAnswered: socket.bytesRead > 0 };
   process.stdout.write(`${JSON.stringify(attempt)}\n`);
 }
@@ -36,6 +37,7 @@ process.stdin.resume().on("end", () => process.exit(0));
 for (;;) {
   for (const host of hosts) {
     const ended = request(host);
-    await Promise.all([sleep(INTERVAL_MS), connected.has(host) ? ended : Promise.resolve()]);
+    await sleep(INTERVAL_MS);
+    await (pace === "sequential" ? ended : established);
   }
 }
