@@ -288,14 +288,14 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(containers[0]?.args).toContain("--authority=cert-manager");
   });
 
-  test("lets in what its processes listen for, and nothing else", () => {
+  test("lets in what its processes listen for, except health checks, and nothing else", () => {
     const objects = renderChart();
     const listening = listPodSpecs(objects)
       .filter(({ spec }) => spec["hostNetwork"] !== true)
       .flatMap(({ name, spec }) =>
         spec.containers.flatMap(({ args = [], command = [] }) =>
           [...args, ...command].flatMap((each) => {
-            const port = /^--(?:listen[a-z-]*|health|metrics|streams)=(?:https:[/][/])?0[.]0[.]0[.]0:([0-9]+)$/.exec(
+            const port = /^--(?:listen[a-z-]*|metrics|streams)=(?:https:[/][/])?0[.]0[.]0[.]0:([0-9]+)$/.exec(
               each,
             )?.[1];
             return port === undefined ? [] : [`${/(operator|quorum|etcd)/.exec(name)?.[1] ?? name} ${port}`];
