@@ -7,7 +7,9 @@ import { globSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 
 const root = join(import.meta.dirname, "../..");
-const records = globSync("test/results/*.json", { cwd: root }).map((path) => JSON.parse(readFileSync(join(root, path), "utf8")));
+const records = globSync("test/results/*.json", { cwd: root }).map((path) =>
+  JSON.parse(readFileSync(join(root, path), "utf8")),
+);
 // `make test` writes no record, and the scenarios are its slowest unit test.
 const seconds = Object.assign({ "test/scenario/scenarios.test.ts": 30 }, ...records.map(({ slow }) => slow));
 const secondsOf = ({ path }) => seconds[relative(root, path)] ?? 0;

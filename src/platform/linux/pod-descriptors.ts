@@ -17,7 +17,11 @@ export function listDescriptors(pid: number, link: string): readonly string[] {
   const paths: string[] = [];
   const directory = opendirSync(`/proc/${pid}/fd`);
   try {
-    for (let entry = directory.readSync(); entry !== null && paths.length < DESCRIPTORS_MAX; entry = directory.readSync()) {
+    for (
+      let entry = directory.readSync();
+      entry !== null && paths.length < DESCRIPTORS_MAX;
+      entry = directory.readSync()
+    ) {
       paths.push(`/proc/${pid}/fd/${entry.name}`);
     }
   } finally {
