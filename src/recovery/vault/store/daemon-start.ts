@@ -33,7 +33,8 @@ export async function startDaemon(directory: string, keyFile: string | undefined
   try {
     const path = socketPath(folder, MONITOR_SOCKET);
     await endPredecessor(path);
-    const monitor = ["--chardev", `socket,id=monitor,path=${MONITOR_SOCKET},server=on,wait=off`];
+    // With wait=off, QEMU can accept the connection while it moves the monitor to its I/O thread, and then garbles the stream.
+    const monitor = ["--chardev", `socket,id=monitor,path=${MONITOR_SOCKET},server=on,wait=on`];
     const process = spawn(PROGRAM, [...listKeyOptions(keyFile), ...monitor, "--monitor", "chardev=monitor"], {
       cwd: directory,
       stdio: ["ignore", "ignore", "pipe"],
