@@ -46,6 +46,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
   let plane: ControlPlane;
   let cluster: Cluster;
   const play = new AbortController();
+  let beforeAgentStarts: (() => void) | undefined;
   let played: Promise<void> = Promise.resolve();
 
   beforeAll(async () => {
@@ -84,6 +85,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
     if (metadata.deletionTimestamp !== undefined) {
       await cluster.remove(ref, { gracePeriodSeconds: 0 });
     } else if (spec.nodeName === undefined) {
+      beforeAgentStarts?.();
       const target = { apiVersion: "v1", kind: "Node", name };
       const binding = { apiVersion: "v1", kind: "Binding", metadata: { name: metadata.name }, target };
       await cluster.createSubresource(ref, "binding", binding);
@@ -109,6 +111,9 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
     await sleep(2_000);
     expect(await listAgents()).toEqual(["node-a agent:1", "node-b agent:1"]);
     let pair = buildPairOn("web", { runsOn: "node-a" });
+    beforeAgentStarts = () => {
+      pair = buildPairOn("web", { runsOn: "node-a", isInSync: false });
+    };
     const stop = new AbortController();
     const rolling = keepRollingAgents({
       caches: {
@@ -122,7 +127,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
       signal: stop.signal,
     } as unknown as AgentRollerOptions);
     await waitForAgents(["node-a agent:1", "node-b agent:2"]);
-    pair = buildPairOn("web", { runsOn: "node-a", isInSync: false });
+    beforeAgentStarts = undefined;
     await sleep(6_000); // The operator looks every five seconds.
     expect(await listAgents()).toEqual(["node-a agent:1", "node-b agent:2"]);
     pair = buildPairOn("web", { runsOn: "node-a" });
