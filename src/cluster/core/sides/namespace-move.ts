@@ -14,14 +14,8 @@ import { elapsedSince } from "../../../lib/elapsed.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
 import { isMaintained, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
-import {
-  findCondition,
-  isFinal,
-  isGoing,
-  REVISION_LABEL,
-  VERSION_LABEL,
-  type Vmi,
-} from "../objects/cluster-objects.ts";
+import { isFinal, isGoing, REVISION_LABEL, VERSION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
+import { isNodeReady } from "../objects/node-fitness.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { type Wish } from "../pair/planned-work.ts";
 import { planSideInstance } from "./side-instance.ts";
@@ -144,7 +138,7 @@ function planProtected(subject: Subject, view: PairView, { old, successor }: Rep
 
 /** The agent of a node that is down is not replaced, and does not count. */
 function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
-  const ready = nodes.filter((node) => findCondition(node, "Ready")?.status === "True");
+  const ready = nodes.filter(isNodeReady);
   const names = new Set(ready.map(({ metadata }) => metadata.name));
   const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
   const list = (label: string): ReadonlySet<unknown> =>
