@@ -51,7 +51,7 @@
  *   logLevel: info
  *
  * QEMU trusts the state of a machine that it is to go on with. With `memory` a site that was taken over could therefore take
- * over that QEMU, and without `sandbox` this computer as well.
+ * over that QEMU, and without `sandbox` this host as well.
  *
  * `proof` is what shows that a guest has started: something answers on its TCP port `port` (`address` is needed only for a guest
  * that never says its own), or its serial console says `text`; with both, both. Left out: the guest agent answers, or a login

@@ -1,6 +1,6 @@
 /**
  * When a new VM may begin to use its nodes. Engines run in the agent's pod, where no quota counts them. So a VM gets engines and a
- * second replica only after the API server has admitted the pod of its first replica and the scheduler has found room for it, and
+ * second replica only after the API server has admitted the pod of its first replica and the scheduler has placed it, and
  * only while both nodes are below their limit of replicas.
  */
 import { type PairView } from "../guest/pair-view.ts";
