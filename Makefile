@@ -152,7 +152,7 @@ pictures: for-browser ## Take the console's pictures in docs/pictures (1 min)
 package: modules ## Make the npm package, the chart's archive and the kubectl plugin (1 min); they are written to build/packages
 	@bash config/tools/packages.sh build/packages
 
-release: for-release ## Push the images and the chart to REGISTRY, and write build/release; see docs/releasing.md
+release: for-release ## Push the images and the chart to REGISTRY, and write build/release; see docs/development/releasing.md
 	@$(NODEJS) config/release/main.ts --registry="$(REGISTRY)" \
 	  $(if $(BASE_IMAGE),--base-image="$(BASE_IMAGE)") $(if $(TAG),--tag="$(TAG)")
 

@@ -1,4 +1,4 @@
-/** Each patch of test/bugs has to make `make test` fail (docs/testing.md). This test only keeps them applicable. */
+/** Each patch of test/bugs has to make `make test` fail (docs/development/testing.md). This test only keeps them applicable. */
 import { expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
 import { paths, root } from "./repository.ts";

@@ -273,9 +273,9 @@ describe("every page", () => {
   });
 
   test("the check above sees a dead link and a function that is gone", () => {
-    expect(isDeadLink("docs/install.md", "nothing.md")).toBe(true);
-    expect(isDeadLink("docs/install.md", "upgrading.md#nothing")).toBe(true);
-    expect(isDeadLink("docs/install.md", "upgrading.md#kubevirt")).toBe(false);
+    expect(isDeadLink("docs/start/install.md", "nothing.md")).toBe(true);
+    expect(isDeadLink("docs/start/install.md", "upgrading.md#nothing")).toBe(true);
+    expect(isDeadLink("docs/start/install.md", "upgrading.md#kubevirt")).toBe(false);
     expect(listMissingFunctions("| `src/lib/duration.ts` | `parseDuration()`, `parseNothing()` |")).toHaveLength(1);
   });
 
@@ -306,12 +306,13 @@ test("texts for users name a thing again instead of pointing at it", () => {
 });
 
 test("the watchdog takes the configuration that its page shows", () => {
-  const [, sample = ""] = /^# \/etc\/twinrun\/watchdog[.]yaml\n(.*?)^```/ms.exec(read("docs/watchdog.md").text) ?? [];
+  const [, sample = ""] =
+    /^# \/etc\/twinrun\/watchdog[.]yaml\n(.*?)^```/ms.exec(read("docs/guides/monitoring/alerting.md").text) ?? [];
   expect(() => parseWatchdogConfig(parse(sample), "the sample")).not.toThrow();
 });
 
 describe("the page about troubleshooting", () => {
-  const { text } = read("docs/troubleshooting.md");
+  const { text } = read("docs/troubleshooting/conditions.md");
   const readSection = (heading: string): string =>
     text.split(/^#+ /m).find((part) => part.startsWith(`${heading}\n`)) ?? "";
   /** First cells with all that they name, of rows that say what to do. */

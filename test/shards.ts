@@ -5,7 +5,7 @@
 import { type JestStep, type Shard } from "./runner/shard.ts";
 
 /** Groups of paths that a shard can ignore. */
-const manual = ["docs/", "README.md", "CONTRIBUTING.md", "SECURITY.md", "charts/twinrun/README.md"];
+const manual = ["docs/", "CHANGELOG.md", "README.md", "CONTRIBUTING.md", "SECURITY.md", "charts/twinrun/README.md"];
 const tooling = [".ci/", ".github/", "config/tools/eslint.mjs", "test/bench/", "test/bugs/"];
 const kvmMachine = ["test/kvm/"];
 const webPages = ["src/ui/web/", "test/console/"];

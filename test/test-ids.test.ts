@@ -1,4 +1,4 @@
-/** The fault table and docs/other-systems.md refer to tests by id, so that titles and file names can change. */
+/** The fault table and docs/development/other-systems.md refer to tests by id, so that titles and file names can change. */
 import { expect, test } from "@jest/globals";
 import { faultTable } from "./fault-table.ts";
 import { expectNone, paths, read, sources } from "./repository.ts";
@@ -30,7 +30,7 @@ test("every row of the fault table refers to tests that exist", () => {
 });
 
 test("every row of the page about other systems refers to tests that exist", () => {
-  const lines = read("docs/other-systems.md").text.split("\n");
+  const lines = read("docs/development/other-systems.md").text.split("\n");
   const rows = lines.filter((line) => line.startsWith("|") && !/[|] (test|---) [|]$/.test(line));
   expect(rows).not.toEqual([]);
   expectNone(rows.filter((row) => !(row.split("|").at(-2) ?? "").trim().split(", ").every(isValidReference)));

@@ -123,7 +123,7 @@ describe("layout", () => {
 
   test("the top level holds what it is meant to hold", () => {
     const top = new Set(paths.map((path) => path.split("/")[0] ?? "").filter((name) => !name.startsWith(".")));
-    const pages = ["CONTRIBUTING.md", "LICENSE", "README.md", "SECURITY.md", "docs"];
+    const pages = ["CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "README.md", "SECURITY.md", "docs"];
     const meant = [...pages, "Makefile", "charts", "config", "crds", "package-lock.json", "package.json"];
     expectNone([...top].filter((name) => ![...meant, "src", "test", "tsconfig.json"].includes(name)));
   });

@@ -33,7 +33,7 @@ image:
   pullPolicy: IfNotPresent
 
 # Names of Secrets in the namespace of the release, for images of a private registry. The hook runs in the pods of guests: there the
-# default service accounts need such a Secret as well (docs/install.md). Write [registry] or [{ name: registry }].
+# default service accounts need such a Secret as well (docs/start/install.md). Write [registry] or [{ name: registry }].
 imagePullSecrets: []
 
 crds:
@@ -115,13 +115,13 @@ screens:
   # The port of the operator's pods to which API servers connect. Some providers let their control planes reach only 443 and 10250.
   port: 10250
 
-# Agents watch the memory, disks, arrays, network ports, sensors and power supplies of their servers: docs/hardware.md.
+# Agents watch the memory, disks, arrays, network ports, sensors and power supplies of their servers: docs/guides/monitoring/hardware.md.
 hardware:
   # What happens when a part predicts a failure. Report: people are told. Move: guests also go to their other node, if they are in
   # sync and that node predicts none.
   policy: Report
 
-# Guests with spec.monitoring are probed by small pods in their own namespaces: docs/monitoring.md.
+# Guests with spec.monitoring are probed by small pods in their own namespaces: docs/guides/monitoring/probes.md.
 probing:
   # With false no guest is probed, and the operator has no right to make pods and Secrets in the namespaces of guests.
   enabled: true
@@ -238,14 +238,14 @@ quorum:
     extraVolumes: []
     extraVolumeMounts: []
 
-# A vault keeps recovery points of the guests of other sites, and guests are recovered from it here: docs/recover-elsewhere.md.
+# A vault keeps recovery points of the guests of other sites, and guests are recovered from it here: docs/guides/dr/failover-and-failback.md.
 vault:
   # Whether the chart installs a vault.
   enabled: false
   # HOST:PORT of a vault of this site outside of the cluster. Guests are recovered from there; leave enabled false then.
   endpoint: ""
   # With endpoint: the Secret in the namespace of the release with the certificate that this vault takes from an operator (ca.crt,
-  # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/recover-elsewhere.md.
+  # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/guides/dr/failover-and-failback.md.
   tlsSecret: ""
   # A recovery needs the annotation twinrun.dev/may-recover on its Namespace, and a takeover also the ClusterRole twinrun-takeover.
   # With false, a user who may edit a namespace can read and stop the VMs of every site's namespace of that name.
@@ -268,7 +268,7 @@ vault:
   verify: { everyDays: 7, at: "01:00" }
   # A Secret in the namespace of the release whose entry `key` encrypts the points. If it is lost, so are they.
   encryptionSecret: ""
-  # To change the key: the Secret that encryptionSecret named before. See docs/recovery-vault.md.
+  # To change the key: the Secret that encryptionSecret named before. See docs/guides/dr/vault.md.
   previousEncryptionSecret: ""
   # A second copy of the points in an S3 store with Object Lock: endpoint, bucket and the other fields of `copies` in
   # src/recovery/api/vault-config.ts, for example { endpoint: "https://s3.example.org", bucket: twinrun-copies }.
@@ -309,7 +309,7 @@ vault:
   extraVolumes: []
   extraVolumeMounts: []
 
-# The watchdog has people told when a node, a site or a guest fails, also when no Prometheus is left: docs/watchdog.md.
+# The watchdog has people told when a node, a site or a guest fails, also when no Prometheus is left: docs/guides/monitoring/alerting.md.
 watchdog:
   enabled: false
   # HOST:PORT of watchdogs outside the cluster, for example at a third site. Agents and operator tell them as well how they are.
@@ -327,7 +327,7 @@ watchdog:
   # Whether notices have the messages of faults, with paths and addresses.
   details: false
   # The document that has a section for each incident; its address stands in the notices.
-  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md
+  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/guides/monitoring/alerting.md
   logLevel: info
   resources:
     requests: { cpu: 10m, memory: 96Mi }
@@ -346,7 +346,7 @@ watchdog:
   extraVolumes: []
   extraVolumeMounts: []
 
-# The web console (docs/console-install.md). It has no rights of its own: users can do there what they may do with kubectl.
+# The web console (docs/guides/console-install.md). It has no rights of its own: users can do there what they may do with kubectl.
 console:
   enabled: false
   # The address as users type it, such as https://twinrun.example.org. Requests for any other name are refused.
@@ -434,7 +434,7 @@ monitoring:
   dashboard: true
   # The document that has a section for each alert; the heading is the name of the alert.
   runbookUrl: https://github.com/twinrun/twinrun/blob/main/charts/twinrun/README.md
-  # Sends the figures of probes under OpenTelemetry's names; see docs/monitoring-metrics.md.
+  # Sends the figures of probes under OpenTelemetry's names; see docs/reference/monitoring-metrics.md.
   otlp:
     # A receiver of OTLP/HTTP, such as http://collector.monitoring:4318. Empty: nothing is sent.
     endpoint: ""

@@ -5,10 +5,10 @@ import { ReleaseFailure } from "./commands.ts";
 import { checkout } from "./version.ts";
 
 export function readNotes(version: string): string {
-  const sections = readFileSync(join(checkout, "docs/release-notes.md"), "utf8").split(/^## /m);
+  const sections = readFileSync(join(checkout, "CHANGELOG.md"), "utf8").split(/^## /m);
   const section = sections.find((text) => text.startsWith(`${version}\n`));
   if (section === undefined) {
-    throw new ReleaseFailure({ code: "OutdatedFiles" }, `docs/release-notes.md has no section "## ${version}": add it`);
+    throw new ReleaseFailure({ code: "OutdatedFiles" }, `CHANGELOG.md has no section "## ${version}": add it`);
   }
   return `${section.slice(version.length).trim()}\n`;
 }

@@ -3,7 +3,7 @@
 #   disasterRecovery:
 #     policyRef: { name: far-away }
 #
-# docs/disaster-recovery.md says how to make the Secret.
+# docs/guides/dr/replicate.md says how to make the Secret.
 apiVersion: twinrun.dev/v1alpha1
 kind: DRPolicy
 metadata:

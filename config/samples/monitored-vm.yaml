@@ -1,5 +1,5 @@
-# A guest whose shop and database are probed: docs/monitoring.md. The VirtualMachine web is there already; if it runs, it is
-# protected without a restart (docs/live-protection.md).
+# A guest whose shop and database are probed: docs/guides/monitoring/probes.md. The VirtualMachine web is there already; if it runs, it is
+# protected without a restart (docs/guides/protect.md).
 apiVersion: twinrun.dev/v1alpha1
 kind: ProtectedVM
 metadata:

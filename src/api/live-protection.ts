@@ -77,7 +77,7 @@ const REFUSAL_REASONS = [
   "AgentOutdated",
 ] as const;
 
-/** docs/troubleshooting.md says what to do about each; a test compares them. */
+/** docs/troubleshooting/conditions.md says what to do about each; a test compares them. */
 export const LIVE_PROTECTION_REASONS = [...STAY_REASONS, ...REFUSAL_REASONS] as const;
 export type LiveProtectionReason = (typeof LIVE_PROTECTION_REASONS)[number];
 

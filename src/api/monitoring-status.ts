@@ -15,7 +15,7 @@ import {
 } from "./fields.ts";
 import { DEPENDENCIES_MAX, PROBES_MAX } from "./monitoring.ts";
 
-/** Where a request can lose time, from the client downwards. docs/monitoring.md explains each. */
+/** Where a request can lose time, from the client downwards. docs/guides/monitoring/probes.md explains each. */
 export const LAYERS = [
   /** The network between the clients and the guest's node. */
   "ClientLink",

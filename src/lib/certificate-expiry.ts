@@ -6,7 +6,7 @@ export type CertificateExpiry = { readonly name: string; readonly expiresAtMs: n
 
 export const CERTIFICATE_WARNING_MS = 30 * 86_400_000;
 export const CERTIFICATE_REMEDY =
-  "run `twinrun pki --renew` and copy the new files; for a cluster's certificates, see docs/backup-restore.md";
+  "run `twinrun pki --renew` and copy the new files; for a cluster's certificates, see docs/guides/backup-restore.md";
 
 /** Keeps messages and reports to the watchdog short. */
 const EXPIRING_MAX = 5;

@@ -1,5 +1,5 @@
 #!/bin/sh
-# `twinrun COMMAND`: the programs for hosts without Kubernetes. The manual for them is docs/two-hosts.md.
+# `twinrun COMMAND`: the programs for hosts without Kubernetes. The manual for them is docs/guides/without-kubernetes.md.
 set -eu
 
 print_usage() {

@@ -1,5 +1,5 @@
 /**
- * Takes the pictures of docs/console.md, from a sample cluster whose names are invented: `make pictures`.
+ * Takes the pictures of docs/guides/console.md, from a sample cluster whose names are invented: `make pictures`.
  *
  * usage: node test/console/pictures.ts DIRECTORY [STATE... [dark] [WIDTH]]      with states of page-states.ts only those, and whole
  */

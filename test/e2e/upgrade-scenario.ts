@@ -1,5 +1,5 @@
 /**
- * An upgrade from an earlier release and the rollback, by the commands of docs/upgrading.md, with two VMs under load and one that is
+ * An upgrade from an earlier release and the rollback, by the commands of docs/guides/upgrade.md, with two VMs under load and one that is
  * shut down. long/upgrade-*.test.ts run it for each release.
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has

@@ -1,4 +1,4 @@
-/** The route of docs/watchdog.md that tells a second receiver of what nobody has acknowledged, in a real Alertmanager. */
+/** The route of docs/guides/monitoring/alerting.md that tells a second receiver of what nobody has acknowledged, in a real Alertmanager. */
 import { expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +9,7 @@ import { deliverNotices, silence } from "../../src/monitoring/watchdog/delivery.
 import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 
-const page = readFileSync(join(import.meta.dirname, "../../docs/watchdog.md"), "utf8");
+const page = readFileSync(join(import.meta.dirname, "../../docs/guides/monitoring/alerting.md"), "utf8");
 
 function openIncident(subject: string, severity: "warning" | "critical") {
   const notice = { users: "", failed: subject, done: "", remedy: "", details: [] };

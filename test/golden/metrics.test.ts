@@ -1,4 +1,4 @@
-/** docs/metrics.md has what the programs register. UPDATE=1 writes its tables anew; the change is for a reviewer to see. */
+/** docs/reference/metrics.md has what the programs register. UPDATE=1 writes its tables anew; the change is for a reviewer to see. */
 import { expect, jest, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
@@ -14,7 +14,7 @@ import { WatchdogMetrics } from "../../src/monitoring/watchdog/watchdog-metrics.
 import { sources } from "../repository.ts";
 import { writeCertificateMetrics } from "../../src/platform/net/certificate-metrics.ts";
 
-const PAGE = new URL("../../docs/metrics.md", import.meta.url);
+const PAGE = new URL("../../docs/reference/metrics.md", import.meta.url);
 
 const registerAll: Readonly<Record<string, () => unknown>> = {
   Agent: () => [new AgentMetrics("node-a"), new LayerMetrics()],

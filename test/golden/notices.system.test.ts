@@ -1,4 +1,4 @@
-/** docs/notices.md is what a real Alertmanager delivers. UPDATE=1 writes its examples anew; the change is for a reviewer to see. */
+/** docs/reference/notifications.md is what a real Alertmanager delivers. UPDATE=1 writes its examples anew; the change is for a reviewer to see. */
 import { expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,7 +26,7 @@ import { buildOpenFault, PlayedSites, SITE_OF } from "../fixtures/monitoring/fak
 import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 
-const PAGE = new URL("../../docs/notices.md", import.meta.url);
+const PAGE = new URL("../../docs/reference/notifications.md", import.meta.url);
 const SOURCES = [...Object.keys(SITE_OF), "operator"];
 const FAILS_AT_MS = Date.parse("2026-01-31T10:42:07Z");
 

@@ -238,7 +238,7 @@ const kinds = [
         kubectlWith(JSON.stringify(definition), "apply", "--server-side", "-f", "-");
       }
       kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s");
-      kubectl("create", "namespace", "images"); // The reader of docs/volumes.md has it already.
+      kubectl("create", "namespace", "images"); // The reader of docs/guides/volumes.md has it already.
       for (const { kind, metadata } of listManifests().flatMap(({ objects }) => objects)) {
         if (kind === "Namespace") {
           await expectStatus(201, "POST", "/api/v1/namespaces", { metadata });

@@ -173,7 +173,7 @@ function revoked({ identity }: RevocableCertificate): NetFailure {
   const peer = identity === undefined ? "the peer" : encodePeerUri(identity);
   return new NetFailure(
     { code: "UntrustedCertificate", reason: "CERT_REVOKED" },
-    `the certificate of ${peer} is revoked: issue a new one once that machine can be trusted again (docs/security.md)`,
+    `the certificate of ${peer} is revoked: issue a new one once that machine can be trusted again (docs/concepts/security.md)`,
   );
 }
 

@@ -25,7 +25,7 @@
  * proof that QEMU was blocked; it is checked each time.
  *
  * The stop flushes the disks: a host disk that takes 50 ms for an fdatasync makes that stop 50 ms long, whatever the way of
- * saving. docs/performance.md has the other costs.
+ * saving. docs/reference/performance.md has the other costs.
  */
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -287,7 +287,7 @@ function decodeFile(name: string, bytes: Uint8Array): Entry {
     const { revision, record } = JSON.parse(line) as { revision: number; record: unknown };
     return { revision: String(revision), record: parseQuorumRecord(record) };
   } catch (error) {
-    const says = `${name} is damaged (${String(error)}): remove the file, restart the quorum, and force the owner of the VM as docs/backup-restore.md describes`;
+    const says = `${name} is damaged (${String(error)}): remove the file, restart the quorum, and force the owner of the VM as docs/guides/backup-restore.md describes`;
     return { damaged: new StoreFailure({ code: "RecordDamaged", where: name }, says, { cause: error }) };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The vault that the chart installs, with real agents and the certificates that the operator issues, as docs/recover-elsewhere.md
+ * The vault that the chart installs, with real agents and the certificates that the operator issues, as docs/guides/dr/failover-and-failback.md
  * describes it. One cluster plays both sites: the guest moves into it under another name, and returns. The images are
  * those of the Containerfile.
  */

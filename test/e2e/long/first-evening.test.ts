@@ -1,5 +1,5 @@
 /**
- * A new user follows docs/install.md: `make release` to a real registry, then an installation from there, once with Helm and once
+ * A new user follows docs/start/install.md: `make release` to a real registry, then an installation from there, once with Helm and once
  * with install.yaml. The nodes start without Twinrun's images, and the plugin comes from the release's archive.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
@@ -31,7 +31,9 @@ const imageNames = ["twinrun", "twinrun-hook", "twinrun-vault"];
 
 /** The first command on the page that starts with these words. */
 function findCommand(start: string): string {
-  const blocks = [...read("docs/install.md").text.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
+  const blocks = [...read("docs/start/install.md").text.matchAll(/^```sh\n(.*?)^```/gms)].map(
+    ([, block = ""]) => block,
+  );
   const commands = blocks.flatMap((block) => block.replaceAll(/\\\n\s*/g, "").split("\n"));
   return present(
     commands.find((command) => command.startsWith(start)),

@@ -71,7 +71,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   });
 
   test(
-    "the steps of docs/backup-restore.md replace the records under a running VM, which fails over again afterwards",
+    "the steps of docs/guides/backup-restore.md replace the records under a running VM, which fails over again afterwards",
     async () => {
       const { primary } = await witness.readScene();
       const operator = `system:serviceaccount:${systemNamespace}:twinrun-operator`;

@@ -1,4 +1,4 @@
-/** Follows "Certificates" of docs/backup-restore.md with a real agent, quorum, vault and watchdog on loopback. */
+/** Follows "Certificates" of docs/guides/backup-restore.md with a real agent, quorum, vault and watchdog on loopback. */
 import { expect, test } from "@jest/globals";
 import { execFileSync, spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

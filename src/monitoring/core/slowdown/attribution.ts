@@ -1,5 +1,5 @@
 /**
- * Which layer explains the extra milliseconds of a request. docs/monitoring-causes.md has each rule with its reason.
+ * Which layer explains the extra milliseconds of a request. docs/reference/diagnosis-rules.md has each rule with its reason.
  *
  * Each layer says in its own unit how much longer it takes, and the model says how much of that a request feels. A symptom that
  * several layers can cause is charged only if the figures that tell them apart are there.

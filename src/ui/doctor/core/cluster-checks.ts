@@ -68,7 +68,7 @@ function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
     : failure(
         "CustomResources",
         `missing: ${missing.join(", ")}`,
-        "install Twinrun from the registry that has its release (docs/install.md): " +
+        "install Twinrun from the registry that has its release (docs/start/install.md): " +
           `helm upgrade --install twinrun oci://REGISTRY/charts/twinrun -n ${systemNamespace} --create-namespace`,
       );
 }

@@ -1,4 +1,4 @@
-/** Warns of a fault of QEMU's emulation that ends guests with several processors while they boot (docs/tested-with.md). */
+/** Warns of a fault of QEMU's emulation that ends guests with several processors while they boot (docs/reference/compatibility.md). */
 import { valueOr } from "../../../lib/known.ts";
 import { readHardware } from "../../core/machine-hardware.ts";
 import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";

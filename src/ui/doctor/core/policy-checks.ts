@@ -74,6 +74,6 @@ function checkPoints(policy: ShownPolicy): Finding {
     : warning(
         check,
         `too old, or not there yet: ${found.message ?? ""}`,
-        "docs/troubleshooting.md has what to do for each reason",
+        "docs/troubleshooting/conditions.md has what to do for each reason",
       );
 }
