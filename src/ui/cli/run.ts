@@ -5,7 +5,7 @@ import { Failure } from "../../lib/failure.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { EXIT_STATUSES } from "./shell/cli-failure.ts";
 import { type Invocation, parseCommandLine } from "./shell/command-line.ts";
-import { COMMAND_NAMES, type CommandName, SHELLS } from "./shell/command-table.ts";
+import { COMMAND_NAMES, type CommandName, resolveCommandName, SHELLS } from "./shell/command-table.ts";
 import { COMPLETE_WORD, writeScript } from "./shell/completion.ts";
 import { openCluster } from "./shell/connection.ts";
 import { writeCommandHelp, writeHelp } from "./shell/help.ts";
@@ -103,9 +103,9 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   incidents: runIncidents,
   notify: runNotify,
   doctor: runDoctor,
-  screen: runScreen,
+  vnc: runScreen,
   serial: runSerial,
-  logs: runLogs,
+  "support-bundle": runLogs,
   version: runVersion,
 };
 
@@ -127,7 +127,7 @@ async function runCommand(invocation: Invocation, surroundings: Surroundings): P
 }
 
 function chooseHelp(word: string | undefined): readonly string[] {
-  const name = COMMAND_NAMES.find((each) => each === word);
+  const name = resolveCommandName(word);
   if (word !== undefined && name === undefined) {
     throw usageWrong(`there is no command ${word}; commands are ${COMMAND_NAMES.join(", ")}`);
   }

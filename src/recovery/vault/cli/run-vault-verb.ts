@@ -89,7 +89,7 @@ const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
   start: runStart,
   stop: runStop,
   move: runMove,
-  return: runReturn,
+  failback: runReturn,
   runs: async (verb) => {
     const { guest } = verb.command;
     const result = await ask(verb, { tag: "runs", guest: guest === "" ? null : guest });

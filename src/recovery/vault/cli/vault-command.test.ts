@@ -13,6 +13,10 @@ test("a vault is served, or asked", () => {
   expect(parse("report --since 1d -o csv")).toMatchObject({ sinceMs: now - 86_400_000, output: "csv" });
 });
 
+test.each(["failback", "return"])("%s starts a failback", (verb) => {
+  expect(parse(`${verb} web --yes`)).toMatchObject({ tag: "failback", guest: "web" });
+});
+
 describe("a command line that is wrong says what would be right", () => {
   test.each([
     ["--reason fire", ["--reason", "start"]],

@@ -14,7 +14,7 @@ Ask the vault that runs on this computer:
   twinrun vault start GUEST --reason TEXT  run the guest here from now on; its source stands still
   twinrun vault stop GUEST                 shut down a guest that runs here
   twinrun vault move GUEST --reason TEXT   bring a guest here that runs at its site, without any loss
-  twinrun vault return GUEST               send a guest that ran here back to its site, by what has changed
+  twinrun vault failback GUEST             send a guest that ran here back to its site, by what has changed
   twinrun vault runs [GUEST]               list runs: what guests wrote after each start here
   twinrun vault remove-run GUEST --run RUN delete an earlier run, such as that of a drill
   twinrun vault verify [GUEST]             read all points and say which are damaged
@@ -84,7 +84,7 @@ const VERBS = {
     flags: ["reason", "yes"],
     needs: { flag: "reason", what: "TEXT, which is kept for the report" },
   },
-  return: { namesMin: 1, namesMax: 1, flags: ["yes", "force", "allow-damaged"] },
+  failback: { namesMin: 1, namesMax: 1, flags: ["yes", "force", "allow-damaged"] },
   runs: { namesMin: 0, namesMax: 1, flags: ["output"] },
   "remove-run": {
     namesMin: 1,
@@ -145,7 +145,7 @@ export function parseVaultCommand(args: readonly string[], nowMs: number): Vault
   if (word === undefined) {
     return parseServe(values);
   }
-  const verb = Object.keys(VERBS).find((name): name is Verb => name === word);
+  const verb = Object.keys(VERBS).find((name): name is Verb => name === (word === "return" ? "failback" : word));
   if (verb === undefined) {
     throw new FlagFailure(`there is no verb ${word}; verbs are ${Object.keys(VERBS).join(", ")}`);
   }

@@ -1,4 +1,4 @@
-/** `recovery return`: asks for the return of a recovered guest to its former site, or calls it off, and follows what comes of it. */
+/** `recovery failback`: asks for the return of a recovered guest to its former site, or calls it off, and follows what comes of it. */
 import { findReturnStatus, isReturnAsked, offerCallOff, offerReturn } from "../../core/return-request.ts";
 import { confirm } from "../shell/confirm.ts";
 import { isToWait, waitForVm } from "../shell/follow.ts";
@@ -59,11 +59,11 @@ async function readName(session: Session): Promise<readonly [namespace: string, 
   const parts = names.length === 1 ? (names[0] ?? "").split("/") : [];
   const [name, namespace, ...more] = parts.toReversed();
   if (name === undefined || more.length > 0 || parts.includes("")) {
-    throw usageWrong("recovery return needs one NAME, that of the guest's ProtectedVM here");
+    throw usageWrong("recovery failback needs one NAME, that of the guest's ProtectedVM here");
   }
   const foreign = FOREIGN_FLAGS.find((flag) => texts.has(flag) || switches.has(flag));
   if (foreign !== undefined) {
-    throw usageWrong(`recovery return takes no --${foreign}`);
+    throw usageWrong(`recovery failback takes no --${foreign}`);
   }
   return [namespace ?? (await readNamespace(session)), name];
 }

@@ -27,19 +27,19 @@ const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>>
   test: testRecovery,
   start: startRecovery,
   move: moveRecovery,
-  return: returnRecovery,
+  failback: returnRecovery,
   credentials: printSiteCredentials,
 };
 
 export async function runRecovery(session: Session): Promise<number> {
   const [word, ...names] = session.invocation.names;
-  const verb = RECOVERY_VERBS.find((each) => each === word);
+  const verb = RECOVERY_VERBS.find((each) => each === (word === "return" ? "failback" : word));
   if (verb === undefined) {
     const verbs = new Intl.ListFormat("en", { type: "disjunction" }).format(RECOVERY_VERBS);
     throw usageWrong(`recovery takes ${verbs}, not ${word ?? ""}`);
   }
-  if (verb !== "return" && session.invocation.switches.has("call-off")) {
-    throw usageWrong(`recovery ${verb} takes no --call-off: only a return is called off`);
+  if (verb !== "failback" && session.invocation.switches.has("call-off")) {
+    throw usageWrong(`recovery ${verb} takes no --call-off: only a failback can be cancelled`);
   }
   return RUN[verb]({ ...session, invocation: { ...session.invocation, names } });
 }

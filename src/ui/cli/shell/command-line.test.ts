@@ -16,6 +16,11 @@ describe("a command line that is right", () => {
     { line: "switchover web --to=node-b --no-wait", command: "switchover", names: ["web"] },
     { line: "doctor -h", command: "help", names: ["doctor"] },
     { line: "help doctor", command: "help", names: ["doctor"] },
+    { line: "vnc web", command: "vnc", names: ["web"] },
+    { line: "screen web --proxy-only", command: "vnc", names: ["web"] },
+    { line: "support-bundle", command: "support-bundle" },
+    { line: "logs --tail 5", command: "support-bundle" },
+    { line: "logs --help", command: "help", names: ["support-bundle"] },
     { line: "version --client", command: "version" },
     { line: "status web -o=json -n=shop", command: "status", names: ["web"] },
   ])("$line", ({ line, command, names = [] }) => {

@@ -8,6 +8,7 @@ import {
   type FlagName,
   FLAGS,
   listFlags,
+  resolveCommandName,
 } from "./command-table.ts";
 import { parseDuration } from "../../../lib/duration.ts";
 import { usageWrong } from "../../../lib/cli-failure.ts";
@@ -27,7 +28,6 @@ export type Invocation = {
 type Values = Readonly<Record<string, string | boolean | undefined>>;
 
 const isFlagName = (name: string): name is FlagName => (FLAG_NAMES as readonly string[]).includes(name);
-const isCommandName = (name: string): name is CommandName => (COMMAND_NAMES as readonly string[]).includes(name);
 
 /** Throws a CliFailure UsageWrong. Flags may stand before the command, as kubectl lets them. */
 export function parseCommandLine(args: readonly string[]): Invocation {
@@ -86,8 +86,9 @@ function explainRefusal(error: unknown): string {
 }
 
 function parseCommand(word: string): CommandName {
-  if (isCommandName(word)) {
-    return word;
+  const command = resolveCommandName(word);
+  if (command !== undefined) {
+    return command;
   }
   const near = findNearest(word, COMMAND_NAMES);
   const advice = near === undefined ? `commands are ${COMMAND_NAMES.join(", ")}` : `did you mean ${near}?`;

@@ -52,7 +52,7 @@ const flagTable = {
   watch: { kind: aSwitch, short: "w", says: "keep running and show every change" },
   yes: { kind: aSwitch, short: "y", says: "do not ask for confirmation" },
   wait: { kind: aSwitch, says: "wait until the work is done" },
-  "call-off": { kind: aSwitch, says: "call the return off, so that the guest stays here" },
+  "call-off": { kind: aSwitch, says: "cancel the failback, so that the VM stays here" },
   timeout: { kind: { tag: "duration" }, says: "how long to wait" },
   nodes: { kind: text("A,B"), says: "the two nodes; the guest starts on the first", completes: "node" },
   selector: { kind: text("KEY=VALUE,..."), short: "l", says: "labels of the nodes that may be chosen" },
@@ -75,7 +75,12 @@ const flagTable = {
   "smoke-test": { kind: aSwitch, says: "also protect a temporary VM, fail it over, verify it and delete it" },
   "dry-run": { kind: aSwitch, says: "only check, and print what would be made" },
   to: { kind: text("NODE"), says: "the node that is to run the guest (default: the standby's)", completes: "node" },
-  file: { kind: text("FILE"), short: "f", says: 'the file to write (logs: "-" is standard output)', completes: "file" },
+  file: {
+    kind: text("FILE"),
+    short: "f",
+    says: 'the file to write (support-bundle: "-" is standard output)',
+    completes: "file",
+  },
   since: { kind: { tag: "duration" }, says: "only what is of the last DURATION (default: all)" },
   tail: { kind: { tag: "count" }, says: "the most lines to take from each container (default 10000)" },
   "force-owner": {
@@ -163,6 +168,8 @@ export type Waiting = {
 };
 
 export type Command = {
+  /** A former name, which still works. */
+  readonly alias?: string;
   readonly says: string;
   /** The arguments after the name, as the help shows them. */
   readonly takes: string;
@@ -194,7 +201,7 @@ const MINUTE_MS = 60_000;
 export const MAINTENANCE_STEPS = ["begin", "end", "status"] as const;
 
 /** What can be done with recovery points; ui/cli/commands/run-recovery.ts has what each word does. */
-export const RECOVERY_VERBS = ["points", "report", "test", "start", "move", "return", "credentials"] as const;
+export const RECOVERY_VERBS = ["points", "report", "test", "start", "move", "failback", "credentials"] as const;
 export type RecoveryVerb = (typeof RECOVERY_VERBS)[number];
 
 const commandTable = {
@@ -352,7 +359,7 @@ const commandTable = {
   },
   recovery: {
     says: "show recovery points, test them, and start guests from them after the loss of a site",
-    takes: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | return NAME | credentials",
+    takes: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
     arguments: { min: 1, max: 100, first: RECOVERY_VERBS, completes: "protectedVm" },
     flags: [
       ...(["all-namespaces", "since", "output", "no-headers"] as const),
@@ -378,9 +385,9 @@ const commandTable = {
         "Its former site is superseded, and the vault keeps your name and the reason.",
       "move does the same with a guest that still runs at its site, and nothing of it is lost: its disks are copied while it " +
         "runs there, then it is stopped, and what it has written meanwhile follows.",
-      "return sends a guest that was started or moved here back to its former site, with all that it has written. Only the " +
+      "failback (alias: return) sends a guest that was started or moved here back to its former site, with all that it has written. Only the " +
         "difference crosses the line, most of it while the guest runs; here it stays stopped, and nothing is deleted. The " +
-        "return goes on without the command, which follows it when it is repeated. --call-off keeps the guest here, until its " +
+        "failback continues without the command, which follows it when it is repeated. --call-off keeps the guest here, until its " +
         "former site has everything.",
       "credentials prints the manifest of a Secret, with which the site that --site names sends its recovery points here.",
     ],
@@ -390,7 +397,7 @@ const commandTable = {
       { line: "recovery test web -n shop", says: "would the newest recovery point boot?" },
       { line: 'recovery start shop/web --reason "hamburg burnt down"', says: "asks you to type the name first" },
       { line: 'recovery move shop/web --reason "new switches"', says: "before planned work at the other site" },
-      { line: "recovery return web -n shop", says: "when that site is back" },
+      { line: "recovery failback web -n shop", says: "when that site is back" },
       { line: "recovery credentials --site hamburg > hamburg.yaml", says: "for kubectl apply at hamburg" },
     ],
   },
@@ -546,7 +553,8 @@ const commandTable = {
       },
     ],
   },
-  screen: {
+  vnc: {
+    alias: "screen",
     says: "open the screen of a guest in a VNC viewer",
     takes: "NAME",
     arguments: oneProtectedVm,
@@ -557,9 +565,9 @@ const commandTable = {
       "If somebody else has the screen open, the command says who, and ends; --take-over takes the screen from that user.",
     ],
     examples: [
-      { line: "screen web", says: "opens remote-viewer or vncviewer" },
+      { line: "vnc web", says: "opens remote-viewer or vncviewer" },
       {
-        line: "screen web --proxy-only --port 5901",
+        line: "vnc web --proxy-only --port 5901",
         says: "for a viewer of your own, which connects to 127.0.0.1::5901",
       },
     ],
@@ -592,7 +600,8 @@ const commandTable = {
       },
     ],
   },
-  logs: {
+  "support-bundle": {
+    alias: "logs",
     says: "write a support bundle: objects, events, logs and node facts",
     takes: "[NAME...]",
     arguments: someProtectedVms,
@@ -603,7 +612,10 @@ const commandTable = {
         "all the same before you send it.",
     ],
     examples: [
-      { line: "logs --since 2h -f twinrun.tar", says: "a support bundle with the logs of the last two hours" },
+      {
+        line: "support-bundle --since 2h -f twinrun.tar",
+        says: "a support bundle with the logs of the last two hours",
+      },
     ],
   },
   completion: {
@@ -642,6 +654,9 @@ const commandTable = {
 export type CommandName = keyof typeof commandTable;
 export const COMMANDS: Readonly<Record<CommandName, Command>> = commandTable;
 export const COMMAND_NAMES = Object.keys(commandTable) as readonly CommandName[];
+
+export const resolveCommandName = (word = ""): CommandName | undefined =>
+  COMMAND_NAMES.find((name) => name === word || COMMANDS[name].alias === word);
 
 export const SHELLS = ["bash", "zsh", "fish"] as const;
 export type Shell = (typeof SHELLS)[number];

@@ -23,8 +23,12 @@ describe("what could come next", () => {
     { line: "completion ", next: ["bash", "zsh", "fish"] },
     { line: "help doc", next: ["doctor"] },
     { line: "version ", next: [] },
+    { line: "sup", next: ["support-bundle"] },
+    { line: "vn", next: ["vnc"] },
+    { line: "scr", next: [] },
+    { line: "screen web --vie", next: ["--viewer"] },
     { line: "logs -f ", next: ["files"] },
-    { line: "recovery ", next: ["points", "report", "test", "start", "move", "return", "credentials"] },
+    { line: "recovery ", next: ["points", "report", "test", "start", "move", "failback", "credentials"] },
     { line: "switchover web --timeout ", next: [] },
   ])("$line", ({ line, next }) => {
     expect(suggest(line)).toEqual(next);

@@ -14,6 +14,7 @@ import {
   type FlagName,
   FLAGS,
   listFlags,
+  resolveCommandName,
   type Shell,
   SHELLS,
 } from "./command-table.ts";
@@ -120,8 +121,7 @@ const choose = (words: readonly string[], current: string): CompletionPlan => ({
   candidates: words.filter((word) => word.startsWith(current)).map((word) => ({ word })),
 });
 
-const findCommand = (words: readonly string[]): CommandName | undefined =>
-  COMMAND_NAMES.find((name) => name === listPlainWords(words)[0]);
+const findCommand = (words: readonly string[]): CommandName | undefined => resolveCommandName(listPlainWords(words)[0]);
 
 /** Words that are neither flags nor their values. */
 function listPlainWords(words: readonly string[]): readonly string[] {

@@ -16,7 +16,7 @@ const DURATION_FORM = "DURATION: 500ms, 30s, 1m30s, 2h or 7d, for example; a num
 
 /** What `kubectl twinrun` without a command says. */
 export function writeHelp(): readonly string[] {
-  const examples = (["status", "doctor", "protect", "switchover", "logs"] as const).flatMap((name) => {
+  const examples = (["status", "doctor", "protect", "switchover", "support-bundle"] as const).flatMap((name) => {
     const [example] = COMMANDS[name].examples;
     return example === undefined ? [] : [example];
   });
@@ -48,7 +48,7 @@ export function writeHelp(): readonly string[] {
 
 /** What a command does, takes and is used for. */
 export function writeCommandHelp(name: CommandName): readonly string[] {
-  const { says, takes, details, flags, examples } = COMMANDS[name];
+  const { alias, says, takes, details, flags, examples } = COMMANDS[name];
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : ["", title, ...lines];
   return [
@@ -56,6 +56,7 @@ export function writeCommandHelp(name: CommandName): readonly string[] {
     ...details.flatMap((paragraph) => ["", ...wrap(paragraph, WIDTH)]),
     "",
     `usage: kubectl twinrun ${[name, takes, "[FLAG...]"].filter((part) => part !== "").join(" ")}`,
+    ...(alias === undefined ? [] : [`alias: ${alias}`]),
     ...section("flags:", writePairs(flags.map((flag) => [writeFlag(flag, FLAGS[flag]), describeFlag(name, flag)]))),
     ...section(
       "flags of every command:",
