@@ -1,453 +1,572 @@
-# Values of the chart. values.schema.json checks them, and refuses names that are not in this file.
+# Chart values. values.schema.json validates them and rejects unknown names.
 #
-# Install Twinrun only once in a cluster: objects have fixed names (twinrun-operator, twinrun-agent, twinrun-quorum ...) in the
-# namespace of the release, which is `twinrun` in all examples.
+# Install Twinrun only once per cluster, because its objects have fixed names (twinrun-operator, twinrun-agent and so on).
+# Secrets that these values name must be in the release namespace, which is `twinrun` in all examples.
 
+# Values shared with a parent chart.
 global:
-  # A registry of your own that has all images under their public names: it takes the place of docker.io and registry.k8s.io in the
-  # repositories below.
+  # Registry mirror that serves all images under their public paths. Replaces docker.io and registry.k8s.io in every repository.
   imageRegistry: ""
-  # Added to imagePullSecrets.
+  # Pull Secrets that are added to imagePullSecrets.
   imagePullSecrets: []
 
-# For `condition: twinrun.enabled` in a chart that depends on Twinrun. It has no effect otherwise.
+# Lets a parent chart use `condition: twinrun.enabled`. Has no other effect.
 enabled: true
 
-# An existing namespace that is used instead of the release's, also for the Secrets named below. Set it only when you install.
+# Existing namespace to use instead of the release namespace, including for Secrets that other values name. Set it only at
+# installation.
 namespaceOverride: ""
 
-# Labels of every object and pod of the chart. A change replaces the pods, as an upgrade does.
+# Labels for all objects and pods of the chart. Changing them replaces the pods, as an upgrade does.
 commonLabels: {}
-# Annotations of every object of the chart. Pods have podAnnotations.
+# Annotations for all objects of the chart. For pods, use podAnnotations.
 commonAnnotations: {}
 
-# One image for the operator, the agent and the quorum.
+# The image of the operator, agent, quorum, watchdog and console.
 image:
-  # Replaces the registry in the repository.
+  # Overrides the registry in the repository.
   registry: ""
+  # Image repository.
   repository: docker.io/twinrun/twinrun
-  # Default: the chart's appVersion.
+  # Image tag. Defaults to the chart's appVersion.
   tag: ""
-  # sha256:...; if it is set, the tag is ignored.
+  # Image digest (sha256:...). Overrides the tag.
   digest: ""
+  # Image pull policy.
   pullPolicy: IfNotPresent
 
-# Names of Secrets in the namespace of the release, for images of a private registry. The hook runs in the pods of guests: there the
-# default service accounts need such a Secret as well (docs/start/install.md). Write [registry] or [{ name: registry }].
+# Pull Secrets in the release namespace, as [registry] or [{ name: registry }]. The hook runs in VM pods, so the default service
+# account of each VM namespace needs one too. See docs/start/install.md.
 imagePullSecrets: []
 
+# CustomResourceDefinitions (CRDs).
 crds:
-  # Whether the chart brings the CustomResourceDefinitions (and upgrades them).
+  # Install and upgrade the CRDs with the chart.
   install: true
-  # Whether the CustomResourceDefinitions, and with them all ProtectedVMs, stay when the chart is removed.
+  # Retain the CRDs, and therefore all ProtectedVMs, when the chart is uninstalled.
   keep: true
 
-# The resources that KubeVirt gives a sidecar are enough (64 MB and 200 m for a guaranteed guest): the hook used 17 MiB, and no
-# processor time after the start of the guest.
+# The hook edits a VM's libvirt domain before QEMU starts. It uses about 17 MiB, and no CPU once the VM runs, so KubeVirt's
+# sidecar resources are enough (64 MB and 200m for a Guaranteed VM).
 hook:
-  # Sidecar: annotation hooks.kubevirt.io/hookSidecars, which needs KubeVirt's feature gate Sidecar. NetworkBinding: the
-  # sidecar of a network binding plugin named twinrun; it needs no gate, but an entry in the KubeVirt object, which helm prints.
-  # Plugin: a Plugin of KubeVirt 1.9 or later; it needs KubeVirt's feature gate Plugins, and MutatingAdmissionPolicies in Kubernetes.
+  # How the hook is added to VM pods. Sidecar uses the hooks.kubevirt.io/hookSidecars annotation and needs KubeVirt's Sidecar
+  # feature gate. NetworkBinding uses a network binding plugin named twinrun and needs an entry in the KubeVirt object, which Helm
+  # prints. Plugin needs KubeVirt 1.9 or later, its Plugins feature gate, and MutatingAdmissionPolicies.
   mode: Sidecar
-  # Images of tenants' own hook sidecars that may run in guests.namespace, exactly as their VMs name them; "*" allows all.
-  # Replicas in the VM's namespace need no entry.
+  # Tenant hook sidecar images that may run in guests.namespace, spelled exactly as in the VM. "*" allows all. Replicas in the
+  # VM's own namespace need no entry.
   allowedSidecarImages: []
+  # The hook image.
   image:
+    # Overrides the registry in the repository.
     registry: ""
+    # Image repository.
     repository: docker.io/twinrun/twinrun-hook
+    # Image tag. Defaults to the chart's appVersion.
     tag: ""
+    # Image digest (sha256:...). Overrides the tag.
     digest: ""
+    # Image pull policy.
     pullPolicy: IfNotPresent
 
+# KubeVirt integration.
 kubevirt:
-  # The namespace of KubeVirt's own components. Its controller may make changes that Twinrun refuses to users. The controller is also
-  # recognized in any other namespace, by its cluster-wide rights.
+  # Namespace of KubeVirt, whose controller may make changes that Twinrun denies to users. In any other namespace the controller
+  # is recognized by its cluster-wide permissions.
   namespace: kubevirt
-  # Whether guests move to new launcher pods after an upgrade of KubeVirt (label kubevirt.io/outdatedLauncherImage). Twinrun replaces
-  # the standby, switches the guest over, and replaces the other side: one guest at a time, and only while all guests are protected.
-  # The guest runs on, and is unprotected while it is copied. By default KubeVirt itself does nothing: it could only end or
-  # live-migrate a guest.
+  # Move VMs to new launcher pods after a KubeVirt upgrade (label kubevirt.io/outdatedLauncherImage); KubeVirt itself could only
+  # stop or live-migrate them. Twinrun replaces the standby, switches over and replaces the other replica, one VM at a time and
+  # only while all VMs are protected. Each VM is unprotected during its resync.
   renewLaunchers: true
 
-# The shared namespace in which release 0.1.0 created second replicas. Give tenants no rights there.
+# Replica limits, and the shared namespace in which release 0.1.0 created second replicas.
 guests:
-  # Set it to "" if no replica is there. The operator then loses its right to read the Secrets and ConfigMaps of all namespaces.
+  # The shared namespace. Give tenants no access to it. Set it to "" once it has no replicas, which removes the operator's
+  # permission to read Secrets and ConfigMaps in all namespaces.
   namespace: twinrun-guests
-  # Moves those replicas into the namespaces of their VMs, one VM at a time.
+  # Move replicas from the shared namespace to their VM's namespace, one VM at a time.
   move: true
+  # Create the shared namespace.
   create: true
-  # The Pod Security Standard that the namespace enforces. It applies to KubeVirt's pods of virtual machines.
+  # Pod Security Standard that the shared namespace enforces on launcher pods.
   podSecurity: privileged
-  # A node with this many replicas, of any namespace, gets no more. Each costs about 70 MiB in the agent's pod. 0 means no limit.
+  # Maximum number of VM replicas on a node, across all namespaces. Each uses about 70 MiB in the agent pod. 0 means no limit.
   maxReplicasPerNode: 100
 
+# The operator reconciles ProtectedVMs and issues certificates.
 operator:
+  # Number of operator pods. One is the leader.
   replicas: 2
+  # Log level: debug, info, warn or error.
   logLevel: info
-  # Groups that may read the operator's Lease, and nothing else.
-  # For a user who cannot, the CLI and the console show every VM as Unknown.
+  # Groups that may read the operator's Lease. For users who cannot read it, the CLI and the console show every VM as Unknown.
   leaseReaderGroups: ["system:authenticated"]
-  # The leading replica used 60 MiB and 6 m with one guest, and 137 MiB and 12 m with 200 idle guests.
+  # Requests and limits. Measured on the leader: 60 MiB and 6m with one VM, 137 MiB and 12m with 200 idle VMs.
   resources:
     requests: { cpu: 50m, memory: 160Mi }
     limits: { memory: 512Mi }
+  # Node selector.
   nodeSelector: {}
+  # Pod tolerations.
   tolerations:
     - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
+  # Pod priority class.
   priorityClassName: system-cluster-critical
+  # Additional pod annotations.
   podAnnotations: {}
+  # Additional pod labels.
   podLabels: {}
-  # The next six values mean the same in each component. The affinity is added to the chart's own rules.
+  # Affinity rules, added to the chart's own.
   affinity: {}
-  # A constraint without a labelSelector selects the pods of this component.
+  # Topology spread constraints. The labelSelector defaults to this component's pods.
   topologySpreadConstraints: []
-  # Entries of the container's env, such as { name: HTTPS_PROXY, value: "http://proxy:3128" }; or a map from names to values.
+  # Additional environment variables, as a list of { name, value } or a map.
   extraEnv: []
-  # Entries of the container's envFrom, the pod's volumes and the container's volumeMounts.
+  # Additional envFrom entries.
   extraEnvFrom: []
+  # Additional volumes.
   extraVolumes: []
+  # Additional volume mounts.
   extraVolumeMounts: []
 
-# The screens and serial lines of protected guests: subresources of ProtectedVMs that the operator serves through the API server. They
-# follow a guest to its other node. Without them kubectl twinrun screen and serial do not work.
+# VNC and serial consoles that follow a VM across failovers. See docs/guides/vm-consoles.md.
 screens:
+  # Serve the consoles as ProtectedVM subresources. Required by `kubectl twinrun vnc` and `kubectl twinrun serial`.
   enabled: true
-  # The port of the operator's pods to which API servers connect. Some providers let their control planes reach only 443 and 10250.
+  # Operator port that API servers connect to. Some managed control planes can reach only 443 and 10250.
   port: 10250
 
-# Agents watch the memory, disks, arrays, network ports, sensors and power supplies of their servers: docs/guides/monitoring/hardware.md.
+# Monitoring of each server's memory, disks, arrays, network ports, sensors and power supplies. See
+# docs/guides/monitoring/hardware.md.
 hardware:
-  # What happens when a part predicts a failure. Report: people are told. Move: guests also go to their other node, if they are in
-  # sync and that node predicts none.
+  # Response to a predicted hardware failure. Report only alerts. Move also switches VMs over, if their standby is in sync and its
+  # node predicts no failure.
   policy: Report
 
-# Guests with spec.monitoring are probed by small pods in their own namespaces: docs/guides/monitoring/probes.md.
+# Prober pods check VMs that have spec.monitoring, from the VM's namespace. See docs/guides/monitoring/probes.md.
 probing:
-  # With false no guest is probed, and the operator has no right to make pods and Secrets in the namespaces of guests.
+  # Run probers. If false, the operator gets no permission to create their pods and Secrets in VM namespaces.
   enabled: true
-  # Of each prober. A prober that has used up its processor limit measures its own wait, so keep that limit high.
+  # Requests and limits of each prober. Use a high CPU limit, because throttling inflates the measured latency.
   resources:
     requests: { cpu: 20m, memory: 96Mi }
     limits: { cpu: "1", memory: 256Mi }
 
+# The agent runs on every node, with one replication engine for each VM replica.
 agent:
+  # Log level: debug, info, warn or error.
   logLevel: info
-  # Ports on the node, on every replication link: heartbeats between agents, and figures over mutual TLS.
+  # Host port for heartbeats between agents, on every replication link.
   heartbeatPort: 7001
+  # Host port for metrics, served over mutual TLS.
   metricsPort: 9443
-  # Ports on the node, on every replication link, for the engines of guests. Each guest has one port, the same on both of its
-  # nodes. Do not overlap with Services of type NodePort (30000-32767) and outgoing connections (from 32768 on).
+  # Host port range for replication, on every replication link. Each VM uses one port, the same on both nodes. Avoid the NodePort
+  # range (30000-32767) and ephemeral ports (32768 and above).
   enginePorts: { first: 7100, last: 8099 }
-  # Interfaces of the node over which clients reach the guests. While one is down, guests go to their other node. If nodes
-  # differ, set the annotation twinrun.dev/uplinks (INTERFACE,...) on each node; it takes precedence.
+  # Node interfaces that carry client traffic to VMs. If one goes down, VMs switch over. The node annotation twinrun.dev/uplinks
+  # (INTERFACE,...) overrides this list.
   uplinks: []
-  # How long an agent that is stopped waits for its guests to change sides. A guest that takes longer, for example one with much
-  # memory in HighAvailability, stays on the node and runs alone until the next agent is there.
+  # How long a terminating agent waits for its VMs to switch over. A VM that takes longer, such as a large HighAvailability VM,
+  # stays on the node and is unprotected until the next agent starts.
   handOverTimeoutMs: 20000
-  # In an upgrade each node's next agent starts beside the old one, so that no guest is unprotected while it starts. Helm refuses
-  # the upgrade if a node has no room for a second agent's requests. False: the next agent starts when the old one has ended.
+  # During an upgrade, start the new agent before the old one stops, so that VMs stay protected while it starts. Helm rejects the
+  # upgrade if a node cannot fit a second agent's requests.
   surge: true
-  # The directory on the node for the agent's key, its certificate, and the last list of quorum replicas.
+  # Host directory for persistent state, such as the agent's key and certificate, the last known quorum endpoints and replica
+  # generations.
   stateDirectory: /var/lib/twinrun
-  # A directory in the node's memory. Here an agent that is replaced leaves what the next one has to know about running guests.
+  # Host directory on tmpfs, where an agent leaves the state of running VMs for its successor.
   runDirectory: /run/twinrun
-  # Kubelet's podLogsDir. Here the agent finds the namespace of a pod: it accepts a QEMU only in a pod of the guest's namespace.
+  # The kubelet's podLogsDir. The agent reads a pod's namespace from it, to accept a QEMU only from the replica's namespace.
   podLogsDirectory: /var/log/pods
-  # The agent used 55 MiB and 2 m on a node without guests. Each guest adds an engine with 65 to 100 MiB and 25 m while the guest is
-  # idle, and a little more during a copy. The page cache of standby disks counts as memory of this pod, too; the kernel frees it
-  # when memory is short.
+  # Measured: 55 MiB and 2m without VMs. Each idle VM adds 65 to 100 MiB and 25m, and slightly more during a resync. The
+  # reclaimable page cache of standby disks is also charged to this pod.
   resources:
+    # Requests of the agent pod.
     requests: { cpu: 100m, memory: 256Mi }
-    # No limits: the engines of all guests of a node are in this pod, and each keeps the latest changes of its guest in memory.
+    # No limits by default, because the pod runs all engines of the node, and each buffers its VM's latest changes in memory.
     limits: {}
-  # A node that does not match has no agent, so guests cannot be protected there.
+  # Nodes that run an agent. VMs can be protected only on these nodes.
   nodeSelector: { kubernetes.io/os: linux }
+  # Pod tolerations.
   tolerations:
     - { operator: Exists }
+  # Pod priority class.
   priorityClassName: system-node-critical
+  # Additional pod annotations.
   podAnnotations: {}
+  # Additional pod labels.
   podLabels: {}
+  # Affinity rules, added to the chart's own.
   affinity: {}
+  # Additional environment variables, as a list of { name, value } or a map.
   extraEnv: []
+  # Additional envFrom entries.
   extraEnvFrom: []
+  # Additional volumes.
   extraVolumes: []
+  # Additional volume mounts.
   extraVolumeMounts: []
 
+# The quorum service prevents split brain by recording which replica of each VM may run.
 quorum:
-  # False if all replicas run outside the cluster (externalEndpoints).
+  # Run the quorum in this cluster. Set it to false if you use only externalEndpoints.
   install: true
-  # etcd: a failover works without the API server; the cluster needs three nodes. lease: the records are Lease objects of the API
-  # server and need no etcd; a failover waits while the API server is down.
+  # Storage for quorum records. etcd needs three nodes, and failover works without the API server. lease uses Lease objects, and
+  # failover is blocked while the API server is down.
   store: etcd
-  # Each replica is on another node. Default: three with etcd, so one is left after the loss of any two nodes; two with lease,
-  # which is for clusters of two nodes.
+  # Number of quorum pods, each on a different node. Defaults to 3 with etcd, so that one survives the loss of any two nodes, and
+  # to 2 with lease, for two-node clusters.
   # replicas: 3
+
+  # Log level: debug, info, warn or error.
   logLevel: info
-  # HOST:PORT of quorum services outside the cluster, for example at a third site. Agents ask them as well.
+  # Additional quorum servers outside the cluster, such as at a witness site, as HOST:PORT.
   externalEndpoints: []
-  # Each replica used 48 MiB and 6 m with one guest.
+  # Requests and limits. Measured: 48 MiB and 6m per pod with one VM.
   resources:
     requests: { cpu: 20m, memory: 96Mi }
     limits: { memory: 256Mi }
-  # Nodes of the control plane are preferred, because they seldom run guests.
+  # Node selector. Control plane nodes are preferred, because they rarely run VMs.
   nodeSelector: {}
+  # Pod tolerations.
   tolerations:
     - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
+  # Pod priority class.
   priorityClassName: system-cluster-critical
+  # Additional pod annotations.
   podAnnotations: {}
+  # Additional pod labels.
   podLabels: {}
+  # Affinity rules, added to the chart's own.
   affinity: {}
+  # Topology spread constraints. The labelSelector defaults to this component's pods.
   topologySpreadConstraints: []
+  # Additional environment variables, as a list of { name, value } or a map.
   extraEnv: []
+  # Additional envFrom entries.
   extraEnvFrom: []
+  # Additional volumes.
   extraVolumes: []
+  # Additional volume mounts.
   extraVolumeMounts: []
+  # The quorum's etcd. Its members use the quorum's nodeSelector, tolerations and priorityClassName.
   etcd:
-    # URLs of an etcd of your own, e.g. [https://10.0.0.9:2379]; empty: the chart installs three members.
+    # URLs of an external etcd, such as [https://10.0.0.9:2379]. If empty, the chart installs three members.
     endpoints: []
-    # With endpoints: the Secret in the namespace of the release that holds ca.crt, tls.crt and tls.key for them.
+    # Secret with ca.crt, tls.crt and tls.key for an external etcd.
     tlsSecret: ""
-    # With endpoints, if that etcd has authentication switched on: the Secret in the namespace of the release that holds username and
-    # password of a user who may read and write the prefix.
+    # Secret with username and password, if an external etcd requires authentication. The user needs read and write access to the
+    # prefix.
     userSecret: ""
-    # All keys in etcd begin with this prefix.
+    # Prefix of all etcd keys.
     prefix: /twinrun/
+    # The etcd image.
     image:
+      # Overrides the registry in the repository.
       registry: ""
+      # Image repository.
       repository: registry.k8s.io/etcd
+      # Image tag.
       tag: 3.6.5-0
+      # Image digest (sha256:...). Overrides the tag.
       digest: ""
+      # Image pull policy.
       pullPolicy: IfNotPresent
-    # How often the leader sends a heartbeat, and after what silence the members elect another leader (plus a random time of up to
-    # the same length). Make the silence at least ten times the round trip between members. If the node of the leader is lost, a
-    # failover waits for the new leader; with a failover.detectionTimeoutMs of 600 the new leader is there in time.
+    # Heartbeat interval of the etcd leader.
     heartbeatMs: 50
+    # Election timeout, to which etcd adds a random delay of up to the same length. Use at least ten times the round-trip time
+    # between members. If the leader's node fails, failover waits for the election; the default fits within a
+    # failover.detectionTimeoutMs of 600.
     electionMs: 250
-    # The storage class of each member's volume. Default: that of the cluster.
+    # Storage class of each member's volume. Defaults to the cluster's default class.
     storageClassName: ""
+    # Size of each member's volume.
     storageSize: 1Gi
-    # Each member used 26 MiB and 15 to 25 m with one guest.
+    # Requests and limits. Measured: 26 MiB and 15m to 25m per member with one VM.
     resources:
       requests: { cpu: 50m, memory: 96Mi }
       limits: { memory: 512Mi }
-    # The members use the nodeSelector, tolerations and priorityClassName of the quorum.
+    # Affinity rules, added to the chart's own.
     affinity: {}
+    # Topology spread constraints. The labelSelector defaults to this component's pods.
     topologySpreadConstraints: []
+    # Additional environment variables, as a list of { name, value } or a map.
     extraEnv: []
+    # Additional envFrom entries.
     extraEnvFrom: []
+    # Additional volumes.
     extraVolumes: []
+    # Additional volume mounts.
     extraVolumeMounts: []
 
-# A vault keeps recovery points of the guests of other sites, and guests are recovered from it here: docs/guides/dr/failover-and-failback.md.
+# The vault stores recovery points from other sites, whose VMs can then be recovered in this cluster. See
+# docs/guides/dr/failover-and-failback.md.
 vault:
-  # Whether the chart installs a vault.
+  # Install a vault.
   enabled: false
-  # HOST:PORT of a vault of this site outside of the cluster. Guests are recovered from there; leave enabled false then.
+  # HOST:PORT of this site's vault, if it runs outside the cluster. Leave vault.enabled false in that case.
   endpoint: ""
-  # With endpoint: the Secret in the namespace of the release with the certificate that this vault takes from an operator (ca.crt,
-  # tls.crt and tls.key). For `recovery return` also make the Secret twinrun-return-tls: docs/guides/dr/failover-and-failback.md.
+  # Secret with the operator's client certificate for an external vault (ca.crt, tls.crt, tls.key). Failback also needs the Secret
+  # twinrun-return-tls.
   tlsSecret: ""
-  # A recovery needs the annotation twinrun.dev/may-recover on its Namespace, and a takeover also the ClusterRole twinrun-takeover.
-  # With false, a user who may edit a namespace can read and stop the VMs of every site's namespace of that name.
+  # Require the Namespace annotation twinrun.dev/may-recover for any recovery, and the ClusterRole twinrun-takeover for a site
+  # failover. If false, anyone who can edit a namespace can read and stop the VMs in the namespace of that name at every site.
   requireConsent: true
-  # The sites that may send points, by the names in their credentials (kubectl twinrun recovery credentials), for example
-  # { hamburg: { guestsMax: 100, gibMax: 2000 } }. src/recovery/api/vault-config.ts has all fields.
+  # Sites that may send recovery points, by the name in their credentials, such as { hamburg: { guestsMax: 100, gibMax: 2000 } }.
+  # See docs/reference/config-files.md for all fields.
   sites: {}
-  # How long points are kept: all of them, then one an hour, day, week and month, up to 512 points in total. For a year of history
-  # set { daily: 30d, weekly: 91d, monthly: 365d }.
+  # How long to retain all recent points, and then hourly, daily, weekly and monthly points, up to 512 per VM. For a year of
+  # history, set { daily: 30d, weekly: 91d, monthly: 365d }.
   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d }
-  # For this long nobody can have a daily point deleted, even with a site's stolen credentials or a shorter retention.daily. The lock
-  # of an hourly point ends with retention.hourly at the latest. Default: as long as retention.daily, up to 10d.
+  # How long a daily point cannot be deleted, even with stolen site credentials or a shorter retention.daily. Hourly points are
+  # locked for at most retention.hourly. Defaults to retention.daily, up to 10d.
   lockedFor: ""
-  # The IANA time zone of tests.at, verify.at, and of weekly and monthly points, such as Europe/Berlin. Default: UTC.
+  # IANA time zone for tests.at, verify.at, and weekly and monthly points, such as Europe/Berlin. Defaults to UTC.
   timeZone: ""
-  # The vault can boot guests from their newest points by itself, every so many days; 0: never. Then its pod needs memory for the
-  # largest guest, and /dev/kvm (resources.limits, devices.kubevirt.io/kvm: 1). A ProtectedVM with recoverFrom tests without that.
+  # Schedule and timeout of boot tests of each VM's latest point; `everyDays: 0` disables them. The pod needs memory for the
+  # largest VM, and `devices.kubevirt.io/kvm: 1` in its limits. A test with a ProtectedVM's recoverFrom needs neither.
   tests: { everyDays: 0, at: "03:00", patienceSeconds: 300 }
-  # The vault reads all points every so many days to find damage on its volume; 0: never.
+  # Schedule for reading all points to detect corruption; `everyDays: 0` disables it.
   verify: { everyDays: 7, at: "01:00" }
-  # A Secret in the namespace of the release whose entry `key` encrypts the points. If it is lost, so are they.
+  # Secret whose `key` entry encrypts the recovery points. They cannot be read without it.
   encryptionSecret: ""
-  # To change the key: the Secret that encryptionSecret named before. See docs/guides/dr/vault.md.
+  # During key rotation, the previous encryptionSecret. See docs/guides/dr/vault.md.
   previousEncryptionSecret: ""
-  # A second copy of the points in an S3 store with Object Lock: endpoint, bucket and the other fields of `copies` in
-  # src/recovery/api/vault-config.ts, for example { endpoint: "https://s3.example.org", bucket: twinrun-copies }.
+  # Copy points to an S3 bucket with Object Lock, such as { endpoint: "https://s3.example.org", bucket: twinrun-copies }. See
+  # docs/reference/config-files.md for all fields.
   copies: {}
-  # With copies: a Secret in the namespace of the release with the entries accessKeyId and secretAccessKey. If it also has the
-  # authority of the store as ca.crt, set copies.caPath to /etc/twinrun/copies/ca.crt.
+  # Secret with accessKeyId and secretAccessKey for the bucket. If it also has the server's CA as ca.crt, set copies.caPath to
+  # /etc/twinrun/copies/ca.crt.
   copiesSecret: ""
-  # The storage class of the volume with the points. Default: that of the cluster.
+  # Storage class of the vault's volume. Defaults to the cluster's default class.
   storageClassName: ""
-  # Room for all disks of all guests once, and for what they write within the time that points are kept.
-  # Later enlarge the PersistentVolumeClaim points-twinrun-vault-0 instead: Kubernetes refuses another size here.
+  # Volume size: one copy of all VM disks, plus their writes during the retention period. This value is immutable; to grow the
+  # volume, expand the PersistentVolumeClaim points-twinrun-vault-0.
   storageSize: 100Gi
+  # The Service that other sites connect to.
   service:
-    # How other sites reach it: LoadBalancer, NodePort or ClusterIP. The port is 7443.
+    # LoadBalancer, NodePort or ClusterIP. The port is 7443.
     type: LoadBalancer
-    # With NodePort: the port on every node. Default: chosen by the cluster.
+    # Node port for type NodePort. By default Kubernetes chooses one.
     # nodePort: 30443
+
+    # Service annotations.
     annotations: {}
+  # The vault image.
   image:
+    # Overrides the registry in the repository.
     registry: ""
+    # Image repository.
     repository: docker.io/twinrun/twinrun-vault
+    # Image tag. Defaults to the chart's appVersion.
     tag: ""
+    # Image digest (sha256:...). Overrides the tag.
     digest: ""
+    # Image pull policy.
     pullPolicy: IfNotPresent
+  # Log level: debug, info, warn or error.
   logLevel: info
+  # Requests and limits.
   resources:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 2Gi }
+  # Node selector.
   nodeSelector: {}
+  # Pod tolerations.
   tolerations: []
+  # Pod priority class.
   priorityClassName: ""
+  # Additional pod annotations.
   podAnnotations: {}
+  # Additional pod labels.
   podLabels: {}
+  # Affinity rules, added to the chart's own.
   affinity: {}
+  # Topology spread constraints. The labelSelector defaults to this component's pods.
   topologySpreadConstraints: []
+  # Additional environment variables, as a list of { name, value } or a map.
   extraEnv: []
+  # Additional envFrom entries.
   extraEnvFrom: []
+  # Additional volumes.
   extraVolumes: []
+  # Additional volume mounts.
   extraVolumeMounts: []
 
-# The watchdog has people told when a node, a site or a guest fails, also when no Prometheus is left: docs/guides/monitoring/alerting.md.
+# The watchdog sends notifications when a node, site or VM fails, even if Prometheus is down. See
+# docs/guides/monitoring/alerting.md.
 watchdog:
+  # Run a watchdog in this cluster.
   enabled: false
-  # HOST:PORT of watchdogs outside the cluster, for example at a third site. Agents and operator tell them as well how they are.
+  # Watchdogs outside the cluster, such as at a witness site, as HOST:PORT. Agents and the operator also report to these.
   externalEndpoints: []
-  # Every Alertmanager replica, for example [{ url: "http://alertmanager-main-0.alertmanager-operated.monitoring:9093" }].
+  # All Alertmanager replicas, such as [{ url: "http://alertmanager-main-0.alertmanager-operated.monitoring:9093" }].
   alertmanagers: []
-  # In place of Alertmanagers: { url: ... } gets each change once, as the same JSON.
+  # Webhook to use instead of Alertmanager, as { url: ... }. It receives each change once, in the same JSON format.
   webhook: {}
-  # A service outside that tells people when the watchdog itself is silent, for example { urlPath: /etc/twinrun/secret/heartbeat }.
+  # External dead man's switch that alerts if the watchdog stops, such as { urlPath: /etc/twinrun/secret/heartbeat }.
   outside: {}
-  # A Secret in the namespace of the release, mounted at /etc/twinrun/secret. urlPath and tokenPath above may name its entries.
+  # Secret to mount at /etc/twinrun/secret, for the files that urlPath and tokenPath name.
   secret: ""
-  # Whether the alert of your Prometheus that always fires is sent to the watchdog, which then minds if it stays away.
+  # Expect Prometheus's always-firing alert, and open an incident if it stops arriving.
   expectsMonitoring: false
-  # Whether notices have the messages of faults, with paths and addresses.
+  # Include fault messages, which can contain paths and addresses, in notifications.
   details: false
-  # The document that has a section for each incident; its address stands in the notices.
+  # URL of the incident runbooks that notifications link to.
   runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/guides/monitoring/alerting.md
+  # Log level: debug, info, warn or error.
   logLevel: info
+  # Requests and limits.
   resources:
     requests: { cpu: 10m, memory: 96Mi }
     limits: { memory: 256Mi }
-  # Nodes of the control plane are preferred, because they seldom run guests.
+  # Node selector. Control plane nodes are preferred, because they rarely run VMs.
   nodeSelector: {}
+  # Pod tolerations.
   tolerations:
     - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
+  # Pod priority class.
   priorityClassName: system-cluster-critical
+  # Additional pod annotations.
   podAnnotations: {}
+  # Additional pod labels.
   podLabels: {}
+  # Affinity rules, added to the chart's own.
   affinity: {}
+  # Topology spread constraints. The labelSelector defaults to this component's pods.
   topologySpreadConstraints: []
+  # Additional environment variables, as a list of { name, value } or a map.
   extraEnv: []
+  # Additional envFrom entries.
   extraEnvFrom: []
+  # Additional volumes.
   extraVolumes: []
+  # Additional volume mounts.
   extraVolumeMounts: []
 
-# The web console (docs/guides/console-install.md). It has no rights of its own: users can do there what they may do with kubectl.
+# The web console. It acts with each user's own Kubernetes permissions. See docs/guides/console-install.md.
 console:
+  # Install the web console.
   enabled: false
-  # The address as users type it, such as https://twinrun.example.org. Requests for any other name are refused.
+  # External URL, such as https://twinrun.example.org. Requests for other host names are rejected.
   address: ""
-  # The Secret in the namespace of the release with the certificate for that name (tls.crt, tls.key), as cert-manager makes it. The
-  # console speaks HTTPS itself; an ingress in front of it has to pass that on or to connect with HTTPS.
+  # TLS Secret for that host name (tls.crt, tls.key). The console serves only HTTPS, so an ingress must pass TLS through or
+  # re-encrypt.
   tlsSecret: ""
-  # The name of this cluster in the console.
+  # Display name of this cluster.
   clusterName: local
-  # Other clusters with Twinrun, where users sign in as well: a list of
-  # { name, server: https://HOST:PORT, certificateAuthority: PEM, trustsOidc: false }. With trustsOidc a sign-in at the provider
-  # below counts there, too.
+  # Other Twinrun clusters that users can sign in to, each as { name, server: https://HOST:PORT, certificateAuthority: PEM,
+  # trustsOidc: false }. With trustsOidc, the OIDC sign-in also applies to that cluster.
   clusters: []
-  # The OpenID Connect provider whose ID tokens the API server of this cluster takes. Without one, users paste a token.
+  # The OpenID Connect (OIDC) provider that this cluster's API server trusts. Without one, users paste a token.
   oidc:
-    # As the API server has it, such as https://login.example.org.
+    # Issuer URL, as configured in the API server, such as https://login.example.org.
     issuer: ""
-    # The client whose tokens the API server takes. It has to allow the redirect to console.address with the path /_signed-in.
+    # Client whose tokens the API server accepts. It must allow a redirect to console.address with the path /_signed-in.
     clientId: ""
-    # The Secret in the namespace of the release with the key clientSecret; empty for a public client.
+    # Secret with the key clientSecret. Leave it empty for a public client.
     secretName: ""
-    # Beside openid. Some providers want groups here. offline_access is left out if the provider does not offer it.
+    # Scopes to request in addition to openid. Some providers need groups. offline_access is omitted if the provider does not
+    # offer it.
     scopes: [email, profile, offline_access]
-    # PEM, if a private authority has signed the provider's certificate.
+    # CA certificate in PEM format, if the provider uses a private CA.
     certificateAuthority: ""
-  # How long a pasted token keeps a user signed in, 480 at most. A stolen cookie can be used for as long.
+  # Session lifetime for a pasted token, at most 480. A stolen cookie is valid for the same time.
   tokenSessionMinutes: 60
-  # Each replica is on another node, if there is one: people open the console when a node has just failed.
+  # Number of console pods. They are spread across nodes, so that the console is available after a node failure.
   replicas: 2
+  # The Service that browsers connect to.
   service:
     # ClusterIP, LoadBalancer or NodePort. The port is 443.
     type: ClusterIP
-    # The port on the nodes, which console.address has to name for the type NodePort. With 0 Kubernetes chooses one.
+    # Node port for type NodePort, which console.address must include. With 0, Kubernetes chooses one.
     nodePort: 0
+    # Service annotations.
     annotations: {}
+  # Log level: debug, info, warn or error.
   logLevel: info
+  # Requests and limits.
   resources:
     requests: { cpu: 20m, memory: 96Mi }
     limits: { memory: 512Mi }
+  # Node selector.
   nodeSelector: {}
-  # A node that is gone is given up after 15 seconds.
+  # Pod tolerations. By default, pods are evicted from a failed node after 15 seconds.
   tolerations:
     - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 15 }
     - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 15 }
+  # Pod priority class.
   priorityClassName: ""
+  # Additional pod annotations.
   podAnnotations: {}
+  # Additional pod labels.
   podLabels: {}
+  # Affinity rules, added to the chart's own.
   affinity: {}
+  # Topology spread constraints. The labelSelector defaults to this component's pods.
   topologySpreadConstraints: []
+  # Additional environment variables, as a list of { name, value } or a map.
   extraEnv: []
+  # Additional envFrom entries.
   extraEnvFrom: []
+  # Additional volumes.
   extraVolumes: []
+  # Additional volume mounts.
   extraVolumeMounts: []
 
-# NetworkPolicies for incoming connections to operator, quorum and etcd. Agents use the network of their node, where policies do
-# not apply. Every connection needs a certificate, with or without policies.
+# NetworkPolicies do not apply to agents, which use the host network. Mutual TLS is required with or without them.
 networkPolicies:
+  # Create ingress NetworkPolicies for Twinrun's pods.
   enabled: true
 
+# cert-manager integration.
 certManager:
-  # Whether cert-manager issues and renews the two certificate authorities (Secrets twinrun-ca and twinrun-etcd-ca). The operator
-  # issues all other certificates in any case. Choose this before the first installation: with another authority the certificates of
-  # the first one are not accepted any more.
+  # Let cert-manager issue and renew the two CAs (Secrets twinrun-ca and twinrun-etcd-ca). The operator still issues all other
+  # certificates. Decide before you install, because replacing a CA invalidates its certificates.
   enabled: false
-  # How long the authorities are valid. Choose years: agents learn of a renewal by cert-manager only when it has happened.
+  # CA lifetime. Use several years, because agents get no advance warning of a renewal by cert-manager.
   duration: 87600h
 
-# ValidatingAdmissionPolicies. Without them a stolen token of an agent can write the reports of other nodes. Users can then
-# live-migrate a protected guest or change its devices, which ends its protection; they can take a snapshot of one side, which
-# may be incomplete; they can boot the old disks of a guest that has just migrated; and they can override the quorum in the name of
-# another user. Nothing checks who takes over a VM of another site, or who annotates a Namespace to allow that.
+# ValidatingAdmissionPolicies.
 admissionPolicies:
+  # Install the policies. Without them, a stolen agent token can forge other nodes' reports. Users can break protection by
+  # live-migrating a VM or changing its devices, snapshot an incomplete replica, boot stale disks after live protection, and
+  # override the quorum in another user's name. Site failovers, and the Namespace annotation that allows them, are not checked for
+  # authorization.
   enabled: true
-  # The failurePolicy of the policies that look up whether a VM is protected. With Fail, every start, migration and snapshot of any
-  # VM is refused while the API server cannot read Twinrun's objects, for example without the CustomResourceDefinitions.
+  # failurePolicy of the policies that look up whether a VM is protected. Fail denies every VM start, migration and snapshot while
+  # the API server cannot read Twinrun's objects, for example if the CRDs are missing.
   lookupFailurePolicy: Ignore
 
+# Prometheus, Grafana and OpenTelemetry integration.
 monitoring:
-  # Each object is made only if the cluster knows its kind.
+  # Create PodMonitors, if the cluster has that CRD.
   podMonitor: true
+  # Create a PrometheusRule with Twinrun's alerts, if the cluster has that CRD.
   prometheusRule: true
-  # Labels that your Prometheus selects PodMonitors and PrometheusRules by.
+  # Labels by which your Prometheus selects PodMonitors and PrometheusRules.
   labels: {}
-  # A ConfigMap with the label grafana_dashboard, which Grafana's sidecar picks up.
+  # Create a dashboard ConfigMap with the grafana_dashboard label, for Grafana's sidecar.
   dashboard: true
-  # The document that has a section for each alert; the heading is the name of the alert.
+  # URL that alerts link to. The lowercase alert name is appended as the anchor.
   runbookUrl: https://github.com/twinrun/twinrun/blob/main/charts/twinrun/README.md
-  # Sends the figures of probes under OpenTelemetry's names; see docs/reference/monitoring-metrics.md.
+  # Export of probe metrics under their OpenTelemetry names. See docs/reference/monitoring-metrics.md.
   otlp:
-    # A receiver of OTLP/HTTP, such as http://collector.monitoring:4318. Empty: nothing is sent.
+    # OTLP/HTTP receiver, such as http://collector.monitoring:4318. If empty, the export is disabled.
     endpoint: ""
-    # A Secret in the namespace of the release. Each of its entries is sent as a header, such as Authorization.
+    # Secret whose entries are sent as HTTP headers, such as Authorization.
     headersSecret: ""
-    # A Secret with the entry ca.crt, the authority of the receiver's certificate. Empty: the public authorities.
+    # Secret with the receiver's CA as ca.crt. Defaults to the public CAs.
     caSecret: ""
 
-# Before the chart is removed, a Job refuses the removal while there is a ProtectedVM.
+# The pre-delete Job. See docs/guides/uninstall.md.
 uninstallGuard:
+  # Block uninstallation while a ProtectedVM exists.
   enabled: true
 
-# After the chart is removed, a Job removes the Secrets and the ConfigMap with the certificates that the operator made, and the
-# volumes of the chart's etcd. If you keep the authority, a second installation goes on with the certificates of the first.
+# The post-delete Job.
 uninstallCleanup:
+  # After uninstallation, delete the operator's certificate Secrets and ConfigMap, and the volumes of the chart's etcd. If false,
+  # a later installation reuses the CA and certificates.
   enabled: true
