@@ -8,16 +8,7 @@ import { parseInput } from "./checked-input.ts";
 import { condition, DR_POLICY_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
 import { counter, listByKey, measure, objectName, setOf, shortName, struct, text, time } from "./fields.ts";
-import {
-  consistency,
-  recoveryBandwidth,
-  recoveryMemory,
-  recoveryObjectiveSeconds,
-  recoveryTests,
-  whenSuperseded,
-} from "./recovery-schemas.ts";
-import { withRule } from "./structural.ts";
-import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
+import { recoveryObjectiveSeconds, recoverySettings } from "./recovery-schemas.ts";
 
 const PORT = String.raw`([1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])`;
 const vaultEndpoint = text(261, "HOST:PORT").regex(
@@ -35,16 +26,6 @@ const target = struct({
   ),
 }).describe("The vault that keeps the recovery points.");
 
-const timeZone = withRule(
-  text(64, "a time zone").regex(TIME_ZONE_PATTERN, TIME_ZONE_HINT),
-  {
-    // getHours fails for an unknown zone. Local and Factory are names that only Go knows.
-    rule: "!(self in ['Local', 'Factory']) && timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0",
-    message: `must be ${TIME_ZONE_HINT}`,
-  },
-  isTimeZone,
-);
-
 const spec = struct({
   target,
   allowedNamespaces: setOf(shortName(), { max: 1_000 })
@@ -58,27 +39,7 @@ const spec = struct({
       "How old the newest recovery point of a guest may become, in seconds: so much is lost at most. A point shows all " +
         "disks of the guest as a loss of power would leave them.",
     ),
-  consistency: consistency
-    .default("Crash")
-    .describe(
-      "Application: for one point an hour, the agent in the guest freezes its file systems. It needs qemu-guest-agent. If " +
-        "the guest cannot be frozen, the point is made all the same, and status.disasterRecovery.notFrozen of the " +
-        "ProtectedVM says why. Crash: no point is made so.",
-    ),
-  bandwidth: recoveryBandwidth.optional(),
-  timeZone: timeZone
-    .optional()
-    .describe(
-      "The IANA time zone of bandwidth.hours, such as Europe/Berlin. Default: that of the agent's pod, usually UTC.",
-    ),
-  memory: recoveryMemory.optional(),
-  tests: recoveryTests.optional(),
-  whenSuperseded: whenSuperseded
-    .default("Stop")
-    .describe(
-      "What happens to a guest here after it was started from its recovery points at another site. Stop: it stands " +
-        "still, so that clients do not find two of it. Alert: it runs on. Either way no more points are sent.",
-    ),
+  ...recoverySettings.shape,
 }).describe("Where recovery points go, and how new the newest one has to be.");
 
 const status = struct({

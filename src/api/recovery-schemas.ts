@@ -5,6 +5,7 @@
 import { z } from "zod";
 import { counter, measure, oneOf, sequence, shortName, struct, text, time, wholeNumber } from "./fields.ts";
 import { withRule } from "./structural.ts";
+import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
 
 /** Why there is no newer point. All but the last are the courier's own words. */
 export const RECOVERY_TROUBLES = [
@@ -35,7 +36,7 @@ const hours = withRule(
   ({ from, to }) => from !== to,
 );
 
-export const recoveryBandwidth = withRule(
+const recoveryBandwidth = withRule(
   struct({
     mibPerSecond: rate
       .optional()
@@ -55,7 +56,7 @@ export const recoveryMemory = struct({
     "their standby is in sync. Default: no memory.",
 );
 
-export const recoveryTests = struct({
+const recoveryTests = struct({
   everyDays: wholeNumber(1, 365).describe("The days from one test of a guest to the next."),
 }).describe(
   "Asks the vault to boot a point of each guest more often than its own schedule says. A vault whose scheduled tests are " +
@@ -75,12 +76,56 @@ export const whenSuperseded = oneOf(["Stop", "Alert"]);
 
 export const consistency = oneOf(["Crash", "Application"]);
 
+const timeZone = withRule(
+  text(64, "a time zone").regex(TIME_ZONE_PATTERN, TIME_ZONE_HINT),
+  {
+    // getHours fails for an unknown zone. Local and Factory are names that only Go knows.
+    rule: "!(self in ['Local', 'Factory']) && timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0",
+    message: `must be ${TIME_ZONE_HINT}`,
+  },
+  isTimeZone,
+);
+
+/**
+ * The settings that pass as a whole from a DRPolicy through the GuestPair to the RecoveryOrder. That type is not inferred from this
+ * schema, because engines and couriers must not depend on zod.
+ */
+export const recoverySettings = struct({
+  consistency: consistency
+    .default("Crash")
+    .describe(
+      "Application: for one point an hour, the agent in the guest freezes its file systems. It needs qemu-guest-agent. If " +
+        "the guest cannot be frozen, the point is made all the same, and status.disasterRecovery.notFrozen of the " +
+        "ProtectedVM says why. Crash: no point is made so.",
+    ),
+  bandwidth: recoveryBandwidth.optional(),
+  timeZone: timeZone
+    .optional()
+    .describe(
+      "The IANA time zone of bandwidth.hours, such as Europe/Berlin. Default: that of the agent's pod, usually UTC.",
+    ),
+  memory: recoveryMemory.optional(),
+  tests: recoveryTests.optional(),
+  whenSuperseded: whenSuperseded
+    .default("Stop")
+    .describe(
+      "What happens to a guest here after it was started from its recovery points at another site. Stop: it stands " +
+        "still, so that clients do not find two of it. Alert: it runs on. Either way no more points are sent.",
+    ),
+});
+type RecoverySettings = z.output<typeof recoverySettings>;
+
+/** The settings in a DRPolicy's spec, without its other fields. */
+export const pickRecoverySettings = (spec: RecoverySettings): RecoverySettings =>
+  Object.fromEntries(Object.entries(spec).filter(([key]) => key in recoverySettings.shape)) as RecoverySettings;
+
 /** The part of a GuestPair's spec that agents make a RecoveryOrder of. */
 export const pairRecovery = struct({
   policy: shortName().describe("The DRPolicy. The credentials for the vault have its name in the agent's files."),
   vault: struct({ host: text(253), port: wholeNumber(1, 65_535) }).describe("Where the vault listens."),
   objectiveSeconds: recoveryObjectiveSeconds.describe("How old the newest recovery point may become, in seconds."),
-  bandwidth: recoveryBandwidth.optional(),
+  bandwidth: recoverySettings.shape.bandwidth,
+  // Unlike a DRPolicy, a GuestPair does not validate the time zone and has no default for the consistency.
   timeZone: text(64).optional().describe("The time zone of bandwidth.hours, from the DRPolicy."),
   consistency: consistency
     .optional()
@@ -88,11 +133,10 @@ export const pairRecovery = struct({
   group: text(317)
     .optional()
     .describe("NAMESPACE/NAME of the failover group, whose guests have recovery points of one instant."),
-  memory: recoveryMemory.optional(),
-  tests: recoveryTests.optional(),
-  whenSuperseded: whenSuperseded
-    .default("Stop")
-    .describe("What happens to the guest here while another site runs it, as the DRPolicy says."),
+  ...recoverySettings.omit({ bandwidth: true, timeZone: true, consistency: true }).shape,
+  whenSuperseded: recoverySettings.shape.whenSuperseded.describe(
+    "What happens to the guest here while another site runs it, as the DRPolicy says.",
+  ),
   guest: struct({
     uid: text(63).describe("The vault knows the guest by this, also when its protection has ended and begins again."),
     name: text(317).describe("NAMESPACE/NAME, for people."),

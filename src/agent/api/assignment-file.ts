@@ -44,6 +44,7 @@ import { parseInput } from "../../api/checked-input.ts";
 import { checkpointContract, decideDetectionMs, detectionTimeoutMs } from "../../api/fault-tolerance.ts";
 import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
 import { isTimeZone, TIME_ZONE_HINT } from "../../lib/time-zone.ts";
+import { consistency, recoveryMemory, recoveryObjectiveSeconds, whenSuperseded } from "../../api/recovery-schemas.ts";
 
 const name = (what: string): z.ZodString =>
   z
@@ -119,7 +120,8 @@ const recovery = object("an object with vault, tls and directory", {
     caPath: path("the certificate of the vault's authority (PEM)"),
   }),
   directory: path("a directory on a disk, for what the vault lacks"),
-  objectiveSeconds: wholeNumber("the greatest age of the newest recovery point in seconds", 5, 86_400).default(60),
+  objectiveSeconds: recoveryObjectiveSeconds.default(60),
+  // Accepts more than a DRPolicy does, such as fractions of a MiB and up to 24 periods.
   bandwidth: object("an object with mibPerSecond or hours", {
     mibPerSecond: rate().optional(),
     hours: z
@@ -135,12 +137,10 @@ const recovery = object("an object with vault, tls and directory", {
       .optional(),
   }).optional(),
   timeZone: z.string(TIME_ZONE_HINT).refine(isTimeZone, `must be ${TIME_ZONE_HINT}`).optional(),
-  consistency: z.enum(["Crash", "Application"], "Crash or Application").optional(),
+  consistency: consistency.optional(),
   group: name("the name of a group").optional(),
-  memory: object("an object such as { everyMinutes: 15 }", {
-    everyMinutes: wholeNumber("the minutes from one point with memory to the next", 1, 1_440),
-  }).optional(),
-  whenSuperseded: z.enum(["Stop", "Alert"], "Stop or Alert").optional(),
+  memory: recoveryMemory.strict().optional(),
+  whenSuperseded: whenSuperseded.optional(),
   uid: z
     .string("the guest's own id at the vault")
     .regex(/^[A-Za-z0-9][-\w.]{0,127}$/, 'an id of letters, digits, "-", "_" and "."')

@@ -132,22 +132,10 @@ function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory:
   if (recovery === undefined) {
     return undefined;
   }
-  const { policy, vault, objectiveSeconds, consistency, group, bandwidth, memory, whenSuperseded, guest } = recovery;
   const [certPath, keyPath, caPath] = (["tls.crt", "tls.key", "ca.crt"] as const).map(
-    (entry) => `${RECOVERY_CREDENTIALS_DIRECTORY}/${nameCredential(policy, entry)}`,
+    (entry) => `${RECOVERY_CREDENTIALS_DIRECTORY}/${nameCredential(recovery.policy, entry)}`,
   ) as [string, string, string];
-  const tls = { certPath, keyPath, caPath };
-  const wishes = {
-    objectiveSeconds,
-    consistency,
-    group,
-    bandwidth,
-    memory,
-    tests: recovery.tests,
-    timeZone: recovery.timeZone,
-    whenSuperseded,
-  };
-  return { policy, vault, tls, guest, ...wishes, directory };
+  return { ...recovery, tls: { certPath, keyPath, caPath }, directory };
 }
 
 function encodeMigration(

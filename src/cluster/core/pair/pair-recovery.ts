@@ -14,6 +14,7 @@ import { type Observed } from "../guest/plan-types.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
 import { type GuestIdentity } from "../guest/twin-template.ts";
 import { allowsNamespace } from "../../../api/dr-policy.ts";
+import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
 
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
 
@@ -61,16 +62,15 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
   if (known === undefined && !mayBegin(observed)) {
     return undefined;
   }
-  const { target, recoveryPointObjectiveSeconds, consistency, bandwidth, whenSuperseded } = drPolicy.spec;
+  const { target, recoveryPointObjectiveSeconds } = drPolicy.spec;
+  const { consistency, ...settings } = pickRecoverySettings(drPolicy.spec);
   return {
     policy,
     vault: present(parseHostPort(target.endpoint), "an endpoint is HOST:PORT"),
     objectiveSeconds: recoveryPointObjectiveSeconds,
-    ...(bandwidth === undefined ? {} : { bandwidth }),
+    ...settings,
     ...(consistency === "Crash" ? {} : { consistency }),
     ...encodeGroup(protectedVm),
-    ...encodeExtras(drPolicy.spec),
-    whenSuperseded,
     guest: encodeRecoveredGuest(source, identity),
   };
 }
@@ -81,14 +81,6 @@ const mayBegin = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
   allowsNamespace(drPolicy, protectedVm.metadata.namespace) &&
   isTrue(drPolicy.status?.conditions, "Ready") &&
   !(isGoing(protectedVm) && previous?.recovery?.return !== undefined);
-
-type Extras = Pick<PairRecovery, "memory" | "tests" | "timeZone">;
-
-const encodeExtras = ({ memory, tests, timeZone }: Extras): Extras => ({
-  ...(memory === undefined ? {} : { memory }),
-  ...(tests === undefined ? {} : { tests }),
-  ...(timeZone === undefined ? {} : { timeZone }),
-});
 
 function encodeGroup({ metadata, spec }: Observed["protectedVm"]): Pick<PairRecovery, "group"> {
   const { group } = spec.failover;
