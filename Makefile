@@ -1,9 +1,9 @@
-# Everything a developer or CI runs. Each target brings what it needs (config/tools/setup.sh) and is quick when that is there.
+# Targets for developers and CI. Each installs its missing dependencies with config/tools/setup.sh.
 NODEJS := node_modules/.bin/node
 SETUP := bash config/tools/setup.sh
 SETUPS := for-lint for-system for-hosts for-api for-oldest-api for-lab for-debian-guest for-qemu10 for-contract for-browser \
   for-prometheus for-s3 for-minio for-kvm for-images for-release for-demo for-bench
-# Node says of several things that work that they may change.
+# Hides Node's warnings about experimental features.
 QUIET := $(NODEJS) --disable-warning=ExperimentalWarning
 JEST := $(QUIET) --experimental-vm-modules node_modules/jest/bin/jest.js \
   -c config/tools/jest.mjs
@@ -29,7 +29,7 @@ CLUSTER ?= lab
 CHAPTER ?= $(if $(filter existing,$(CLUSTER)),existing,cluster)
 CHAPTERS := $(patsubst test/demo/chapters/%.ts,%,$(wildcard test/demo/chapters/*.ts))
 ifeq ($(filter $(CHAPTER),$(CHAPTERS)),)
-$(error there is no CHAPTER $(CHAPTER): $(CHAPTERS))
+$(error unknown CHAPTER $(CHAPTER), use one of: $(CHAPTERS))
 endif
 NEEDS_hosts := for-debian-guest
 NEEDS_disaster := for-debian-guest
@@ -37,12 +37,12 @@ NEEDS_existing := modules
 NETWORK ?= replication
 
 .DEFAULT_GOAL := help
-.PHONY: help setup modules build pages pictures generate format lint unit test sim model soak points demo traces bench clean \
+.PHONY: help setup modules build console pictures generate format lint unit test sim model soak points demo traces bench clean \
   recordings package lab-binaries kubernetes kvm e2e for-unit named-setups $(SETUPS) \
   golden release github-shards github-release \
   shard shards test-changed test-all test-status lab lab-down lab-power-off lab-power-on lab-cut-link \
-  lab-mend-link lab-api-outage \
-  lab-frail-disks lab-fail-disk lab-mend-disk
+  lab-restore-link lab-api-outage \
+  lab-disk-faults lab-fail-disk lab-repair-disk
 
 ##@ Start here
 
@@ -51,18 +51,18 @@ help: ## Print this list
 	  /^[a-z0-9-]+:.*## / { if (length($$2) > 81) sub(/; /, sprintf("\n%19s", ""), $$2); \
 	    printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: $(or $(NEEDS_$(CHAPTER)),for-demo) ## Show how a guest survives a power loss (3 min); CHAPTER=hosts, maintenance, ...
+demo: $(or $(NEEDS_$(CHAPTER)),for-demo) ## Show a VM surviving a power loss (3 min); CHAPTER=hosts, maintenance, ...
 	@$(QUIET) test/demo/chapters/$(CHAPTER).ts
 
-test: modules ## Test that a VM survives the loss of its node, from units to a cluster (8 min, as root)
+test: modules ## Run the main tests, from unit tests to a node failure on a cluster (8 min, as root)
 	@$(RUNNER) run test
 
-unit: for-unit ## Run the tests that need only Node (2 min, no root); TEST=PATH for any one file or folder
+unit: for-unit ## Run the tests that need only Node (2 min, no root); TEST=PATH selects a file or folder
 	@$(if $(TEST),$(JEST) $(TEST),$(NODEJS) test/runner/unit.ts)
 
 ##@ All other tests, in shards of under 30 minutes
 
-shard: modules ## Run the shard NAME=hosts, and record a pass in test/results; RECORD=no leaves the checkout as it is
+shard: modules ## Run the shard NAME=hosts and record a pass in test/results; RECORD=no skips the record
 	@$(RUNNER) $(if $(filter no,$(RECORD)),run,record) $(NAME)
 
 test-changed: modules ## Run the shards whose inputs changed since they last passed
@@ -88,10 +88,10 @@ lint: modules ## Check types, lint rules, imports, formatting and shell scripts 
 	$(DEPCRUISE) src test || failed=yes; \
 	$(PRETTIER) --check . || failed=yes; \
 	if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS) || failed=yes; \
-	else echo "lint: shell scripts are not checked, there is no shellcheck (make for-lint)"; fi; \
+	else echo "lint: shell scripts are not checked, shellcheck is missing (make for-lint)"; fi; \
 	PATH=$$PATH:$${TWINRUN_CACHE:-$$HOME/.cache/twinrun}/actionlint/bin; \
 	if command -v actionlint >/dev/null; then actionlint || failed=yes; \
-	else echo "lint: workflows are not checked, there is no actionlint (make for-lint)"; fi; \
+	else echo "lint: workflows are not checked, actionlint is missing (make for-lint)"; fi; \
 	wait $$rules || failed=yes; \
 	[ -z "$$failed" ]
 
@@ -104,14 +104,14 @@ generate: modules ## Write crds/, config/kustomize and the copies of the version
 	@$(NODEJS) test/chart/generated-values.ts
 	@$(NODEJS) test/chart/kustomize.ts
 
-golden: for-system for-s3 for-prometheus for-api pages ## Rewrite snapshots and golden files; TEST=PATH for a part
+golden: for-system for-s3 for-prometheus for-api console ## Rewrite snapshots and golden files; TEST=PATH for a part
 	@UPDATE=1 $(JEST) --updateSnapshot $(or $(TEST),$$(grep -rlE --include='*.test.ts' \
 	  'fixtures/messages[.]ts|golden-text[.]ts|MatchSnapshot|env."UPDATE"' src test))
 
-sim: modules ## Simulate 10,000 lives of a pair (1 min); SEED=N replays one of them with its log
+sim: modules ## Run 10,000 simulations with random faults (1 min); SEED=N replays one with its log
 	@$(NODEJS) test/sim/main.ts $(if $(SEED),--seed $(SEED),--seeds 10000)
 
-model: modules ## Explore every order of events of a small pair and its quorum (5 min)
+model: modules ## Model-check a pair of replicas and its quorum (5 min)
 	@$(NODEJS) test/model/main.ts --long
 
 traces: modules ## Replay the traces of make soak and make demo through the state machine (1 min)
@@ -126,13 +126,13 @@ kvm: for-kvm ## Run the shards kvm-* on KVM, in an emulated machine (over 1 hour
 e2e: modules ## The same as test-all; CLUSTER=existing tests every fault on your own cluster instead
 	@$(if $(filter existing,$(CLUSTER)),$(QUIET) test/demo/chapters/existing.ts --faults all,$(RUNNER) all)
 
-soak: for-hosts ## Test real guests with random faults, KILLS=30 of them (2 min); SEED=N repeats the choices of a run
+soak: for-hosts ## Inject KILLS=30 random faults under real VMs (2 min); SEED=N repeats a run
 	@$(NODEJS) test/soak/main.ts --vault --kills $(KILLS) $(if $(SEED),--seed $(SEED))
 
-points: for-system ## Check POINTS=1000 recovery points while processes are killed (15 min); SEED=N repeats the choices of a run
+points: for-system ## Check POINTS=1000 recovery points while processes are killed (15 min); SEED=N repeats a run
 	@$(NODEJS) test/soak/points/main.ts --points $(POINTS) $(if $(SEED),--seed $(SEED))
 
-scores: modules ## Score the causes that monitoring names on the kept recordings (seconds); RECORDINGS="FILE..." for others
+scores: modules ## Score the slowdown diagnosis on the committed recordings (seconds); RECORDINGS="FILE..." selects others
 	@$(NODEJS) test/monitoring/main.ts $(RECORDINGS)
 
 recordings: for-hosts ## Record 12 injected causes of slowness to FILE (25 min); MACHINE=busy, CAUSES, STRENGTHS, RUNS; CALM=MINUTES
@@ -140,16 +140,16 @@ recordings: for-hosts ## Record 12 injected causes of slowness to FILE (25 min);
 	  $(if $(MACHINE),--machine $(MACHINE)) $(if $(CAUSES),--causes $(CAUSES)) $(if $(STRENGTHS),--strengths $(STRENGTHS)) \
 	  $(if $(RUNS),--runs $(RUNS)) $(if $(CALM),--calm $(CALM))
 
-bench: for-bench ## Measure every promised figure (1 hour); JSON=FILE gets the figures, with the samples beside it
+bench: for-bench ## Run all benchmarks (1 hour); JSON=FILE sets the result file
 	@$(NODEJS) test/bench/main.ts --json $(JSON)
 
-pictures: for-browser ## Take the console's pictures in docs/pictures (1 min)
+pictures: for-browser ## Update the console screenshots in docs/pictures (1 min)
 	@$(NODEJS) test/console/pictures.ts docs/pictures
 	@$(NODEJS) test/console/transfer-pictures.ts docs/pictures
 
 ##@ Release
 
-package: modules ## Make the npm package, the chart's archive and the kubectl plugin (1 min); they are written to build/packages
+package: modules ## Build the npm package, the chart archive and the kubectl plugin (1 min); output is in build/packages
 	@bash config/tools/packages.sh build/packages
 
 release: for-release ## Push the images and the chart to REGISTRY, and write build/release; see docs/development/releasing.md
@@ -164,60 +164,67 @@ github-release:
 	@gh release create "$(TAG)" --verify-tag --title "$(TAG)" --notes-file build/release/release-notes.md \
 	  $(if $(findstring -,$(TAG)),--prerelease) build/release/*
 
-##@ Break things in a cluster on this machine
+##@ Local lab cluster and fault injection
 
-lab: for-demo ## Start a Kubernetes of three nodes with Twinrun on it (1 min); the first time up to 10 min
+lab: for-demo ## Start a three-node Kubernetes cluster with Twinrun (1 min); the first run takes up to 10 min
 	@$(LAB) up
 
-lab-down: modules ## Remove the lab with everything in it
+lab-down: modules ## Delete the lab and its data
 	@$(LAB) down
 
-lab-power-off: ## Cut the power of NODE=node-a
+lab-power-off: ## Power off NODE=node-a
 	@$(LAB) power-off $(NODE)
 
 lab-power-on: ## Boot NODE=node-a from its disk
 	@$(LAB) power-on $(NODE)
 
-lab-cut-link: ## Cut NODE=node-a off from NETWORK=replication, management or lan; with PEER=node-b from that node only
+lab-cut-link: ## Disconnect NODE=node-a from NETWORK=replication, management or lan; with PEER=node-b, only from that node
 	@$(LAB) cut-link $(NODE) $(NETWORK) $(PEER)
 
-lab-mend-link: ## Mend the same link
+lab-restore-link: ## Restore a link, with the same variables
 	@$(LAB) mend-link $(NODE) $(NETWORK) $(PEER)
 
-lab-frail-disks: ## Put new volumes on disks that can be made to fail
+lab-disk-faults: ## Enable fault injection for new volumes
 	@$(LAB) frail-disks
 
-lab-fail-disk: ## Give the newest volume of NODE=node-a TROUBLE=write, read, slow, crowded, hang or full
-	@$(LAB) fail-disk $(NODE) $(TROUBLE)
+lab-fail-disk: ## Inject a fault into the newest volume of NODE=node-a; FAULT=write, read, slow, crowded, hang or full
+	@$(LAB) fail-disk $(NODE) $(or $(FAULT),$(TROUBLE))
 
-lab-mend-disk: ## Mend the newest volume of NODE=node-a
+lab-repair-disk: ## Clear the fault from the newest volume of NODE=node-a
 	@$(LAB) mend-disk $(NODE)
 
 lab-api-outage: ## Stop the API server for SECONDS=60
 	@$(LAB) api-outage $(or $(SECONDS),60)
 
-##@ Set-up (the other targets do it by themselves)
+##@ Setup (other targets run it automatically)
 
-setup: ## Install and build what all other targets need (10 min, as root); Debian packages, node_modules, guest images
+setup: ## Install and build the dependencies of all targets (10 min, as root); Debian packages, node_modules, guest images
 	@$(SETUP) for-all
 
 modules: ## Install node_modules, with Node 24
 	@$(SETUP) modules
 
-build: ## Compile the preload shim, the only C there is, and the console's pages; the rest runs from src without a build
+build: ## Build the preload shim and the web console; everything else runs directly from src
 	@$(SETUP) shim pages
 
-pages: ## Build the pages of the web console, build/console
+console: ## Build the web console into build/console
 	@$(SETUP) pages
 
-lab-binaries: ## Get Kubernetes and Helm (15 s with micromamba, else 9 min); PROGRAMS=kube-apiserver gets only that program
+lab-binaries: ## Install Kubernetes and Helm (15 s with micromamba, otherwise 9 min); PROGRAMS=kube-apiserver selects one program
 	@bash test/lab/kubernetes/build.sh $(PROGRAMS)
 
-clean: ## Remove build/, dist/, node_modules/ and the remains of dead labs; caches outside the checkout stay
+clean: ## Remove build/, dist/, node_modules/ and leftover labs; caches outside the checkout are not removed
 	@if [ -x $(NODEJS) ] && [ "$$(id -u)" = 0 ]; then $(LAB) down && $(NODEJS) test/lab/hosts.ts clean; fi
 	@rm -rf build dist node_modules
 
-# Only Node, unless TEST names a file that needs more. If that cannot be installed, the other files still run.
+# Aliases for the target names of 0.1.0.
+.PHONY: pages lab-mend-link lab-frail-disks lab-mend-disk
+pages: console
+lab-mend-link: lab-restore-link
+lab-frail-disks: lab-disk-faults
+lab-mend-disk: lab-repair-disk
+
+# Installs only Node, unless TEST names a file that needs more. If that cannot be installed, the other files still run.
 for-unit: modules
 ifneq ($(TEST),)
 	@files=$$($(JEST) --listTests $(TEST) | sed 's|^$(CURDIR)/||' | \
@@ -227,7 +234,7 @@ ifneq ($(TEST),)
 	  echo "setup: incomplete, so tests that need more than Node may fail"
 endif
 
-# Those on the command line share one run of the script, so that apt runs once and images are built in parallel.
+# Setup targets on the command line share one run of the script, so that apt runs once and images are built in parallel.
 NAMED_SETUPS := $(sort $(filter $(SETUPS),$(MAKECMDGOALS)))
 $(SETUPS): named-setups
 	@$(if $(filter $@,$(NAMED_SETUPS)),:,$(SETUP) $@)

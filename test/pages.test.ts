@@ -1,6 +1,6 @@
 /**
- * The manual is right: whatever a page tells people to type is taken by the program that it is typed to, and every file, function,
- * field, value and reason that a page names exists.
+ * Documentation checks: every documented command is accepted by its program, and every file, function, field, chart value and
+ * condition reason that a page names exists.
  */
 import { describe, expect, test } from "@jest/globals";
 import { existsSync } from "node:fs";
@@ -18,14 +18,14 @@ import { parseWatchdogCommand } from "../src/monitoring/watchdog/watchdog-comman
 import { expectNone, markdown, read, root, sources, texts } from "./repository.ts";
 
 const withoutBlocks = (text: string): string => text.replaceAll(/^ *```.*?^ *```/gms, "");
-const listPieces = (text: string): readonly string[] =>
-  [...withoutBlocks(text).matchAll(/`([^`]+)`/g)].map(([, piece = ""]) => piece.replaceAll(/\n\s*/g, " "));
+const listSpans = (text: string): readonly string[] =>
+  [...withoutBlocks(text).matchAll(/`([^`]+)`/g)].map(([, span = ""]) => span.replaceAll(/\n\s*/g, " "));
 
-/** What a page says to type: whole lines of its shell blocks, and pieces between backquotes. */
+/** Candidate commands: the lines of shell blocks, and code spans. */
 function listTyped(text: string): readonly string[] {
   const blocks = [...text.matchAll(/^ *```sh\n(.*?)^ *```/gms)].map(([, block = ""]) => block);
   const lines = blocks.flatMap((block) => block.replaceAll(/\\\n\s*/g, " ").split("\n"));
-  return [...lines, ...listPieces(text)].map((line) => line.replace(/\s+#.*$/, "").trim());
+  return [...lines, ...listSpans(text)].map((line) => line.replace(/\s+#.*$/, "").trim());
 }
 
 const splitWords = (line: string): readonly string[] =>
@@ -178,9 +178,9 @@ const FOREIGN_FIELDS = [
   ...OTLP_NAMES,
 ];
 
-/** Pieces such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a field of a custom resource, or a value of the chart. */
-function isUnknownField(piece: string): boolean {
-  const [, path = ""] = /^([a-z]\w*(?:[.][a-z]\w*)+)(?:=\S*|: .*)?$/i.exec(piece) ?? [];
+/** Code spans such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a field of a custom resource, or a value of the chart. */
+function isUnknownField(span: string): boolean {
+  const [, path = ""] = /^([a-z]\w*(?:[.][a-z]\w*)+)(?:=\S*|: .*)?$/i.exec(span) ?? [];
   if (path === "" || /[.](yaml|json|txt|crt|key|ts|sh|md)$/.test(path) || FOREIGN_FIELDS.includes(path)) {
     return false;
   }
@@ -189,7 +189,7 @@ function isUnknownField(piece: string): boolean {
   return !hasPath(chartValues, names) && !starts.some((schema) => hasField(schema, names));
 }
 
-/** As GitHub makes them of headings. */
+/** The anchors that GitHub derives from headings. */
 const listAnchors = (text: string): readonly string[] =>
   [...withoutBlocks(text).matchAll(/^#+ (.*)$/gm)].map(([, heading = ""]) =>
     heading
@@ -197,6 +197,9 @@ const listAnchors = (text: string): readonly string[] =>
       .replaceAll(/[^\w\- ]/g, "")
       .replaceAll(" ", "-"),
   );
+
+const listLinks = (text: string): readonly string[] =>
+  [...text.matchAll(/\]\((?!https?:)([^)]+)/g)].map(([, link = ""]) => link);
 
 function isDeadLink(path: string, link: string): boolean {
   const [file = "", anchor = ""] = link.split("#");
@@ -207,9 +210,9 @@ function isDeadLink(path: string, link: string): boolean {
 /** Rows of tables that name one file and functions of it: `replication.ts` | `release()`. */
 function listMissingFunctions(text: string): readonly string[] {
   return text.split("\n").flatMap((line) => {
-    const pieces = line.startsWith("|") ? listPieces(line) : [];
-    const [file, ...others] = pieces.filter((piece) => /^src\/.*[.]ts$/.test(piece) && existsSync(join(root, piece)));
-    const functions = pieces.filter((piece) => /^#?\w+\(\)$/.test(piece)).map((piece) => piece.slice(0, -2));
+    const spans = line.startsWith("|") ? listSpans(line) : [];
+    const [file, ...others] = spans.filter((span) => /^src\/.*[.]ts$/.test(span) && existsSync(join(root, span)));
+    const functions = spans.filter((span) => /^#?\w+\(\)$/.test(span)).map((span) => span.slice(0, -2));
     if (file === undefined || others.length > 0) {
       return [];
     }
@@ -222,7 +225,7 @@ describe("every page", () => {
   const list = (find: (text: string, path: string) => readonly string[]): readonly string[] =>
     markdown.flatMap(({ path, text }) => find(text, path).map((mistake) => `${path}: ${mistake}`));
 
-  test("says only commands that the programs take", () => {
+  test("shows only commands that the programs accept", () => {
     const mistakes = list((text) =>
       listTyped(text).flatMap((line) => {
         const mistake = findMistake(line);
@@ -264,9 +267,7 @@ describe("every page", () => {
     expectNone(
       list((text, path) => [
         ...[...text.matchAll(named)].map(([, name = ""]) => name).filter((name) => !existsSync(join(root, name))),
-        ...[...text.matchAll(/\]\((?!https?:)([^)]+)/g)]
-          .map(([, link = ""]) => link)
-          .filter((link) => isDeadLink(path, link)),
+        ...listLinks(text).filter((link) => isDeadLink(path, link)),
         ...listMissingFunctions(text),
       ]),
     );
@@ -274,8 +275,8 @@ describe("every page", () => {
 
   test("the check above sees a dead link and a function that is gone", () => {
     expect(isDeadLink("docs/start/install.md", "nothing.md")).toBe(true);
-    expect(isDeadLink("docs/start/install.md", "upgrading.md#nothing")).toBe(true);
-    expect(isDeadLink("docs/start/install.md", "upgrading.md#kubevirt")).toBe(false);
+    expect(isDeadLink("docs/start/install.md", "../development/testing.md#nothing")).toBe(true);
+    expect(isDeadLink("docs/start/install.md", "../development/testing.md#shards")).toBe(false);
     expect(listMissingFunctions("| `src/lib/duration.ts` | `parseDuration()`, `parseNothing()` |")).toHaveLength(1);
   });
 
@@ -284,13 +285,46 @@ describe("every page", () => {
     const isUsed = (name: string): boolean => code.some(({ text }) => text.includes(name));
     expectNone(
       list((text) => [
-        ...listPieces(text).filter(isUnknownField),
+        ...listSpans(text).filter(isUnknownField),
         ...[...text.matchAll(/\btwinrun[.]dev\/[a-z0-9-]+/g)].map(([name]) => name).filter((name) => !isUsed(name)),
       ]),
     );
-    const pieces = ["checkpoint.nothing", "spec.checkpoint.verifyEvery: 7d", "agent.nothing", "quorum.store=lease"];
-    expect(pieces.filter(isUnknownField)).toEqual(["checkpoint.nothing", "agent.nothing"]);
+    const spans = ["checkpoint.nothing", "spec.checkpoint.verifyEvery: 7d", "agent.nothing", "quorum.store=lease"];
+    expect(spans.filter(isUnknownField)).toEqual(["checkpoint.nothing", "agent.nothing"]);
   });
+});
+
+test("the index links to every page", () => {
+  const linked = listLinks(read("docs/README.md").text).map((link) => posix.join("docs", link.replace(/#.*/, "")));
+  // docs/watchdog.md only redirects the links in installed alerts.
+  const known = [...linked, "docs/README.md", "docs/watchdog.md"];
+  expectNone(markdown.map(({ path }) => path).filter((path) => path.startsWith("docs/") && !known.includes(path)));
+});
+
+describe("references to the manual", () => {
+  /** Relative paths, and addresses in this project's repository. */
+  const reference = /(?<=^|[^\w/-]|[.]\/|\/twinrun\/blob\/main\/)docs\/[\w/-]+[.]md(#[\w-]+)?/g;
+  const listDead = (text: string): readonly string[] =>
+    (text.match(reference) ?? []).filter((link) => isDeadLink("README.md", link));
+
+  test("code, charts and configuration name only pages and anchors that exist", () => {
+    const files = texts.filter(
+      ({ path, text }) => /^(src|charts|config|crds)\/|^Makefile$/.test(path) && text.includes(".md"),
+    );
+    expectNone(files.flatMap(({ path, text }) => listDead(text).map((link) => `${path}: ${link}`)));
+  });
+
+  test("the check above detects a missing page and a missing anchor", () => {
+    const text = `See docs/gone.md, docs/development/testing.md#shards and ../docs/development/testing.md#gone.
+      https://example.com/twinrun/blob/main/docs/moved.md https://example.com/other/blob/main/docs/foreign.md`;
+    expect(listDead(text)).toEqual(["docs/gone.md", "docs/development/testing.md#gone", "docs/moved.md"]);
+  });
+});
+
+test("the compatibility page names the Kubernetes versions that the tests use", () => {
+  const versions = read("test/lab/kubernetes/conda-forge.env").text.match(/(?<=^(current|oldest)=).*/gm) ?? [];
+  expect(versions).toHaveLength(2);
+  expectNone(versions.filter((version) => !read("docs/reference/compatibility.md").text.includes(version)));
 });
 
 test("texts for users name a thing again instead of pointing at it", () => {
@@ -317,7 +351,7 @@ describe("the page about troubleshooting", () => {
     text.split(/^#+ /m).find((part) => part.startsWith(`${heading}\n`)) ?? "";
   /** First cells with all that they name, of rows that say what to do. */
   const listReasons = (section: string): readonly string[] =>
-    [...section.matchAll(/^[|]([^|]*`[^|]*)[|]\s*\S[^|]*[|]$/gm)].flatMap(([, cell = ""]) => listPieces(cell));
+    [...section.matchAll(/^[|]([^|]*`[^|]*)[|]\s*\S[^|]*[|]$/gm)].flatMap(([, cell = ""]) => listSpans(cell));
 
   test.each(Object.entries(PROTECTED_VM_REASONS))("has a remedy for every reason of %s", (type, reasons) => {
     // The same for all, so it stands before them.
@@ -339,8 +373,8 @@ describe("the page about troubleshooting", () => {
     let type = "";
     const rows = [...readSection(`Conditions of a ${kind}`).matchAll(/^[|]([^|]*)[|]([^|]*`[^|]*)[|]\s*\S[^|]*[|]$/gm)];
     const found = rows.flatMap(([, condition = "", reasons = ""]) => {
-      type = listPieces(condition)[0] ?? type;
-      return listPieces(reasons).map((reason) => `${type} ${reason}`);
+      type = listSpans(condition)[0] ?? type;
+      return listSpans(reasons).map((reason) => `${type} ${reason}`);
     });
     const known = Object.entries(reasonsByType).flatMap(([condition, reasons]) =>
       (reasons as readonly string[]).map((reason) => `${condition} ${reason}`),

@@ -13,11 +13,11 @@ const definitions = sources
 
 const countDefinitions = (wanted: string | undefined): number => definitions.filter(({ id }) => id === wanted).length;
 
-/** A reference is an id in backticks, or a link to the timeline of a story. */
+/** A reference is an id in backticks, or a link to the timeline of a scenario. */
 function isValidReference(reference: string): boolean {
   const id = /^`\[(.+)\]`$/.exec(reference)?.[1];
-  const story = /^\[[^\]]+\]\([.][.]\/(test\/scenario\/[^/]+\/timeline[.]txt)\)$/.exec(reference)?.[1];
-  return story === undefined ? countDefinitions(id) > 0 : paths.includes(story);
+  const scenario = /^\[[^\]]+\]\([.][.]\/[.][.]\/(test\/scenario\/[^/]+\/timeline[.]txt)\)$/.exec(reference)?.[1];
+  return scenario === undefined ? countDefinitions(id) > 0 : paths.includes(scenario);
 }
 
 test("no two tests have the same id", () => {
@@ -39,9 +39,9 @@ test("every row of the page about other systems refers to tests that exist", () 
 test.each([
   ["`[power-loss-primary]`", true],
   ["`[power-loss]`", false],
-  ["[thaw](../test/scenario/thaw/timeline.txt)", true],
-  ["[gone](../test/scenario/gone/timeline.txt)", false],
-  ["[pages](../test/pages.test.ts)", false],
+  ["[thaw](../../test/scenario/thaw/timeline.txt)", true],
+  ["[gone](../../test/scenario/gone/timeline.txt)", false],
+  ["[pages](../../test/pages.test.ts)", false],
   ["", false],
 ])("the reference %j is valid: %s", (reference, isValid) => {
   expect(isValidReference(reference)).toBe(isValid);

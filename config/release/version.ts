@@ -17,7 +17,7 @@ const PREFIXES = {
   "package-lock.json": String.raw`"name": "twinrun",\s+"version": "`,
   "charts/twinrun/Chart.yaml": `^version: |^appVersion: |${imageOrArchive}`,
   "config/samples/*.yaml": imageOrArchive,
-  "{README,charts/twinrun/README,docs/!(release-notes)}.md": `charts/twinrun --version |${imageOrArchive}`,
+  "{README,charts/twinrun/README,docs/**/*}.md": `charts/twinrun --version |${imageOrArchive}`,
 };
 
 /** The files that name another version, each with its corrected text. */

@@ -1,4 +1,4 @@
-/** The folders in each of these, from the bottom up: none imports one that stands after it. */
+/** Import rules. Subfolders are listed from the lowest layer up: none may import a later one. */
 const layers = {
   src: [
     ...["lib", "api", "platform", "replication", "cluster"],
@@ -23,16 +23,16 @@ const layers = {
   "src/ui/cli": ["shell", "display", "commands"],
   "src/ui/web": ["components", "pages", "transfer"],
 };
-/** Folders of one layer, which do not import one another either. */
+/** Folders in the same layer, which must not import each other. */
 const peers = [
   ["recovery", "live-protection", "monitoring", "transfer"],
   ["agent", "operator", "ui"],
 ];
-/** What a program must not load, by whatever way. */
+/** Modules that a program must not load, directly or transitively. */
 const neverLoads = {
-  // They would cost each guest memory and time at its start.
+  // These would add memory use and startup time for every guest.
   "src/main/(engine|courier)": "node_modules/zod/|^src/platform/kube/",
-  // It runs in the namespaces of tenants, and knows nothing of Kubernetes.
+  // The prober runs in tenant namespaces and does not use the Kubernetes API.
   "src/main/prober": "node_modules/koffi/|^src/platform/kube/",
   "src/main/(agent|operator|quorum|console|hook|watchdog)": "node_modules/koffi/",
   "src/ui/web/main": "^src/platform/(?!kube/yaml-documents)",
@@ -45,14 +45,14 @@ export default {
     { name: "no-cycles", severity: "error", from: { path: "^src/" }, to: { circular: true } },
     {
       name: "no-cycles-in-tests",
-      comment: "Parts of a simulated world may know each other's types; at run time they load in order.",
+      comment: "Simulation modules may import each other's types, but must have no cycle at run time.",
       severity: "error",
       from: { path: "^test/" },
       to: { circular: true, viaOnly: { dependencyTypesNot: ["type-only"] } },
     },
     {
       name: "no-orphans",
-      comment: "Nothing uses it. (That a process or a test reaches every file is checked by test/tidy.test.ts.)",
+      comment: "Unused file. test/tidy.test.ts also checks that every file is reachable.",
       severity: "error",
       from: { orphan: true, path: "^src/", pathNot: `^src/(main|lib|ui/web)/|${test}` },
       to: {},
@@ -66,14 +66,14 @@ export default {
     },
     {
       name: "zod-only-at-the-border",
-      comment: "What comes from outside is parsed in api; behind it types are enough.",
+      comment: "External input is validated in api; other code relies on types.",
       severity: "error",
       from: { path: "^src/lib/|/core/" },
       to: { path: "node_modules/zod/" },
     },
     {
       name: "ffi-only-in-memory",
-      comment: "Foreign calls can corrupt a process without a word; they stay where their reviewers look.",
+      comment: "FFI calls can silently corrupt a process, so they are confined for review.",
       severity: "error",
       from: {
         pathNot: "^src/platform/memory/|^test/fixtures/replication/fake-guest|^test/kvm/swap[.]ts$|^node_modules/",
@@ -83,28 +83,28 @@ export default {
     {
       name: "only-declared-packages",
       comment:
-        "A package must stand in package.json, and what runs from src must not need a devDependency (src/ui/web is built).",
+        "A package must be listed in package.json, and src must not need a devDependency (src/ui/web is built).",
       severity: "error",
       from: { path: "^src/", pathNot: `^src/ui/web/|${test}` },
       to: { dependencyTypes: ["npm-dev", "npm-no-pkg", "npm-unknown"] },
     },
     {
       name: "resolvable",
-      comment: "An import of a file or package that is not there.",
+      comment: "The imported file or package does not exist.",
       severity: "error",
       from: {},
       to: { couldNotResolve: true },
     },
     {
       name: "nothing-imports-main",
-      comment: "A file of main is one process: it wires parts and is started, never used.",
+      comment: "Files in main are entry points and must not be imported.",
       severity: "error",
       from: { pathNot: "^src/main/" },
       to: { path: "^src/main/" },
     },
     {
       name: "tests-stay-out",
-      comment: "src does not know its tests.",
+      comment: "src must not import tests.",
       severity: "error",
       from: { path: "^src/", pathNot: test },
       to: { path: `^test/|${test}` },

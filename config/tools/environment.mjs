@@ -1,9 +1,8 @@
 /**
- * Jest's own environment with plain globals. Jest puts a proxy behind the global object of each test file, to find what a test
- * leaves there, and every `Promise`, `Array` or `Math` of the code under test goes through it: the stories of test/scenario took
- * three times as long.
+ * Jest environment with plain globals. Jest detects leaks with a proxy on the global object, which intercepts every access to
+ * `Promise`, `Array` or `Math` and makes test/scenario three times slower.
  *
- * It also gives each test file the cluster that outlives it, and with TWINRUN_UNIT=1 applies unit-guard.mjs.
+ * It also provides the cluster that test files share, and applies unit-guard.mjs if TWINRUN_UNIT=1.
  */
 import vm from "node:vm";
 import { TestEnvironment } from "jest-environment-node";

@@ -1,9 +1,9 @@
-/** The rules of code (src/lib, and every api and core, are pure: no clock, no randomness, no waiting). */
+/** Lint rules. src/lib and every api and core folder are pure: no clock, randomness or await. */
 import tseslint from "typescript-eslint";
 
 const root = new URL("../..", import.meta.url).pathname;
 
-/** The formatter keeps a spread literal on one line, and that is all that the spread does. */
+/** Spreading a literal has no effect other than on formatting. */
 const spreadLiteral = {
   selector: ["", "TSAsExpression > ", "TSSatisfiesExpression > "]
     .map((cast) => `SpreadElement > ${cast}ObjectExpression`)
@@ -11,7 +11,7 @@ const spreadLiteral = {
   message: "Write the fields into the object itself.",
 };
 
-/** Two words in a row are wording; a code, a field or a flag has no space. */
+/** Two consecutive words indicate message text: codes, fields and flags contain no spaces. */
 const wordingInToThrow = {
   selector: ["Literal[raw=/[a-z] [a-z]/]", "TemplateLiteral > TemplateElement[value.raw=/[a-z] [a-z]/]"]
     .map((text) => `CallExpression[callee.property.name='toThrow'] > ${text}`)
@@ -47,7 +47,7 @@ export default tseslint.config(
     },
   },
   {
-    // A state reacts to a few of the many events or frames there are: naming all the others would hide the few.
+    // Each state handles only a few events or frames. Listing all others would obscure them.
     files: [
       "src/replication/core/{side,primary,standby}.ts",
       "src/live-protection/core/switch/{source,target}.ts",
@@ -75,12 +75,12 @@ export default tseslint.config(
         "error",
         spreadLiteral,
         { selector: "NewExpression[callee.name='Date'][arguments.length=0]", message: "Take the time as an argument." },
-        { selector: "AwaitExpression", message: "Pure folders do not wait." },
+        { selector: "AwaitExpression", message: "Pure folders must not use await." },
       ],
     },
   },
   {
-    // A describe() is one long function, and a fake is async because what it stands for is.
+    // describe() blocks are long, and fakes are async to match the real interface.
     files: ["**/*.test.ts", "test/**/*.ts"],
     rules: {
       "max-lines-per-function": "off",
@@ -98,12 +98,12 @@ export default tseslint.config(
     rules: { "no-restricted-syntax": ["error", spreadLiteral, wordingInToThrow] },
   },
   {
-    // A component is what it shows, and its length is that of its markup.
+    // Markup makes components long.
     files: ["src/ui/web/**/*.tsx"],
     rules: { "max-lines-per-function": ["error", { max: 110, skipComments: true, skipBlankLines: true }] },
   },
   {
-    // The model names every move there is in one place.
+    // The model lists all transitions in one place.
     files: ["test/model/**/*.ts"],
     rules: { complexity: ["error", 25], "max-lines-per-function": "off" },
   },

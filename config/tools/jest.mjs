@@ -1,4 +1,4 @@
-// The path of a socket has at most 103 bytes on macOS, whose own temporary directory takes half of them and is behind a link.
+// macOS limits socket paths to 103 bytes. Its default temporary directory uses half of that, and is behind a symlink.
 if (process.platform === "darwin") {
   process.env.TMPDIR = "/private/tmp";
 }
@@ -15,6 +15,6 @@ export default {
   testPathIgnorePatterns: process.platform === "linux" ? [] : ["[.]system[.]test[.]ts$"],
   modulePathIgnorePatterns: ["<rootDir>/node_modules/"],
   watchman: false,
-  // For a machine that has other things to do; what must be quick is measured by its own test.
+  // Generous, for busy hosts. Speed is measured by `make bench`.
   testTimeout: 180_000,
 };

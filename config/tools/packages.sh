@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Makes what people install without a checkout.
+# Builds the installable packages.
 #
-# usage: packages.sh DIRECTORY       it is emptied first
+# usage: packages.sh DIRECTORY       DIRECTORY is emptied first
 #   npm/twinrun-VERSION.tgz          the programs for hosts without Kubernetes, and kubectl-twinrun
 #   helm/twinrun-VERSION.tgz         the chart
-#   krew/twinrun.yaml                the manifest with which krew installs the kubectl plugin
-#   krew/kubectl-twinrun-*.tar.gz    the plugin, for Linux with its Node
+#   krew/twinrun.yaml                the kubectl plugin's krew manifest
+#   krew/kubectl-twinrun-*.tar.gz    the plugin; Linux archives include Node
 #
-# RELEASE_URL: the address of the folder from which krew will download the archives. Without it the manifest only serves
-# `kubectl krew install --manifest FILE --archive FILE`.
+# RELEASE_URL: the base URL from which krew downloads the archives. If unset, the manifest works only with `kubectl krew install
+# --manifest FILE --archive FILE`.
 set -euo pipefail
 mkdir -p "$1"
 target=$(cd "$1" && pwd)
@@ -17,7 +17,7 @@ release_url=${RELEASE_URL:-https://releases.example/twinrun}
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
-# What stands in package.json after a key, which is there once.
+# Prints the value of a key that occurs once in package.json.
 read_package() {
   sed -n "s/^ *\"$1\": \"\(.*\)\",\{0,1\}\$/\1/p" package.json
 }
@@ -44,13 +44,13 @@ make_chart_archive() {
   PATH=$PATH:$programs helm package charts/twinrun --destination "$target/helm" >/dev/null
 }
 
-# The npm package as npm installs it, without what only an editor reads. Optional packages are Node, which each platform gets by
-# itself, and what only agents and vaults need.
+# Installs the npm package without the files that only editors use. Optional packages are omitted: Node is added per platform, and
+# only agents and vaults need the others.
 install_plugin() {
   (cd "$scratch/package" && npm ci "${npm_quiet[@]}" --omit=optional --ignore-scripts >/dev/null)
   mkdir -p "$scratch/plugin/node_modules"
   mv "$scratch/package" "$scratch/plugin/node_modules/twinrun"
-  # krew unpacks no archive that has links.
+  # krew rejects archives that contain links.
   find "$scratch/plugin" \( -type l -o -type f -name '*.d.ts' -o -type f -name '*.map' \) -delete
   cp LICENSE "$scratch/plugin/"
 }

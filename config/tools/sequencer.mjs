@@ -1,5 +1,5 @@
 /**
- * Starts the slowest files first, by the times in test/results. In a fresh clone Jest goes by size, so a small, slow file would run
+ * Starts the slowest files first, by the times in test/results. In a fresh clone Jest sorts by size, so a small, slow file would run
  * last, while the other workers are idle.
  */
 import sequencer from "@jest/test-sequencer";

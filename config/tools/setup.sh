@@ -1,26 +1,26 @@
 #!/usr/bin/env bash
-# Installs and builds what a make target needs, and nothing else. A second run only checks, in about a second.
+# Installs and builds the dependencies of a make target. If they are up to date, it takes about a second.
 #
 # usage: setup.sh NEED...      in any order. A need is a group of list_members below, a Debian package of `requirements`, or a step:
 #   modules        node_modules from package-lock.json, with Node 24 (node_modules/.bin/node)
 #   shim           the preload shim, build/twinrun-shim.so
-#   pages          the pages of the web console, build/console
+#   pages          the web console, build/console
 #   busybox_guest  the small guest image
 #   debian_guest   the guest image with PostgreSQL and Redis
-#   qemu10         a second, newer QEMU beside the machine's own, for the tests that run against both
+#   qemu10         a newer QEMU in addition to the host's, for the tests that run against both
 #   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
 #   kubernetes     the same, and the programs of a node
 #   oldest_api     the control plane of the oldest supported Kubernetes
 #   helm           only Helm
-#   actionlint     the linter for GitHub workflows; only where there is micromamba
-#   kvm            the disk of a machine that has KVM where this one has none, made from that of qemu10
-#   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; only where there is micromamba
-#   minio          a second S3 server and its client, for the shard s3; only where there is micromamba
-#   glibc          glibc 2.34 as in KubeVirt's launcher image, to test the shim with; only where there is micromamba
-#   launcher       the file system of the virt-launcher that the lab has instead of KubeVirt's: Debian 13 with libvirt and QEMU 10
+#   actionlint     the linter for GitHub workflows; requires micromamba
+#   kvm            the disk of an emulated host that provides KVM, built from qemu10
+#   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; requires micromamba
+#   minio          a second S3 server and its client, for the shard s3; requires micromamba
+#   glibc          glibc 2.34 as in KubeVirt's launcher image, to test the shim with; requires micromamba
+#   launcher       the root file system of the lab's virt-launcher: Debian 13 with libvirt and QEMU 10
 #
-# What takes long is cached outside the checkout, in ${TWINRUN_CACHE:-~/.cache/twinrun}, so that a second clone is ready at
-# once. Installing packages needs root and apt. `modules` also has to work on macOS: bash 3.2, no GNU tools.
+# Slow steps are cached in ${TWINRUN_CACHE:-~/.cache/twinrun}, which all clones share. Installing packages requires root and apt.
+# `modules` must also work on macOS: bash 3.2, no GNU tools.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -29,7 +29,7 @@ logs=$cache/logs
 node=node_modules/.bin/node
 modules_stamp=node_modules/.twinrun-lock-hash
 
-# What a group consists of, or what a step depends on. The groups for-* are targets of the Makefile.
+# Prints the members of a group, or the dependencies of a step. The for-* groups are Makefile targets.
 list_members() {
   case $1 in
     for-lint) echo modules shellcheck actionlint ;;
@@ -62,11 +62,11 @@ list_members() {
     qemu10) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
     control_plane | kubernetes | oldest_api | helm | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
-    *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the head of $0" ;;
+    *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the usage in $0" ;;
   esac
 }
 
-# What has to be there, and the Debian package it comes from. A path or a command name; the first that exists will do.
+# Required paths or commands, each with its Debian package. Any one of the alternatives is sufficient.
 requirements=(
   "/etc/ssl/certs/ca-certificates.crt ca-certificates"
   "npm npm"
@@ -111,13 +111,13 @@ requirements=(
   "docker-registry docker-registry"
 )
 
-say() { echo "setup: $*"; }
+report() { echo "setup: $*"; }
 fail() {
-  say "$*" >&2
+  report "$*" >&2
   exit 1
 }
 
-# One line that is overwritten on a terminal; elsewhere a line every ten seconds, so that a log stays short.
+# Shows progress: one updating line on a terminal, otherwise one line every ten seconds.
 show_progress() {
   local line said=$SECONDS
   while IFS= read -r line; do
@@ -135,13 +135,13 @@ show_progress() {
   fi
 }
 
-# Runs a command with its output in a log and its progress on the screen; says where to look when it fails.
+# Runs a command, logs its output and shows progress. On failure, prints the path of the log.
 run_logged() {
   local log=$logs/$1.log
   shift
   if ! { "$@" </dev/null 2>&1 | tee "$log" | show_progress; }; then
     tail -n 15 "$log" >&2
-    fail "failed: $* (all of its output: $log)"
+    fail "failed: $* (full output: $log)"
   fi
 }
 
@@ -172,7 +172,7 @@ has_requirement() {
   return 1
 }
 
-# Names of packages, one a line; they have no spaces, so the callers let the shell split them.
+# Prints one package name per line. Names contain no spaces, so callers can rely on word splitting.
 list_missing_packages() {
   local requirement
   for requirement in "${requirements[@]}"; do
@@ -182,7 +182,7 @@ list_missing_packages() {
   done
 }
 
-# While packages are installed no service may be started: an etcd on this machine is nobody's wish.
+# Prevents apt from starting services, such as etcd, on this host.
 install_packages() {
   local policy=/usr/sbin/policy-rc.d
   if [ ! -e "$policy" ]; then
@@ -207,12 +207,12 @@ setup_packages() {
     return
   fi
   if ! command -v apt-get >/dev/null; then
-    fail "no apt-get here. Install what these Debian packages hold, then run make again:" $missing
+    fail "apt-get not found. Install the equivalents of these Debian packages, then run make again:" $missing
   fi
   if [ "$(id -u)" != 0 ]; then
-    fail "missing, and only root can install it. As root: apt-get install" $missing
+    fail "packages are missing. Run as root: apt-get install" $missing
   fi
-  say "installing Debian packages:" $missing
+  report "installing Debian packages:" $missing
   install_packages $missing
   missing=$(list_missing_packages)
   [ "$missing" = "" ] || fail "still missing after apt-get install:" $missing
@@ -225,17 +225,17 @@ install_s3_server() {
     return
   fi
   if ! command -v micromamba >/dev/null; then
-    say "there is no micromamba to install $1 with: tests with this S3 server are skipped"
+    report "cannot install $1 without micromamba: tests with this S3 server are skipped"
     return
   fi
-  say "installing $1"
+  report "installing $1"
   rm -rf "$place.new" "$place.packages"
   if (run_logged "$1" micromamba create --yes --quiet --root-prefix "$place.packages" --prefix "$place.new" \
     --override-channels --channel conda-forge "${@:3}"); then
     rm -rf "$place"
     mv "$place.new" "$place"
   else
-    say "$1 was not installed: tests with this S3 server are skipped"
+    report "$1 was not installed: tests with this S3 server are skipped"
   fi
   rm -rf "$place.packages"
 }
@@ -250,10 +250,10 @@ setup_glibc() {
     return
   fi
   if ! command -v micromamba >/dev/null; then
-    say "there is no micromamba to install glibc 2.34 with: the failover test with that glibc is skipped"
+    report "cannot install glibc 2.34 without micromamba: the failover test with that glibc is skipped"
     return
   fi
-  say "installing glibc 2.34"
+  report "installing glibc 2.34"
   rm -rf "$place.new"
   if (run_logged glibc micromamba create --yes --quiet --root-prefix "$place.new/packages" --prefix "$place.new/all" \
     --override-channels --channel conda-forge sysroot_linux-64=2.34 libgcc); then
@@ -261,7 +261,7 @@ setup_glibc() {
     cp "$place.new"/all/x86_64-conda-linux-gnu/sysroot/lib64/*.so.* "$place.new/all/lib/libgcc_s.so.1" "$place.new/lib"
     mv "$place.new/lib" "$place"
   else
-    say "glibc 2.34 was not installed: the failover test with that glibc is skipped"
+    report "glibc 2.34 was not installed: the failover test with that glibc is skipped"
   fi
   rm -rf "$place.new"
 }
@@ -278,9 +278,9 @@ setup_modules() {
   if has_modules; then
     return
   fi
-  say "installing node_modules from package-lock.json (npm ci)"
-  # No package needs its install script: what is native comes ready in a package of its own. --loglevel=error: the npm of
-  # an older Node would warn that the packages want Node 24, which is what they get.
+  report "installing node_modules from package-lock.json (npm ci)"
+  # Install scripts are unnecessary, because native code comes prebuilt. --loglevel=error hides the warning of an older npm that
+  # the packages require Node 24, which is installed with them.
   run_logged npm-ci npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
   # npm 9 (Debian 12) unpacks the package with Node 24 but makes no link to it.
   if [ ! -e "$node" ] && compgen -G "node_modules/node-linux-*/bin/node" >/dev/null; then
@@ -301,7 +301,7 @@ setup_shim() {
   if [ "$(cat build/twinrun-shim.hash 2>/dev/null)" = "$hash" ] && [ -e build/twinrun-shim.so ]; then
     return
   fi
-  say "compiling build/twinrun-shim.so"
+  report "compiling build/twinrun-shim.so"
   sh src/platform/memory/shim/build.sh
   echo "$hash" >build/twinrun-shim.hash
 }
@@ -313,18 +313,18 @@ setup_pages() {
   if [ "$(cat build/console.hash 2>/dev/null)" = "$hash" ] && [ -e build/console/index.html ]; then
     return
   fi
-  say "building the pages of the web console, build/console"
+  report "building the web console, build/console"
   "$node" node_modules/vite/bin/vite.js build --config config/tools/vite.mjs
   echo "$hash" >build/console.hash
 }
 
-# The builder says what it does and, at the end, where the images are; the latter is nobody's question here.
+# Forwards the builder's progress, but not the image paths that it prints last.
 build_guest() {
   local line
   "$node" test/lab/images.ts "$1" | while IFS= read -r line; do
     case $line in
       busybox:* | debian:*) ;;
-      *) say "$line" ;;
+      *) report "$line" ;;
     esac
   done
 }
@@ -337,14 +337,14 @@ setup_qemu10() {
   bash test/lab/qemu10.sh 2>&1 >/dev/null | while IFS= read -r line; do
     case $line in
       *": ready: "*) ;;
-      *) say "$line" ;;
+      *) report "$line" ;;
     esac
   done
 }
 
 setup_kvm() {
   bash test/kvm/machine/disk.sh 2>&1 >/dev/null | while IFS= read -r line; do
-    say "$line"
+    report "$line"
   done
 }
 
@@ -367,7 +367,7 @@ setup_actionlint() {
   if command -v actionlint >/dev/null || [ -x "$place/bin/actionlint" ] || ! command -v micromamba >/dev/null; then
     return
   fi
-  say "installing actionlint"
+  report "installing actionlint"
   rm -rf "$place" "$place.packages"
   run_logged actionlint micromamba create --yes --quiet --root-prefix "$place.packages" --prefix "$place" \
     --override-channels --channel conda-forge actionlint=1.7
@@ -376,22 +376,22 @@ setup_actionlint() {
 
 setup_oldest_api() {
   TWINRUN_KUBERNETES=oldest bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} >/dev/null ||
-    say "the oldest Kubernetes was not installed: tests with TWINRUN_KUBERNETES=oldest are skipped"
+    report "the oldest Kubernetes was not installed: tests with TWINRUN_KUBERNETES=oldest are skipped"
 }
 
 setup_launcher() {
   local line
   "$node" test/lab/kubernetes/kubevirt/launcher-image.ts base | while IFS= read -r line; do
-    say "$line"
+    report "$line"
   done
 }
 
-# Two runs at once take turns: both would write node_modules. What takes long has locks of its own. macOS has no flock.
+# Serializes concurrent runs, which would both write node_modules. Slow steps have their own locks. macOS has no flock.
 take_turns() {
   mkdir -p "$logs"
   exec 9>"$cache/$1.lock"
   if command -v flock >/dev/null && ! flock --nonblock 9; then
-    say "another set-up is running, waiting for it"
+    report "another setup is running, waiting for it"
     flock 9
   fi
   "$@"
@@ -405,8 +405,8 @@ run_step() {
   esac
 }
 
-# Downloads and installations of one fill the pauses of another. Each is a process group, so that all of it ends when this does.
-run_side_by_side() {
+# Runs steps in parallel to overlap their I/O. Each gets a process group, so that it can be killed when this script exits.
+run_in_parallel() {
   local step group failed=
   set -m
   for step in "$@"; do
@@ -442,5 +442,5 @@ fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_side_by_side launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_side_by_side kvm helm actionlint
+run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
+run_in_parallel kvm helm actionlint

@@ -1,4 +1,4 @@
-/** The whole build step of a test: what Node itself does to a .ts file. */
+/** Jest transformer: strips types in the same way as Node. */
 import { hash } from "node:crypto";
 import { stripTypeScriptTypes } from "node:module";
 

@@ -1,4 +1,4 @@
-/** Builds the pages of the web console (src/ui/web) into build/console: `make pages`. */
+/** Vite configuration: `make console` builds the web console (src/ui/web) into build/console. */
 import { join } from "node:path";
 
 const root = join(import.meta.dirname, "../..");
@@ -13,7 +13,7 @@ export default {
     outDir: join(root, "build/console"),
     emptyOutDir: true,
     target: "es2023",
-    // The pages' policy allows no data: in a style sheet, and no script that stands in a page.
+    // The Content Security Policy forbids inline scripts, and data: URLs in style sheets.
     assetsInlineLimit: 0,
     modulePreload: { polyfill: false },
     reportCompressedSize: false,

@@ -1,4 +1,4 @@
 #!/bin/sh
-# Starts kubectl-twinrun.ts. kubectl finds it as kubectl-twinrun on the PATH: a link to this file, made by npm, krew or hand.
+# Entry point of the kubectl plugin. npm, krew or the user links it into the PATH as kubectl-twinrun.
 set -eu
 exec sh "$(dirname "$(readlink -f "$0")")/start.sh" kubectl-twinrun "$@"

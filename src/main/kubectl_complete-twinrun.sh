@@ -1,4 +1,4 @@
 #!/bin/sh
-# Completes `kubectl twinrun ...`: kubectl starts it with the words after `twinrun`, the last one as far as it is typed.
+# Shell completion for `kubectl twinrun`. kubectl passes the words after `twinrun`; the last one may be incomplete.
 set -eu
 exec sh "$(dirname "$(readlink -f "$0")")/start.sh" kubectl-twinrun __complete "$@"

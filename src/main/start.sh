@@ -1,8 +1,8 @@
 #!/bin/sh
-# Runs a program of this folder with Node 24: `start.sh agent --config FILE` runs agent.ts. An npm package has no sources; there
-# it runs the same program as package.ts compiled it.
+# Launcher for the programs in this folder: `start.sh agent --config FILE` runs agent.ts with Node 24. In the npm package it runs
+# the JavaScript that package.ts compiled.
 #
-# Node 24 is the one that npm installed for Twinrun, wherever npm put it; else that of the PATH, if it is new enough.
+# It prefers the Node that npm installed for Twinrun, and falls back to a recent enough Node on the PATH.
 set -eu
 program=$1
 shift
@@ -14,7 +14,7 @@ is_new_enough() {
     process.exit(major === 24 ? Number(minor < 15) : Number(major < 24));' 2>/dev/null
 }
 
-# Beside the package when npm has installed it, in it in a checkout. Some npm unpack the binary without linking it.
+# Node is inside a checkout, but next to an installed package. Some npm versions unpack the binary without linking it.
 find_node() {
   for candidate in "$root"/node_modules/.bin/node "$root"/node_modules/node-linux-*/bin/node \
     "$root"/../.bin/node "$root"/../node-linux-*/bin/node; do
@@ -31,15 +31,15 @@ find_node() {
 
 node=$(find_node)
 if [ "$node" = "" ]; then
-  echo "twinrun: there is no Node 24.15 or later: run npm ci --ignore-scripts in $root, or put a newer node on the PATH" >&2
+  echo "twinrun: Node 24.15 or later was not found: run npm ci --ignore-scripts in $root, or put a newer node on the PATH" >&2
   exit 1
 fi
 file=$root/src/main/$program.ts
 if [ ! -e "$file" ]; then
   file=$root/dist/main/$program.js
 fi
-# The watchdog has little to do, so Node is told to save memory instead of time. Most is saved by --liftoff-only: Node strips types
-# with WebAssembly, and would keep the memory in which it has optimized that code.
+# The watchdog is mostly idle, so optimize for memory. --liftoff-only saves the most: Node strips types with WebAssembly, and
+# would retain the memory used to optimize that code.
 if [ "$program" = watchdog ]; then
   exec "$node" --optimize-for-size --max-semi-space-size=1 --v8-pool-size=1 --liftoff-only "$file" "$@"
 fi

@@ -1,19 +1,19 @@
 #!/bin/sh
-# `twinrun COMMAND`: the programs for hosts without Kubernetes. The manual for them is docs/guides/without-kubernetes.md.
+# `twinrun COMMAND`: entry point for hosts without Kubernetes. See docs/guides/without-kubernetes.md.
 set -eu
 
 print_usage() {
   cat <<'END'
-usage: twinrun pki --dir DIRECTORY --node NAME... --quorum NAME...    make certificates
-       twinrun quorum --listen HOST:PORT --store STORE ...            run the quorum, on a third computer
+usage: twinrun pki --dir DIRECTORY --node NAME... --quorum NAME...    create certificates
+       twinrun quorum --listen HOST:PORT --store STORE ...            run the quorum server on a third host
        twinrun agent --config FILE                                    run the agent of a host
-       twinrun vault --config FILE                                    keep recovery points that other sites send
-       twinrun vault help                                             test points, start guests from them, ...
-       twinrun watchdog --config FILE                                 watch the hosts from a third computer, and notify people
-       twinrun watchdog help                                          show incidents, acknowledge them, send a test message
-       twinrun prober --listen HOST:PORT ...                          probe the services of guests; the operator starts it
+       twinrun vault --config FILE                                    store recovery points from other sites
+       twinrun vault help                                             test recovery points, start VMs from them, ...
+       twinrun watchdog --config FILE                                 monitor from a third host and send notifications
+       twinrun watchdog help                                          list and acknowledge incidents, send a test alert
+       twinrun prober --listen HOST:PORT ...                          probe services in VMs (started by the operator)
 
-Guests on Kubernetes: kubectl twinrun help
+VMs on Kubernetes: kubectl twinrun help
 END
 }
 

@@ -68,7 +68,7 @@ function summarizeChanges(host: PairHost, changes: readonly AgentChange[], gaps:
   const detail = { copyMs: median(changes.map(({ copyMs }) => copyMs)), longestWaitMs: Math.max(...gaps) };
   const name = `a successor replaces the ${host === "a" ? "primary" : "standby"}'s agent: unprotected beyond the copy`;
   return {
-    row: { name, unit: "ms", p50, p99, max, target: `p99 ≤ ${targetMs}`, met: p99 <= targetMs, detail },
+    row: { name, unit: "ms", p50, p99, max, target: `max ≤ ${targetMs}`, met: max <= targetMs, detail },
     samples: { changes, gaps },
   };
 }

@@ -35,7 +35,8 @@ export const median = (samples: readonly number[]): number => quantilesOf(sample
 export function formatTable(rows: readonly Row[]): string {
   const cells = rows.map((row) => [
     row.name,
-    [row.p50, row.p99, row.max].map(formatNumber).join(" / "),
+    // With few samples the p99 is only the maximum again, and would suggest a precision that it does not have.
+    [row.p50, row.p99 === row.max ? undefined : row.p99, row.max].map(formatNumber).join(" / "),
     row.unit,
     formatNumber(row.unprotected),
     formatNumber(row.ratio),

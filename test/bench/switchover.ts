@@ -69,8 +69,8 @@ export function summarizeSwitchovers(name: string, switchovers: Switchovers): Fi
       unit: "ms",
       ...figures,
       ...(unprotected && { unprotected: unprotected.p50, ratio: round(figures.p50 / unprotected.p50) }),
-      target: `p99 ≤ ${targetMs}`,
-      met: figures.p99 <= targetMs,
+      target: `max ≤ ${targetMs}`,
+      met: figures.max <= targetMs,
       detail: { switchoversCount: count, repliesChecked: switchovers.repliesCount, unprotected },
     };
     return { row, samples: { samples, unprotected: unprotectedSamples } };

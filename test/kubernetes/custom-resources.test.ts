@@ -266,7 +266,7 @@ type Manifest = { readonly place: string; readonly objects: readonly ResourceObj
 /** Samples and examples on pages, as far as they are for an API server. */
 function listManifests(): readonly Manifest[] {
   const list = (directory: string, ending: string): string[] =>
-    readdirSync(join(root, directory))
+    readdirSync(join(root, directory), { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(ending))
       .map((name) => join(directory, name));
   const read = (path: string): string => readFileSync(join(root, path), "utf8");

@@ -17,7 +17,7 @@ export type PageFiles = ReadonlyMap<string, PageFile>;
 
 export class PagesMissing extends Failure<{ readonly code: "PagesMissing" }> {}
 
-/** Where `make pages` writes them; in the npm package and in the image the same. */
+/** Where `make console` writes them; in the npm package and in the image the same. */
 export const PAGES_DIRECTORY = join(import.meta.dirname, "../../../build/console");
 
 const START_PAGE = "/index.html";
@@ -54,7 +54,7 @@ export function readPageFiles(directory: string = PAGES_DIRECTORY): PageFiles {
     });
     return new Map(files);
   } catch (cause) {
-    const says = `the console's pages are not in ${directory}: run \`make pages\` in the checkout`;
+    const says = `the console's pages are not in ${directory}: run \`make console\` in the checkout`;
     throw new PagesMissing({ code: "PagesMissing" }, says, { cause });
   }
 }

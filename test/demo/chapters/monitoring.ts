@@ -26,7 +26,7 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
     return ms;
   };
   narrator.announce("A database is asked for, with a probe that writes. Its disks can be made slow");
-  await shell.show("make lab-frail-disks");
+  await shell.show("make lab-disk-faults");
   await demo.apply("database.yaml", buildDatabase());
   const place = await monitored.findDatabase();
   narrator.announce("A web shop is asked for, with a probe that orders. It depends on the database");
@@ -36,7 +36,7 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   await shell.show(`kubectl twinrun slow ${inNamespace}`);
 
   narrator.announce(`Somebody else keeps the disk of ${place.node} busy, on which the database runs`);
-  await shell.show(`make lab-fail-disk NODE=${place.node} TROUBLE=crowded`);
+  await shell.show(`make lab-fail-disk NODE=${place.node} FAULT=crowded`);
   await monitored.waitUntilSlow();
   const duringMs = await measure();
   const found = await monitored.waitUntilSlow();
@@ -44,7 +44,7 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   await shell.show(`kubectl twinrun slow ${database} ${inNamespace}`);
   const command = found.shop.remedy?.command;
   if (command === undefined) {
-    await shell.show(`make lab-mend-disk NODE=${place.node}`);
+    await shell.show(`make lab-repair-disk NODE=${place.node}`);
     return checkFindings(found, place);
   }
 
@@ -53,7 +53,7 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const afterMs = await measure();
   await monitored.waitUntilInTime();
   await shell.show(`kubectl twinrun slow ${inNamespace}`);
-  await shell.show(`make lab-mend-disk NODE=${place.node}`);
+  await shell.show(`make lab-repair-disk NODE=${place.node}`);
   narrator.table("How long the customer waited for an order (median)", [
     ["before", `${beforeMs} ms`],
     ["with the slow disk", `${duringMs} ms`],

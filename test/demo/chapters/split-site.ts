@@ -71,7 +71,7 @@ async function cutLine(demo: ClusterDemo): Promise<void> {
   narrator.announce("The lines are mended");
   demo.note("the lines are mended");
   for (const network of networks) {
-    await shell.show(`make lab-mend-link ${line(network)}`);
+    await shell.show(`make lab-restore-link ${line(network)}`);
   }
   await demo.findPrimary();
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);

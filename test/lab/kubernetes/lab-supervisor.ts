@@ -203,7 +203,7 @@ function describeLab(lab: KubernetesLab): string {
     `  ${client} psql --host ${guest.address} --username lab lab    # half a minute later its PostgreSQL answers`,
     "",
     `  make lab-power-off NODE=${node}            make lab-power-on NODE=${node}`,
-    `  make lab-cut-link NODE=${node} NETWORK=replication PEER=${other}     make lab-mend-link, with the same`,
+    `  make lab-cut-link NODE=${node} NETWORK=replication PEER=${other}     make lab-restore-link, with the same`,
     "  make lab-api-outage SECONDS=60",
     "  make lab-down",
     "",

@@ -1,6 +1,5 @@
 #!/bin/sh
-# Builds the preload shim into build/twinrun-shim.so (what `make` does as well). It is there whole or not at all, because a QEMU may
-# load it at any moment.
+# Builds the preload shim, build/twinrun-shim.so. The file is replaced atomically, because QEMU may load it at any time.
 set -eu
 root=$(cd "$(dirname "$0")/../../../.." && pwd)
 shim=$root/build/twinrun-shim.so

@@ -218,7 +218,7 @@ static bool allocate_buffers(void) {
 }
 
 /*
- * The loader checks neither signatures nor structures, so the log has to prove itself: a marked page is found, and in ROM, which the
+ * The loader checks neither signatures nor structures, so the log needs a self-test: a marked page is found, and in ROM, which the
  * VM cannot write, it is found only once. This also clears the log, in which all pages begin as dirty.
  */
 static bool passes_self_test(const struct block *block) {

@@ -1,27 +1,27 @@
 /*
- * The guest's clocks go on through checkpoints and takeovers as if there had been none: no loss, no step back, no drift.
+ * Guest clock compensation: checkpoints and takeovers cause no lost time, backward step or drift.
  *
- * QEMU stops its virtual clock (HPET, PM timer, PIT, and the TSC where it is emulated) with the guest, and under KVM it sets kvmclock
- * back to what it read while the guest stood. A dozen checkpoints a second would cost the guest a fifth of its time.
+ * When the guest pauses, QEMU stops its virtual clock (HPET, PM timer, PIT and an emulated TSC). Under KVM it also resets
+ * kvmclock on resume to the value read during the pause. At a dozen checkpoints per second the guest would lose a fifth of its
+ * time.
  *
- * The virtual clock is the host's and an offset. A guest that goes on after a checkpoint gets the very offset it had before, so
- * nothing is measured and errors cannot add up. QEMU calls on_state_change, before any device's, once its clocks run again and before
- * a virtual CPU does: the guest never sees another time. Under KVM the kernel's clocks run on by themselves during a checkpoint; QEMU
- * is only kept from setting kvmclock back, and saves it as of the stop.
+ * The virtual clock is the host clock plus an offset. After a checkpoint the previous offset is restored exactly, so no
+ * measurement error accumulates. QEMU calls on_state_change after it restarts its clocks, but before device handlers and vCPUs
+ * run, so the guest never sees the uncorrected time. Under KVM the kernel's clocks continue during a checkpoint: the shim only
+ * suppresses the reset of kvmclock, and has QEMU save its value from the start of the pause.
  *
- * After a takeover (`state_taken_at` tells when, on this host's clock, the state that is loaded was taken) every clock is put forward
- * by what passed since. KVM ignores a TSC that QEMU restores when it is within a second of its own, and leaves that one: hence
- * set_tsc.
+ * After a takeover every clock is advanced by the time since `state_taken_at`, the capture time of the loaded state on this
+ * host's clock. set_tsc is needed because KVM ignores a restored TSC that is within a second of its own.
  *
- * A guest that somebody paused stands still as ever; so does one whose disk failed. No more than MADE_UP_NS_MAX is made up for: the
- * timekeeping of Linux before 6.10 is made for jumps of less than ten minutes.
+ * Pauses caused by a user or a disk error are not compensated. Compensation is capped at MADE_UP_NS_MAX, because timekeeping in
+ * Linux before 6.10 supports only jumps of less than ten minutes.
  *
- * What is used of QEMU is what it exports to its modules. Where in `timers_state` the offsets are is not assumed but found by their
- * values, and if there is any doubt nothing is written: then `clock` says so.
+ * Only symbols that QEMU exports to its modules are used. The offsets in `timers_state` are located by value. Without a unique
+ * match nothing is written, and `clock` is set to CLOCK_LOSES.
  */
 #include "shim.h"
 #ifndef __x86_64__
-/* What follows knows the clocks of x86 alone. */
+/* Only x86 clocks are supported. */
 void keep_guest_clock(void) {
   shared->clock = CLOCK_LOSES;
 }
@@ -48,8 +48,8 @@ extern void *qemu_add_vm_change_state_handler_prio(void (*callback)(void *, bool
 struct clock { int64_t *offset, kept; };
 static struct clock time_clock, tick_clock;
 static struct { int64_t ns, ticks; } started;
-static bool is_ours;                                  /* The guest stands for a checkpoint, or because the engine stopped it. */
-static enum { SET, LEAVE } kvmclock;                  /* What becomes of it when QEMU sets it. */
+static bool is_ours;                                  /* The guest was paused by a checkpoint or by the engine. */
+static enum { SET, LEAVE } kvmclock;                  /* Whether QEMU's KVM_SET_CLOCK is applied. */
 static int64_t kvmclock_lost;
 static uint64_t kvmclock_at_stop;
 static bool is_tsc_set;
@@ -68,7 +68,7 @@ static int64_t limit(int64_t lost) {
   return lost < 0 ? 0 : lost < MADE_UP_NS_MAX ? lost : MADE_UP_NS_MAX;
 }
 
-/* The one word that is the difference between the guest's clock and the host's, while both run. */
+/* Finds the only word that equals the guest clock minus the host clock. Both clocks must be running. */
 static int64_t *find_offset(int64_t (*read_guest)(void), int64_t (*read_host)(void)) {
   int64_t *found = NULL, before = read_host(), guest = read_guest(), after = read_host();
   for (int64_t *word = timers_state; word < timers_state + STATE_WORDS; word++) {
@@ -149,7 +149,7 @@ static int call(int fd, unsigned long request, void *argument) {
   return (int)syscall(SYS_ioctl, fd, request, argument);
 }
 
-/* So that what QEMU restores a moment later, for this virtual CPU and the others, is what KVM has, and all get the same offset. */
+/* Sets KVM's TSC to the value that QEMU is about to restore, so that all vCPUs get the same offset. */
 static void set_tsc(int vcpu, uint64_t wanted) {
   struct { struct kvm_msrs head; struct kvm_msr_entry entry; } own = { .head.nmsrs = 1, .entry.index = MSR_TSC };
   uint64_t offset;

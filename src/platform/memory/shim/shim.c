@@ -1,34 +1,33 @@
 /*
- * The preload shim: the part of Twinrun that has to sit inside QEMU. It is loaded with LD_PRELOAD and does eight things that
- * no outside process can do:
+ * Preload shim: loaded into QEMU with LD_PRELOAD, for eight tasks that an external process cannot perform.
  *
- *   1. the output gate: a packet QEMU writes to a tap passes, waits in a ring of shared memory, or is dropped (`mode`). The
- *      engine releases what waits. Nobody else does, so when the engine is dead nothing leaves.
- *   2. notes which mappings are guest memory, and exports QEMU's dirty log: dirty-log.c. As a fallback it opens the userfaultfd of
- *      QEMU's memory; the engine takes a duplicate of that descriptor (pidfd_getfd) and does the registering and scanning itself.
- *   3. quiet checkpoints: swallows the STOP and RESUME of each on QEMU's monitors while `quiet` is set.
- *   4. refuses, while `button_only` is set, to let libvirt shut the guest down through the agent in it.
- *   5. keeps the guest's clocks right through checkpoints and takeovers: guest-clock.c.
- *   6. refuses, while `may_run` says no, to let libvirt resume the guest.
- *   7. keeps the pages that a guest with free page reporting gives back.
- *   8. shortens the pause of a checkpoint: virtio-queues.c and virtio-notifiers.c.
+ *   1. Output gate: depending on `mode`, a packet that QEMU writes to a tap is passed, buffered in a shared-memory ring, or
+ *      dropped. Only the engine releases buffered packets, so none leave if the engine dies.
+ *   2. Guest memory: records its mappings and exports QEMU's dirty log (dirty-log.c). As a fallback it opens a userfaultfd, which
+ *      the engine duplicates with pidfd_getfd to register and scan the memory.
+ *   3. Event filter: while `quiet` is set, hides each checkpoint's STOP and RESUME events from QEMU's monitors.
+ *   4. Shutdown filter: while `button_only` is set, rejects libvirt's shutdown through the guest agent.
+ *   5. Clock compensation across checkpoints and takeovers: guest-clock.c.
+ *   6. Resume filter: while `may_run` is MAY_RUN_NO, rejects libvirt's `cont`.
+ *   7. Free page reporting: prevents QEMU from discarding the reported pages.
+ *   8. Shorter checkpoint pauses: virtio-queues.c and virtio-notifiers.c.
  *
- * Everything is shared through a memfd called "twinrun-shim", found by the engine in /proc/PID/fd. shim.h has its format;
- * src/platform/memory/shim.ts and output-gate.ts are the other side.
+ * State is shared through the memfd "twinrun-shim", which the engine finds in /proc/PID/fd. shim.h defines its layout; the engine
+ * accesses it in src/platform/memory/shim.ts and output-gate.ts.
  *
- * Ring: `head`, `released` and `tail` are byte counters modulo 2^32; the place of a counter in the ring is its low bits. A
- * record is {u32 bytes, u32 fd} and the packet, padded to 8; bytes = SKIP means "go on at the ring's start". QEMU moves
- * `head`. The engine moves `released` past a record *before* it writes the packet (so a packet leaves at most once, also when
- * the engine dies in between) and `tail` after it (so that the room is not used again while the packet is being written).
+ * Ring: `head`, `released` and `tail` are byte counters modulo 2^32, whose low bits are the offset in the ring. A record is {u32
+ * bytes, u32 fd} followed by the packet, padded to 8 bytes; bytes = SKIP means "wrap to the start". QEMU advances `head`. The
+ * engine advances `released` *before* it writes a packet (at-most-once delivery, even if the engine dies in between) and `tail`
+ * afterwards (so that the space is not reused during the write).
  *
- * Lock: QEMU's writes take `lock` for the length of one packet. QEMU usually writes to taps under its big lock, but iothreads
- * need not. The engine takes it only to open the gate, so that no packet overtakes the held ones. QEMU never waits for the
- * engine: after a bounded spin it gets EAGAIN, keeps the packet in its own queue and tries again, as with a full tap.
+ * Lock: QEMU holds `lock` while it writes one packet, because iothreads may write to taps without QEMU's big lock. The engine
+ * takes it only to open the gate, so that no packet overtakes the buffered ones. QEMU never blocks on the engine: after a bounded
+ * spin it gets EAGAIN, queues the packet and retries, as with a full tap.
  *
- * Lease: in that mode packets pass until `leased_until` and are held from then on, so that an engine that dies or hangs shuts the
- * gate by doing nothing. While any is held the later ones are held too: none overtakes.
+ * Lease: in this mode packets pass until `leased_until` and are buffered afterwards, so the gate closes if the engine dies or
+ * hangs. While any packet is buffered, later ones are buffered too, to preserve their order.
  *
- * System calls are made directly: no dlsym, so it works before and during the start of libc, under QEMU's seccomp sandbox too.
+ * Direct system calls instead of dlsym let the shim work before libc is initialized, and in QEMU's seccomp sandbox.
  * The shim runs with the glibc of KubeVirt's launcher image, so build.sh rejects calls that need a recent one, such as fstat.
  */
 #define _GNU_SOURCE
@@ -63,7 +62,7 @@ static bool keeps_pages;
 /* The file behind each of `shared->mappings`; zeros for anonymous memory. */
 static struct { dev_t device; ino_t inode; } mapped_files[MAPPINGS];
 
-/* UFFD_USER_MODE_ONLY lets a QEMU without capabilities do it. It costs nothing: with WP_ASYNC the kernel resolves faults itself. */
+/* UFFD_USER_MODE_ONLY needs no capability, and loses nothing: with WP_ASYNC the kernel resolves faults itself. */
 static void open_userfaultfd(void) {
   enum { USER_MODE_ONLY = 1 };
   struct uffdio_api api = { .api = UFFD_API,
@@ -85,7 +84,7 @@ static bool is_wanted(void) {
   return strncmp(name, "qemu-system", 11) == 0 || strncmp(name, "qemu-kvm", 8) == 0 || (env && strcmp(env, "1") == 0);
 }
 
-/* Whether an argument names the property of the balloon without switching it off, as an option or in libvirt's JSON. */
+/* True if an argument enables the balloon's free page reporting, as an option or in libvirt's JSON. */
 static bool has_page_reporting(char **arguments) {
   static const char name[] = "free-page-reporting";
   for (; *arguments != NULL; arguments++) {
@@ -110,13 +109,13 @@ static uint32_t parse_ring_bytes(const char *text) {
   return bytes < MIN || bytes > MAX || (bytes & (bytes - 1)) ? RING_BYTES_DEFAULT : (uint32_t)bytes;
 }
 
-/* glibc gives a constructor the arguments of main. */
+/* glibc passes the arguments of main to constructors. */
 __attribute__((constructor)) static void start(int count, char **arguments) {
   if (!is_wanted()) {
     return;
   }
   keeps_pages = count > 0 && has_page_reporting(arguments);
-  unsetenv("TWINRUN_SHIM"); /* QEMU's helper programs are not QEMU. */
+  unsetenv("TWINRUN_SHIM"); /* Do not activate the shim in QEMU's helper programs. */
   const char *output = getenv("TWINRUN_OUTPUT");
   uint32_t ring_bytes = parse_ring_bytes(getenv("TWINRUN_RING_BYTES"));
   int fd = memfd_create("twinrun-shim", MFD_CLOEXEC);
@@ -139,7 +138,7 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
   fresh->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   ring = (uint8_t *)at + RING_OFFSET;
   shared = fresh;
-  __atomic_store_n(&fresh->magic, MAGIC, __ATOMIC_RELEASE); /* Last: an engine that sees it sees the rest. */
+  __atomic_store_n(&fresh->magic, MAGIC, __ATOMIC_RELEASE); /* Written last, to publish the other fields. */
 }
 
 /* ---- 1. output gate ---- */
@@ -160,7 +159,7 @@ static bool take_lock(void) {
   return false;
 }
 
-/* QEMU asks again as soon as the tap is writable, which it always is: the short sleep keeps that loop from eating a core. */
+/* QEMU retries as soon as the tap is writable, which it always is. The short sleep avoids a busy loop. */
 static ssize_t refuse(void) {
   nanosleep(&(struct timespec){ .tv_nsec = 200000 }, NULL);
   errno = EAGAIN;
@@ -181,7 +180,7 @@ static bool hold(int fd, const struct iovec *iov, int count, uint32_t bytes) {
   uint8_t *at = ring + (head & (size - 1));
   memcpy(at, &(uint32_t[2]){ bytes, (uint32_t)fd }, 8);
   at += 8;
-  /* One record whatever the iovec looks like (vnet header, fragments): a tap takes one packet a write. */
+  /* Gather the iovec (vnet header, fragments) into one record, because a tap expects one packet per write. */
   for (int i = 0; i < count; i++) {
     memcpy(at, iov[i].iov_base, iov[i].iov_len);
     at += iov[i].iov_len;
@@ -201,7 +200,7 @@ static bool passes(uint32_t mode) {
   return (int32_t)(__atomic_load_n(&shared->leased_until, __ATOMIC_SEQ_CST) - now_ms) > 0;
 }
 
-/* The packet waits from now on, whenever the engine gets to see that it does. */
+/* Takes the timestamp here, so that the measured latency includes the engine's scheduling delay. */
 static void wake_engine(void) {
   struct timespec now = { 0 };
   if (__atomic_load_n(&shared->armed, __ATOMIC_SEQ_CST) && __atomic_exchange_n(&shared->armed, 0, __ATOMIC_SEQ_CST)) {
@@ -226,7 +225,7 @@ static ssize_t gate(int fd, const struct iovec *iov, int count) {
     result = syscall(SYS_writev, fd, iov, count);
   } else if (mode == MODE_CLOSED) {
     __atomic_add_fetch(&shared->dropped, 1, __ATOMIC_RELAXED);
-  } else if (bytes > shared->ring_bytes / 4) { /* No tap takes such a packet (64 KiB at most). */
+  } else if (bytes > shared->ring_bytes / 4) { /* Larger than a tap's maximum of 64 KiB. */
     errno = EMSGSIZE;
     result = -1;
   } else {
@@ -254,7 +253,7 @@ ssize_t write(int fd, const void *from, size_t bytes) {
 
 /* ---- 2. guest memory ---- */
 
-/* QEMU first reserves address space and then maps each RAM block into it with MAP_FIXED; that tells blocks from everything else. */
+/* RAM blocks are recognized by MAP_FIXED: QEMU reserves address space first and then maps each block into it. */
 static void note_mapping(void *address, size_t bytes, int prot, int flags, int fd) {
   if (!shared || !(flags & MAP_FIXED) || !(prot & PROT_WRITE)) {
     return;
@@ -311,8 +310,8 @@ static const struct mapping *find_mapping(const void *address) {
 }
 
 /*
- * QEMU asks for huge pages for all guest memory. In shared memory one would make 2 MiB dirty by the first write to a page, at each
- * checkpoint, and some kernels miss writes to them altogether (src/platform/memory/huge-pages.ts). Part 7 says why pages are kept.
+ * QEMU requests huge pages for all guest memory. In shared memory a single write would then dirty 2 MiB per checkpoint, and some
+ * kernels miss such writes entirely (src/platform/memory/huge-pages.ts). Section 7 explains why discards are ignored.
  */
 int madvise(void *address, size_t bytes, int advice) {
   const struct mapping *mapping = find_mapping(address);
@@ -333,12 +332,12 @@ int munmap(void *address, size_t bytes) {
   return (int)syscall(SYS_munmap, address, bytes);
 }
 
-/* ---- 3. quiet checkpoints ---- */
+/* ---- 3. event filter ---- */
 
 /*
- * A STOP waits here until it is known whose it is. A checkpoint's is followed by its RESUME before QEMU answers anybody, and then
- * neither is sent; events of block jobs that are drained for it come between the two. One that somebody else caused is sent before
- * the next answer, which is that to whoever caused it: libvirt would otherwise take a paused guest for one that runs.
+ * A STOP event is buffered until its cause is known. A checkpoint's STOP is followed by RESUME before any command response, and
+ * both are dropped; only events of drained block jobs can come between them. Any other STOP is sent before the next response,
+ * which belongs to the command that caused it. Otherwise libvirt would consider a paused guest running.
  */
 enum { MONITORS = 8, LINE_BYTES = 160 };
 enum event { OTHER, STOP, RESUME };
@@ -356,7 +355,7 @@ static bool begins_with(const struct msghdr *message, const char *start, size_t 
   return message->msg_iovlen > 0 && part->iov_len >= start_bytes && memcmp(part->iov_base, start, start_bytes) == 0;
 }
 
-/* Exactly one event line and nothing else: {"timestamp": {…}, "event": "STOP"}\r\n. Half lines and batches are OTHER. */
+/* Matches exactly one event line: {"timestamp": {…}, "event": "STOP"}\r\n. Partial lines and batches are OTHER. */
 static enum event read_event(const struct msghdr *message) {
   static const char start[] = "{\"timestamp\": {";
   static const char stop[] = "}, \"event\": \"STOP\"}\r\n", resume[] = "}, \"event\": \"RESUME\"}\r\n";
@@ -401,7 +400,7 @@ static bool hold_stop(int fd, const struct iovec *line) {
   return false;
 }
 
-/* Whether the descriptor is free for the next message; errno says why not. */
+/* Returns true if the next message can be sent, or false with errno set. */
 static bool send_held_stop(struct held_stop *held, int flags) {
   ssize_t sent = syscall(SYS_sendto, held->fd, held->line, held->bytes, flags, NULL, 0);
   if (sent < 0 && (errno == EAGAIN || errno == EINTR)) {
@@ -413,7 +412,7 @@ static bool send_held_stop(struct held_stop *held, int flags) {
     errno = EAGAIN;
     return false;
   }
-  forget_held_stop(held); /* Sent, or nobody is there any more. */
+  forget_held_stop(held); /* Sent, or the client has disconnected. */
   return true;
 }
 
@@ -429,7 +428,7 @@ static enum verdict judge_message(int fd, const struct msghdr *message, int flag
     return SWALLOW;
   }
   if (held != NULL && begins_with(message, greeting, sizeof greeting - 1)) {
-    forget_held_stop(held); /* The one whose it was has gone, and another has its descriptor. */
+    forget_held_stop(held); /* A new client has reused the descriptor. */
   } else if (held != NULL && !begins_with(message, any_event, sizeof any_event - 1) && !send_held_stop(held, flags)) {
     return TRY_AGAIN;
   }
@@ -450,12 +449,12 @@ ssize_t sendmsg(int fd, const struct msghdr *message, int flags) {
   return syscall(SYS_sendmsg, fd, message, flags);
 }
 
-/* ---- 4. the agent in the guest ---- */
+/* ---- 4. shutdown filter ---- */
 
 /*
- * libvirt shuts a guest down through the agent in it, where there is one, and presses its power button when the agent refuses. Of
- * the agent the engine hears nothing, of the button it does before the guest has done anything (POWERDOWN). libvirt writes a
- * command in one piece and only when the one before is answered; a reboot is the guest's own affair and passes.
+ * libvirt shuts a guest down through the guest agent, and falls back to the ACPI power button. The engine cannot observe the
+ * former, but receives POWERDOWN for the latter before the guest reacts. libvirt sends each command in a single write, after the
+ * response to the previous one. Reboot requests pass.
  */
 static bool is_shutdown(const struct msghdr *message, ssize_t bytes) {
   static const char command[] = "{\"execute\":\"guest-shutdown\",", mode[] = "\"mode\":\"powerdown\"";
@@ -472,11 +471,11 @@ static bool is_agent_channel(int fd) {
     && ends_with(address.sun_path, strnlen(address.sun_path, sizeof address.sun_path), name, sizeof name - 1);
 }
 
-/* ---- 6. a guest that has to stand still ---- */
+/* ---- 6. resume filter ---- */
 
 /*
- * libvirt writes a command in one piece, and QEMU takes it byte by byte: it is looked at before its first byte is taken. What is left
- * of the line ends the refusal, with the command's id. The engine writes its own `cont` in another form.
+ * libvirt sends a command in a single write, but QEMU reads it byte by byte, so peek at it before the first read. The rest of the
+ * line, which has the command's id, completes the error response. The engine's own `cont` has "arguments" and passes.
  */
 static bool refuse_cont(int fd) {
   static const char command[] = "{\"execute\":\"cont\"", own[] = "{\"execute\":\"cont\",\"arguments\"";
@@ -507,19 +506,18 @@ ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
     return bytes;
   }
   syscall(SYS_sendto, fd, refusal, sizeof refusal - 1, MSG_DONTWAIT | MSG_NOSIGNAL, NULL, 0);
-  errno = EAGAIN; /* As if nothing had come. */
+  errno = EAGAIN; /* QEMU sees no data. */
   return -1;
 }
 
 /* ---- 7. free page reporting ---- */
 
 /*
- * QEMU discards a reported page by a hole in the file behind guest memory and by madvise. That takes the page out of the page
- * table, and with it the only note of a write since the last checkpoint: soft-dirty bits are lost on every kernel, and
- * userfaultfd's state where the kernel frees the empty page table and PAGEMAP_SCAN passes over what has none. A guest that clears
- * pages when it frees them (init_on_free) relies on their zeros, and the standby would keep the bytes of before. So nothing is
- * discarded, which a guest has to expect of any host. The pages of a mere balloon are let go, because no guest relies on what
- * they hold.
+ * QEMU discards a reported page with madvise and by punching a hole in the backing file. That removes the page table entry, the
+ * only record of a write since the last checkpoint. Soft-dirty bits are always lost; userfaultfd state is lost if the kernel
+ * frees the empty page table, which PAGEMAP_SCAN then skips. A guest with init_on_free relies on freed pages being zero, but the
+ * standby would retain their old content. So discards are ignored, as any host may do. Without free page reporting, ballooned
+ * pages are still discarded, because no guest relies on their content.
  */
 static bool is_guest_memory(int fd) {
   struct stat file;

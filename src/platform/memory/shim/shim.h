@@ -1,7 +1,6 @@
 /*
- * What the shim in QEMU and the engine share: the memfd "twinrun-shim", whose first bytes are a `struct shared`. The other side
- * is shim-layout.ts. Change VERSION with any change of the layout but a word that was free and that an older shim or
- * engine may ignore.
+ * Shared memory layout of shim and engine: the memfd "twinrun-shim" starts with a `struct shared`, mirrored in shim-layout.ts.
+ * Increase VERSION with every layout change, except for a new field in padding that an older shim or engine can ignore.
  */
 #ifndef TWINRUN_SHIM_H
 #define TWINRUN_SHIM_H
@@ -27,7 +26,7 @@ struct shared {
   uint32_t may_run;                              /* 60 */
   uint32_t head, packets_in, dropped, full;      /* 64: written by QEMU */
   uint32_t quieted, clock;                       /* 80 */
-  uint64_t output_since;                         /* 88: nanoseconds of CLOCK_MONOTONIC; 0: no time, or a shim of before */
+  uint64_t output_since;                         /* 88: nanoseconds of CLOCK_MONOTONIC; 0 if unset, or with an older shim */
   uint64_t packets_sent;                         /* 96: passed or held; an older shim leaves 0 */
   uint32_t pad2[6];                              /* 104 */
   uint32_t released, tail, packets_out;          /* 128: written by the engine */
@@ -44,11 +43,11 @@ _Static_assert(sizeof(struct shared) <= RING_OFFSET, "layout is shared with shim
 /* A symbol that QEMU exports to its modules; NULL if this QEMU lacks it. */
 #define OF_QEMU __attribute__((weak, visibility("default")))
 
-/* Not for QEMU, which looks for its own names in here first. */
+/* Hidden, because a preloaded symbol would override a QEMU symbol of the same name. */
 #pragma GCC visibility push(hidden)
-extern struct shared *shared; /* NULL: this process is none of our business */
+extern struct shared *shared; /* NULL if the shim is inactive in this process */
 
-/* Once, by the thread that starts QEMU, before the guest runs. */
+/* Called once, in QEMU's startup thread, before the guest runs. */
 void keep_guest_clock(void);
 void offer_dirty_log(void);
 void skip_unused_queues(void);

@@ -129,7 +129,7 @@ static int select_qemu(struct dl_phdr_info *object, size_t size, void *unused) {
   return is_readable(&vmstate_info_bool, 1);
 }
 
-/* 0 for what is no short list of unconditional fields. */
+/* Returns 0 unless this is a short list of unconditional fields. */
 static size_t count_fields(const struct field *fields) {
   for (size_t count = 0; count <= FIELDS_MAX && is_readable(&fields[count], sizeof *fields); count++) {
     const struct field *field = &fields[count];
@@ -143,7 +143,7 @@ static size_t count_fields(const struct field *fields) {
   return 0;
 }
 
-/* The bytes of a field whose zeros in memory are as many zeros in the stream; 0 for any other field. */
+/* Returns the size of a field that is saved as the same number of zeros when it is zero in memory, otherwise 0. */
 static size_t measure_plain(const struct field *field) {
   const struct field_type *type = field->type;
   bool is_plain = type == &vmstate_info_bool || type == &vmstate_info_uint16 || type == &vmstate_info_uint32
@@ -291,7 +291,7 @@ static uint32_t save_chipset_as_block(void **found, void *unused) {
   return write_constant(found, &field, sizeof field) ? QUEUES_FAST : QUEUES_READ_ONLY;
 }
 
-/* Offers `replace` each word of QEMU's data that points to `name`, until it recognizes one. */
+/* Calls `replace` with each word of QEMU's data that points to `name`, until one is recognized. */
 static uint32_t find_and_replace(const char *name, uint32_t (*replace)(void **found, void *context), void *context) {
   size_t name_bytes = strlen(name) + 1;
   uint32_t result = QUEUES_NOT_FOUND;
