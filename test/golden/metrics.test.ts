@@ -49,11 +49,12 @@ function listRows(register: () => unknown): readonly string[] {
 
 test("the page of metrics has every metric that the source names, with its type, labels and meaning", () => {
   const page = readFileSync(PAGE, "utf8");
-  const head = ["| metric | type | labels | meaning |", "| --- | --- | --- | --- |"];
+  const head = ["| Metric | Type | Labels | Description |", "| --- | --- | --- | --- |"];
   const sections = Object.entries(registerAll).map(
     ([heading, register]) => `## ${heading}\n\n${[...head, ...listRows(register)].join("\n")}\n`,
   );
-  const written = page.slice(0, page.indexOf("\n## ") + 1) + sections.join("\n");
+  const tables = sections.join("\n");
+  const written = page.slice(0, page.indexOf("\n## ") + 1) + tables + page.slice(page.indexOf("\n## Usage notes\n"));
   if (process.env["UPDATE"] === "1") {
     writeFileSync(PAGE, written);
   }
@@ -62,5 +63,5 @@ test("the page of metrics has every metric that the source names, with its type,
     .filter(({ path }) => path.startsWith("src/") && !path.endsWith(".test.ts"))
     .flatMap(({ text }) => [...text.matchAll(/"(twinrun_[a-z_]+)"/g)].map(([, name = ""]) => name));
   expect(named.length).toBeGreaterThan(100);
-  expect(named.filter((name) => !written.includes(`| \`${name}\` |`))).toEqual([]);
+  expect(named.filter((name) => !tables.includes(`| \`${name}\` |`))).toEqual([]);
 });

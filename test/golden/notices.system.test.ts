@@ -177,7 +177,7 @@ const wrap = (text: string): string => text.replaceAll(/(?=.{111})(.{1,110}) /g,
       dead.clear();
     });
     const notices = await deliverAll(page, [INCIDENT_CODES.map((code) => play(failures[code])), [over]]);
-    const sections = [...INCIDENT_CODES, "The end of an incident"].map(
+    const sections = [...INCIDENT_CODES, "Resolved incident"].map(
       (heading, index) => `## ${heading}\n\n\`\`\`text\n${wrap(notices[index] ?? "")}\n\`\`\`\n`,
     );
     const written = page.slice(0, page.indexOf("\n## ") + 1) + sections.join("\n");

@@ -1,4 +1,4 @@
-/** What one reading of a part means. Each threshold has its reason beside it; docs/guides/monitoring/hardware.md has them for users. */
+/** What one reading of a part means. Each threshold has its reason beside it; docs/reference/hardware-thresholds.md has them for users. */
 import { type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
 import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
 

@@ -205,7 +205,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       }
       await guest.store.close();
 
-      // As docs/guides/dr/vault.md says it.
+      // As docs/guides/dr/s3-copies.md says it.
       const folder = mkdtempSync(join(directory, "stock-"));
       const newest = present(copies[0], "a copy");
       const objects = await openObjects();

@@ -79,7 +79,7 @@ const MEANINGS: readonly Meaning[] = [
     status: 403,
     code: "Rights",
     says: ({ bucket }, action) =>
-      `the access key may not ${action} in ${bucket}: give it the rights that docs/guides/dr/vault.md lists under "Copies in an S3 store"`,
+      `the access key may not ${action} in ${bucket}: give it the rights that docs/guides/dr/s3-copies.md lists`,
   },
   { names: ["NoSuchUpload"], code: "UploadGone", says: () => "the store has given up an upload that was begun" },
   {
