@@ -1,4 +1,4 @@
-/** What one reading of a part means. Each threshold has its reason beside it; docs/reference/hardware-thresholds.md has them for users. */
+/** Hardware fault thresholds, each with its rationale. Documented in docs/reference/hardware-thresholds.md. */
 import { type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
 import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
 
