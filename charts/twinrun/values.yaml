@@ -551,7 +551,7 @@ monitoring:
   dashboard: true
   # URL that alerts link to. The lowercase alert name is appended as the anchor.
   runbookUrl: https://github.com/twinrun/twinrun/blob/main/charts/twinrun/README.md
-  # Export of probe metrics under their OpenTelemetry names. See docs/reference/monitoring-metrics.md.
+  # Export of probe metrics under their OpenTelemetry names. See docs/reference/metrics.md.
   otlp:
     # OTLP/HTTP receiver, such as http://collector.monitoring:4318. If empty, the export is disabled.
     endpoint: ""
