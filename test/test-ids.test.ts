@@ -31,7 +31,7 @@ test("every row of the fault table refers to tests that exist", () => {
 
 test("every row of the page about other systems refers to tests that exist", () => {
   const lines = read("docs/development/other-systems.md").text.split("\n");
-  const rows = lines.filter((line) => line.startsWith("|") && !/[|] (test|---) [|]$/.test(line));
+  const rows = lines.filter((line) => line.startsWith("|") && !/[|] (Test|---) [|]$/.test(line));
   expect(rows).not.toEqual([]);
   expectNone(rows.filter((row) => !(row.split("|").at(-2) ?? "").trim().split(", ").every(isValidReference)));
 });
