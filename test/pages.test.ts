@@ -178,7 +178,7 @@ const FOREIGN_FIELDS = [
   ...OTLP_NAMES,
 ];
 
-/** Code spans such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a field of a custom resource, or a value of the chart. */
+/** Code spans such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a custom resource field or a chart value. */
 function isUnknownField(span: string): boolean {
   const [, path = ""] = /^([a-z]\w*(?:[.][a-z]\w*)+)(?:=\S*|: .*)?$/i.exec(span) ?? [];
   if (path === "" || /[.](yaml|json|txt|crt|key|ts|sh|md)$/.test(path) || FOREIGN_FIELDS.includes(path)) {

@@ -1,4 +1,4 @@
-/** `make release`: pushes the images and the chart, and writes the other files to build/release. See docs/development/releasing.md. */
+/** `make release`: pushes images and chart, and writes the other files to build/release. See docs/development/releasing.md. */
 import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";

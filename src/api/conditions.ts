@@ -85,7 +85,7 @@ export type DrPolicyConditionType = (typeof DR_POLICY_CONDITION_TYPES)[number];
 const NOT_REPORTED = "NotReported";
 
 /**
- * Every reason of a ProtectedVM's conditions, by type. docs/troubleshooting/conditions.md says what to do about each; a test compares them.
+ * Condition reasons of a ProtectedVM, by type. A test checks that docs/troubleshooting/conditions.md covers each.
  * None of the reasons of Stalled can be a CEL rule, because none can be known from one object.
  */
 export const PROTECTED_VM_REASONS = {

@@ -1,4 +1,4 @@
-/** The route of docs/guides/monitoring/alerting.md that tells a second receiver of what nobody has acknowledged, in a real Alertmanager. */
+/** Tests the escalation route of docs/guides/monitoring/alerting.md in a real Alertmanager. */
 import { expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-/** docs/reference/notifications.md is what a real Alertmanager delivers. UPDATE=1 writes its examples anew; the change is for a reviewer to see. */
+/** Compares docs/reference/notifications.md with what a real Alertmanager delivers. UPDATE=1 rewrites the examples. */
 import { expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -12,7 +12,7 @@
  *                                       # guests; while one is down, guests go to the peer if its uplinks are up
  *   metrics: { host: 0.0.0.0, port: 9443 }   # over mutual TLS; left out: only the unix socket RUN/agent.sock
  *   watchdogs: [{ host: 10.0.0.9, port: 7700 }]      # are told how the node is; left out: nobody is
- *   hardware: { policy: Move, ignore: [disk/sdc] }   # default: Report, and no part is ignored; see docs/guides/monitoring/hardware.md
+ *   hardware: { policy: Move, ignore: [disk/sdc] }   # default: Report, ignore nothing; docs/guides/monitoring/hardware.md
  *   stateDirectory: /var/lib/twinrun    # what is known of the hardware outlives a boot there; default: the run directory.
  *                                       # Also the generations of VMs on block devices; default for those: /var/lib/twinrun
  *   traceDirectory: /var/log/twinrun    # left out: engines write no traces

@@ -1,4 +1,4 @@
-/** Warns of a fault of QEMU's emulation that ends guests with several processors while they boot (docs/reference/compatibility.md). */
+/** Emulation check: warns of a QEMU bug that aborts multi-vCPU guests during boot (docs/reference/compatibility.md). */
 import { valueOr } from "../../../lib/known.ts";
 import { readHardware } from "../../core/machine-hardware.ts";
 import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";
