@@ -286,7 +286,7 @@ describe("every page", () => {
     expectNone(
       list((text) => [
         ...listSpans(text).filter(isUnknownField),
-        ...[...text.matchAll(/\btwinrun[.]dev\/[a-z0-9-]+/g)].map(([name]) => name).filter((name) => !isUsed(name)),
+        ...[...text.matchAll(/\btwinrun[.]dev\/[a-z0-9-]+\b/g)].map(([name]) => name).filter((name) => !isUsed(name)),
       ]),
     );
     const spans = ["checkpoint.nothing", "spec.checkpoint.verifyEvery: 7d", "agent.nothing", "quorum.store=lease"];
