@@ -1,5 +1,6 @@
 /**
  * What the messages between Twinrun's processes are checked with: each parser takes what JSON.parse made, and the path of the field.
+ * The type of a message is inferred from its parser with {@link ParsedBy}.
  *
  * Strings have {@link CHARACTERS_MAX} characters at most unless a parser says otherwise, lists {@link MEMBERS_MAX} members, numbers
  * are whole and not negative. All of them throw a {@link MessageFailure}.
@@ -30,7 +31,19 @@ export function parseJsonText(bytes: Uint8Array): unknown {
 }
 
 export type Parse<Value> = (value: unknown, path: string) => Value;
-export type FieldParsers<Value> = { readonly [Key in keyof Value]-?: Parse<Value[Key]> };
+export type ParsedBy<Parser> = Parser extends Parse<infer Value> ? Value : never;
+
+type Optional = { readonly isOptional: true };
+export type FieldParsers = Readonly<Record<string, Parse<unknown>>>;
+type Flatten<Value> = { [Key in keyof Value]: Value[Key] };
+export type ParsedFields<Fields> = Flatten<
+  { readonly [Key in keyof Fields as Fields[Key] extends Optional ? never : Key]: ParsedBy<Fields[Key]> } & {
+    readonly [Key in keyof Fields as Fields[Key] extends Optional ? Key : never]?: ParsedBy<Fields[Key]> | undefined;
+  }
+>;
+type ParsedVariants<Variants> = {
+  [Tag in keyof Variants]: Flatten<{ readonly tag: Tag } & ParsedFields<Variants[Tag]>>;
+}[keyof Variants];
 
 export const aNumber: Parse<number> = (value, path) => {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
@@ -50,13 +63,23 @@ export function aTextOf(charactersMax: number): Parse<string> {
   };
 }
 
-export const aName: Parse<string> = (value, path) => {
-  const text = aText(value, path);
-  if (text === "") {
-    throw bad(path, "is empty");
-  }
-  return text;
-};
+export const aName = aNameOf(CHARACTERS_MAX);
+
+/** A string that is not empty. */
+export function aNameOf(charactersMax: number): Parse<string> {
+  return refined(aTextOf(charactersMax), (text) => text !== "", "is empty");
+}
+
+/** Also rejects the values that fail `isValid`. In the error, `problem` follows the path of the field. */
+export function refined<Value>(parse: Parse<Value>, isValid: (value: Value) => boolean, problem: string): Parse<Value> {
+  return (value, path) => {
+    const parsed = parse(value, path);
+    if (!isValid(parsed)) {
+      throw bad(path, problem);
+    }
+    return parsed;
+  };
+}
 
 export const aBoolean: Parse<boolean> = (value, path) => {
   if (typeof value !== "boolean") {
@@ -69,12 +92,12 @@ export function orNull<Value>(parse: Parse<Value>): Parse<Value | null> {
   return (value, path) => (value === null ? null : parse(value, path));
 }
 
-export function aWord<Word extends string>(words: Readonly<Record<Word, true>>): Parse<Word> {
+export function aWord<const Words extends readonly string[]>(...words: Words): Parse<Words[number]> {
   return (value, path) => {
-    if (typeof value !== "string" || !Object.hasOwn(words, value)) {
-      throw bad(path, `is none of ${Object.keys(words).join(", ")}`);
+    if (typeof value !== "string" || !words.includes(value)) {
+      throw bad(path, `is none of ${words.join(", ")}`);
     }
-    return value as Word;
+    return value;
   };
 }
 
@@ -87,60 +110,67 @@ export function aList<Member>(parse: Parse<Member>, membersMax = MEMBERS_MAX): P
   };
 }
 
-const OPTIONAL = new WeakSet<Parse<unknown>>();
-
-/** Marks a field that a later revision of the protocol added, so that older peers may leave it out. */
-export function optional<Value>(parse: Parse<Value>): Parse<Value> {
-  const own: Parse<Value> = (value, path) => parse(value, path);
-  OPTIONAL.add(own);
-  return own;
+/** Marks a field that may be missing, such as one that older peers do not know. */
+export function optional<Value>(parse: Parse<Value>): Parse<Value> & Optional {
+  return Object.assign((value: unknown, path: string) => parse(value, path), { isOptional: true } as const);
 }
 
 /** An object with exactly these fields; those that are {@link optional} may be missing. */
-export function anObject<Value extends object>(fieldParsers: FieldParsers<Value>): Parse<Value> {
-  const keys = Object.keys(fieldParsers) as (keyof Value & string)[];
+export function anObject<Fields extends FieldParsers>(fieldParsers: Fields): Parse<ParsedFields<Fields>> {
+  return objectParser(fieldParsers, true) as Parse<ParsedFields<Fields>>;
+}
+
+/** Like {@link anObject}, but unknown fields are dropped, and a missing required field is passed to its parser as undefined. */
+export function aLenientObject<Fields extends FieldParsers>(fieldParsers: Fields): Parse<ParsedFields<Fields>> {
+  return objectParser(fieldParsers, false) as Parse<ParsedFields<Fields>>;
+}
+
+function objectParser(fieldParsers: FieldParsers, isStrict: boolean): Parse<object> {
+  const entries = Object.entries(fieldParsers);
   return (value, path) => {
     const fields = parseFields(value, path);
-    const parsed: Partial<Value> = {};
-    for (const key of keys) {
-      if (!Object.hasOwn(fields, key)) {
-        if (OPTIONAL.has(fieldParsers[key])) {
-          continue;
-        }
+    const parsed: Record<string, unknown> = {};
+    for (const [key, parse] of entries) {
+      if (fields[key] === undefined && "isOptional" in parse) {
+        continue;
+      }
+      if (isStrict && !Object.hasOwn(fields, key)) {
         throw bad(`${path}.${key}`, "is missing");
       }
-      parsed[key] = fieldParsers[key](fields[key], `${path}.${key}`);
+      parsed[key] = parse(fields[key], `${path}.${key}`);
     }
-    for (const key of Object.keys(fields)) {
-      if (!Object.hasOwn(fieldParsers, key)) {
-        throw bad(`${path}.${key.slice(0, 64)}`, "is unknown");
-      }
+    const unknown = isStrict ? Object.keys(fields).find((key) => !Object.hasOwn(fieldParsers, key)) : undefined;
+    if (unknown !== undefined) {
+      throw bad(`${path}.${unknown.slice(0, 64)}`, "is unknown");
     }
-    return parsed as Value;
+    return parsed;
   };
 }
 
-type Tagged = { readonly tag: string };
-type Variants<Union extends Tagged> = {
-  readonly [Tag in Union["tag"]]: FieldParsers<Omit<Extract<Union, { readonly tag: Tag }>, "tag">>;
-};
-
-/** One of several objects, told apart by `tag`. A tag or field that is left out of `variants` does not type-check. */
-export function aVariant<Union extends Tagged>(variants: Variants<Union>): Parse<Union> {
+/** A union of objects, discriminated by `tag`. Each key of `variants` is a tag, and its value has the other fields. */
+export function aVariant<Variants extends Readonly<Record<string, FieldParsers>>>(
+  variants: Variants,
+  makeParser: (fields: FieldParsers) => Parse<object> = anObject,
+): Parse<ParsedVariants<Variants>> {
   const parsers = new Map<unknown, Parse<object>>();
   for (const [tag, fieldParsers] of Object.entries(variants)) {
-    parsers.set(tag, anObject({ tag: aText, ...(fieldParsers as FieldParsers<object>) }));
+    parsers.set(tag, makeParser({ tag: aText, ...fieldParsers }));
   }
   return (value, path) => {
     const parse = parsers.get(parseFields(value, path)["tag"]);
     if (parse === undefined) {
       throw bad(`${path}.tag`, `is none of ${[...parsers.keys()].join(", ")}`);
     }
-    return parse(value, path) as Union;
+    return parse(value, path) as ParsedVariants<Variants>;
   };
 }
 
-function parseFields(value: unknown, path: string): Readonly<Record<string, unknown>> {
+/** A union of {@link aLenientObject}s. */
+export const aLenientVariant = <Variants extends Readonly<Record<string, FieldParsers>>>(
+  variants: Variants,
+): Parse<ParsedVariants<Variants>> => aVariant(variants, aLenientObject);
+
+export function parseFields(value: unknown, path: string): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw bad(path, "is no object");
   }

@@ -8,20 +8,22 @@
  * An override that a replica has not seen yet is a person's consent to overwrite it.
  */
 import { type QuorumRecord } from "./quorum-record.ts";
+import { aBoolean, anObject, aNumber, type ParsedBy } from "../../lib/message-parsers.ts";
 
-export type Generation = {
-  readonly term: number;
+export type Generation = ParsedBy<typeof aGeneration>;
+export const aGeneration = anObject({
+  term: aNumber,
   /** Whether this replica owned the VM in that term. If so, it may have writes that no other replica has. */
-  readonly isOwner: boolean;
+  isOwner: aBoolean,
   /** The latest version of the record that the owner was known to have seen. */
-  readonly recordVersion: number;
+  recordVersion: aNumber,
   /** The first version that the owner saw in this term; 0 while unknown. */
-  readonly termStartVersion: number;
+  termStartVersion: aNumber,
   /** The version that last declared both replicas in sync in this term; 0 if none did. */
-  readonly syncedVersion: number;
+  syncedVersion: aNumber,
   /** The term of the latest override; 0 if there was none. */
-  readonly overrideTerm: number;
-};
+  overrideTerm: aNumber,
+});
 
 /** The quorum has no record of a VM that has run, or one that is behind the replica. */
 export type RecordConflict = "Missing" | "Outdated";

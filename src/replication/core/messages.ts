@@ -19,7 +19,20 @@
  *     | <------           standbyReady {session}  |
  *     | expectGuest, handOver {epoch} / guestDied / guestShutDown -> |
  */
-import { type Generation, type PeerConflict } from "./generation.ts";
+import { aGeneration } from "./generation.ts";
+import {
+  aBoolean,
+  aList,
+  aName,
+  anObject,
+  aNumber,
+  aText,
+  aVariant,
+  aWord,
+  optional,
+  orNull,
+  type ParsedBy,
+} from "../../lib/message-parsers.ts";
 
 /** A frame format or a meaning changed: other numbers do not talk to one another. */
 export const PROTOCOL_VERSION = 4;
@@ -34,104 +47,107 @@ export type NodeName = string;
 export type SessionId = string;
 
 /** The virtual CPUs of a replica; see cpu-layout.ts. */
-export type CpuLayout = {
-  readonly count: number;
-  readonly model: string;
-  readonly features: readonly { readonly name: string; readonly bits: number }[];
-  readonly tscKhz: number;
+export type CpuLayout = ParsedBy<typeof aCpu>;
+const aCpu = anObject({
+  count: aNumber,
+  model: aName,
+  features: aList(anObject({ name: aName, bits: aNumber })),
+  tscKhz: aNumber,
   /** Whether QEMU was started with this frequency, and not with that of its host. */
-  readonly isTscConfigured: boolean;
-  readonly hasTscScaling: boolean;
-};
+  isTscConfigured: aBoolean,
+  hasTscScaling: aBoolean,
+});
 
 /** What has to be equal on both sides for the standby to run what the primary ran. */
-export type MachineLayout = {
-  readonly qemuVersion: string;
-  readonly machine: string;
-  readonly ramBlocks: readonly { readonly name: string; readonly bytes: number }[];
+export type MachineLayout = ParsedBy<typeof aLayout>;
+const aLayout = anObject({
+  qemuVersion: aName,
+  machine: aName,
+  ramBlocks: aList(anObject({ name: aName, bytes: aNumber })),
   /** Null is a standby's disk that takes the size of the primary's. machine-layout.ts has the rules for the others. */
-  readonly disks: readonly { readonly id: string; readonly bytes: number | null }[];
+  disks: aList(anObject({ id: aName, bytes: orNull(aNumber) })),
   /** Device models of QEMU's and how many there are of each, in a fixed order: state of one that a side lacks cannot be loaded. */
-  readonly devices: readonly { readonly model: string; readonly count: number }[];
+  devices: aList(anObject({ model: aName, count: aNumber })),
   /** Peers of an older revision send none (revision.ts). */
-  readonly cpu?: CpuLayout;
-};
+  cpu: optional(aCpu),
+});
 
 /** A complete state that a living standby engine has: the basis of a delta. */
-export type Holding = { readonly session: SessionId; readonly epoch: number };
+export type Holding = ParsedBy<typeof aHolding>;
+const aHolding = anObject({ session: aName, epoch: aNumber });
 
-export type RefusalCode =
-  | "ProtocolVersion"
-  | "WrongGuest"
-  | "StaleTerm"
-  | "MachineMismatch"
-  | "RamMismatch"
-  | "DiskTooSmall"
-  | "NotStandby"
-  | "TakeoverPending"
-  | PeerConflict;
+export type RefusalCode = ParsedBy<typeof aRefusalCode>;
+const aRefusalCode = aWord(
+  "ProtocolVersion",
+  "WrongGuest",
+  "StaleTerm",
+  "MachineMismatch",
+  "RamMismatch",
+  "DiskTooSmall",
+  "NotStandby",
+  "TakeoverPending",
+  // The two values of PeerConflict (generation.ts).
+  "Diverged",
+  "PrimaryOutdated",
+);
 
 /** Where the copy starts from: `delta` is what changed since the epoch the standby holds. */
-export type SyncBasis =
-  | { readonly tag: "delta"; readonly session: SessionId; readonly epoch: number }
-  | { readonly tag: "hashes" }
-  | { readonly tag: "full" }
+export type SyncBasis = ParsedBy<typeof aBasis>;
+const aBasis = aVariant({
+  delta: { session: aName, epoch: aNumber },
+  hashes: {},
+  full: {},
   /** A HighAvailability session copies only the memory that a boot needs. */
-  | { readonly tag: "firmware" };
+  firmware: {},
+});
 
-export type Message =
-  | {
-      readonly tag: "hello";
-      readonly version: number;
-      readonly guest: string;
-      readonly node: NodeName;
-      readonly term: number;
-      readonly shape: MachineLayout;
-      /** Peers of an older revision send none (revision.ts). */
-      readonly generation?: Generation;
-    }
-  | {
-      readonly tag: "welcome";
-      readonly version: number;
-      readonly node: NodeName;
-      readonly term: number;
-      readonly holds: Holding | null;
-      /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
-      readonly disksKnown: boolean;
-    }
-  | { readonly tag: "refuse"; readonly code: RefusalCode; readonly message: string; readonly term: number }
+export type Message = ParsedBy<typeof aMessage>;
+export const aMessage = aVariant({
+  hello: {
+    version: aNumber,
+    guest: aName,
+    node: aName,
+    term: aNumber,
+    shape: aLayout,
+    /** Peers of an older revision send none (revision.ts). */
+    generation: optional(aGeneration),
+  },
+  welcome: {
+    version: aNumber,
+    node: aName,
+    term: aNumber,
+    holds: orNull(aHolding),
+    /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
+    disksKnown: aBoolean,
+  },
+  refuse: { code: aRefusalCode, message: aText, term: aNumber },
   /** `waitedUs`: for how many microseconds the sender has had the echo. Only for a peer that knows of it (revision.ts). */
-  | { readonly tag: "heartbeat"; readonly sequence: number; readonly echo: number; readonly waitedUs?: number }
-  | { readonly tag: "syncBegin"; readonly session: SessionId; readonly ram: SyncBasis; readonly disks: SyncBasis }
-  | { readonly tag: "ack"; readonly session: SessionId; readonly epoch: number }
+  heartbeat: { sequence: aNumber, echo: aNumber, waitedUs: optional(aNumber) },
+  syncBegin: { session: aName, ram: aBasis, disks: aBasis },
+  ack: { session: aName, epoch: aNumber },
   /** `generation` is sent only if the primary has stored it, so that the standby's is never ahead. */
-  | {
-      readonly tag: "inSync";
-      readonly session: SessionId;
-      readonly epoch: number;
-      readonly version: number;
-      readonly generation?: Generation;
-    }
+  inSync: { session: aName, epoch: aNumber, version: aNumber, generation: optional(aGeneration) },
   /** The link that carried the session is lost; it is to go on over the one on which this comes. */
-  | { readonly tag: "resume"; readonly session: SessionId }
+  resume: { session: aName },
   /** The standby holds `epoch` of it whole, and has thrown away what it had of later ones. */
-  | { readonly tag: "resumed"; readonly session: SessionId; readonly epoch: number }
+  resumed: { session: aName, epoch: aNumber },
   /** The standby cannot follow any more (disk full, applying failed); the primary goes on alone. */
-  | { readonly tag: "stale"; readonly session: SessionId; readonly reason: string }
+  stale: { session: aName, reason: aText },
   /**
    * The guest stands still, and goes on at the standby once the quorum has granted that: what clients send from now on is to
    * wait there. No claim to the guest; when it stays after all, the primary announces it again.
    */
-  | { readonly tag: "expectGuest"; readonly session: SessionId }
+  expectGuest: { session: aName },
   /** The primary's QEMU is blocked, and is killed if the standby replies. Neither message changes the state of a side. */
-  | { readonly tag: "probeStandby"; readonly session: SessionId }
+  probeStandby: { session: aName },
   /** Since the probe, each disk of the standby has completed a write and a sync, and its QEMU has responded. */
-  | { readonly tag: "standbyReady"; readonly session: SessionId }
+  standbyReady: { session: aName },
   /** The quorum granted the hand-over: the standby owns the guest from `term` on, at `epoch`. */
-  | { readonly tag: "handOver"; readonly session: SessionId; readonly epoch: number; readonly term: number }
+  handOver: { session: aName, epoch: aNumber, term: aNumber },
   /**
    * The guest's QEMU is gone, and the standby of `session` may ask for the guest at once. One that a cut link has kept back may come
    * to a standby of a later session, which it does not concern. Peers of before say no session (revision.ts).
    */
-  | { readonly tag: "guestDied"; readonly epoch: number; readonly session?: SessionId }
-  | { readonly tag: "guestShutDown" };
+  guestDied: { epoch: aNumber, session: optional(aName) },
+  guestShutDown: {},
+});

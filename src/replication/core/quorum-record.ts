@@ -20,78 +20,117 @@
  * carried out. A retry of the very request that made the present version is answered as granted again.
  */
 import { unreachable } from "../../lib/assert.ts";
+import {
+  aLenientObject,
+  aLenientVariant,
+  aList,
+  aNameOf,
+  aNumber,
+  aText,
+  aWord,
+  optional,
+  type Parse,
+  type ParsedBy,
+  refined,
+} from "../../lib/message-parsers.ts";
 
-export type PeerState = "InSync" | "Stale";
+const TERM_MAX = 1_000_000;
 
-export type QuorumRecord = {
-  readonly guest: string;
-  /** The version grows with every change of the record. */
-  readonly version: number;
-  /** The term grows with every change of owner. */
-  readonly term: number;
-  readonly owner: string;
-  readonly peer: string;
-  readonly peerState: PeerState;
-  /** Epoch of the last declareInSync or handOver; 0 until the pair has been in sync. No rule of the quorum reads it. */
-  readonly epoch: number;
-  /** The request that made this version. */
-  readonly lastRequestId: string;
-  /** Set where the record is not in force any more: it went on at the other quorum. */
-  readonly movedTo?: QuorumSeat | undefined;
-  /** Of a frozen record: the nodes that the VM has now. They count instead of `owner` and `peer`. */
-  readonly reservedFor?: readonly [string, string] | undefined;
-  /** The last time that a person decided instead of the rules; stays for whoever asks what happened. */
-  readonly override?: Override | undefined;
-};
+/** A name that is also a file name and an etcd key, and may be `namespace/name`. */
+export const aGuestName = refined(
+  aText,
+  (name) => /^[A-Za-z0-9][-A-Za-z0-9._]{0,99}(?:\/[A-Za-z0-9][-A-Za-z0-9._]{0,99})?$/.test(name),
+  "is not NAME or NAMESPACE/NAME, of letters, digits, '-', '.' and '_', at most 100 each",
+);
+const aNode = aNameOf(253);
+const twoNodes = refined(aList(aNode), ({ length }) => length === 2, "is not a list of two nodes") as Parse<
+  readonly [string, string]
+>;
+const aRequestId = aNameOf(128);
+/** The record's next version is computed from it, and must remain a safe integer. */
+const aForcedTerm = refined(aNumber, (term) => term <= TERM_MAX, `is above ${TERM_MAX}`);
+const auditFields = { who: aNameOf(253), why: aNameOf(1024), at: aNameOf(64) };
+
+export type PeerState = ParsedBy<typeof aPeerState>;
+const aPeerState = aWord("InSync", "Stale");
 
 /** The two quorums that a guest may have, of which one is in force at a time; see quorum-seat.ts. */
-export type QuorumSeat = "preferred" | "alternate";
+export type QuorumSeat = ParsedBy<typeof aQuorumName>;
+const aQuorumName = aWord("preferred", "alternate");
 
 /**
  * A person has taken it on himself that no other side runs the guest, and will not: nothing here can know that. It is for a quorum
  * or a site that is lost for good. The version jumps beyond all that a lost quorum may have counted to, so that whoever remembers
  * a record of that one believes the new one.
  */
-export type Override = { readonly who: string; readonly why: string; readonly at: string; readonly term: number };
+export type Override = ParsedBy<typeof anOverride>;
+const anOverride = aLenientObject({ ...auditFields, term: aNumber });
 
-export type QuorumChange =
-  | { readonly tag: "create"; readonly peer: string }
-  | { readonly tag: "takeOver" }
-  | { readonly tag: "runAlone" }
-  | { readonly tag: "declareInSync"; readonly epoch: number }
-  | { readonly tag: "handOver"; readonly epoch: number }
-  | { readonly tag: "replacePeer"; readonly peer: string }
+export type QuorumRecord = ParsedBy<typeof aQuorumRecord>;
+export const aQuorumRecord = aLenientObject({
+  guest: aGuestName,
+  /** The version grows with every change of the record. */
+  version: aNumber,
+  /** The term grows with every change of owner. */
+  term: aNumber,
+  owner: aNode,
+  peer: aNode,
+  peerState: aPeerState,
+  /** Epoch of the last declareInSync or handOver; 0 until the pair has been in sync. No rule of the quorum reads it. */
+  epoch: aNumber,
+  /** The request that made this version. */
+  lastRequestId: aRequestId,
+  /** Set where the record is not in force any more: it went on at the other quorum. */
+  movedTo: optional(aQuorumName),
+  /** The last time that a person decided instead of the rules; stays for whoever asks what happened. */
+  override: optional(anOverride),
+  /** Of a frozen record: the nodes that the VM has now. They count instead of `owner` and `peer`. */
+  reservedFor: optional(twoNodes),
+});
+
+export type QuorumChange = ParsedBy<typeof aChange>;
+const aChange = aLenientVariant({
+  create: { peer: aNode },
+  takeOver: {},
+  runAlone: {},
+  declareInSync: { epoch: aNumber },
+  handOver: { epoch: aNumber },
+  replacePeer: { peer: aNode },
   /**
    * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. This is no tag of its own because
    * an older quorum closes the connection on an unknown tag, but only refuses this.
    */
-  | { readonly tag: "moveAway"; readonly to: QuorumSeat; readonly reserveWith?: string | undefined }
+  moveAway: { to: aQuorumName, reserveWith: optional(aNode) },
   /** `record` as it was frozen at the other quorum. */
-  | { readonly tag: "settle"; readonly record: QuorumRecord }
+  settle: { record: aQuorumRecord },
   /** `term` is the latest that anybody knows of. */
-  | { readonly tag: "force"; readonly peer: string; readonly term: number; readonly override: Omit<Override, "term"> };
+  force: { peer: aNode, term: aForcedTerm, override: aLenientObject(auditFields) },
+});
 
-export type QuorumRequest = {
-  readonly guest: string;
+export type QuorumRequest = ParsedBy<typeof aQuorumRequest>;
+export const aQuorumRequest = aLenientObject({
+  guest: aGuestName,
   /** The node that asks; the service checks it against the certificate. */
-  readonly by: string;
-  readonly requestId: string;
+  by: aNode,
+  requestId: aRequestId,
   /** The version the decision is based on; 0 while there is no record. */
-  readonly expectedVersion: number;
-  readonly change: QuorumChange;
-};
+  expectedVersion: aNumber,
+  change: aChange,
+});
 
-export type QuorumRefusal =
+export type QuorumRefusal = ParsedBy<typeof aQuorumRefusal>;
+export const aQuorumRefusal = aWord(
   /** The record has moved on; decide anew on the one that is returned. */
-  | "VersionMismatch"
-  | "NoRecord"
-  | "RecordExists"
-  | "NotOwner"
-  | "NotPeer"
+  "VersionMismatch",
+  "NoRecord",
+  "RecordExists",
+  "NotOwner",
+  "NotPeer",
   /** The peer's copy is not complete, so it must not run. */
-  | "PeerStale"
+  "PeerStale",
   /** The record goes on at the other quorum. */
-  | "Moved";
+  "Moved",
+);
 
 export type QuorumDecision =
   | { readonly tag: "granted"; readonly record: QuorumRecord; readonly changed: boolean }

@@ -9,9 +9,26 @@
  * are not of a side before its first event are refused. Messages inside are checked as they are on the wire.
  */
 import { Failure } from "../../lib/failure.ts";
-import { aGeneration, parseMessageText } from "./message-codec.ts";
+import { parseMessageText } from "./message-codec.ts";
 import { startSide } from "./side.ts";
 import { type Effect, type Side, type SideEvent } from "./side-state.ts";
+import {
+  aBoolean,
+  aList,
+  anObject,
+  aNumber,
+  aTextOf,
+  aVariant,
+  aWord,
+  type FieldParsers,
+  MessageFailure,
+  optional,
+  orNull,
+  type Parse,
+  parseFields,
+} from "../../lib/message-parsers.ts";
+import { aQuorumRefusal } from "./quorum-record.ts";
+import { aGeneration } from "./generation.ts";
 
 export const TRACE_VERSION = 3;
 
@@ -57,91 +74,24 @@ export function parseTraceLine(text: string): TraceLine {
   } catch (error) {
     throw bad("line", "is no JSON", error);
   }
-  const fields = parseFields(value, "line");
-  return Object.hasOwn(fields, "trace") ? parseHead(fields) : parseEventLine(fields);
+  try {
+    const fields = parseFields(value, "line");
+    return Object.hasOwn(fields, "trace") ? parseHead(fields) : parseEventLine(fields);
+  } catch (error) {
+    throw error instanceof MessageFailure ? bad(error.detail.field, error.detail.problem) : error;
+  }
 }
 
 type Fields = Readonly<Record<string, unknown>>;
-/** Throws unless `value`, found at `path`, is of its kind. */
-type Check = (value: unknown, path: string) => void;
-type Checks = Readonly<Record<string, Check>>;
 
-const isCount: Check = (value, path) => {
-  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
-    throw bad(path, "is no whole number");
-  }
-};
-const isTime: Check = (value, path) => {
+const aTime: Parse<void> = (value, path) => {
   if (typeof value !== "number" || !Number.isFinite(value) || value < 0) {
     throw bad(path, "is no time");
   }
 };
-const isText: Check = (value, path) => {
-  if (typeof value !== "string" || value.length > 1_024) {
-    throw bad(path, "is no string of up to 1024 characters");
-  }
-};
-const isBoolean: Check = (value, path) => {
-  if (typeof value !== "boolean") {
-    throw bad(path, "is neither true nor false");
-  }
-};
+const aLongText = aTextOf(1_024);
 
-function isOneOf(...words: readonly string[]): Check {
-  return (value, path) => {
-    if (!words.includes(value as string)) {
-      throw bad(path, `is none of ${words.join(", ")}`);
-    }
-  };
-}
-
-function isObjectOf(checks: Checks): Check {
-  return (value, path) => {
-    const fields = parseFields(value, path);
-    for (const [key, check] of Object.entries(checks)) {
-      if (!Object.hasOwn(fields, key)) {
-        throw bad(`${path}.${key}`, "is missing");
-      }
-      check(fields[key], `${path}.${key}`);
-    }
-    const unknown = Object.keys(fields).find((key) => !Object.hasOwn(checks, key));
-    if (unknown !== undefined) {
-      throw bad(`${path}.${unknown.slice(0, 64)}`, "is unknown");
-    }
-  };
-}
-
-function isListOf(check: Check, limit: number): Check {
-  return (value, path) => {
-    if (!Array.isArray(value) || value.length > limit) {
-      throw bad(path, `is no list of up to ${limit} members`);
-    }
-    value.forEach((member, index) => {
-      check(member, `${path}[${index}]`);
-    });
-  };
-}
-
-function isVariantOf(variants: Readonly<Record<string, Checks>>): Check {
-  return (value, path) => {
-    const { tag } = parseFields(value, path);
-    const checks = typeof tag === "string" && Object.hasOwn(variants, tag) ? variants[tag] : undefined;
-    if (checks === undefined) {
-      throw bad(`${path}.tag`, `is none of ${Object.keys(variants).join(", ")}`);
-    }
-    isObjectOf({ tag: isText, ...checks })(value, path);
-  };
-}
-
-function isNullOr(check: Check): Check {
-  return (value, path) => {
-    if (value !== null) {
-      check(value, path);
-    }
-  };
-}
-
-const isMessage: Check = (value, path) => {
+const aWireMessage: Parse<void> = (value, path) => {
   try {
     parseMessageText(new TextEncoder().encode(JSON.stringify(value)));
   } catch (error) {
@@ -149,124 +99,92 @@ const isMessage: Check = (value, path) => {
   }
 };
 
-const recordChecks: Checks = {
-  guest: isText,
-  version: isCount,
-  term: isCount,
-  owner: isText,
-  peer: isText,
-  peerState: isOneOf("InSync", "Stale"),
-  epoch: isCount,
-  lastRequestId: isText,
-};
-const isOverride = isObjectOf({ who: isText, why: isText, at: isText, term: isCount });
-
-/** A record that a person has overridden once has the field `override` ever after. */
-const isRecord: Check = (value, path) => {
-  const isOverridden = Object.hasOwn(parseFields(value, path), "override");
-  isObjectOf(isOverridden ? { ...recordChecks, override: isOverride } : recordChecks)(value, path);
-};
-const layoutChecks: Checks = {
-  qemuVersion: isText,
-  machine: isText,
-  ramBlocks: isListOf(isObjectOf({ name: isText, bytes: isCount }), 64),
-  disks: isListOf(isObjectOf({ id: isText, bytes: isNullOr(isCount) }), 64),
-  devices: isListOf(isObjectOf({ model: isText, count: isCount }), 64),
-};
-const isCpu = isObjectOf({
-  count: isCount,
-  model: isText,
-  features: isListOf(isObjectOf({ name: isText, bits: isCount }), 64),
-  tscKhz: isCount,
-  isTscConfigured: isBoolean,
-  hasTscScaling: isBoolean,
+const aRecord = anObject({
+  guest: aLongText,
+  version: aNumber,
+  term: aNumber,
+  owner: aLongText,
+  peer: aLongText,
+  peerState: aWord("InSync", "Stale"),
+  epoch: aNumber,
+  lastRequestId: aLongText,
+  override: optional(anObject({ who: aLongText, why: aLongText, at: aLongText, term: aNumber })),
+});
+const aCpu = anObject({
+  count: aNumber,
+  model: aLongText,
+  features: aList(anObject({ name: aLongText, bits: aNumber }), 64),
+  tscKhz: aNumber,
+  isTscConfigured: aBoolean,
+  hasTscScaling: aBoolean,
+});
+const aLayout = anObject({
+  qemuVersion: aLongText,
+  machine: aLongText,
+  ramBlocks: aList(anObject({ name: aLongText, bytes: aNumber }), 64),
+  disks: aList(anObject({ id: aLongText, bytes: orNull(aNumber) }), 64),
+  devices: aList(anObject({ model: aLongText, count: aNumber }), 64),
+  /** Traces of older releases have none. */
+  cpu: optional(aCpu),
 });
 
-/** Traces of older releases have no `cpu`. */
-const isLayout: Check = (value, path) => {
-  const hasCpu = Object.hasOwn(parseFields(value, path), "cpu");
-  isObjectOf(hasCpu ? { ...layoutChecks, cpu: isCpu } : layoutChecks)(value, path);
-};
+const anOutcome = aVariant({
+  granted: { record: aRecord, changed: aBoolean },
+  refused: { reason: aQuorumRefusal, record: optional(aRecord) },
+  unreachable: {},
+  unknown: {},
+});
 
-const isRefusal = isOneOf("VersionMismatch", "NoRecord", "RecordExists", "NotOwner", "NotPeer", "PeerStale", "Moved");
-const isOutcome: Check = (value, path) => {
-  // JSON leaves out what is undefined: a refusal for want of a record has no record.
-  const hasRecord = Object.hasOwn(parseFields(value, path), "record");
-  isVariantOf({
-    granted: { record: isRecord, changed: isBoolean },
-    refused: hasRecord ? { reason: isRefusal, record: isRecord } : { reason: isRefusal },
-    unreachable: {},
-    unknown: {},
-  })(value, path);
-};
-
-const isMode = isOneOf("FaultTolerant", "HighAvailability");
-const eventChecks: { readonly [Tag in SideEvent["tag"]]: Checks } = {
-  started: { found: isOneOf("none", "incoming", "running"), shape: isNullOr(isLayout) },
-  recordRead: { record: isNullOr(isRecord) },
+const aMode = aWord("FaultTolerant", "HighAvailability");
+const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
+  started: { found: aWord("none", "incoming", "running"), shape: orNull(aLayout), generation: optional(aGeneration) },
+  recordRead: { record: orNull(aRecord) },
   recordUnread: {},
-  quorumAnswered: { requestId: isText, outcome: isOutcome },
-  guestReady: { shape: isLayout, holds: isNullOr(isObjectOf({ session: isText, epoch: isCount })) },
+  quorumAnswered: { requestId: aLongText, outcome: anOutcome },
+  guestReady: { shape: aLayout, holds: orNull(anObject({ session: aLongText, epoch: aNumber })) },
   guestFailed: {},
   guestDied: {},
   guestShutDown: {},
-  linkUp: { link: isText },
-  linkDown: { link: isText, by: isOneOf("closed", "silent") },
-  received: { link: isText, message: isMessage },
-  copied: { session: isText },
-  captured: { session: isText, epoch: isCount, final: isBoolean },
-  sessionFailed: { session: isText },
-  epochHeld: { session: isText, epoch: isCount },
-  applyFailed: { session: isText, reason: isText },
+  linkUp: { link: aLongText },
+  linkDown: { link: aLongText, by: aWord("closed", "silent") },
+  received: { link: aLongText, message: aWireMessage },
+  copied: { session: aLongText },
+  captured: { session: aLongText, epoch: aNumber, final: aBoolean },
+  sessionFailed: { session: aLongText },
+  epochHeld: { session: aLongText, epoch: aNumber },
+  applyFailed: { session: aLongText, reason: aLongText },
   holdingKept: {},
   activated: {},
   activateFailed: {},
-  healthChanged: { isImpaired: isBoolean },
+  healthChanged: { isImpaired: aBoolean },
   switchoverAsked: {},
-  modeAsked: { mode: isMode },
+  modeAsked: { mode: aMode },
   releaseAsked: {},
   stopAsked: {},
   stayAsked: {},
-  timerFired: { timer: isOneOf("retry", "look", "grace", "yield", "ackOverdue", "heldTooLong", "coldGrace") },
+  timerFired: { timer: aWord("retry", "look", "grace", "yield", "ackOverdue", "heldTooLong", "coldGrace") },
 };
 
-const isGeneration: Check = (value, path) => {
-  try {
-    aGeneration(value, path);
-  } catch (error) {
-    throw bad(path, "is no generation", error);
-  }
-};
-
-/** `started` has a generation only if the replica had stored one. */
-const isEvent: Check = (value, path) => {
-  const hasGeneration = Object.hasOwn(parseFields(value, path), "generation");
-  isVariantOf(hasGeneration ? { started: { ...eventChecks.started, generation: isGeneration } } : eventChecks)(
-    value,
-    path,
-  );
-};
-
-const isEventLine = isObjectOf({
-  atMs: isTime,
-  event: isEvent,
-  state: isText,
-  epoch: isCount,
-  effects: isListOf(isText, EFFECTS_MAX),
+const anEventLine = anObject({
+  atMs: aTime,
+  event: aVariant(eventFields),
+  state: aLongText,
+  epoch: aNumber,
+  effects: aList(aLongText, EFFECTS_MAX),
 });
 
 function parseHead(fields: Fields): TraceLine {
   if (fields["trace"] !== TRACE_VERSION) {
     throw bad("line.trace", `is not ${TRACE_VERSION}: check it with the release that wrote it`);
   }
-  isObjectOf({ trace: isCount, atMs: isTime, side: parseFields })(fields, "line");
+  anObject({ trace: aNumber, atMs: aTime, side: parseFields })(fields, "line");
   const side = parseFields(fields["side"], "line.side");
   const { guest, node, peer, nonce, createsRecord, mode } = side;
   [guest, node, peer, nonce].forEach((name) => {
-    isText(name, "line.side");
+    aLongText(name, "line.side");
   });
-  isBoolean(createsRecord, "line.side.createsRecord");
-  isMode(mode, "line.side.mode");
+  aBoolean(createsRecord, "line.side.createsRecord");
+  aMode(mode, "line.side.mode");
   const fresh = startSide({ guest, node, peer, nonce, createsRecord, mode } as Parameters<typeof startSide>[0]);
   for (const key of new Set([...Object.keys(side), ...Object.keys(fresh)])) {
     if (JSON.stringify(side[key]) !== JSON.stringify((fresh as Fields)[key])) {
@@ -277,15 +195,8 @@ function parseHead(fields: Fields): TraceLine {
 }
 
 function parseEventLine(fields: Fields): TraceLine {
-  isEventLine(fields, "line");
+  anEventLine(fields, "line");
   return { tag: "event", ...(fields as TraceEvent) };
-}
-
-function parseFields(value: unknown, path: string): Fields {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw bad(path, "is no object");
-  }
-  return value as Fields;
 }
 
 function bad(field: string, problem: string, cause?: unknown): TraceFailure {

@@ -14,11 +14,12 @@
 import {
   aList,
   aName,
-  aNumber,
   anObject,
+  aNumber,
   aText,
   aTextOf,
   aVariant,
+  type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
 
@@ -29,41 +30,26 @@ export const MIGRATION_CHANNELS = {
   memory: "twinrun-migration-memory/1",
 } as const;
 
-export type OfferedDisk = { readonly device: string; readonly bytes: number };
-
-export type LinkMessage =
-  | {
-      readonly tag: "offer";
-      readonly attempt: string;
-      /** See platform/qemu/machine-comparison.ts. */
-      readonly facts: readonly string[];
-      readonly disks: readonly OfferedDisk[];
-    }
-  | { readonly tag: "ready" }
-  /** The target's machine differs. */
-  | { readonly tag: "refused"; readonly message: string }
-  | { readonly tag: "drain"; readonly bytes: number }
-  | { readonly tag: "drained" }
-  /** `stoppedMs` is how long the guest has stood still so far. */
-  | { readonly tag: "switching"; readonly stoppedMs: number }
-  | { readonly tag: "loaded" }
-  | { readonly tag: "granted" }
-  | { readonly tag: "runs" }
-  | { readonly tag: "beat" };
-
 const FACTS_MAX = 1_024;
 export const LINK_TEXT_MAX = 900;
 
-const aMessage = aVariant<LinkMessage>({
+export type OfferedDisk = ParsedBy<typeof anOfferedDisk>;
+const anOfferedDisk = anObject({ device: aName, bytes: aNumber });
+
+export type LinkMessage = ParsedBy<typeof aMessage>;
+const aMessage = aVariant({
   offer: {
     attempt: aName,
+    /** See platform/qemu/machine-comparison.ts. */
     facts: aList(aText, FACTS_MAX),
-    disks: aList(anObject<OfferedDisk>({ device: aName, bytes: aNumber })),
+    disks: aList(anOfferedDisk),
   },
   ready: {},
+  /** The target's machine differs. */
   refused: { message: aTextOf(LINK_TEXT_MAX) },
   drain: { bytes: aNumber },
   drained: {},
+  /** `stoppedMs` is how long the guest has stood still so far. */
   switching: { stoppedMs: aNumber },
   loaded: {},
   granted: {},

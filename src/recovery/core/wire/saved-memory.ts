@@ -20,6 +20,7 @@ import {
   aText,
   aTextOf,
   orNull,
+  type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
 
@@ -36,49 +37,37 @@ const ARGUMENTS_MAX = 1024;
 const DESCRIPTION_BYTES_MAX = 1024 * 1024;
 
 /** An argument of QEMU without its dash; `value` is "" where it has none. */
-export type SavedArgument = { readonly name: string; readonly value: string };
-
-export type SavedMachine = {
-  readonly qemuVersion: string;
-  /** The machine type with its version, such as pc-q35-7.2. */
-  readonly type: string;
-  readonly accelerator: "kvm" | "tcg";
-  /** What the guest has seen of the host's processor; null where it was given a model that QEMU knows by name. */
-  readonly processor: string | null;
-  /** QEMU's arguments keep their order, which decides where devices are. */
-  readonly arguments: readonly SavedArgument[];
-  /** Names of arguments of which nobody here knows what they change. */
-  readonly unknown: readonly string[];
-  /** What devices call their drives; `disk` is null for one that is not in the points. */
-  readonly drives: readonly { readonly name: string; readonly disk: string | null; readonly bytes: number }[];
-  readonly ramBlocks: readonly { readonly name: string; readonly bytes: number }[];
-};
-
-export type SavedMemory = {
-  readonly version: 1;
-  /** When the guest was so, by the source's clock; milliseconds since 1970. */
-  readonly takenAtMs: number;
-  readonly machine: SavedMachine;
-};
+export type SavedArgument = ParsedBy<typeof anArgument>;
+const anArgument = anObject({ name: aName, value: aTextOf(ARGUMENT_LENGTH_MAX) });
 
 const anAccelerator = (value: unknown, path: string): "kvm" | "tcg" => {
   const text = aText(value, path);
   return text === "kvm" ? "kvm" : "tcg";
 };
 
-const aMemory = anObject<SavedMemory>({
-  version: () => 1, // The version is checked before anything else.
+export type SavedMachine = ParsedBy<typeof aMachine>;
+const aMachine = anObject({
+  qemuVersion: aName,
+  /** The machine type with its version, such as pc-q35-7.2. */
+  type: aName,
+  accelerator: anAccelerator,
+  /** What the guest has seen of the host's processor; null where it was given a model that QEMU knows by name. */
+  processor: orNull(aTextOf(ARGUMENT_LENGTH_MAX)),
+  /** QEMU's arguments keep their order, which decides where devices are. */
+  arguments: aList(anArgument, ARGUMENTS_MAX),
+  /** Names of arguments of which nobody here knows what they change. */
+  unknown: aList(aName, ARGUMENTS_MAX),
+  /** What devices call their drives; `disk` is null for one that is not in the points. */
+  drives: aList(anObject({ name: aName, disk: orNull(aName), bytes: aNumber }), ARGUMENTS_MAX),
+  ramBlocks: aList(anObject({ name: aName, bytes: aNumber }), ARGUMENTS_MAX),
+});
+
+export type SavedMemory = ParsedBy<typeof aMemory>;
+const aMemory = anObject({
+  version: (): 1 => 1, // The version is checked before anything else.
+  /** When the guest was so, by the source's clock; milliseconds since 1970. */
   takenAtMs: aNumber,
-  machine: anObject<SavedMachine>({
-    qemuVersion: aName,
-    type: aName,
-    accelerator: anAccelerator,
-    processor: orNull(aTextOf(ARGUMENT_LENGTH_MAX)),
-    arguments: aList(anObject<SavedArgument>({ name: aName, value: aTextOf(ARGUMENT_LENGTH_MAX) }), ARGUMENTS_MAX),
-    unknown: aList(aName, ARGUMENTS_MAX),
-    drives: aList(anObject({ name: aName, disk: orNull(aName), bytes: aNumber }), ARGUMENTS_MAX),
-    ramBlocks: aList(anObject({ name: aName, bytes: aNumber }), ARGUMENTS_MAX),
-  }),
+  machine: aMachine,
 });
 
 /** What the second disk begins with. */

@@ -4,40 +4,16 @@
  * Every length is checked before anything is allocated for it. The first bytes that are no frame throw, and so does every later push:
  * a stream that lost its place never finds it again. Payloads of frames that were returned are valid for ever.
  */
+import { type Parse, parseJsonText } from "../../../lib/message-parsers.ts";
 import {
-  aBoolean,
-  aList,
-  aName,
-  anObject,
-  aNumber,
-  aText,
-  aTextOf,
-  aVariant,
-  aWord,
-  optional,
-  orNull,
-  type Parse,
-  parseJsonText,
-} from "../../../lib/message-parsers.ts";
-import {
-  MANIFEST_LENGTH_MAX,
-  type PointGroup,
-  type VaultOutlook,
-  type Whereabouts,
-  type PointSummary,
-  type RecoveredGuest,
-  type RecoveredMachine,
-  type PointHardware,
-  type KeptGuest,
-} from "../../../replication/core/journal/recovery-order.ts";
-import {
+  aMessageFromVault,
+  aMessageToVault,
   BLOCK_BYTES_MAX,
   type DiskRun,
   type FromVault,
   HASH_BYTES,
   RUNS_PER_FRAME_MAX,
   SECTOR_BYTES,
-  SINCE_POINTS_MAX,
   type ToVault,
   VAULT_FRAME_TYPES,
   VAULT_HEADER_BYTES,
@@ -46,16 +22,10 @@ import {
   type VaultFrame,
   type VaultFrameTag,
   VaultWireFailure,
-  WANTED_RUNS_MAX,
-  FULL_LIST_POINTS_MAX,
-  SHORT_LIST_POINTS_MAX,
 } from "./vault-wire.ts";
 
 type Header = { readonly tag: VaultFrameTag; readonly length: number };
 
-const SENTENCE_CHARACTERS_MAX = 4096;
-/** The most guests of one site; a longer list does not fit into a message. */
-const GUESTS_MAX = 1024;
 const NOTHING = new Uint8Array(0);
 
 export class VaultDecoder {
@@ -199,178 +169,3 @@ function bad(problem: string): VaultWireFailure {
   const says = `the other end sent ${problem}: it is no Twinrun, or one of another version`;
   return new VaultWireFailure({ code: "BadVaultFrame", problem }, says);
 }
-
-const aSentence = aTextOf(SENTENCE_CHARACTERS_MAX);
-
-const aMachine = anObject<RecoveredMachine>({
-  processors: aNumber,
-  memoryMiB: aNumber,
-  firmware: aWord({ BIOS: true, UEFI: true }),
-  chipset: aWord({ pc: true, q35: true }),
-  disks: aList(anObject({ id: aName, bus: aWord({ virtio: true, sata: true, scsi: true }) })),
-  nics: aList(anObject({ mac: aName, model: aWord({ virtio: true, e1000: true, e1000e: true, rtl8139: true }) })),
-});
-
-export const aRecoveredGuest = anObject<RecoveredGuest>({
-  uid: aName,
-  name: aName,
-  machine: aMachine,
-  manifest: optional(aTextOf(MANIFEST_LENGTH_MAX)),
-});
-
-export const aPointGroup = anObject<PointGroup>({ name: aName, size: aNumber });
-
-const aTest = anObject<NonNullable<PointSummary["test"]>>({
-  at: aName,
-  passed: aBoolean,
-  isUnknown: optional(aBoolean),
-  message: aSentence,
-});
-const anOutlook = anObject<VaultOutlook>({ fullInDays: optional(aNumber), lastTest: optional(aTest) });
-
-const aPoint = anObject<PointSummary>({
-  number: aNumber,
-  at: aName,
-  kind: aWord({ Crash: true, Application: true }),
-  group: optional(aPointGroup),
-  bytes: aNumber,
-  hasMemory: optional(aBoolean),
-  lockedUntil: optional(aName),
-  test: optional(aTest),
-});
-const somePoints = aList(aPoint, SHORT_LIST_POINTS_MAX);
-
-const someDisks = aList(anObject({ id: aName, bytes: aNumber }));
-
-const aPlace = { guest: aName, point: aNumber, disk: aNumber };
-
-const anOtherSite = anObject<Whereabouts>({
-  generation: aNumber,
-  by: aText,
-  reason: aSentence,
-  at: aName,
-  isPlanned: optional(aBoolean),
-  returnPoint: optional(anObject({ number: aNumber, id: aName })),
-});
-
-const aMessageToVault = aVariant<ToVault>({
-  hello: {
-    guest: aRecoveredGuest,
-    disks: someDisks,
-    node: aName,
-    term: aNumber,
-    objectiveSeconds: aNumber,
-    testEveryDays: optional(aNumber),
-    nowMs: aNumber,
-  },
-  hashesWanted: { disk: aNumber, firstGranule: aNumber, count: aNumber },
-  memoryOf: { point: aName },
-  guestsWanted: { name: orNull(aName), uid: optional(aName), point: optional(aNumber) },
-  readWanted: { guest: aName, point: aNumber, disk: aNumber, offset: aNumber, bytes: aNumber },
-  pinWanted: { guest: aName, point: aNumber },
-  tested: {
-    guest: aName,
-    point: aNumber,
-    pointAt: aName,
-    at: aName,
-    result: aWord({ Passed: true, Failed: true, Unknown: true }),
-    message: aSentence,
-    durationSeconds: aNumber,
-    by: aName,
-  },
-  startWanted: { guest: aName, by: aName, reason: aSentence, isPlanned: optional(aBoolean) },
-  siteWanted: {
-    guest: aName,
-    takesBack: aBoolean,
-    superseded: optional(anObject<{ generation: number; at: string }>({ generation: aNumber, at: aName })),
-  },
-  differenceWanted: {
-    ...aPlace,
-    since: aList(aName, SINCE_POINTS_MAX),
-    runs: aList(anObject<DiskRun>({ offset: aNumber, bytes: aNumber }), WANTED_RUNS_MAX),
-    from: aNumber,
-  },
-  pointHashesWanted: { ...aPlace, firstGranule: aNumber, count: aNumber },
-  returned: { guest: aName, point: aNumber },
-  returnWanted: {
-    guest: aName,
-    generation: aNumber,
-    site: aName,
-    uid: aName,
-    by: aName,
-    disks: aList(anObject({ id: aName, sentAs: aName })),
-  },
-  returnCalledOff: { guest: aName, uid: aName, unlessOvertaken: optional(aBoolean) },
-  pointEnd: {
-    id: aName,
-    atMs: aNumber,
-    epoch: aNumber,
-    kind: aWord({ Crash: true, Application: true }),
-    group: optional(aPointGroup),
-    frames: aNumber,
-    bytes: aNumber,
-    lastOf: optional(aName),
-  },
-});
-
-const aMessageFromVault = aVariant<FromVault>({
-  welcome: {
-    points: somePoints,
-    newestPoint: orNull(aName),
-    generation: aNumber,
-    freeBytes: aNumber,
-    outlook: optional(anOutlook),
-    nowMs: aNumber,
-  },
-  guests: {
-    guests: aList(
-      anObject<KeptGuest>({
-        guest: aRecoveredGuest,
-        site: aName,
-        disks: someDisks,
-        generation: aNumber,
-        points: aList(aPoint, FULL_LIST_POINTS_MAX),
-        earlier: optional(
-          aList(
-            anObject<PointHardware>({ untilPoint: aNumber, disks: someDisks, machine: aMachine }),
-            FULL_LIST_POINTS_MAX,
-          ),
-        ),
-      }),
-      GUESTS_MAX,
-    ),
-  },
-  readEnd: {},
-  pinned: {},
-  testNoted: {},
-  returnProgress: {
-    phase: aWord({
-      Sending: true,
-      Copying: true,
-      Stopping: true,
-      Finishing: true,
-      Returned: true,
-      CalledOff: true,
-      Overtaken: true,
-    }),
-    readBytes: aNumber,
-    obstacle: optional(aSentence),
-  },
-  started: { generation: aNumber },
-  site: { elsewhere: orNull(anOtherSite) },
-  difference: { isKnown: aBoolean },
-  superseded: { generation: aNumber, by: aText, reason: aSentence, at: aName, isPlanned: optional(aBoolean) },
-  refused: {
-    code: aWord({
-      StorageFull: true,
-      StaleTerm: true,
-      NotFound: true,
-      NotWhole: true,
-      NotAllowed: true,
-      BadRequest: true,
-      StorageFailed: true,
-    }),
-    message: aSentence,
-  },
-  pointKept: { id: aName, points: somePoints, freeBytes: aNumber, outlook: optional(anOutlook), nowMs: aNumber },
-});

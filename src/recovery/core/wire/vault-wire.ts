@@ -71,17 +71,33 @@
 import { assert } from "../../../lib/assert.ts";
 import { Failure } from "../../../lib/failure.ts";
 import {
-  type PointGroup,
-  type PointKind,
-  type PointSummary,
-  type RecoveredGuest,
-  type VaultOutlook,
-  type Whereabouts,
-  type ClusterTest,
-  type ReturnWanted,
-  type ReturnProgress,
-  type KeptGuest,
+  anOtherSite,
+  anOutlook,
+  aPoint,
+  aPointGroup,
+  aPointKind,
+  aRecoveredGuest,
+  aSentence,
+  aStoredGuest,
+  clusterTestFields,
+  returnProgressFields,
+  returnRequestFields,
+  someDisks,
+  supersessionFields,
 } from "../../../replication/core/journal/recovery-order.ts";
+import {
+  aBoolean,
+  aList,
+  aName,
+  anObject,
+  aNumber,
+  aVariant,
+  aWord,
+  optional,
+  orNull,
+  type ParsedBy,
+  type ParsedFields,
+} from "../../../lib/message-parsers.ts";
 
 /**
  * Version 2 adds `superseded` to `siteWanted`, a {@link GuestScope} to `guestsWanted`, longer lists of points to `guests`, and
@@ -93,8 +109,8 @@ export const VAULT_PROTOCOLS = ["twinrun-vault/2", VAULT_PROTOCOL_1] as const;
 export const VAULT_MEMORY_PROTOCOL = "twinrun-vault-memory/1";
 /** The most points of a VM in a message to a courier, in a list of all VMs, and in any message of version 1. */
 export const SHORT_LIST_POINTS_MAX = 64;
-/** The most points of a VM that a reader has requested by name. Locks and runs may hold more points than retention does. */
-export const FULL_LIST_POINTS_MAX = 2_048;
+/** The most guests of one site; a longer list does not fit into a message. */
+const GUESTS_MAX = 1024;
 export const VAULT_PORT = 7443;
 
 export const VAULT_HEADER_BYTES = 8;
@@ -121,151 +137,125 @@ export const VAULT_PAYLOAD_BYTES_MAX: Readonly<Record<VaultFrameTag, number>> = 
 };
 
 /** Selects one of the VMs of a name. With `point` it is described as it was then, without its later points. */
-export type GuestScope = { readonly uid?: string | undefined; readonly point?: number | undefined };
+export type GuestScope = ParsedFields<typeof scopeFields>;
+const scopeFields = { uid: optional(aName), point: optional(aNumber) };
 
-export type ToVault =
-  | ReturnWanted
-  | {
-      readonly tag: "returnCalledOff";
-      readonly guest: string;
-      readonly uid: string;
-      /** If the guest was started elsewhere during the return, the answer is Overtaken, and it stands still in the cluster. */
-      readonly unlessOvertaken?: boolean | undefined;
-    }
-  | {
-      readonly tag: "hello";
-      readonly guest: RecoveredGuest;
-      readonly disks: readonly { readonly id: string; readonly bytes: number }[];
-      /** Where the courier runs. What another node, or this one in another term, has sent of an unfinished point is dropped. */
-      readonly node: string;
-      /** The term of the quorum's record: a vault listens to the courier with the highest term. */
-      readonly term: number;
-      readonly objectiveSeconds: number;
-      /** How often the source asks for a test of a point. */
-      readonly testEveryDays?: number | undefined;
-      /** The source's clock; milliseconds since 1970. */
-      readonly nowMs: number;
-    }
-  | { readonly tag: "hashesWanted"; readonly disk: number; readonly firstGranule: number; readonly count: number }
+export type DiskRun = ParsedBy<typeof aDiskRun>;
+const aDiskRun = anObject({ offset: aNumber, bytes: aNumber });
+
+const aPlace = { guest: aName, point: aNumber, disk: aNumber };
+const somePoints = aList(aPoint, SHORT_LIST_POINTS_MAX);
+
+export type ToVault = ParsedBy<typeof aMessageToVault>;
+export const aMessageToVault = aVariant({
+  hello: {
+    guest: aRecoveredGuest,
+    disks: someDisks,
+    /** Where the courier runs. What another node, or this one in another term, has sent of an unfinished point is dropped. */
+    node: aName,
+    /** The term of the quorum's record: a vault listens to the courier with the highest term. */
+    term: aNumber,
+    objectiveSeconds: aNumber,
+    /** How often the source asks for a test of a point. */
+    testEveryDays: optional(aNumber),
+    /** The source's clock; milliseconds since 1970. */
+    nowMs: aNumber,
+  },
+  hashesWanted: { disk: aNumber, firstGranule: aNumber, count: aNumber },
   /** The id of a point of the guest's disks. */
-  | { readonly tag: "memoryOf"; readonly point: string }
+  memoryOf: { point: aName },
   /** Asks for one guest by its name, such as shop/web, or with null for all that the reader may see. */
-  | ({ readonly tag: "guestsWanted"; readonly name: string | null } & GuestScope)
+  guestsWanted: { name: orNull(aName), ...scopeFields },
   /** `guest` is its uid. */
-  | ({ readonly tag: "readWanted"; readonly guest: string; readonly point: number; readonly disk: number } & DiskRun)
-  | { readonly tag: "pinWanted"; readonly guest: string; readonly point: number }
-  | ({ readonly tag: "tested"; readonly guest: string } & ClusterTest)
+  readWanted: { guest: aName, point: aNumber, disk: aNumber, offset: aNumber, bytes: aNumber },
+  pinWanted: { guest: aName, point: aNumber },
+  tested: { guest: aName, ...clusterTestFields },
   /** With `isPlanned` the source stops the guest cleanly, and sends its last point before this is answered. */
-  | {
-      readonly tag: "startWanted";
-      readonly guest: string;
-      readonly by: string;
-      readonly reason: string;
-      readonly isPlanned?: boolean | undefined;
-    }
+  startWanted: { guest: aName, by: aName, reason: aSentence, isPlanned: optional(aBoolean) },
   /** Whether its source may run the guest; `takesBack`: it can bring its disks to a point. */
-  | {
-      readonly tag: "siteWanted";
-      readonly guest: string;
-      readonly takesBack: boolean;
-      /** What stopped the VM at its site. A vault without a record of it refuses with NotFound instead of releasing the VM. */
-      readonly superseded?: Pick<Whereabouts, "generation" | "at"> | undefined;
-    }
+  siteWanted: {
+    guest: aName,
+    takesBack: aBoolean,
+    /** What stopped the VM at its site. A vault without a record of it refuses with NotFound instead of releasing the VM. */
+    superseded: optional(anObject({ generation: aNumber, at: aName })),
+  },
   /** `since`: ids or numbers of points; the runs have to come in any case. */
-  | {
-      readonly tag: "differenceWanted";
-      readonly guest: string;
-      readonly point: number;
-      readonly disk: number;
-      readonly since: readonly string[];
-      readonly runs: readonly DiskRun[];
-      /** What lies before this place of the disk has come already. */
-      readonly from: number;
-    }
-  | {
-      readonly tag: "pointHashesWanted";
-      readonly guest: string;
-      readonly point: number;
-      readonly disk: number;
-      readonly firstGranule: number;
-      readonly count: number;
-    }
-  | { readonly tag: "returned"; readonly guest: string; readonly point: number }
-  | {
-      readonly tag: "pointEnd";
-      /** A random id by which both ends know the point. */
-      readonly id: string;
-      /** The instant that it shows, by the source's clock; milliseconds since 1970. */
-      readonly atMs: number;
-      readonly epoch: number;
-      readonly kind: PointKind;
-      /** Absent for a point that was not cut together with a group. */
-      readonly group?: PointGroup | undefined;
-      /** Counts the frames of blocks and zeros since the previous point, or since hello. A point with wrong counts is refused. */
-      readonly frames: number;
-      readonly bytes: number;
-      /** The guest stands still since then, because it is to move to the vault's site: the time of that {@link Whereabouts}. */
-      readonly lastOf?: string | undefined;
-    };
+  differenceWanted: {
+    ...aPlace,
+    since: aList(aName, SINCE_POINTS_MAX),
+    runs: aList(aDiskRun, WANTED_RUNS_MAX),
+    /** What lies before this place of the disk has come already. */
+    from: aNumber,
+  },
+  pointHashesWanted: { ...aPlace, firstGranule: aNumber, count: aNumber },
+  returned: { guest: aName, point: aNumber },
+  returnWanted: returnRequestFields,
+  returnCalledOff: {
+    guest: aName,
+    uid: aName,
+    /** If the guest was started elsewhere during the return, the answer is Overtaken, and it stands still in the cluster. */
+    unlessOvertaken: optional(aBoolean),
+  },
+  pointEnd: {
+    /** A random id by which both ends know the point. */
+    id: aName,
+    /** The instant that it shows, by the source's clock; milliseconds since 1970. */
+    atMs: aNumber,
+    epoch: aNumber,
+    kind: aPointKind,
+    /** Absent for a point that was not cut together with a group. */
+    group: optional(aPointGroup),
+    /** Counts the frames of blocks and zeros since the previous point, or since hello. A point with wrong counts is refused. */
+    frames: aNumber,
+    bytes: aNumber,
+    /** The guest stands still since then, because it is to move to the vault's site: the time of that {@link Whereabouts}. */
+    lastOf: optional(aName),
+  },
+});
 
-export type VaultRefusalCode =
+export type VaultRefusalCode = ParsedBy<typeof aRefusalCode>;
+const aRefusalCode = aWord(
   /** The vault has no room, and what it keeps is locked. */
-  | "StorageFull"
+  "StorageFull",
   /** A courier with a higher term is connected. */
-  | "StaleTerm"
+  "StaleTerm",
   /** There is no such guest, point or disk, or it is none of the reader's. */
-  | "NotFound"
+  "NotFound",
   /** Counts do not fit: something was lost on the way. All since the last point has to come again. */
-  | "NotWhole"
+  "NotWhole",
   /** The vault's configuration does not let this site send, or not so much. */
-  | "NotAllowed"
-  | "BadRequest"
-  | "StorageFailed";
+  "NotAllowed",
+  "BadRequest",
+  "StorageFailed",
+);
 
-export type FromVault =
-  | {
-      readonly tag: "welcome";
-      /** The youngest first. */
-      readonly points: readonly PointSummary[];
-      /** The id of the youngest point; null where there is none. */
-      readonly newestPoint: string | null;
-      readonly generation: number;
-      readonly freeBytes: number;
-      readonly outlook?: VaultOutlook | undefined;
-      readonly nowMs: number;
-    }
-  /** The guest runs elsewhere by now: the source stands still, and deletes nothing. */
-  | {
-      readonly tag: "superseded";
-      readonly generation: number;
-      /** Who started the guest at the other site, and why. */
-      readonly by: string;
-      readonly reason: string;
-      readonly at: string;
-      /** Whether the guest went to the other site by a planned move. */
-      readonly isPlanned?: boolean | undefined;
-    }
-  | { readonly tag: "refused"; readonly code: VaultRefusalCode; readonly message: string }
-  | { readonly tag: "guests"; readonly guests: readonly KeptGuest[] }
-  | { readonly tag: "readEnd" }
-  | { readonly tag: "pinned" }
-  | { readonly tag: "testNoted" }
-  | ({ readonly tag: "returnProgress" } & ReturnProgress)
-  | { readonly tag: "started"; readonly generation: number }
+export type FromVault = ParsedBy<typeof aMessageFromVault>;
+export const aMessageFromVault = aVariant({
+  welcome: {
+    /** The youngest first. */
+    points: somePoints,
+    /** The id of the youngest point; null where there is none. */
+    newestPoint: orNull(aName),
+    generation: aNumber,
+    freeBytes: aNumber,
+    outlook: optional(anOutlook),
+    nowMs: aNumber,
+  },
+  guests: { guests: aList(aStoredGuest, GUESTS_MAX) },
+  readEnd: {},
+  pinned: {},
+  testNoted: {},
+  returnProgress: returnProgressFields,
+  started: { generation: aNumber },
   /** Null: the site that asks may run the guest. */
-  | { readonly tag: "site"; readonly elsewhere: Whereabouts | null }
+  site: { elsewhere: orNull(anOtherSite) },
   /** False: the vault has none of the points any more, and sends nothing but the runs. */
-  | { readonly tag: "difference"; readonly isKnown: boolean }
-  | {
-      readonly tag: "pointKept";
-      readonly id: string;
-      readonly points: readonly PointSummary[];
-      readonly freeBytes: number;
-      readonly outlook?: VaultOutlook | undefined;
-      readonly nowMs: number;
-    };
-
-export type DiskRun = { readonly offset: number; readonly bytes: number };
+  difference: { isKnown: aBoolean },
+  /** The guest runs elsewhere by now: the source stands still, and deletes nothing. */
+  superseded: supersessionFields,
+  refused: { code: aRefusalCode, message: aSentence },
+  pointKept: { id: aName, points: somePoints, freeBytes: aNumber, outlook: optional(anOutlook), nowMs: aNumber },
+});
 
 export type VaultFrame =
   | { readonly tag: "message"; readonly message: ToVault | FromVault }

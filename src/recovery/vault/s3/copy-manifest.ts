@@ -22,44 +22,45 @@ import {
   aName,
   anObject,
   aNumber,
-  aText,
-  aWord,
   MessageFailure,
+  type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
-import { type PointKind, type RecoveredGuest } from "../../../replication/core/journal/recovery-order.ts";
-import { aRecoveredGuest } from "../../core/wire/vault-decoder.ts";
+import { aPointKind, aRecoveredGuest } from "../../../replication/core/journal/recovery-order.ts";
 import { parseLayerFile } from "../store/layer-file.ts";
 import { pointFile, STORED_DISKS_MAX } from "../store/point-manifest.ts";
 import { CopyFailure } from "./copy-failure.ts";
-import { type CopiedLayer } from "./copy-plan.ts";
+import { aCopiedLayer } from "./copy-plan.ts";
 
-export type CopiedDisk = {
-  readonly id: string;
-  readonly bytes: number;
+const FORMAT_VERSION = 1;
+const LAYERS_MAX = 1_024;
+
+export type CopiedDisk = ParsedBy<typeof aCopiedDisk>;
+const aCopiedDisk = anObject({
+  id: aName,
+  bytes: aNumber,
   /** The disk's layers, the lowest first. */
-  readonly layers: readonly CopiedLayer[];
-};
+  layers: aList(aCopiedLayer, LAYERS_MAX),
+});
 
-export type CopyManifest = {
-  readonly version: 1;
-  readonly site: string;
-  readonly guest: RecoveredGuest;
-  readonly number: number;
-  readonly at: string;
-  readonly keptAt: string;
-  readonly kind: PointKind;
-  readonly copiedAt: string;
-  readonly lockedUntil: string;
-  readonly isEncrypted: boolean;
-  readonly disks: readonly CopiedDisk[];
-};
+export type CopyManifest = ParsedBy<typeof aManifest>;
+const aManifest = anObject({
+  version: (): 1 => FORMAT_VERSION, // The version was checked before anything else.
+  site: aName,
+  guest: aRecoveredGuest,
+  number: aNumber,
+  at: aName,
+  keptAt: aName,
+  kind: aPointKind,
+  copiedAt: aName,
+  lockedUntil: aName,
+  isEncrypted: aBoolean,
+  disks: aList(aCopiedDisk, STORED_DISKS_MAX),
+});
 
 /** Names the guest that copies belong to, and so their folder under both `points/` and `layers/`. */
 export type CopyOwner = { readonly site: string; readonly uid: string };
 
-const FORMAT_VERSION = 1;
-const LAYERS_MAX = 1_024;
 /** The largest manifest that is read. A manifest names every layer. */
 export const COPY_MANIFEST_BYTES_MAX = 64 * 1024 ** 2;
 
@@ -74,30 +75,6 @@ export function parseManifestKey(key: string): (CopyOwner & { readonly chain: st
   const [, site, uid, chain] = /^points\/([^/]+)\/([^/]+)\/([^/]+)\/[0-9]{10}[.]json$/.exec(key) ?? [];
   return site === undefined || uid === undefined || chain === undefined ? undefined : { site, uid, chain };
 }
-
-const aManifest = anObject<CopyManifest>({
-  version: () => FORMAT_VERSION, // The version was checked before anything else.
-  site: aName,
-  guest: aRecoveredGuest,
-  number: aNumber,
-  at: aName,
-  keptAt: aName,
-  kind: aWord<PointKind>({ Crash: true, Application: true }),
-  copiedAt: aName,
-  lockedUntil: aName,
-  isEncrypted: aBoolean,
-  disks: aList(
-    anObject<CopiedDisk>({
-      id: aName,
-      bytes: aNumber,
-      layers: aList(
-        anObject<CopiedLayer>({ file: aName, versionId: aText, bytes: aNumber, sha256: aName }),
-        LAYERS_MAX,
-      ),
-    }),
-    STORED_DISKS_MAX,
-  ),
-});
 
 export const encodeCopyManifest = (manifest: CopyManifest): Buffer =>
   Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`, "utf8");

@@ -12,6 +12,7 @@
  */
 import { parseLayerFile } from "../store/layer-file.ts";
 import { type PointManifest } from "../store/point-manifest.ts";
+import { aName, anObject, aNumber, aText, type ParsedBy } from "../../../lib/message-parsers.ts";
 
 export type CopyRules = {
   readonly everyMs: number;
@@ -25,13 +26,14 @@ export type SourcePoint = Pick<PointManifest, "number" | "at" | "keptAt" | "kind
 /** `chain` is the vault's number for the disk, which an enlarged one keeps, and a shrunk one does not. */
 export type PointDisk = { readonly id: string; readonly bytes: number; readonly chain: number };
 
-export type CopiedLayer = {
-  readonly file: string;
+export type CopiedLayer = ParsedBy<typeof aCopiedLayer>;
+export const aCopiedLayer = anObject({
+  file: aName,
   /** The object's S3 version. Reading by version ignores anything that was written over the object. */
-  readonly versionId: string;
-  readonly bytes: number;
-  readonly sha256: string;
-};
+  versionId: aText,
+  bytes: aNumber,
+  sha256: aName,
+});
 
 export type DiskChain = PointDisk & {
   /** How far the initial copy of the whole disk has come. */

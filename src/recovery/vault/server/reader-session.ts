@@ -5,7 +5,6 @@ import {
   type ToVault,
   VAULT_PAYLOAD_BYTES_MAX,
   type VaultFrameParts,
-  FULL_LIST_POINTS_MAX,
   SHORT_LIST_POINTS_MAX,
 } from "../../core/wire/vault-wire.ts";
 import { streamPart } from "../guests/point-stream.ts";
@@ -16,6 +15,7 @@ import { type VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import {
   type ClusterTest,
+  FULL_LIST_POINTS_MAX,
   type KeptGuest,
   type ReturnProgress,
   type ReturnWanted,

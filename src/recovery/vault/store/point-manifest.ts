@@ -26,15 +26,14 @@ import {
   anObject,
   aNumber,
   aTextOf,
-  aWord,
   optional,
   type Parse,
+  type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
-import { type PointKind } from "../../../replication/core/journal/recovery-order.ts";
-import { aPointGroup } from "../../core/wire/vault-decoder.ts";
-import { type StoredPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
-import { type AgedPoint, type PointTier } from "./retention.ts";
+import { aPointGroup, aPointKind, aPointTest } from "../../../replication/core/journal/recovery-order.ts";
+import { type StoredPoint } from "./stored-point.ts";
+import { aPointTier } from "./retention.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { parseLayerFile } from "./layer-file.ts";
 
@@ -45,67 +44,47 @@ const TEXT_LENGTH_MAX = 4096;
 /** Limits the overlays of one point: those of tests that run at the same time, and leftovers of earlier tests. */
 const OVERLAYS_MAX = 4096;
 
-export type StoreRecord = {
-  readonly version: 1;
-  readonly guest: string;
-  readonly isEncrypted: boolean;
-  readonly disks: readonly CurrentDisk[];
-  /** The number that the next new disk gets. */
-  readonly nextChain: number;
-};
-export type CurrentDisk = StoredDisk & { readonly chain: number };
-
-export type PointManifest = AgedPoint & {
-  readonly version: 1;
-  readonly id: string;
-  readonly at: string;
-  readonly keptAt: string;
-  readonly epoch: number;
-  readonly kind: PointKind;
-  readonly bytes: number;
-  readonly disks: readonly (StoredDisk & { readonly layer: string })[];
-  /** The size of the whole store when this point was kept. */
-  readonly storedBytes: number;
-  /**
-   * With `uptimeMs`, the time at which the point was kept, by the clock that `ranMs` is counted with; see run-time.ts.
-   */
-  readonly bootId: string;
-  readonly uptimeMs: number;
-  readonly test?: PointTest | undefined;
-  /** Files over this point that somebody runs a guest on. */
-  readonly overlays: readonly string[];
-};
-
 const aLongText = aTextOf(TEXT_LENGTH_MAX);
 const aVersion: Parse<1> = () => FORMAT_VERSION; // The version was checked before anything else.
 
-const aRecord = anObject<StoreRecord>({
+export type CurrentDisk = ParsedBy<typeof aCurrentDisk>;
+const aCurrentDisk = anObject({ id: aName, bytes: aNumber, chain: aNumber });
+
+export type StoreRecord = ParsedBy<typeof aRecord>;
+const aRecord = anObject({
   version: aVersion,
   guest: aName,
   isEncrypted: aBoolean,
-  disks: aList(anObject<CurrentDisk>({ id: aName, bytes: aNumber, chain: aNumber }), STORED_DISKS_MAX),
+  disks: aList(aCurrentDisk, STORED_DISKS_MAX),
+  /** The number that the next new disk gets. */
   nextChain: aNumber,
 });
-const aManifest = anObject<PointManifest>({
+
+/** AgedPoint in retention.ts documents the fields that retention reads. */
+export type PointManifest = ParsedBy<typeof aManifest>;
+const aManifest = anObject({
   version: aVersion,
   number: aNumber,
   id: aName,
   at: aName,
   keptAt: aName,
   epoch: aNumber,
-  kind: aWord<PointKind>({ Crash: true, Application: true }),
+  kind: aPointKind,
   group: optional(aPointGroup),
   bytes: aNumber,
-  disks: aList(anObject<PointManifest["disks"][number]>({ id: aName, bytes: aNumber, layer: aName }), STORED_DISKS_MAX),
+  disks: aList(anObject({ id: aName, bytes: aNumber, layer: aName }), STORED_DISKS_MAX),
+  /** The size of the whole store when this point was kept. */
   storedBytes: aNumber,
   ranMs: aNumber,
+  /**
+   * With `uptimeMs`, the time at which the point was kept, by the clock that `ranMs` is counted with; see run-time.ts.
+   */
   bootId: aName,
   uptimeMs: aNumber,
-  tier: aWord<PointTier>({ daily: true, hourly: true, spaced: true, passing: true }),
+  tier: aPointTier,
   lockedForMs: aNumber,
-  test: optional(
-    anObject<PointTest>({ at: aName, passed: aBoolean, isUnknown: optional(aBoolean), message: aLongText }),
-  ),
+  test: optional(aPointTest),
+  /** Files over this point that somebody runs a guest on. */
   overlays: aList(aLongText, OVERLAYS_MAX),
 });
 

@@ -18,11 +18,13 @@ import { type PointGroup, type PointKind } from "../../../replication/core/journ
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { toLocalMs } from "../../../lib/time-zone.ts";
 import { PERIOD_MS, type Retention, RETENTION_PERIODS, type RetentionPeriod } from "../../api/retention-policy.ts";
+import { aWord, type ParsedBy } from "../../../lib/message-parsers.ts";
 
 export type { Retention };
 
 /** A `passing` point lies between two points of the other tiers. */
-export type PointTier = "daily" | "hourly" | "spaced" | "passing";
+export type PointTier = ParsedBy<typeof aPointTier>;
+export const aPointTier = aWord("daily", "hourly", "spaced", "passing");
 
 export type AgedPoint = {
   readonly number: number;

@@ -5,6 +5,19 @@
  * a courier, which is a process of its own, asks it for them (source-port.ts) and sends them to the vault (vault-wire.ts).
  */
 import { type Endpoint, type TlsFiles } from "../../../lib/endpoint.ts";
+import {
+  aBoolean,
+  aList,
+  aName,
+  anObject,
+  aNumber,
+  aText,
+  aTextOf,
+  aWord,
+  optional,
+  type ParsedBy,
+  type ParsedFields,
+} from "../../../lib/message-parsers.ts";
 
 /** How the owner of the guest wants its recovery points; see `DRPolicy`. */
 export type RecoveryOrder = {
@@ -34,29 +47,37 @@ export type RecoveryOrder = {
   readonly directory: string;
 };
 
-/** A guest as a vault knows it. Its name may be used anew by another one, `uid` never. */
-export type RecoveredGuest = {
-  readonly uid: string;
-  /** Such as shop/web; on hosts without Kubernetes the name alone. */
-  readonly name: string;
-  readonly machine: RecoveredMachine;
-  /** The guest's VirtualMachine in the source's cluster, as JSON. Readers must treat it as untrusted input. */
-  readonly manifest?: string | undefined;
-};
-
 /** The most characters that a {@link RecoveredGuest}'s manifest may have. */
 export const MANIFEST_LENGTH_MAX = 128 * 1024;
+/** The most points of a VM that a reader has requested by name. Locks and runs may hold more points than retention does. */
+export const FULL_LIST_POINTS_MAX = 2_048;
+const SENTENCE_CHARACTERS_MAX = 4096;
+
+export const aSentence = aTextOf(SENTENCE_CHARACTERS_MAX);
+export const someDisks = aList(anObject({ id: aName, bytes: aNumber }));
 
 /** What it takes to start a guest from its disks somewhere else. No paths, no programs: a vault runs nothing that a source names. */
-export type RecoveredMachine = {
-  readonly processors: number;
-  readonly memoryMiB: number;
-  readonly firmware: "BIOS" | "UEFI";
-  readonly chipset: "pc" | "q35";
+export type RecoveredMachine = ParsedBy<typeof aMachine>;
+const aMachine = anObject({
+  processors: aNumber,
+  memoryMiB: aNumber,
+  firmware: aWord("BIOS", "UEFI"),
+  chipset: aWord("pc", "q35"),
   /** The disks, by the ids that they have in the points; the guest boots from the first. */
-  readonly disks: readonly { readonly id: string; readonly bus: "virtio" | "sata" | "scsi" }[];
-  readonly nics: readonly { readonly mac: string; readonly model: "virtio" | "e1000" | "e1000e" | "rtl8139" }[];
-};
+  disks: aList(anObject({ id: aName, bus: aWord("virtio", "sata", "scsi") })),
+  nics: aList(anObject({ mac: aName, model: aWord("virtio", "e1000", "e1000e", "rtl8139") })),
+});
+
+/** A guest as a vault knows it. Its name may be used anew by another one, `uid` never. */
+export type RecoveredGuest = ParsedBy<typeof aRecoveredGuest>;
+export const aRecoveredGuest = anObject({
+  uid: aName,
+  /** Such as shop/web; on hosts without Kubernetes the name alone. */
+  name: aName,
+  machine: aMachine,
+  /** The guest's VirtualMachine in the source's cluster, as JSON. Readers must treat it as untrusted input. */
+  manifest: optional(aTextOf(MANIFEST_LENGTH_MAX)),
+});
 
 export type RecoveryBandwidth = {
   /** The limit outside of `hours`; undefined means no limit. */
@@ -66,52 +87,56 @@ export type RecoveryBandwidth = {
 };
 
 /** Crash: as after a loss of power. Application: with the guest's filesystems frozen by its agent. */
-export type PointKind = "Crash" | "Application";
+export type PointKind = ParsedBy<typeof aPointKind>;
+export const aPointKind = aWord("Crash", "Application");
 
 /** Points of a group with the same `at` show one instant of its guests. */
-export type PointGroup = {
-  readonly name: string;
+export type PointGroup = ParsedBy<typeof aPointGroup>;
+export const aPointGroup = anObject({
+  name: aName,
   /** How many guests have such a point. */
-  readonly size: number;
-};
+  size: aNumber,
+});
 
 /** Names the kind of a point in a cell of a table. */
 export const describeKind = (kind: PointKind, hasMemory: boolean | undefined): string =>
   hasMemory === true ? `${kind}, memory` : kind;
 
+export const aPointTest = anObject({
+  at: aName,
+  passed: aBoolean,
+  isUnknown: optional(aBoolean),
+  message: aSentence,
+});
+
 /** A point as the vault lists it. */
-export type PointSummary = {
+export type PointSummary = ParsedBy<typeof aPoint>;
+export const aPoint = anObject({
   /** Counts up for each guest. */
-  readonly number: number;
+  number: aNumber,
   /** The instant that it shows, by the clock of the source; ISO 8601. */
-  readonly at: string;
-  readonly kind: PointKind;
+  at: aName,
+  kind: aPointKind,
   /** Absent for a point that was not cut together with a group. */
-  readonly group?: PointGroup | undefined;
+  group: optional(aPointGroup),
   /** What came over the line for it. */
-  readonly bytes: number;
+  bytes: aNumber,
   /** The guest can go on from it. Only couriers say it: vaults leave it out, as earlier sources know no such field. */
-  readonly hasMemory?: boolean | undefined;
+  hasMemory: optional(aBoolean),
   /** The point is not merged before this time (ISO 8601). Absent if the schedule does not keep the point. */
-  readonly lockedUntil?: string | undefined;
+  lockedUntil: optional(aName),
   /** How the last test of the point ended. With `isUnknown` it has neither passed nor failed. */
-  readonly test?:
-    | {
-        readonly at: string;
-        readonly passed: boolean;
-        readonly isUnknown?: boolean | undefined;
-        readonly message: string;
-      }
-    | undefined;
-};
+  test: optional(aPointTest),
+});
 
 /** What a vault tells a source besides the points. */
-export type VaultOutlook = {
+export type VaultOutlook = ParsedBy<typeof anOutlook>;
+export const anOutlook = anObject({
   /** Whole days until the vault has no room for this site, at the present growth; absent while that is a week or more. */
-  readonly fullInDays?: number | undefined;
+  fullInDays: optional(aNumber),
   /** The guest's last test, also if its point has expired since. */
-  readonly lastTest?: PointSummary["test"];
-};
+  lastTest: optional(aPointTest),
+});
 
 /** Why there is no newer point, for conditions and alerts. */
 export type RecoveryTroubleReason =
@@ -129,20 +154,23 @@ export type RecoveryTroubleReason =
   | "DiskReadFailed";
 
 /** Another site runs the guest by now: who started it there, why, and when (ISO 8601). */
-export type Supersession = {
-  readonly generation: number;
-  readonly by: string;
-  readonly reason: string;
-  readonly at: string;
+export type Supersession = ParsedFields<typeof supersessionFields>;
+export const supersessionFields = {
+  generation: aNumber,
+  by: aText,
+  reason: aSentence,
+  at: aName,
   /** The move was planned: the guest stands still here whatever the policy says, and nothing is lost. */
-  readonly isPlanned?: boolean | undefined;
+  isPlanned: optional(aBoolean),
 };
 
 /** Where a guest is, if it is not to run here, as its vault tells it. */
-export type Whereabouts = Supersession & {
+export type Whereabouts = ParsedBy<typeof anOtherSite>;
+export const anOtherSite = anObject({
+  ...supersessionFields,
   /** The guest has ended there, and goes on here once the disks hold this point; absent while nobody wants it back. */
-  readonly returnPoint?: { readonly number: number; readonly id: string } | undefined;
-};
+  returnPoint: optional(anObject({ number: aNumber, id: aName })),
+});
 
 /** What a courier knows now. Complete every time: the newest report replaces the one before. */
 export type CourierReport = VaultOutlook & {
@@ -203,54 +231,54 @@ export type FromCourier =
   | { readonly tag: "returned" };
 
 /** A test of a point that a cluster has made. Times are ISO 8601. */
-export type ClusterTest = {
-  readonly point: number;
-  readonly pointAt: string;
-  readonly at: string;
-  readonly result: "Passed" | "Failed" | "Unknown";
-  readonly message: string;
-  readonly durationSeconds: number;
+export type ClusterTest = ParsedFields<typeof clusterTestFields>;
+export const clusterTestFields = {
+  point: aNumber,
+  pointAt: aName,
+  at: aName,
+  result: aWord("Passed", "Failed", "Unknown"),
+  message: aSentence,
+  durationSeconds: aNumber,
   /** The object that asked for the test. */
-  readonly by: string;
+  by: aName,
 };
 
-export type ReturnWanted = {
-  readonly tag: "returnWanted";
-  readonly guest: string;
+export type ReturnWanted = { readonly tag: "returnWanted" } & ParsedFields<typeof returnRequestFields>;
+export const returnRequestFields = {
+  guest: aName,
   /** What `started` has said when the cluster got the guest. */
-  readonly generation: number;
+  generation: aNumber,
   /** The name in the certificate of the cluster's couriers, and the uid in their hello, which is another one for each return. */
-  readonly site: string;
-  readonly uid: string;
-  readonly by: string;
+  site: aName,
+  uid: aName,
+  by: aName,
   /** The id of each disk in the points, and in that hello. */
-  readonly disks: readonly { readonly id: string; readonly sentAs: string }[];
+  disks: aList(anObject({ id: aName, sentAs: aName })),
 };
 
 /** recovery/vault/guests/cluster-returns.ts says what the phases are. */
-export type ReturnProgress = {
-  readonly phase: "Sending" | "Copying" | "Stopping" | "Finishing" | "Returned" | "CalledOff" | "Overtaken";
+export type ReturnProgress = ParsedFields<typeof returnProgressFields>;
+export const returnProgressFields = {
+  phase: aWord("Sending", "Copying", "Stopping", "Finishing", "Returned", "CalledOff", "Overtaken"),
   /** What has crossed the line to the guest's site. */
-  readonly readBytes: number;
+  readBytes: aNumber,
   /** What keeps the return from going on, with the remedy. */
-  readonly obstacle?: string | undefined;
+  obstacle: optional(aSentence),
 };
 
 /** The disks and the machine that a guest had up to and including a point. */
-export type PointHardware = {
-  readonly untilPoint: number;
-  readonly disks: readonly { readonly id: string; readonly bytes: number }[];
-  readonly machine: RecoveredGuest["machine"];
-};
+export type PointHardware = ParsedBy<typeof aPointHardware>;
+const aPointHardware = anObject({ untilPoint: aNumber, disks: someDisks, machine: aMachine });
 
 /** A guest as the vault lists it, with the disks and the machine of its newest point. */
-export type KeptGuest = {
-  readonly guest: RecoveredGuest;
+export type KeptGuest = ParsedBy<typeof aStoredGuest>;
+export const aStoredGuest = anObject({
+  guest: aRecoveredGuest,
   /** The name in the certificate of its source. */
-  readonly site: string;
-  readonly disks: readonly { readonly id: string; readonly bytes: number }[];
-  readonly generation: number;
-  readonly points: readonly PointSummary[];
+  site: aName,
+  disks: someDisks,
+  generation: aNumber,
+  points: aList(aPoint, FULL_LIST_POINTS_MAX),
   /** Where earlier points have other disks or another machine; the youngest first. Only for a guest that was asked for by name. */
-  readonly earlier?: readonly PointHardware[] | undefined;
-};
+  earlier: optional(aList(aPointHardware, FULL_LIST_POINTS_MAX)),
+});

@@ -12,8 +12,7 @@ import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { type EngineConfig } from "../../core/assignment.ts";
-import { type Generation } from "../../core/generation.ts";
-import { aGeneration } from "../../core/message-codec.ts";
+import { aGeneration, type Generation } from "../../core/generation.ts";
 
 type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;
 

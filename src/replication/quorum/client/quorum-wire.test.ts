@@ -53,6 +53,15 @@ describe("messages", () => {
     );
   });
 
+  test("unknown fields are dropped at every level", () => {
+    const extend = (message: object): unknown =>
+      JSON.parse(JSON.stringify(message), (_, value: unknown) =>
+        typeof value === "object" ? { ...value, added: 1 } : value,
+      );
+    expect(CALLS.map(extend).map(parseCallMessage)).toEqual(CALLS);
+    expect(ANSWERS.map((answer) => parseAnswerMessage(extend({ id: 1, answer })).answer)).toEqual(ANSWERS);
+  });
+
   test("whatever arrives, only a Failure is thrown", () => {
     const onlyFailures = (act: () => unknown): boolean => {
       try {
