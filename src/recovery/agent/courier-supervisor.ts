@@ -2,23 +2,15 @@
  * The recovery points of all guests of this node, as far as its agent has to do with them: couriers where points are sent from here,
  * what each of them may send, and whether another site runs a guest by now.
  *
- * A guest that ran at the vault and is to go on here gets its disks back before it is booted: nothing else uses them then. The
- * volumes of a cluster are reached only through a pod, so there the guest's QEMU is started first, and waits without having run.
- * Disks that hold a part of a return are marked (return-marks.ts), and are not booted whatever the order or the vault says.
+ * failback-supervisor.ts restores the disks of a guest that returns from the vault.
  *
  * The engine says whether this side has the duty. A courier hears from the vault at once when the guest was started elsewhere. Where
  * no courier runs the agent asks: before a guest is booted, and every 20 s, for both sides of a pair have to know.
  */
-import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { isOrderOfReturn } from "../../api/return-order.ts";
 import { planCourierShares } from "../core/node/courier-shares.ts";
-import {
-  type DiskAssignment,
-  type EngineReport,
-  type FoundGuest,
-  type GuestAssignment,
-} from "../../replication/core/assignment.ts";
+import { type EngineReport, type FoundGuest, type GuestAssignment } from "../../replication/core/assignment.ts";
 import { type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
 import {
   type CourierReport,
@@ -26,30 +18,16 @@ import {
   type Supersession,
   type Whereabouts,
 } from "../../replication/core/journal/recovery-order.ts";
-import { type MarkedReturnOrder } from "../core/wire/return-mark.ts";
-import { LACK_HEAD_FILE, SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import { SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
 import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
 import { askForOtherSite, explainForgotten } from "../courier/site-query.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
-import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
-import { openPodVolumes } from "./pod-volumes.ts";
-import { ReturnMarks } from "./return-marks.ts";
 import { keepOtherSite, readOtherSite } from "./site-state-file.ts";
 import { reportReturn, reportSuperseded } from "./superseded-report.ts";
-import { type EngineProgram } from "../../platform/linux/helper-process.ts";
+import { type CourierEnvironment, type FailbackState, FailbackSupervisor } from "./failback-supervisor.ts";
 
-export type CourierSupervisorOptions = {
-  readonly node: string;
-  readonly runDirectory: string;
-  /** On a disk of the node, for the marks of returns; see return-marks.ts. */
-  readonly markDirectory?: string | undefined;
-  /** A courier is started like an engine, with main/courier.ts as its module. */
-  readonly program: () => EngineProgram;
-  readonly log: Log;
-  /** The report of the guest's courier is another one, or gone. */
-  readonly onChanged: (guest: string) => void;
+export type CourierSupervisorOptions = CourierEnvironment & {
   readonly onGroupCut: (guest: string, step: GroupCutStep) => void;
   /** Null: no other site runs the guest. */
   readonly onOtherSite: (guest: string, site: Whereabouts | null) => void;
@@ -72,29 +50,14 @@ export type BootObstacle = Whereabouts & {
   readonly bringBack?: ((qemu: FoundGuest, signal: AbortSignal) => Promise<boolean>) | undefined;
 };
 
-type Guest = {
-  order: RecoveryOrder;
-  disks: readonly DiskAssignment[];
-  courier: CourierRunner | undefined;
+type Guest = FailbackState & {
   /** Stops the courier of a side that has lost the duty, unless it gets it back: an engine that starts has none for a moment. */
   stopping: NodeJS.Timeout | undefined;
-  /** Where the guest runs according to the vault's last answer; undefined until there is an answer. */
-  said: Whereabouts | null | undefined;
-  /** Whether the vault has answered the last question. */
-  isHeard: boolean;
   /** Whether the vault has no record of `said`. */
   isForgotten: boolean;
   hasDuty: boolean;
   /** What the engine was told. It hears of no other site if the policy lets the guest run on here. */
   otherSite: Whereabouts | null | undefined;
-  /** Set while the guest's disks come back from the vault. */
-  returning: Returning | undefined;
-};
-/** `isBack` resolves with false when the vault does not give the guest back any more. */
-type Returning = {
-  readonly courier: CourierRunner;
-  readonly isBack: Promise<boolean>;
-  readonly end: (isBack: boolean) => void;
 };
 
 const SHARE_MS = 1_000;
@@ -111,20 +74,21 @@ const hasEnded = (order: RecoveryOrder, next: RecoveryOrder | undefined): boolea
 export class CourierSupervisor {
   readonly #options: CourierSupervisorOptions;
   readonly #guests = new Map<string, Guest>();
-  /** The disks of all guests of the node, with or without recovery points. */
-  #disks = new Map<string, readonly DiskAssignment[]>();
-  readonly #marks: ReturnMarks;
-  /** The guests whose disks were last seen to be marked. */
-  readonly #marked = new Set<string>();
-  /** The guests of which this side is a standby in sync. */
-  readonly #inSync = new Set<string>();
+  readonly #failbacks: FailbackSupervisor;
   readonly #timers: readonly NodeJS.Timeout[];
   /** Takes what engines report about the cut of a group. */
   readonly groupCutter: GroupCutter;
 
   constructor(options: CourierSupervisorOptions) {
     this.#options = options;
-    this.#marks = new ReturnMarks(options.markDirectory);
+    this.#failbacks = new FailbackSupervisor({
+      ...options,
+      guests: this.#guests,
+      configOf: (guest, order) => this.#configOf(guest, order),
+      onReturned: (guest) => {
+        this.#hear(guest, null);
+      },
+    });
     this.groupCutter = new GroupCutter({
       listMembers: () =>
         [...this.#guests].map(([guest, { order, courier }]) => ({
@@ -156,7 +120,7 @@ export class CourierSupervisor {
 
   /** To be called with all guests of the node whenever one has changed. */
   follow(assignments: readonly GuestAssignment[]): void {
-    this.#disks = new Map(assignments.map(({ guest, disks }) => [guest, disks]));
+    this.#failbacks.follow(assignments);
     const orders = new Map(
       assignments.flatMap(({ guest, recovery, disks }) =>
         recovery === undefined ? [] : [[guest, { order: recovery, disks }] as const],
@@ -196,7 +160,7 @@ export class CourierSupervisor {
 
   /** Takes an engine's report. It is also called when the engine has ended, then without `recovery`. */
   reported(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
-    this.#noteSync(guest, role === "standby" && state === "holding");
+    this.#failbacks.noteSync(guest, role === "standby" && state === "holding");
     const known = this.#guests.get(guest);
     if (known !== undefined) {
       known.hasDuty = recovery?.hasDuty === true;
@@ -214,18 +178,6 @@ export class CourierSupervisor {
       known.stopping ??= setTimeout(() => {
         this.#stop(guest);
       }, STOP_AFTER_MS);
-    }
-  }
-
-  /** A standby that is in sync has got its disks from the other side, so nothing is left of a return that was broken off. */
-  #noteSync(guest: string, isInSync: boolean): void {
-    if (!isInSync) {
-      this.#inSync.delete(guest);
-    } else if (!this.#inSync.has(guest)) {
-      this.#inSync.add(guest);
-      this.#unmark(guest).catch((error: unknown) => {
-        this.#options.log.error({ guest, error }, "cannot remove the mark of a return that was broken off");
-      });
     }
   }
 
@@ -257,45 +209,13 @@ export class CourierSupervisor {
    * Rejects with a sentence for people if the disks here hold a part of a return that does not go on.
    */
   async findOtherSite(guest: string): Promise<BootObstacle | undefined> {
-    const mark = await this.#marks.find(this.#withDisks(guest));
-    if (mark === undefined) {
-      this.#marked.delete(guest);
-    } else {
-      this.#marked.add(guest);
-    }
+    await this.#failbacks.refreshMark(guest);
     const known = this.#guests.get(guest);
     const site = known === undefined ? undefined : await this.#askBeforeBoot(guest, known);
     if (site?.bringBack === undefined) {
-      await this.#assertWhole(guest);
+      await this.#failbacks.assertWhole(guest);
     }
     return site;
-  }
-
-  /** A return is complete when the disks hold a whole point and the vault has given the guest back. Its mark is removed then. */
-  async #assertWhole(guest: string): Promise<void> {
-    const mark = await this.#marks.find(this.#withDisks(guest));
-    if (mark === undefined) {
-      return;
-    }
-    const known = this.#guests.get(guest);
-    if (mark.isWhole && known?.said === null && known.isHeard) {
-      return this.#unmark(guest);
-    }
-    throw new Error(
-      `the guest's disks on ${this.#options.node} hold a part of a return from its vault, so it is not booted from them: ` +
-        "keep its disaster recovery or put that back, and finish the return with `twinrun vault return` at the vault, or with " +
-        "`kubectl twinrun recovery return` in the cluster that runs the guest; " +
-        `if the vault is lost, restore the disks and then delete ${mark.path} on that node`,
-    );
-  }
-
-  async #unmark(guest: string): Promise<void> {
-    await this.#marks.remove(this.#withDisks(guest));
-    this.#marked.delete(guest);
-  }
-
-  #withDisks(guest: string): Pick<GuestAssignment, "guest" | "disks"> {
-    return { guest, disks: this.#disks.get(guest) ?? [] };
   }
 
   async #askBeforeBoot(guest: string, known: Guest): Promise<BootObstacle | undefined> {
@@ -316,9 +236,9 @@ export class CourierSupervisor {
     }
     const disks = known.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
     if (disks.length < known.disks.length) {
-      return { ...site, bringBack: (qemu, signal) => this.#bringBackToPod(guest, known, { qemu, signal }) };
+      return { ...site, bringBack: (qemu, signal) => this.#failbacks.bringBackToPod(guest, known, { qemu, signal }) };
     }
-    return (await this.#bringBack(guest, known, { point: site.returnPoint, disks })) ? undefined : site;
+    return (await this.#failbacks.bringBack(guest, known, { point: site.returnPoint, disks })) ? undefined : site;
   }
 
   close(): void {
@@ -436,102 +356,7 @@ export class CourierSupervisor {
 
   /** Whether the guest stands still here while another site runs it. After a part of a return it has nothing to run on from. */
   #standsStill(guest: string, order: RecoveryOrder, said: Guest["said"]): boolean {
-    return order.whenSuperseded !== "Alert" || said?.isPlanned === true || this.#marked.has(guest);
-  }
-
-  async #bringBackToPod(
-    guest: string,
-    known: Guest,
-    { qemu, signal }: { readonly qemu: FoundGuest; readonly signal: AbortSignal },
-  ): Promise<boolean> {
-    forbidRunning(qemu);
-    const { close, ...volumes } = await openPodVolumes(qemu, known.disks);
-    const over = new AbortController();
-    try {
-      await this.#refuseIfRun(guest, await hasLeftPrelaunch(qemu));
-      // The vault may have said something else while the pod was made.
-      const point = known.said?.returnPoint;
-      let isBack = !signal.aborted && known.said === null;
-      if (!signal.aborted && point !== undefined) {
-        const hasRun = watchForRun(qemu, AbortSignal.any([signal, over.signal]));
-        const order = { point, ...volumes, qmpPath: qemu.qmpPath };
-        isBack = await this.#bringBack(guest, known, { ...order, giveUp: hasRun });
-        over.abort();
-        await this.#refuseIfRun(guest, await hasRun);
-      }
-      if (isBack) {
-        await this.#assertWhole(guest);
-      }
-      return isBack;
-    } finally {
-      over.abort();
-      close();
-    }
-  }
-
-  /** No engine has noted what such a guest wrote, so the next return has to compare hashes. */
-  async #refuseIfRun(guest: string, hasRun: boolean): Promise<void> {
-    if (hasRun) {
-      await rm(join(this.#options.runDirectory, guest, LACK_HEAD_FILE), { force: true });
-      throw new Error("somebody has let the guest run before its disks were back: its pod is made anew");
-    }
-  }
-
-  /** Resolves with true when the disks here hold the point, and the vault knows it. The return ends when `giveUp` resolves. */
-  async #bringBack(
-    guest: string,
-    known: Guest,
-    { giveUp, ...order }: MarkedReturnOrder & { readonly giveUp?: Promise<unknown> },
-  ): Promise<boolean> {
-    removeFinalPoint(join(this.#options.runDirectory, guest));
-    const markPath = await this.#marks.set(this.#withDisks(guest));
-    this.#marked.add(guest);
-    if (this.#guests.get(guest) !== known) {
-      return false;
-    }
-    const returning = (known.returning ??= this.#startReturn(guest, known, { ...order, markPath }));
-    void giveUp?.then(() => {
-      if (known.returning === returning) {
-        returning.end(false);
-      }
-    });
-    const isBack = await returning.isBack;
-    if (isBack) {
-      known.isHeard = true;
-      this.#hear(guest, null);
-    }
-    return isBack;
-  }
-
-  #startReturn(guest: string, known: Guest, returning: MarkedReturnOrder): Returning {
-    const { runDirectory, program, log, onChanged } = this.#options;
-    const { promise, resolve } = Promise.withResolvers<boolean>();
-    const end = (isBack: boolean): void => {
-      courier.stop();
-      known.returning = undefined;
-      resolve(isBack);
-      onChanged(guest);
-    };
-    known.courier?.stop();
-    known.courier = undefined;
-    log.info(
-      { guest, point: returning.point, afresh: returning.afresh },
-      "the guest returns from its vault: its disks are brought to the point that was made there",
-    );
-    const courier = new CourierRunner({
-      config: { ...this.#configOf(guest, known.order), returning },
-      program: program(),
-      runDirectory: join(runDirectory, guest),
-      log: log.child({ guest }),
-      onSuperseded: () => undefined,
-      onReturned: () => {
-        end(true);
-      },
-      onReport: () => {
-        onChanged(guest);
-      },
-    });
-    return { courier, isBack: promise, end };
+    return order.whenSuperseded !== "Alert" || said?.isPlanned === true || this.#failbacks.isMarked(guest);
   }
 
   /** Takes the vault's answer about where the guest runs. Returns what the engine was told. */

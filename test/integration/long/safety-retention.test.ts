@@ -3,11 +3,11 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
 import { silentLog } from "../../../src/platform/telemetry/log.ts";
 import { VAULT_PROTOCOL_1 } from "../../../src/recovery/core/wire/vault-wire.ts";
-import { storeOf } from "../../../src/recovery/vault/guests/vault-guest.ts";
 import { GuestStore } from "../../../src/recovery/vault/store/guest-store.ts";
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
 import { helloOf, VaultPeer } from "../../fixtures/recovery/vault-peer.ts";
 import { retentionOf } from "../../fixtures/recovery/vault-retention.ts";
+import { storeOf } from "../../../src/recovery/vault/guests/guest-folder.ts";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { encodeBlocks } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { socketsOf } from "../../../src/recovery/vault/guests/guest-starts.ts";
-import { storeOf, type VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
+import { type VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
 import { beginChain } from "../../../src/recovery/vault/s3/copy-plan.ts";
 import {
   copiesFolder,
@@ -28,6 +28,7 @@ import { planMachine, workDirectoryOf } from "../../../src/recovery/vault/guests
 import { listMachineArguments } from "../../../src/recovery/vault/machine/machine-arguments.ts";
 import { loadMemory } from "../../../src/recovery/vault/machine/memory-load.ts";
 import { endQemu, launchQemu, type QemuLaunch } from "../../../src/recovery/vault/machine/qemu-process.ts";
+import { storeOf } from "../../../src/recovery/vault/guests/guest-folder.ts";
 
 jest.setTimeout(200_000);
 

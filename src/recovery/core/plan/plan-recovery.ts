@@ -11,71 +11,41 @@
  * A guest that still runs there (`source: Running`) goes on until its volumes are filled. Only then is the vault told. It answers
  * with the guest's last point, and the volumes are brought to that by what has changed.
  */
-import { type StalledReason, type ReadyReason } from "../../../api/conditions.ts";
-import { type ProtectedVmSpec, type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { type StalledReason } from "../../../api/conditions.ts";
+import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { RECOVERY_ASKED_BY_ANNOTATION } from "../../../api/recover-from.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
 import { type PointSummary, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
-import { type ClusterObject, isGoing, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
 import { findProbeObstacle } from "../../../cluster/core/objects/node-reports.ts";
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
-import {
-  type Action,
-  deleteInstance,
-  type Observed,
-  type PlannedEvent,
-} from "../../../cluster/core/guest/plan-types.ts";
-import { type RecoveryFacts, type VaultAnswer } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type Action, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { type VaultAnswer } from "../../../cluster/core/guest/recovery-facts.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
-import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { ruleOf } from "../../../cluster/core/pair/placement-input.ts";
-import { type Filling, planFilling, planFillerRemoval } from "./fill-volume.ts";
+import { type Filling, planFilling } from "./fill-volume.ts";
 import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
-import { buildMachine, type MadeMachine } from "./recovered-machine.ts";
-import {
-  encodeOrigin,
-  fillerOf,
-  isOfRecovery,
-  nameClaims,
-  RECOVERED_ANNOTATION,
-  TEST_LABEL,
-} from "./recovery-names.ts";
-import { encodeTestInstance, judgeTest, planTestReport } from "./recovery-test.ts";
+import { encodeOrigin, nameClaims, RECOVERED_ANNOTATION } from "./recovery-names.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { newGuestName } from "../../../cluster/core/objects/vm-identity.ts";
 import { CONSENT_ANNOTATION, describeMissingConsent, hasConsent } from "./recovery-consent.ts";
+import {
+  VAULT_RESPONSE_TTL_MS,
+  type RecoveryPlan,
+  type RecoverFromSpec,
+  describeNameConflict,
+  RECOVERY_REQUEUE_MS,
+  type RecoveryContext,
+  type RecoveryStall,
+} from "./recovery-context.ts";
+import { planRecoveredVm } from "./plan-recovered-vm.ts";
+import { planRecoveryCleanup, planRecoveryDeletion } from "./plan-recovery-cleanup.ts";
 
-type RecoveryRequest = NonNullable<ProtectedVmSpec["recoverFrom"]>;
-type Trouble = { readonly reason: StalledReason; readonly message: string };
-
-export type RecoveryPlan = {
-  readonly actions: readonly Action[];
-  readonly findings: {
-    readonly recovery: RecoveryStatus | undefined;
-    readonly ready?: Verdict<ReadyReason>;
-    readonly stalled?: Trouble;
-    readonly waitsFor?: string;
-    readonly deleting?: string;
-    readonly settlesInMs?: number;
-  };
-  readonly events: readonly PlannedEvent[];
-};
-
-/** How long an answer of the vault is used. The vault is asked again when nothing comes of the last answer. */
-const ANSWER_MS = 25_000;
-const SOON_MS = 100;
 const PIN_AGAIN_MS = 60_000;
 const NODES_MAX = 100;
-
-type Subject = {
-  readonly observed: Observed;
-  readonly identity: GuestIdentity;
-  readonly request: RecoveryRequest;
-  readonly facts: RecoveryFacts;
-};
 
 /** Undefined if the guest has no `recoverFrom`, or its recovery is complete. */
 export function planRecovery(observed: Observed, identity: GuestIdentity): RecoveryPlan | undefined {
@@ -84,18 +54,18 @@ export function planRecovery(observed: Observed, identity: GuestIdentity): Recov
   if (request === undefined || facts === undefined || isRecovered(observed, identity)) {
     return undefined;
   }
-  const subject = { observed, identity, request, facts };
+  const context = { observed, identity, request, facts };
   const known = previous?.recovery;
   if (protectedVm.metadata.deletionTimestamp !== undefined) {
-    return planEnd(subject, known);
+    return planRecoveryDeletion(context, known);
   }
   if (known !== undefined && !isSameRequest(known, request)) {
-    const rest = planClearing(subject, known);
+    const rest = planRecoveryCleanup(context, known);
     return rest === undefined
-      ? planChoice(subject)
+      ? planChoice(context)
       : { actions: rest.actions, findings: { recovery: known, waitsFor: rest.says }, events: [] };
   }
-  return known === undefined ? planChoice(subject) : planVolumes(subject, known);
+  return known === undefined ? planChoice(context) : planVolumes(context, known);
 }
 
 /** Its VirtualMachine was made, and is protected like any other. */
@@ -118,22 +88,22 @@ export function keepRecovery({ protectedVm, previous, pair, nowMs }: Observed): 
     : known;
 }
 
-const encodeRequest = ({ use, guest, uid = "", at, reason = "", source = "Lost" }: RecoveryRequest): string =>
+const encodeRequest = ({ use, guest, uid = "", at, reason = "", source = "Lost" }: RecoverFromSpec): string =>
   [use, guest, uid, at, reason, ...(source === "Lost" ? [] : [source])].join(" ");
 
 /** Adding the uid of the VM that was chosen anyway does not restart a recovery. */
-const isSameRequest = (known: RecoveryStatus, request: RecoveryRequest): boolean =>
+const isSameRequest = (known: RecoveryStatus, request: RecoverFromSpec): boolean =>
   known.request === encodeRequest(request) ||
   (known.uid === request.uid && known.request === encodeRequest({ ...request, uid: undefined }));
 
-const isMove = ({ use, source }: RecoveryRequest): boolean => use === "Takeover" && source === "Running";
+const isMove = ({ use, source }: RecoverFromSpec): boolean => use === "Takeover" && source === "Running";
 
 function stall(reason: StalledReason, message: string, actions: readonly Action[] = []): RecoveryPlan {
   return { actions, findings: { recovery: undefined, stalled: { reason, message } }, events: [] };
 }
 
-function planChoice(subject: Subject): RecoveryPlan {
-  const { observed, request, facts } = subject;
+function planChoice(context: RecoveryContext): RecoveryPlan {
+  const { observed, request, facts } = context;
   const { answer, site } = facts;
   const ask = askVault(request);
   if (site === undefined) {
@@ -144,36 +114,36 @@ function planChoice(subject: Subject): RecoveryPlan {
   if (answer === undefined || isForEarlierRequest(answer, request)) {
     return waitFor("the vault to say which recovery points there are", ask);
   }
-  const isOld = elapsedSince(answer.atMs, observed.nowMs) >= ANSWER_MS;
-  const choice = judgeAnswer(subject, answer);
+  const isOld = elapsedSince(answer.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS;
+  const choice = judgeAnswer(context, answer);
   if (choice.tag === "stalled") {
     return stall(choice.reason, choice.message, isOld ? [ask] : []);
   }
   return isOld
     ? waitFor("the vault to say which recovery points there are by now", ask)
-    : planPoint(subject, answer, choice);
+    : planPoint(context, answer, choice);
 }
 
-const askVault = ({ guest, uid }: RecoveryRequest): Action => ({
+const askVault = ({ guest, uid }: RecoverFromSpec): Action => ({
   tag: "recover",
   step: { tag: "askVault", guest, uid },
 });
 
 /** Such an answer may lack newer points, or other VMs of the same name. */
-const isForEarlierRequest = (answer: VaultAnswer, { uid }: RecoveryRequest): boolean =>
+const isForEarlierRequest = (answer: VaultAnswer, { uid }: RecoverFromSpec): boolean =>
   answer.tag === "listed" &&
   (answer.point !== undefined || ![undefined, uid, answer.started?.uid].includes(answer.uid));
 
 const waitFor = (waitsFor: string, action: Action): RecoveryPlan => ({
   actions: [action],
-  findings: { recovery: undefined, waitsFor, settlesInMs: SOON_MS },
+  findings: { recovery: undefined, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
   events: [],
 });
 
 type Found = { readonly kept: KeptGuest; readonly point: PointSummary };
-type Judged = (Found & { readonly tag: "found" }) | (Trouble & { readonly tag: "stalled" });
+type Judged = (Found & { readonly tag: "found" }) | (RecoveryStall & { readonly tag: "stalled" });
 
-function judgeAnswer({ observed, identity, request }: Subject, answer: VaultAnswer): Judged {
+function judgeAnswer({ observed, identity, request }: RecoveryContext, answer: VaultAnswer): Judged {
   if (answer.tag === "failed") {
     return { tag: "stalled", reason: "VaultUnreachable", message: answer.message };
   }
@@ -197,7 +167,7 @@ function judgeAnswer({ observed, identity, request }: Subject, answer: VaultAnsw
 }
 
 /** For a takeover the vault has to be told first. */
-function planPoint({ observed, identity, request }: Subject, answer: VaultAnswer, found: Found): RecoveryPlan {
+function planPoint({ observed, identity, request }: RecoveryContext, answer: VaultAnswer, found: Found): RecoveryPlan {
   const { uid } = found.kept.guest;
   const started = answer.tag === "listed" && answer.started?.uid === uid ? answer.started : undefined;
   const isTakeover = request.use === "Takeover" && !isMove(request);
@@ -212,12 +182,12 @@ function planPoint({ observed, identity, request }: Subject, answer: VaultAnswer
   const message = `${request.guest} comes back from recovery point ${recovery.point} of ${recovery.at}${describeNewerDamage(found.kept, found.point)}`;
   return {
     actions: isMove(request) ? [] : planForgetAsker(observed),
-    findings: { recovery, waitsFor: "its volumes", settlesInMs: SOON_MS },
+    findings: { recovery, waitsFor: "its volumes", settlesInMs: RECOVERY_REQUEUE_MS },
     events: [{ type: "Normal", reason: "Recovering", message }],
   };
 }
 
-function supersede(request: RecoveryRequest, uid: string, site: string): Action {
+function supersede(request: RecoverFromSpec, uid: string, site: string): Action {
   const { guest, reason = "" } = request;
   return { tag: "recover", step: { tag: "supersedeSource", guest, site, uid, reason, isPlanned: isMove(request) } };
 }
@@ -228,16 +198,16 @@ const planForgetAsker = ({ protectedVm }: Observed): readonly Action[] =>
     ? []
     : [{ tag: "clearRequest", annotation: RECOVERY_ASKED_BY_ANNOTATION }];
 
-const refuseWithoutConsent = ({ guest }: RecoveryRequest, { namespace }: GuestIdentity): Trouble => ({
+const refuseWithoutConsent = ({ guest }: RecoverFromSpec, { namespace }: GuestIdentity): RecoveryStall => ({
   reason: "RecoveryNotAllowed",
   message: describeMissingConsent(guest, namespace),
 });
 
 /** Finds obstacles before the guest is stopped at its former site. */
-function findObstacleHere(observed: Observed, name: ObjectName): Trouble | undefined {
+function findObstacleHere(observed: Observed, name: ObjectName): RecoveryStall | undefined {
   const taken = observed.virtualMachine ?? observed.findVmi(name);
   if (taken !== undefined) {
-    return sayTaken(taken);
+    return describeNameConflict(taken);
   }
   return listHostnames(observed).length === 0 ? { reason: "NodesMissing", message: NO_NODE } : undefined;
 }
@@ -245,16 +215,11 @@ function findObstacleHere(observed: Observed, name: ObjectName): Trouble | undef
 const NO_NODE =
   "no node that spec.placement allows is ready and runs an agent, so the volumes cannot be filled: make one ready, or allow others";
 
-const sayTaken = ({ kind, metadata: { namespace = "", name } }: Pick<ClusterObject, "kind" | "metadata">): Trouble => ({
-  reason: "RecoveryFailed",
-  message: `there is a ${kind} ${namespace}/${name} already, which may have newer data: protect it with virtualMachineRef, or recover the guest with a ProtectedVM of another name`,
-});
-
 type Chosen = Found & { readonly generation: number | undefined };
 
 function encodeChoice(
   identity: GuestIdentity,
-  request: RecoveryRequest,
+  request: RecoverFromSpec,
   { kept, point, generation }: Chosen,
 ): RecoveryStatus {
   const claims = nameClaims(
@@ -274,8 +239,8 @@ function encodeChoice(
   };
 }
 
-function planVolumes(subject: Subject, known: RecoveryStatus): RecoveryPlan {
-  const { observed, identity, facts, request } = subject;
+function planVolumes(context: RecoveryContext, known: RecoveryStatus): RecoveryPlan {
+  const { observed, identity, facts, request } = context;
   const { site } = facts;
   const hostnames = listHostnames(observed);
   if (site === undefined || hostnames.length === 0) {
@@ -296,12 +261,12 @@ function planVolumes(subject: Subject, known: RecoveryStatus): RecoveryPlan {
   const actions = fillings.flatMap((filling) => filling.actions);
   const pending = sayPending(fillings);
   if (pending !== undefined) {
-    return { actions: [...planPin(subject, known), ...actions], findings: { recovery, ...pending }, events: [] };
+    return { actions: [...planPin(context, known), ...actions], findings: { recovery, ...pending }, events: [] };
   }
   if (isAhead) {
-    return planLastPoint(subject, recovery);
+    return planLastPoint(context, recovery);
   }
-  const machine = planMachine(subject, recovery, origin);
+  const machine = planRecoveredVm(context, recovery, origin);
   return { ...machine, actions: [...machine.actions, ...actions] };
 }
 
@@ -310,7 +275,7 @@ function planVolumes(subject: Subject, known: RecoveryStatus): RecoveryPlan {
  * point that was filled ahead is pinned, for the rest is what differs from that one.
  */
 function planPin(
-  { observed, facts: { pinned } }: Subject,
+  { observed, facts: { pinned } }: RecoveryContext,
   { uid, point: own, copiedPoint }: RecoveryStatus,
 ): readonly Action[] {
   const point = copiedPoint ?? own;
@@ -319,11 +284,11 @@ function planPin(
 }
 
 /** The volumes have a point of a guest that still runs at its site: now it stands still there, and the rest follows. */
-function planLastPoint(subject: Subject, recovery: RecoveryStatus): RecoveryPlan {
-  const { observed, request, facts } = subject;
+function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
+  const { observed, request, facts } = context;
   const { answer } = facts;
   const { uid } = recovery;
-  const stalled = findMoveObstacle(subject, recovery);
+  const stalled = findMoveObstacle(context, recovery);
   if (stalled !== undefined) {
     return { actions: [], findings: { recovery, stalled }, events: [] };
   }
@@ -332,7 +297,7 @@ function planLastPoint(subject: Subject, recovery: RecoveryStatus): RecoveryPlan
     const waitsFor = `${recovery.site} to stop ${recovery.guest} and to send its last point`;
     return {
       actions: [supersede(request, uid, recovery.site)],
-      findings: { recovery, waitsFor, settlesInMs: SOON_MS },
+      findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
       events: [],
     };
   }
@@ -344,24 +309,24 @@ function planLastPoint(subject: Subject, recovery: RecoveryStatus): RecoveryPlan
     // What was filled for another request is removed, and the newest point is chosen.
     const outdated = { ...recovery, request: "disks that the guest had before" };
     const waitsFor = "volumes for the disks that the guest has by now";
-    return { actions: [], findings: { recovery: outdated, waitsFor, settlesInMs: SOON_MS }, events: [] };
+    return { actions: [], findings: { recovery: outdated, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS }, events: [] };
   }
   const disks = recovery.disks.map((disk) => ({ ...disk, filledBytes: 0 }));
   const moved = { ...recovery, copiedPoint: recovery.point, ...point, disks };
   const waitsFor = "what the guest has written since its volumes were filled";
   return {
     actions: planForgetAsker(observed),
-    findings: { recovery: moved, waitsFor, settlesInMs: SOON_MS },
+    findings: { recovery: moved, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
     events: [],
   };
 }
 
 /** Undefined also when it is time to try again. */
 function findMoveObstacle(
-  { observed, identity, request, facts: { answer } }: Subject,
+  { observed, identity, request, facts: { answer } }: RecoveryContext,
   { site }: RecoveryStatus,
-): Trouble | undefined {
-  if (answer === undefined || elapsedSince(answer.atMs, observed.nowMs) >= ANSWER_MS) {
+): RecoveryStall | undefined {
+  if (answer === undefined || elapsedSince(answer.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS) {
     return undefined;
   }
   if (answer.tag === "failed") {
@@ -416,181 +381,4 @@ function listHostnames(observed: Observed): readonly string[] {
     .toSorted((one, other) => rank(one) - rank(other))
     .slice(0, NODES_MAX)
     .map(({ metadata }) => metadata.labels?.["kubernetes.io/hostname"] ?? metadata.name);
-}
-
-function planMachine(subject: Subject, recovery: RecoveryStatus, origin: string): RecoveryPlan {
-  const { observed, identity, request, facts } = subject;
-  const answer = findAnswerForPoint(facts, recovery);
-  const kept =
-    answer?.tag === "listed"
-      ? answer.guests.find(({ guest, points }) => guest.uid === recovery.uid && points.length > 0)
-      : undefined;
-  if (recovery.test !== undefined) {
-    return planJudged(subject, recovery, recovery.test);
-  }
-  if (kept === undefined) {
-    return askForMachine(subject, recovery);
-  }
-  const claims = new Map(recovery.disks.map(({ name, claim }) => [name, claim]));
-  const machine = buildMachine({ kept: viewAtPoint(kept, recovery.point), claims, template: facts.template });
-  if (request.use === "Test") {
-    const hadAgent = kept.points.some(({ kind }) => kind === "Application");
-    return planTest(subject, recovery, { machine, origin, hadAgent });
-  }
-  if (observed.virtualMachine !== undefined) {
-    return { actions: [], findings: { recovery, stalled: sayTaken(observed.virtualMachine) }, events: [] };
-  }
-  const object = encodeMachine(identity, machine, origin);
-  const waitsFor = `VirtualMachine ${identity.name}`;
-  // There may have been a test before.
-  const tidy: Action = { tag: "recover", step: { tag: "removeIsolation", name: policyOf(identity) } };
-  return {
-    actions: [tidy, { tag: "createObject", object }],
-    findings: { recovery, waitsFor, settlesInMs: SOON_MS },
-    events: [{ type: "Normal", reason: "Recovered", message: sayRecovered(recovery, machine, observed.nowMs) }],
-  };
-}
-
-function sayRecovered({ point, at, site }: RecoveryStatus, { leftOut }: MadeMachine, nowMs: number): string {
-  const minutes = Math.max(0, Math.round((nowMs - Date.parse(at)) / 60_000));
-  const without = leftOut.length === 0 ? "" : `; not taken over from ${site}: ${leftOut.join(", ")}`;
-  return `the guest is made from point ${point}, which is ${minutes} min old${without}`;
-}
-
-/** Any other answer has the manifest of the newest point, which an intruder may have sent. */
-const findAnswerForPoint = ({ answer }: RecoveryFacts, { uid, point }: RecoveryStatus): VaultAnswer | undefined =>
-  answer?.tag === "listed" && (answer.uid !== uid || answer.point !== point) ? undefined : answer;
-
-function askForMachine({ observed, facts }: Subject, recovery: RecoveryStatus): RecoveryPlan {
-  const { guest, uid, point } = recovery;
-  const answer = findAnswerForPoint(facts, recovery);
-  const isFresh = answer !== undefined && elapsedSince(answer.atMs, observed.nowMs) < ANSWER_MS;
-  const actions: readonly Action[] = isFresh ? [] : [{ tag: "recover", step: { tag: "askVault", guest, uid, point } }];
-  if (answer === undefined) {
-    const waitsFor = "the vault to describe the machine";
-    return { actions, findings: { recovery, waitsFor, settlesInMs: SOON_MS }, events: [] };
-  }
-  const stalled: Trouble =
-    answer.tag === "failed"
-      ? { reason: "VaultUnreachable", message: answer.message }
-      : {
-          reason: "PointNotFound",
-          message: `the vault has no point ${point} of ${guest} with the uid ${uid} any more`,
-        };
-  return { actions, findings: { recovery, stalled }, events: [] };
-}
-
-/** It is started by whoever protects it. */
-function encodeMachine({ namespace, name }: GuestIdentity, machine: MadeMachine, origin: string): ClusterObject {
-  const { labels, spec } = machine;
-  return {
-    apiVersion: "kubevirt.io/v1",
-    kind: "VirtualMachine",
-    metadata: { namespace, name, annotations: { [RECOVERED_ANNOTATION]: origin } },
-    spec: { runStrategy: "Halted", template: { metadata: { labels }, spec } },
-  };
-}
-
-type Tested = { readonly machine: MadeMachine; readonly origin: string; readonly hadAgent: boolean };
-
-const policyOf = ({ namespace, guest }: GuestIdentity): ObjectName => ({ namespace, name: `recovery-test-${guest}` });
-
-function planTest(subject: Subject, recovery: RecoveryStatus, tested: Tested): RecoveryPlan {
-  const { observed, identity, facts } = subject;
-  const { isolation } = facts;
-  const { namespace, name, guest } = identity;
-  const vmi = observed.findVmi({ namespace, name });
-  if (vmi !== undefined && !isOfRecovery(vmi, tested.origin)) {
-    return { actions: [], findings: { recovery, stalled: sayTaken(vmi) }, events: [] };
-  }
-  if (vmi !== undefined) {
-    const judged = judgeTest(vmi, { spec: tested.machine.spec, hadAgent: tested.hadAgent }, observed.nowMs);
-    const waitsFor = `the guest to boot (${vmi.status?.phase ?? "Pending"})`;
-    return judged === undefined
-      ? { actions: [], findings: { recovery, waitsFor }, events: [] }
-      : planJudged(subject, { ...recovery, test: judged }, judged);
-  }
-  if (isolation?.tag === "open") {
-    const message =
-      `NetworkPolicy ${namespace}/${isolation.policy} would let the guest of the test into the network: take pods with the label ` +
-      `${TEST_LABEL} out of it, or test in another namespace`;
-    const step = { tag: "isolate", name: policyOf(identity), label: guest } as const;
-    return {
-      actions: [{ tag: "recover", step }],
-      findings: { recovery, stalled: { reason: "RecoveryFailed", message } },
-      events: [],
-    };
-  }
-  const actions: readonly Action[] =
-    isolation === undefined
-      ? [{ tag: "recover", step: { tag: "isolate", name: policyOf(identity), label: guest } }]
-      : [{ tag: "createObject", object: encodeTestInstance(identity, tested.machine, tested.origin) }];
-  return { actions, findings: { recovery, waitsFor: "the guest of the test", settlesInMs: SOON_MS }, events: [] };
-}
-
-type TestResult = NonNullable<RecoveryStatus["test"]>;
-
-const READY_OF = {
-  Passed: { status: "True", reason: "TestPassed" },
-  Unproven: { status: "Unknown", reason: "TestUnproven" },
-  Failed: { status: "False", reason: "TestFailed" },
-} as const;
-
-function planJudged({ observed, facts }: Subject, recovery: RecoveryStatus, test: TestResult): RecoveryPlan {
-  const says = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
-  const actions = planTestReport(recovery, test, { toldTest: facts.toldTest, nowMs: observed.nowMs });
-  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message: says } }, events: [] };
-}
-
-type Clearing = { readonly actions: readonly Action[]; readonly says: string };
-
-/**
- * What was made so far goes, one after the other; undefined when nothing is left. The network stays closed until the guest of a
- * test has ended.
- */
-function planClearing({ observed, identity }: Subject, known: RecoveryStatus): Clearing | undefined {
-  const { namespace, name } = identity;
-  const origin = encodeOrigin(identity, known);
-  const vmi = observed.findVmi({ namespace, name });
-  if (vmi !== undefined && isOfRecovery(vmi, origin)) {
-    const actions = isGoing(vmi) ? [] : [deleteInstance(vmi, "its test is over")];
-    return { actions, says: `the end of VirtualMachineInstance ${name}` };
-  }
-  const own = known.disks.flatMap((disk) => {
-    const filler = fillerOf(identity, observed.settings.namespace, disk);
-    const pod = observed.launchers.some(({ metadata }) => metadata.name === filler.name);
-    const source = observed.findClaim(filler);
-    const claim = observed.findClaim({ namespace, name: disk.claim });
-    const isLeft = pod || source !== undefined;
-    const rest = isLeft ? planFillerRemoval(filler, pod, source) : removeClaim(claim, origin);
-    return isLeft || isOfRecovery(claim, origin) ? [{ rest, claim: disk.claim }] : [];
-  });
-  const [first] = own;
-  if (first !== undefined) {
-    return { actions: own.flatMap(({ rest }) => rest), says: `the end of PersistentVolumeClaim ${first.claim}` };
-  }
-  return undefined;
-}
-
-function removeClaim(claim: ClusterObject | undefined, origin: string): readonly Action[] {
-  if (claim === undefined || isGoing(claim) || !isOfRecovery(claim, origin)) {
-    return [];
-  }
-  const { namespace = "", name, uid } = claim.metadata;
-  const why = "its recovery was given up";
-  return [{ tag: "deleteObject", kind: "PersistentVolumeClaim", name: { namespace, name }, uid, why }];
-}
-
-function planEnd(subject: Subject, known: RecoveryStatus | undefined): RecoveryPlan {
-  const rest = known === undefined ? undefined : planClearing(subject, known);
-  const { observed, identity } = subject;
-  const pods = (known?.disks ?? []).map((disk) => fillerOf(identity, observed.settings.namespace, disk).name);
-  const finish: readonly Action[] = [
-    // The operator's copies of pods may not be whole yet.
-    ...pods.map((name): Action => ({ tag: "recover", step: { tag: "removePod", name } })),
-    { tag: "recover", step: { tag: "removeIsolation", name: policyOf(identity) } },
-    { tag: "removeFinalizer" },
-  ];
-  const deleting = rest === undefined ? "the last traces are removed" : `waiting for ${rest.says}`;
-  return { actions: rest?.actions ?? finish, findings: { recovery: known, deleting }, events: [] };
 }

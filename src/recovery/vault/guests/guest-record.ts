@@ -12,10 +12,10 @@ import {
   type Whereabouts,
 } from "../../../replication/core/journal/recovery-order.ts";
 import { writeDurably } from "../store/durable-files.ts";
-import { type DiskFile } from "../store/guest-store.ts";
 import { type StoredDisk } from "../store/stored-point.ts";
 import { type ChangeRecord } from "./unusual-change.ts";
 import { type ChainDamage } from "../store/verification.ts";
+import { type DiskFile } from "../store/overlay-files.ts";
 
 /** The guest runs where the vault is, or wherever its points were read: its source is superseded. */
 export type GuestStart = {
@@ -200,5 +200,18 @@ export function describeNextPoint(
     ...record,
     machines: [...machines.filter(isUsed), { fromPoint, machine }],
     manifests: [...manifests.filter(isUsed), { fromPoint, manifest }],
+  };
+}
+
+/** A start as it is reported to the guest's source. */
+export function toOtherSite(start: GuestStart): Whereabouts {
+  const { by, reason, at, isPlanned, returning } = start;
+  return {
+    generation: start.generation,
+    by,
+    reason,
+    at,
+    ...(isPlanned === undefined ? {} : { isPlanned }),
+    ...(returning === undefined ? {} : { returnPoint: { number: returning.number, id: returning.id } }),
   };
 }

@@ -5,8 +5,7 @@
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { ignoreMissing } from "../store/durable-files.ts";
-import { type DiskFile } from "../store/guest-store.ts";
-import { followerOf, rebaseOverlays } from "../store/overlay-files.ts";
+import { type DiskFile, followerOf, rebaseOverlays } from "../store/overlay-files.ts";
 import { PointFiles, readPointManifests } from "../store/point-files.ts";
 import { type PointManifest } from "../store/point-manifest.ts";
 import { type GuestRecord, type GuestRunRecord } from "./guest-record.ts";

@@ -9,7 +9,7 @@ import { type KeyChange, LayerKeys } from "../store/layer-keys.ts";
 import { checkKeyFile } from "../store/store-record.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { memoryStoreOf } from "./memory-store.ts";
-import { storeOf } from "./vault-guest.ts";
+import { storeOf } from "./guest-folder.ts";
 
 /** A damaged layer does not stop the change of the others. */
 export async function changeGuestKey(directory: string, keys: KeyChange): Promise<void> {

@@ -7,10 +7,11 @@ import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type RecoveredGuestConfig, type StartProof, type VaultConfig } from "../../api/vault-config.ts";
 import { assertMachine, type MachinePlan } from "../machine/machine-arguments.ts";
-import { storeOf, type VaultGuest } from "./vault-guest.ts";
+import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { prepareSandbox } from "../machine/qemu-sandbox.ts";
 import { assertOwnBacking } from "../store/overlay-files.ts";
+import { storeOf } from "./guest-folder.ts";
 
 export type PlannedMachine = Omit<MachinePlan, "network" | "consoleLog">;
 

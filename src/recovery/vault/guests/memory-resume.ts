@@ -15,10 +15,11 @@ import { loadMemory, type LoadedGuest } from "../machine/memory-load.ts";
 import { type QemuLaunch } from "../machine/qemu-process.ts";
 import { listSavedArguments, MemoryMisfit } from "../machine/saved-arguments.ts";
 import { type PlannedMachine } from "./machine-plan.ts";
-import { type GuestStore, type PointReader } from "../store/guest-store.ts";
+import { type GuestStore } from "../store/guest-store.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { type VaultGuest } from "./vault-guest.ts";
+import { type PointReader } from "../store/point-reader.ts";
 
 export type ResumeOptions = {
   readonly guest: VaultGuest;

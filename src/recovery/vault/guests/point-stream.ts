@@ -9,8 +9,8 @@ import {
   type VaultFrameParts,
 } from "../../core/wire/vault-wire.ts";
 import { clipParts, splitParts } from "../store/disk-parts.ts";
-import { type PointReader } from "../store/guest-store.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { type PointReader } from "../store/point-reader.ts";
 
 const PIECE_BYTES = 1024 * 1024;
 const READ_BYTES = 32 * PIECE_BYTES;

@@ -11,9 +11,10 @@ import { isCopyLate } from "../s3/copy-lateness.ts";
 import { type CopiedPoint } from "../s3/copy-record.ts";
 import { GuestCopier } from "../s3/guest-copier.ts";
 import { ObjectStore } from "../s3/object-store.ts";
-import { storeOf, type VaultGuest } from "./vault-guest.ts";
+import { type VaultGuest } from "./vault-guest.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { guestAt } from "./guest-record.ts";
+import { storeOf } from "./guest-folder.ts";
 
 export type GuestCopyState = {
   /** The newest point that is in the store; null if there is none yet. */

@@ -3,11 +3,10 @@
  * of its site, so nothing that one site says can name what is another's.
  */
 import { randomUUID } from "node:crypto";
-import { mkdir } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { findClusterReturn, findOpenReturn, findSiteBeyond, listReturnPoints } from "./cluster-return-record.ts";
-import { GuestHistory } from "./guest-history.ts";
+import { type GuestHistory } from "./guest-history.ts";
 import {
   type DamageMark,
   describeNextPoint,
@@ -16,20 +15,30 @@ import {
   hasBegunReturn,
   machineAt,
   manifestsOf,
-  readGuestRecord,
+  toOtherSite,
   writeGuestRecord,
 } from "./guest-record.ts";
-import { MemoryStore, memoryStoreOf } from "./memory-store.ts";
+import { MemoryStore } from "./memory-store.ts";
 import { OpenStore } from "./open-store.ts";
-import { GuestStore, type StoreOptions, type WrittenOverlays } from "../store/guest-store.ts";
+import { type GuestStore, type StoreOptions } from "../store/guest-store.ts";
 import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
 import { type Whereabouts, type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
 import { type Hello, nameSender, type PointArrival, type PointSink, type ActiveCourier } from "./point-sink.ts";
 import { explainUnusualChange, findUnusualChange, noteChange } from "./unusual-change.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
-import { relocateRuns, runNameOf } from "./guest-runs.ts";
+import { runNameOf } from "./guest-runs.ts";
 import { markDamaged } from "./point-damage.ts";
 import { monotonicMs, watchClockStep } from "../../../platform/telemetry/clock.ts";
+import { type WrittenOverlays } from "../store/overlay-files.ts";
+import {
+  createGuestFolder,
+  type GuestFolder,
+  loadGuestFolder,
+  NO_SENDER,
+  recordFieldsOf,
+  storeOf,
+} from "./guest-folder.ts";
+import { listValidPins, withPin } from "./point-pins.ts";
 
 export type VaultGuestOptions = {
   readonly directory: string;
@@ -37,19 +46,9 @@ export type VaultGuestOptions = {
   readonly log: Log;
 };
 
-type Loaded = {
-  readonly record: GuestRecord;
-  readonly points: readonly StoredPoint[];
-  readonly memoryPoints: readonly StoredPoint[];
-  readonly history: GuestHistory;
-};
-
 /** How long after the last contact a lower term is still refused. The courier of the higher term may be reconnecting. */
 const TERM_COUNTS_MS = 10 * 60_000;
 const MOVES_MAX = 16;
-const NO_SENDER = "";
-/** How long a pin lasts. An operator renews it every minute, for as long as it needs the point. */
-const PINNED_MS = 60 * 60_000;
 
 export class VaultGuest implements PointSink {
   readonly directory: string;
@@ -85,7 +84,7 @@ export class VaultGuest implements PointSink {
 
   private constructor(
     { directory, storeOptions, log }: VaultGuestOptions,
-    { record, points, memoryPoints, history }: Loaded,
+    { record, points, memoryPoints, history }: GuestFolder,
   ) {
     const { uid, name } = record.guest;
     this.history = history;
@@ -102,7 +101,7 @@ export class VaultGuest implements PointSink {
       isNeeded: (id) =>
         this.memory.needs(id) ||
         listReturnPoints(this.#record).includes(id) ||
-        this.#listPinned().some((pinned) => pinned.id === id),
+        listValidPins(this.#record, Date.now()).some((pinned) => pinned.id === id),
       isOverlayOpen: (path) =>
         this.isChangingRun || runNameOf(path) === undefined || dirname(path) === this.#record.start?.run?.directory,
       onDamage: (damage, store) => this.addDamage([{ ...damage, at: new Date().toISOString() }], store),
@@ -120,20 +119,7 @@ export class VaultGuest implements PointSink {
   }
 
   static async load(options: VaultGuestOptions): Promise<VaultGuest> {
-    const stored = await readGuestRecord(options.directory);
-    const record = await relocateRuns(options.directory, stored);
-    if (record !== stored) {
-      await writeGuestRecord(options.directory, record);
-    }
-    // A vault that was killed before it made the guest's first store has left a record and no points.
-    const points = await GuestStore.readPoints(storeOf(options.directory)).catch(ignoreMissing);
-    const memoryPoints = await GuestStore.readPoints(memoryStoreOf(options.directory)).catch(ignoreMissing);
-    return new VaultGuest(options, {
-      record,
-      points,
-      memoryPoints,
-      history: await GuestHistory.load(options.directory),
-    });
+    return new VaultGuest(options, await loadGuestFolder(options.directory));
   }
 
   static async create(
@@ -142,24 +128,7 @@ export class VaultGuest implements PointSink {
     hello: Hello,
     identity: Pick<GuestRecord, "operatorUid" | "sequence"> = {},
   ): Promise<VaultGuest> {
-    await mkdir(options.directory, { recursive: true, mode: 0o700 });
-    const now = new Date().toISOString();
-    const record: GuestRecord = {
-      version: 1,
-      site,
-      ...describe(hello),
-      ...identity,
-      sender: NO_SENDER,
-      generation: 0,
-      firstHeardAt: now,
-      heardAt: now,
-      machines: [],
-      usedBytes: 0,
-      start: null,
-    };
-    await writeGuestRecord(options.directory, record);
-    const history = await GuestHistory.load(options.directory);
-    return new VaultGuest(options, { record, points: [], memoryPoints: [], history });
+    return new VaultGuest(options, await createGuestFolder(options.directory, site, hello, identity));
   }
 
   get record(): GuestRecord {
@@ -266,18 +235,7 @@ export class VaultGuest implements PointSink {
     if (back !== undefined) {
       return findSiteBeyond(this.#record, back) ?? (back.end === undefined ? this.#findMove() : null);
     }
-    if (start === null) {
-      return this.#findMove();
-    }
-    const { by, reason, at, isPlanned, returning } = start;
-    return {
-      generation: start.generation,
-      by,
-      reason,
-      at,
-      ...(isPlanned === undefined ? {} : { isPlanned }),
-      ...(returning === undefined ? {} : { returnPoint: { number: returning.number, id: returning.id } }),
-    };
+    return start === null ? this.#findMove() : toOtherSite(start);
   }
 
   #findMove(): Whereabouts | null {
@@ -362,7 +320,7 @@ export class VaultGuest implements PointSink {
       return {
         ...record,
         manifests: manifestsOf(record),
-        ...(isOwn ? describe(hello) : { disks: hello.disks }),
+        ...(isOwn ? recordFieldsOf(hello) : { disks: hello.disks }),
         heardAt: new Date().toISOString(),
       };
     });
@@ -380,23 +338,13 @@ export class VaultGuest implements PointSink {
     }
   }
 
-  /** Retention leaves the point alone for {@link PINNED_MS}, also over a restart. Throws a {@link VaultRefusal} if it is gone. */
+  /** Retention leaves the point alone for an hour, also over a restart. Throws a {@link VaultRefusal} if it is gone. */
   async pin(number: number): Promise<void> {
     const id = this.points.find((point) => point.number === number)?.id;
     if (id === undefined) {
       throw new VaultRefusal("NotFound", `${this.name} has no point ${number}; the vault may have merged it meanwhile`);
     }
-    const until = new Date(Date.now() + PINNED_MS).toISOString();
-    await this.change((record) => ({
-      ...record,
-      pinned: [...this.#listPinned().filter((pinned) => pinned.id !== id), { id, until }],
-    }));
-  }
-
-  #listPinned(): NonNullable<GuestRecord["pinned"]> {
-    // A pin that lasts far longer than it can was set under a wrong clock.
-    const isValid = (leftMs: number): boolean => leftMs > 0 && leftMs < 2 * PINNED_MS;
-    return (this.#record.pinned ?? []).filter(({ until }) => isValid(Date.parse(until) - Date.now()));
+    await this.change((record) => withPin(record, id, Date.now()));
   }
 
   /**
@@ -529,24 +477,4 @@ export class VaultGuest implements PointSink {
     await this.#written;
     await this.history.save();
   }
-}
-
-/** The folder of a guest's store. */
-export const storeOf = (directory: string): string => join(directory, "store");
-
-type Described = Pick<GuestRecord, "guest" | "disks" | "objectiveSeconds" | "testEveryDays" | "sourceAheadMs">;
-
-const describe = ({ guest, disks, objectiveSeconds, testEveryDays, nowMs }: Hello): Described => ({
-  guest,
-  disks,
-  objectiveSeconds,
-  testEveryDays,
-  sourceAheadMs: nowMs - Date.now(),
-});
-
-function ignoreMissing(error: unknown): readonly StoredPoint[] {
-  if ((error as NodeJS.ErrnoException).code === "ENOENT") {
-    return [];
-  }
-  throw error;
 }

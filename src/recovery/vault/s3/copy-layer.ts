@@ -13,13 +13,13 @@ import { writeSize } from "../../../lib/size.ts";
 import { type DiskPart, joinParts, splitParts } from "../store/disk-parts.ts";
 import { syncPath } from "../store/durable-files.ts";
 import { FreeSpace } from "../store/free-space.ts";
-import { type PointReader } from "../store/guest-store.ts";
 import { LayerMaker, nameBacking } from "../store/layer-file.ts";
 import { type NbdClient } from "../store/nbd-client.ts";
 import { StorageDaemon } from "../store/storage-daemon.ts";
 import { CopyFailure } from "./copy-failure.ts";
 import { type CopiedLayer, type CopyPart } from "./copy-plan.ts";
 import { runSideBySide } from "./concurrent-map.ts";
+import { type PointReader } from "../store/point-reader.ts";
 
 export type LayerOrder = {
   readonly part: CopyPart;

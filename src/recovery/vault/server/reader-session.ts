@@ -9,7 +9,6 @@ import {
 } from "../../core/wire/vault-wire.ts";
 import { streamPart } from "../guests/point-stream.ts";
 import { streamDifference, streamHashes } from "./return-session.ts";
-import { type PointReader } from "../store/guest-store.ts";
 import { describeKeptGuest } from "../guests/guest-summary.ts";
 import { type VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
@@ -21,6 +20,7 @@ import {
   type ReturnWanted,
 } from "../../../replication/core/journal/recovery-order.ts";
 import { assertIntact } from "../guests/point-selection.ts";
+import { type PointReader } from "../store/point-reader.ts";
 
 /** What a reader may see and do. */
 export interface ReaderHost {

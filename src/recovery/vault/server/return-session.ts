@@ -15,8 +15,8 @@ import {
   type VaultFrameParts,
 } from "../../core/wire/vault-wire.ts";
 import { joinParts } from "../store/disk-parts.ts";
-import { type PointReader } from "../store/guest-store.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
+import { type PointReader } from "../store/point-reader.ts";
 
 export type DifferenceWanted = Extract<ToVault, { readonly tag: "differenceWanted" }>;
 export type PointHashesWanted = Extract<ToVault, { readonly tag: "pointHashesWanted" }>;

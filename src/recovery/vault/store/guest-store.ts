@@ -14,48 +14,28 @@
  * - `disk` is the place in `disks`; of a PointReader, in that point's own `disks`.
  * - Send {@link summaryOf} a point, not the point: the wire takes no unknown fields.
  */
-import { mkdir } from "node:fs/promises";
-import { resolve } from "node:path";
-import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { type DiskPart, joinParts, splitParts } from "./disk-parts.ts";
-import { listChangedParts } from "./changed-parts.ts";
 import { openChecksums } from "./checksums.ts";
 import { FreeSpace, growthPerDay } from "./free-space.ts";
-import { isFile } from "./durable-files.ts";
 import { Housekeeping } from "./compaction.ts";
 import { type StoredPoint, type NewPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
-import { NBD_REQUEST_BYTES_MAX, NbdFailure } from "./nbd-client.ts";
-import { checkRange, hashDiskGranules, type OpenDisk, splitZeros } from "./open-disk.ts";
+import { checkRange, type OpenDisk, splitZeros } from "./open-disk.ts";
 import { PointFiles, readPointManifests } from "./point-files.ts";
 import { moveLayers, type PointManifest, type StoreRecord, toKeptPoint } from "./point-manifest.ts";
 import { checkRetention, decideTier, type Retention } from "./retention.ts";
 import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
 import { type PassStep, StorageDaemon } from "./storage-daemon.ts";
-import {
-  findLayers,
-  type LayerExport,
-  StoreLayers,
-  throwFirst,
-  VOLATILE_BYTES_MAX,
-  type WriteHold,
-} from "./store-layers.ts";
+import { StoreLayers, throwFirst, VOLATILE_BYTES_MAX, type WriteHold } from "./store-layers.ts";
 import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
-import {
-  type ChainDamage,
-  type DiskVersion,
-  type DamageFinding,
-  listVersions,
-  traceDamage,
-  verifyPoints,
-  type VerifyProgress,
-  type VerifyResult,
-} from "./verification.ts";
+import { type ChainDamage, verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
-import { CheckedDisk } from "./checked-disk.ts";
-import { followerOf, rebaseOverlays } from "./overlay-files.ts";
+import { type DiskFile, followerOf, type PointOverlay, rebaseOverlays, type WrittenOverlays } from "./overlay-files.ts";
+import { rethrow, toStoreFailure } from "./store-errors.ts";
+import { openPointReader, type PointReader, type ReaderOptions, type StoreContents } from "./point-reader.ts";
+import { createPointOverlays, importOverlays } from "./point-overlays.ts";
+import { findLayers } from "./layer-scan.ts";
 
 export type StoreOptions = {
   /** The guest's uid. A store of another guest is refused. */
@@ -93,47 +73,6 @@ export type StoreRoom = {
   readonly growthBytesPerDay: number | null;
 };
 
-export type PointReader = {
-  readonly disks: readonly StoredDisk[];
-  /** Reads 32 MiB at most. Resolves with "zeros" if the whole range is a hole. Rejects with PointDamaged on wrong data. */
-  read(disk: number, offset: number, bytes: number): Promise<Buffer | "zeros">;
-  /** Lists, in order, the parts that have to be read. The rest is zeros. */
-  listData(disk: number, part: DiskPart): Promise<readonly DiskPart[]>;
-  /** See {@link GuestStore.hashes}. */
-  hashes(disk: number, firstGranule: number, count: number): Promise<Buffer>;
-  /** Lists, in order, the parts that may differ from the point `since`, or from an empty disk if that is null. */
-  listChanged(disk: number, part: DiskPart, since: number | null): Promise<readonly DiskPart[]>;
-  /**
-   * Lists the changed parts of the whole disk since the newest of these points that is still kept. Points are given by
-   * id or number. Resolves with undefined if none of them is kept.
-   */
-  listChangedSince(disk: number, points: readonly string[]): Promise<readonly DiskPart[] | undefined>;
-  close(): Promise<void>;
-};
-
-export type ReaderOptions = {
-  /** Files over the point that are read with it, the lowest first. Nobody may write to them meanwhile. */
-  readonly overlays?: WrittenOverlays["files"] | undefined;
-  /** Data is not compared with its hashes. */
-  readonly allowsDamage?: boolean | undefined;
-};
-
-export type PointOverlay = {
-  /** The disk's id. */
-  readonly id: string;
-  readonly path: string;
-  readonly format: "qcow2";
-};
-
-export type DiskFile = Pick<PointOverlay, "id" | "path">;
-/** What a guest has written over the point `base`: a file of each disk, and files over those, the lowest first. */
-export type WrittenOverlays = {
-  readonly base: number;
-  readonly files: readonly (readonly DiskFile[])[];
-  /** The id of a point that already holds all but the last set of files; undefined if there is none. */
-  readonly keptAs?: string | undefined;
-};
-
 export class GuestStore {
   readonly #directory: string;
   readonly #options: StoreOptions;
@@ -143,6 +82,7 @@ export class GuestStore {
   readonly #points: PointFiles;
   #record: StoreRecord;
   readonly #housekeeping: Housekeeping;
+  readonly #contents: StoreContents;
   /** Why nothing more is taken until {@link begin}. */
   #refusal: VaultStoreFailure | undefined;
   /** Bytes written since the sizes of the open layers were checked. */
@@ -168,6 +108,11 @@ export class GuestStore {
       log,
       passStep,
     });
+    this.#contents = {
+      ...parts,
+      housekeeping: this.#housekeeping,
+      onDamage: (damage) => options.onDamage?.(damage, this),
+    };
   }
 
   /**
@@ -321,92 +266,8 @@ export class GuestStore {
   }
 
   /** Holds the point against retention until it is closed. */
-  async openPoint(point: number, options: ReaderOptions = {}): Promise<PointReader> {
-    const release = await this.#housekeeping.hold(point).catch(rethrow);
-    const { disks } = this.#points.find(point);
-    const exports: DiskReader[] = [];
-    const close = async (): Promise<void> => {
-      for (const { end } of exports.splice(0)) {
-        await end();
-      }
-      release();
-    };
-    try {
-      for (const version of listVersions([this.#points.find(point)])) {
-        exports.push(await this.#openReader(version, options));
-      }
-    } catch (error) {
-      await close().catch(() => undefined);
-      throw toStoreFailure(error);
-    }
-    const find = (index: number): DiskReader & { readonly disk: PointManifest["disks"][number] } => {
-      const disk = disks[index];
-      const open = exports[index];
-      if (disk === undefined || open === undefined) {
-        throw new VaultStoreFailure("NoSuchPoint", `point ${point} has no disk ${index}, or its reader is closed`);
-      }
-      return { ...open, disk };
-    };
-    return {
-      disks: disks.map(({ id, bytes }) => ({ id, bytes })),
-      listData: async (index, part) => find(index).checked.listData(part).catch(rethrow),
-      hashes: async (index, firstGranule, count) => {
-        const { disk, client } = find(index);
-        return hashDiskGranules(disk, client, firstGranule, count).catch(rethrow);
-      },
-      listChanged: async (index, part, since) => {
-        const { disk, client } = find(index);
-        const below = since === null ? undefined : findLayer(this.#points.find(since), disk);
-        const layersCount = below === undefined ? Infinity : this.#layers.countBetween(below, disk.layer);
-        return client.listAllocated(part, layersCount ?? Infinity).catch(rethrow);
-      },
-      listChangedSince: async (index, since) => {
-        const { disk } = find(index);
-        const isNamed = ({ number, id }: PointManifest): boolean =>
-          since.includes(id) || since.includes(String(number));
-        const base = this.#points.all.findLast((each) => each.number <= point && isNamed(each));
-        const from = base?.disks.find(({ id }) => id === disk.id)?.layer;
-        return from === undefined ? undefined : listChangedParts(this.#layers, from, disk.layer).catch(rethrow);
-      },
-      read: async (index, offset, bytes) => {
-        const { disk, source } = find(index);
-        checkRange(disk, offset, bytes);
-        if (bytes > NBD_REQUEST_BYTES_MAX) {
-          throw new VaultStoreFailure("BadRange", `${bytes} bytes at a time; ask for ${NBD_REQUEST_BYTES_MAX} at most`);
-        }
-        return source.read(offset, bytes).catch(rethrow);
-      },
-      close,
-    };
-  }
-
-  async #openReader(version: DiskVersion, { overlays = [], allowsDamage = false }: ReaderOptions): Promise<DiskReader> {
-    const layers = this.#layers;
-    const paths = overlays.flatMap((files) => files.find(({ id }) => id === version.id)?.path ?? []);
-    const { client, end } = await (paths.length === 0
-      ? layers.export(version.layer)
-      : layers.exportOverlays(paths, version.layer));
-    const checked = new CheckedDisk({
-      directory: this.#directory,
-      layers,
-      versions: listVersions(this.#points.all).filter(
-        ({ chain, point }) => chain === version.chain && point <= version.point,
-      ),
-      client,
-      overlaysCount: paths.length,
-      onDamage: (finding) => this.#reportDamage(version.point, finding),
-    });
-    return { client, checked, source: allowsDamage ? client : checked, end: () => checked.close().finally(end) };
-  }
-
-  async #reportDamage(point: number, finding: DamageFinding): Promise<never> {
-    const newest = this.#points.all.at(-1)?.number ?? point;
-    const release = await this.#housekeeping.hold(newest);
-    const held = this.#points.all.filter(({ number }) => number <= newest);
-    const damage = await traceDamage(this.#layers, held, finding).finally(release);
-    await this.#options.onDamage?.(damage, this);
-    const fix = "it is now marked and skipped by default; try again, or choose another point";
-    throw new VaultStoreFailure("PointDamaged", `point ${point} is damaged (${finding.problem}): ${fix}`);
+  openPoint(point: number, options: ReaderOptions = {}): Promise<PointReader> {
+    return openPointReader(this.#contents, point, options);
   }
 
   /** Call it before QEMU opens existing overlays of this point, once `isOverlayOpen` is true for them. */
@@ -418,27 +279,8 @@ export class GuestStore {
   /**
    * Makes overlay files to boot from, so the point stays as it is. Retention keeps it for as long as the files exist.
    */
-  async makeOverlays(point: number, directory: string): Promise<readonly PointOverlay[]> {
-    const release = await this.#housekeeping.hold(point).catch(rethrow);
-    try {
-      await mkdir(directory, { recursive: true, mode: 0o700 });
-      const overlays: PointOverlay[] = [];
-      for (const [index, disk] of this.#points.find(point).disks.entries()) {
-        const path = resolve(directory, `disk-${index}.qcow2`);
-        if (await isFile(path)) {
-          throw new VaultStoreFailure("StoreOptions", `${path} is there already; remove it, or name another folder`);
-        }
-        await this.#layers.makeOverlay(path, disk);
-        overlays.push({ id: disk.id, path, format: "qcow2" });
-      }
-      const paths = overlays.map(({ path }) => path);
-      await this.#points.change(point, (old) => ({ ...old, overlays: [...old.overlays, ...paths] }));
-      return overlays;
-    } catch (error) {
-      throw toStoreFailure(error);
-    } finally {
-      release();
-    }
+  makeOverlays(point: number, directory: string): Promise<readonly PointOverlay[]> {
+    return createPointOverlays(this.#contents, point, directory);
   }
 
   /** Makes new files over those of {@link makeOverlays}, for a guest that is to stop writing to the old ones. */
@@ -462,56 +304,13 @@ export class GuestStore {
       await this.setDisks(this.#points.find(written.base).disks);
       let bytes = 0;
       for (const disk of this.#layers.disks) {
-        bytes += await this.#copyOverlays(disk, this.#findOverlays(disk, written));
+        bytes += await importOverlays(this.#contents, disk, written);
       }
       return await this.keep({ ...point, bytes });
     } catch (error) {
       throw toStoreFailure(error);
     } finally {
       release();
-    }
-  }
-
-  #findOverlays({ id }: OpenDisk, { base, files, keptAs }: WrittenOverlays): FoundOverlays {
-    const below = this.#points.find(base).disks.find((disk) => disk.id === id);
-    const paths = files.flatMap((disks) => disks.find((disk) => disk.id === id)?.path ?? []);
-    if (below === undefined || paths.length < files.length) {
-      const says = `the run has no file for disk ${id}; restore its folder from a backup`;
-      throw new VaultStoreFailure("StoreOptions", says);
-    }
-    const newest = this.#points.all.at(-1);
-    const top = newest?.disks.find((disk) => disk.id === id)?.layer ?? below.layer;
-    return { base, paths, below: below.layer, top, isKept: keptAs !== undefined && newest?.id === keptAs };
-  }
-
-  async #copyOverlays(disk: OpenDisk, { base, paths, below, top, isKept }: FoundOverlays): Promise<number> {
-    const all = { offset: 0, bytes: disk.bytes };
-    const since = isKept ? [] : await listChangedParts(this.#layers, below, top);
-    const isEmpty = parseLayerFile(top)?.chain !== disk.chain;
-    const parts = isEmpty || since === undefined ? [all] : [...since];
-    await this.#checkParts(base, disk.id, parts);
-    for (let count = isKept ? paths.length : 1; count <= paths.length; count += 1) {
-      const { client, end } = await this.#layers.exportOverlays(paths.slice(0, count), below);
-      parts.push(...(await client.listAllocated(all).finally(end)));
-    }
-    const { client, end } = await this.#layers.exportOverlays(paths, below);
-    return disk.copy(client, joinParts(parts)).finally(end);
-  }
-
-  /** Reports damage before it is copied and gets new hashes. The copy continues, because it saves the guest's work. */
-  async #checkParts(point: number, disk: string, parts: readonly DiskPart[]): Promise<void> {
-    const reader = await this.openPoint(point);
-    const index = reader.disks.findIndex(({ id }) => id === disk);
-    try {
-      for (const { offset, bytes } of parts.flatMap((part) => [...splitParts(part, NBD_REQUEST_BYTES_MAX)])) {
-        await reader.read(index, offset, bytes);
-      }
-    } catch (error) {
-      if (!(error instanceof VaultStoreFailure && error.detail.code === "PointDamaged")) {
-        throw error;
-      }
-    } finally {
-      await reader.close();
     }
   }
 
@@ -643,15 +442,6 @@ export class GuestStore {
   }
 }
 
-type DiskReader = LayerExport & { readonly checked: CheckedDisk; readonly source: Pick<CheckedDisk, "read"> };
-/** Files over the layer `below`; `top` is that of the newest point, which has all but the last file if `isKept`. */
-type FoundOverlays = {
-  readonly base: number;
-  readonly paths: readonly string[];
-  readonly below: string;
-  readonly top: string;
-  readonly isKept: boolean;
-};
 type StoreParts = {
   readonly directory: string;
   readonly layers: StoreLayers;
@@ -659,35 +449,4 @@ type StoreParts = {
   readonly record: StoreRecord;
 };
 
-/** The layer that the same disk has at another point. */
-function findLayer({ number, disks }: PointManifest, { id, layer }: PointManifest["disks"][number]): string {
-  const found = disks.find((disk) => parseLayerFile(disk.layer)?.chain === parseLayerFile(layer)?.chain);
-  if (found === undefined) {
-    throw new VaultStoreFailure("NoSuchPoint", `point ${number} has no disk ${id}`);
-  }
-  return found.layer;
-}
-
 const passNothing: PassStep = () => Promise.resolve();
-const NO_SPACE = 28;
-
-function rethrow(error: unknown): never {
-  throw toStoreFailure(error);
-}
-
-/** Turns errors of the disk or the daemon into a VaultStoreFailure. Bugs pass through. */
-function toStoreFailure(error: unknown): unknown {
-  const errorCode = (error as NodeJS.ErrnoException).code;
-  if (errorCode === "ENOSPC" || (error instanceof NbdFailure && error.detail.errno === NO_SPACE)) {
-    return new VaultStoreFailure(
-      "StoreFull",
-      "the vault's volume is full; enlarge it, or keep points for a shorter time",
-      error,
-    );
-  }
-  if (error instanceof NbdFailure || error instanceof QmpFailure || errorCode !== undefined) {
-    const problem = `the store failed: ${(error as Error).message}`;
-    return new VaultStoreFailure("StoreBroken", `${problem}; look at its volume, then open the store again`, error);
-  }
-  return error;
-}

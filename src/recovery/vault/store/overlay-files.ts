@@ -6,6 +6,22 @@ import { nameBacking, readLayerHeader } from "./layer-file.ts";
 import { type PointManifest } from "./point-manifest.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
+export type PointOverlay = {
+  /** The disk's id. */
+  readonly id: string;
+  readonly path: string;
+  readonly format: "qcow2";
+};
+
+export type DiskFile = Pick<PointOverlay, "id" | "path">;
+/** What a guest has written over the point `base`: a file of each disk, and files over those, the lowest first. */
+export type WrittenOverlays = {
+  readonly base: number;
+  readonly files: readonly (readonly DiskFile[])[];
+  /** The id of a point that already holds all but the last set of files; undefined if there is none. */
+  readonly keptAs?: string | undefined;
+};
+
 /** Offsets in a qcow2 header. */
 const VERSION_AT = 4;
 const NAME_OFFSET_AT = 8;

@@ -6,7 +6,7 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { ChainMap, TableCache } from "./chain-map.ts";
 import { ignoreMissing, removeDurably, syncPath } from "./durable-files.ts";
-import { type ArrangedLayers, arrangeLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
+import { type ArrangedLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
 import { layerFile, LayerMaker, markVolatile, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
 import { LayerMerger, type MergeControl } from "./layer-merger.ts";
 import { type NbdClient } from "./nbd-client.ts";
@@ -15,6 +15,7 @@ import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
 import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { readSafeHeader } from "./overlay-files.ts";
+import { toLayerOpenFailure } from "./store-errors.ts";
 
 const STAT_BLOCK_BYTES = 512;
 /**
@@ -38,30 +39,6 @@ export type LayersOptions = {
   readonly log: Log;
   readonly passStep: PassStep;
 };
-
-/** Works out which layers in the folder belong to which disk, without changing anything. */
-export async function findLayers(
-  directory: string,
-  disks: readonly CurrentDisk[],
-  points: readonly PointManifest[],
-): Promise<ArrangedLayers> {
-  const folder = join(directory, "layers");
-  const files = (await readdir(folder)).filter((file) => parseLayerFile(file) !== undefined);
-  const headers = await Promise.all(files.map((file) => readLayerHeader(join(folder, file))));
-  const layers = new Map(
-    files.flatMap((file, index) => {
-      const header = headers[index];
-      return header === undefined ? [] : [[file, header.backing] as const];
-    }),
-  );
-  const broken = files.filter((file) => !layers.has(file));
-  const arranged = arrangeLayers({
-    layers,
-    points: points.map((point) => point.disks.map(({ layer }) => layer)),
-    currentChains: disks.map(({ chain }) => chain),
-  });
-  return { ...arranged, garbage: [...arranged.garbage, ...broken] };
-}
 
 export class StoreLayers {
   readonly #options: LayersOptions;
@@ -451,7 +428,7 @@ export class StoreLayers {
       await this.#daemon.openLayer(file, opening);
     } catch (error) {
       throw error instanceof QmpFailure && error.detail.code === "QmpRejected"
-        ? sayRefusal(file, error.detail.description, error)
+        ? toLayerOpenFailure(file, error.detail.description, error)
         : error;
     }
   }
@@ -493,20 +470,4 @@ export function throwFirst(disks: readonly OpenDisk[]): void {
   for (const disk of disks) {
     disk.throwFailure();
   }
-}
-
-function sayRefusal(file: string, description: string, cause: Error): VaultStoreFailure {
-  if (/password|key-secret|secret/i.test(description)) {
-    return new VaultStoreFailure(
-      "StoreKey",
-      "the key file is not the one that this store was made with",
-      cause,
-    ).withSubcode("WrongKey");
-  }
-  if (/failed to get .*lock/i.test(description)) {
-    const remedy = "stop the vault or the guest that uses it";
-    return new VaultStoreFailure("StoreInUse", `layers/${file} is open in another process; ${remedy}`, cause);
-  }
-  const remedy = "put it back from a copy of the store, or move the store's folder away";
-  return new VaultStoreFailure("StoreUnreadable", `layers/${file} cannot be opened: ${description}; ${remedy}`, cause);
 }

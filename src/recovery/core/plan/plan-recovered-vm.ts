@@ -1,0 +1,146 @@
+/** Last stage of a recovery, once its volumes are filled: creates the VirtualMachine, or the isolated instance of a test. */
+import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { viewAtPoint } from "../wire/point-view.ts";
+import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type Action } from "../../../cluster/core/guest/plan-types.ts";
+import { type RecoveryFacts, type VaultAnswer } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { buildMachine, type MadeMachine } from "./recovered-machine.ts";
+import { isOfRecovery, RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
+import { encodeTestInstance, judgeTest, planTestReport } from "./recovery-test.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import {
+  VAULT_RESPONSE_TTL_MS,
+  isolationPolicyOf,
+  type RecoveryPlan,
+  describeNameConflict,
+  RECOVERY_REQUEUE_MS,
+  type RecoveryContext,
+  type RecoveryStall,
+} from "./recovery-context.ts";
+
+export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStatus, origin: string): RecoveryPlan {
+  const { observed, identity, request, facts } = context;
+  const answer = findAnswerForPoint(facts, recovery);
+  const kept =
+    answer?.tag === "listed"
+      ? answer.guests.find(({ guest, points }) => guest.uid === recovery.uid && points.length > 0)
+      : undefined;
+  if (recovery.test !== undefined) {
+    return planJudged(context, recovery, recovery.test);
+  }
+  if (kept === undefined) {
+    return askForMachine(context, recovery);
+  }
+  const claims = new Map(recovery.disks.map(({ name, claim }) => [name, claim]));
+  const machine = buildMachine({ kept: viewAtPoint(kept, recovery.point), claims, template: facts.template });
+  if (request.use === "Test") {
+    const hadAgent = kept.points.some(({ kind }) => kind === "Application");
+    return planTest(context, recovery, { machine, origin, hadAgent });
+  }
+  if (observed.virtualMachine !== undefined) {
+    return { actions: [], findings: { recovery, stalled: describeNameConflict(observed.virtualMachine) }, events: [] };
+  }
+  const object = encodeMachine(identity, machine, origin);
+  const waitsFor = `VirtualMachine ${identity.name}`;
+  // There may have been a test before.
+  const tidy: Action = { tag: "recover", step: { tag: "removeIsolation", name: isolationPolicyOf(identity) } };
+  return {
+    actions: [tidy, { tag: "createObject", object }],
+    findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
+    events: [{ type: "Normal", reason: "Recovered", message: sayRecovered(recovery, machine, observed.nowMs) }],
+  };
+}
+
+function sayRecovered({ point, at, site }: RecoveryStatus, { leftOut }: MadeMachine, nowMs: number): string {
+  const minutes = Math.max(0, Math.round((nowMs - Date.parse(at)) / 60_000));
+  const without = leftOut.length === 0 ? "" : `; not taken over from ${site}: ${leftOut.join(", ")}`;
+  return `the guest is made from point ${point}, which is ${minutes} min old${without}`;
+}
+
+/** Any other answer has the manifest of the newest point, which an intruder may have sent. */
+const findAnswerForPoint = ({ answer }: RecoveryFacts, { uid, point }: RecoveryStatus): VaultAnswer | undefined =>
+  answer?.tag === "listed" && (answer.uid !== uid || answer.point !== point) ? undefined : answer;
+
+function askForMachine({ observed, facts }: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
+  const { guest, uid, point } = recovery;
+  const answer = findAnswerForPoint(facts, recovery);
+  const isFresh = answer !== undefined && elapsedSince(answer.atMs, observed.nowMs) < VAULT_RESPONSE_TTL_MS;
+  const actions: readonly Action[] = isFresh ? [] : [{ tag: "recover", step: { tag: "askVault", guest, uid, point } }];
+  if (answer === undefined) {
+    const waitsFor = "the vault to describe the machine";
+    return { actions, findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS }, events: [] };
+  }
+  const stalled: RecoveryStall =
+    answer.tag === "failed"
+      ? { reason: "VaultUnreachable", message: answer.message }
+      : {
+          reason: "PointNotFound",
+          message: `the vault has no point ${point} of ${guest} with the uid ${uid} any more`,
+        };
+  return { actions, findings: { recovery, stalled }, events: [] };
+}
+
+/** It is started by whoever protects it. */
+function encodeMachine({ namespace, name }: GuestIdentity, machine: MadeMachine, origin: string): ClusterObject {
+  const { labels, spec } = machine;
+  return {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachine",
+    metadata: { namespace, name, annotations: { [RECOVERED_ANNOTATION]: origin } },
+    spec: { runStrategy: "Halted", template: { metadata: { labels }, spec } },
+  };
+}
+
+type Tested = { readonly machine: MadeMachine; readonly origin: string; readonly hadAgent: boolean };
+
+function planTest(context: RecoveryContext, recovery: RecoveryStatus, tested: Tested): RecoveryPlan {
+  const { observed, identity, facts } = context;
+  const { isolation } = facts;
+  const { namespace, name, guest } = identity;
+  const vmi = observed.findVmi({ namespace, name });
+  if (vmi !== undefined && !isOfRecovery(vmi, tested.origin)) {
+    return { actions: [], findings: { recovery, stalled: describeNameConflict(vmi) }, events: [] };
+  }
+  if (vmi !== undefined) {
+    const judged = judgeTest(vmi, { spec: tested.machine.spec, hadAgent: tested.hadAgent }, observed.nowMs);
+    const waitsFor = `the guest to boot (${vmi.status?.phase ?? "Pending"})`;
+    return judged === undefined
+      ? { actions: [], findings: { recovery, waitsFor }, events: [] }
+      : planJudged(context, { ...recovery, test: judged }, judged);
+  }
+  if (isolation?.tag === "open") {
+    const message =
+      `NetworkPolicy ${namespace}/${isolation.policy} would let the guest of the test into the network: take pods with the label ` +
+      `${TEST_LABEL} out of it, or test in another namespace`;
+    const step = { tag: "isolate", name: isolationPolicyOf(identity), label: guest } as const;
+    return {
+      actions: [{ tag: "recover", step }],
+      findings: { recovery, stalled: { reason: "RecoveryFailed", message } },
+      events: [],
+    };
+  }
+  const actions: readonly Action[] =
+    isolation === undefined
+      ? [{ tag: "recover", step: { tag: "isolate", name: isolationPolicyOf(identity), label: guest } }]
+      : [{ tag: "createObject", object: encodeTestInstance(identity, tested.machine, tested.origin) }];
+  return {
+    actions,
+    findings: { recovery, waitsFor: "the guest of the test", settlesInMs: RECOVERY_REQUEUE_MS },
+    events: [],
+  };
+}
+
+type TestResult = NonNullable<RecoveryStatus["test"]>;
+
+const READY_OF = {
+  Passed: { status: "True", reason: "TestPassed" },
+  Unproven: { status: "Unknown", reason: "TestUnproven" },
+  Failed: { status: "False", reason: "TestFailed" },
+} as const;
+
+function planJudged({ observed, facts }: RecoveryContext, recovery: RecoveryStatus, test: TestResult): RecoveryPlan {
+  const says = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
+  const actions = planTestReport(recovery, test, { toldTest: facts.toldTest, nowMs: observed.nowMs });
+  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message: says } }, events: [] };
+}

@@ -1,0 +1,50 @@
+/** Input and result types of the recovery planner (plan-recovery.ts), and the helpers that its stages share. */
+import { type StalledReason, type ReadyReason } from "../../../api/conditions.ts";
+import { type ProtectedVmSpec, type RecoveryStatus } from "../../../api/protected-vm.ts";
+import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { type RecoveryFacts } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+
+export type RecoverFromSpec = NonNullable<ProtectedVmSpec["recoverFrom"]>;
+
+export type RecoveryStall = { readonly reason: StalledReason; readonly message: string };
+
+export type RecoveryContext = {
+  readonly observed: Observed;
+  readonly identity: GuestIdentity;
+  readonly request: RecoverFromSpec;
+  readonly facts: RecoveryFacts;
+};
+
+export type RecoveryPlan = {
+  readonly actions: readonly Action[];
+  readonly findings: {
+    readonly recovery: RecoveryStatus | undefined;
+    readonly ready?: Verdict<ReadyReason>;
+    readonly stalled?: RecoveryStall;
+    readonly waitsFor?: string;
+    readonly deleting?: string;
+    readonly settlesInMs?: number;
+  };
+  readonly events: readonly PlannedEvent[];
+};
+
+/** How long an answer of the vault is used. The vault is asked again when nothing comes of the last answer. */
+export const VAULT_RESPONSE_TTL_MS = 25_000;
+
+export const RECOVERY_REQUEUE_MS = 100;
+
+export const describeNameConflict = ({
+  kind,
+  metadata: { namespace = "", name },
+}: Pick<ClusterObject, "kind" | "metadata">): RecoveryStall => ({
+  reason: "RecoveryFailed",
+  message: `there is a ${kind} ${namespace}/${name} already, which may have newer data: protect it with virtualMachineRef, or recover the guest with a ProtectedVM of another name`,
+});
+
+export const isolationPolicyOf = ({ namespace, guest }: GuestIdentity): ObjectName => ({
+  namespace,
+  name: `recovery-test-${guest}`,
+});
