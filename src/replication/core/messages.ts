@@ -42,7 +42,6 @@ export const FIRST_RELEASE_PROTOCOL = 4;
 /** What a failure costs the guest: nothing at all, or a boot on the other node. */
 export type AvailabilityMode = "FaultTolerant" | "HighAvailability";
 
-export type NodeName = string;
 /** One synchronisation of one standby; chosen by the primary, never used twice for a guest (term, then a count). */
 export type SessionId = string;
 

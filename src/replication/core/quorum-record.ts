@@ -51,9 +51,6 @@ const aRequestId = aNameOf(128);
 const aForcedTerm = refined(aNumber, (term) => term <= TERM_MAX, `is above ${TERM_MAX}`);
 const auditFields = { who: aNameOf(253), why: aNameOf(1024), at: aNameOf(64) };
 
-export type PeerState = ParsedBy<typeof aPeerState>;
-const aPeerState = aWord("InSync", "Stale");
-
 /** The two quorums that a guest may have, of which one is in force at a time; see quorum-seat.ts. */
 export type QuorumSeat = ParsedBy<typeof aQuorumName>;
 const aQuorumName = aWord("preferred", "alternate");
@@ -75,7 +72,7 @@ export const aQuorumRecord = aLenientObject({
   term: aNumber,
   owner: aNode,
   peer: aNode,
-  peerState: aPeerState,
+  peerState: aWord("InSync", "Stale"),
   /** Epoch of the last declareInSync or handOver; 0 until the pair has been in sync. No rule of the quorum reads it. */
   epoch: aNumber,
   /** The request that made this version. */
