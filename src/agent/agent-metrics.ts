@@ -17,7 +17,7 @@ import { type Gauge, MetricsRegistry, type SummaryValue } from "../platform/tele
 import { CourierMetrics } from "../recovery/agent/courier-metrics.ts";
 import { type GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
 import { type EngineEnded } from "./engine-process.ts";
-import { type GuestListener } from "./guest-runner.ts";
+import { type GuestListener } from "./guest-runner-options.ts";
 import { type PeerLinkStatus } from "./node-heartbeat.ts";
 import { readUsage } from "../platform/linux/linux-process.ts";
 import { type UplinkStatus } from "./uplinks.ts";

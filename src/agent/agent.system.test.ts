@@ -18,7 +18,7 @@ import { parsePrometheusText } from "../../test/fixtures/monitoring/prometheus-t
 import { parseNodeFigures } from "../monitoring/api/node-stats.ts";
 import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import { type FoundGuest } from "../replication/core/assignment.ts";
-import { type GuestStatus } from "./guest-runner.ts";
+import { type GuestStatus } from "./guest-status.ts";
 import { readIdentity } from "../platform/linux/linux-process.ts";
 
 const webQemu = {

@@ -8,7 +8,7 @@
 import { join } from "node:path";
 import { type HardwareFault } from "../api/hardware-fault.ts";
 import { type NodeStats } from "../monitoring/api/node-stats.ts";
-import { planAssignmentChange, type AssignmentAction } from "./core/assignment-change.ts";
+import { planAssignmentChange } from "./core/assignment-change.ts";
 import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import { encodeNodeNews } from "../monitoring/watchdog/core/node-report.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
@@ -26,7 +26,9 @@ import { ENGINE_MARKER } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
 import { LayerStats } from "../monitoring/agent/layer-stats.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
-import { type GuestListener, GuestRunner, type GuestStatus, type NodeSettings } from "./guest-runner.ts";
+import { type GuestListener, type NodeSettings } from "./guest-runner-options.ts";
+import { GuestRunner } from "./guest-runner.ts";
+import { type GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
 import { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
@@ -39,6 +41,7 @@ import { type Endpoint } from "../lib/endpoint.ts";
 import { type CertificateSource, CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { certificateInFiles, certificateOfServer } from "../platform/net/certificate-sources.ts";
 import { encodeTime } from "../lib/encode-time.ts";
+import { GuestRegistry } from "./guest-registry.ts";
 
 export type AgentOptions = {
   readonly settings: NodeSettings;
@@ -82,9 +85,7 @@ export class Agent implements NodeControl {
   #settings: NodeSettings;
   /** Called when the status of a guest may read differently. */
   onGuestChanged: (guest: string) => void = () => undefined;
-  readonly #runners = new Map<string, GuestRunner>();
-  /** Guests on their way out: their name must not be used again before they are gone. */
-  readonly #leaving = new Map<string, Promise<void>>();
+  readonly #guests: GuestRegistry;
   #assignmentProblem: string | undefined;
   #engineChecks: NodeJS.Timeout | undefined;
   readonly #faults: FaultRecorder;
@@ -101,10 +102,11 @@ export class Agent implements NodeControl {
     this.#options = options;
     this.#settings = settings;
     this.#log = log;
+    this.#guests = this.#createRegistry();
     this.#metrics = new AgentMetrics(settings.node);
     this.#layers = new LayerStats({
       node: settings.node,
-      guests: this.#runners,
+      guests: this.#guests.runners,
       readRttMs: (peer, link) => this.#heartbeats?.readRecentRttMs(peer, link),
     });
     this.#faults = new FaultRecorder({
@@ -126,10 +128,10 @@ export class Agent implements NodeControl {
         this.onGuestChanged(guest);
       },
       onOtherSite: (guest, site) => {
-        this.#runners.get(guest)?.setOtherSite(site);
+        this.#guests.runners.get(guest)?.setOtherSite(site);
       },
       onGroupCut: (guest, step) => {
-        this.#runners.get(guest)?.cutWithGroup(step);
+        this.#guests.runners.get(guest)?.cutWithGroup(step);
       },
     });
     this.#listener = this.#listenTo(options.onTransition);
@@ -141,7 +143,7 @@ export class Agent implements NodeControl {
     this.#watch = new NodeWatch({
       node: settings.node,
       uplinks: options.uplinks,
-      runners: this.#runners,
+      runners: this.#guests.runners,
       log,
       heartbeats: this.#heartbeats,
       faults: this.#faults,
@@ -155,7 +157,7 @@ export class Agent implements NodeControl {
   /** The quorum and vaults do not report to the watchdog, so agents watch their certificates for them. */
   #listCertificateSources(): readonly CertificateSource[] {
     const { quorum, tls } = this.#settings;
-    const assignments = [...this.#runners.values()].map(({ assignment }) => assignment);
+    const assignments = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
     const orders = assignments.flatMap(({ recovery }) => recovery ?? []);
     const ofSites = assignments.flatMap(({ quorums }) =>
       quorums === undefined ? [] : [...quorums.preferred, ...quorums.alternate],
@@ -177,7 +179,7 @@ export class Agent implements NodeControl {
     const heartbeats = this.#heartbeats;
     return (
       heartbeats &&
-      new HardwareMover({ movesGuests, hardware: this.#hardware, runners: this.#runners, heartbeats, log })
+      new HardwareMover({ movesGuests, hardware: this.#hardware, runners: this.#guests.runners, heartbeats, log })
     );
   }
 
@@ -190,7 +192,7 @@ export class Agent implements NodeControl {
       ignored: hardware.ignored,
       log,
       onChanged: () => {
-        for (const guest of this.#runners.keys()) {
+        for (const guest of this.#guests.runners.keys()) {
           this.onGuestChanged(guest);
         }
       },
@@ -205,10 +207,10 @@ export class Agent implements NodeControl {
     await this.#listen();
     launcher.onDied = (guest, pid) => {
       log.warn({ guest, pid }, "QEMU is gone");
-      this.#runners.get(guest)?.guestDied(pid);
+      this.#guests.runners.get(guest)?.guestDied(pid);
     };
     this.#engineChecks = setInterval(() => {
-      this.#runners.forEach((runner) => {
+      this.#guests.runners.forEach((runner) => {
         runner.checkEngine();
       });
     }, CHECK_ENGINES_MS);
@@ -247,8 +249,8 @@ export class Agent implements NodeControl {
       {},
       hasSuccessor ? "a successor waits, so guests stay here" : "engines hand over where a standby is in sync",
     );
-    await Promise.all([...this.#runners.values()].map((runner) => runner.stop(stopTimeoutMs, hasSuccessor)));
-    await Promise.all(this.#leaving.values());
+    await Promise.all([...this.#guests.runners.values()].map((runner) => runner.stop(stopTimeoutMs, hasSuccessor)));
+    await Promise.all(this.#guests.leaving.values());
     this.#options.launcher.close();
     await Promise.all([this.#heartbeats?.close(), this.#teller?.close()]);
     await this.#endpoint.close();
@@ -290,7 +292,7 @@ export class Agent implements NodeControl {
       node: this.#options.settings.node,
       assignmentProblem: this.#assignmentProblem ?? null,
       guests: this.#listGuests(),
-      leaving: [...this.#leaving.keys()],
+      leaving: [...this.#guests.leaving.keys()],
       links: this.#heartbeats?.listLinks() ?? [],
       uplinks: this.#watch.uplinks,
       watchdogs: this.#teller?.listReached() ?? [],
@@ -301,7 +303,7 @@ export class Agent implements NodeControl {
   }
 
   #listGuests(): readonly (GuestStatus & { readonly faults: readonly FaultRecord[] })[] {
-    return [...this.#runners.values()].map((runner) => {
+    return [...this.#guests.runners.values()].map((runner) => {
       const status = runner.readStatus();
       const { guest } = status;
       return { ...status, recovery: this.#couriers.readReport(guest), faults: this.#faults.read(guest) };
@@ -310,12 +312,12 @@ export class Agent implements NodeControl {
 
   /** What a guest that is assigned here can be asked for; undefined for any other. */
   findGuest(guest: string): GuestRunner | undefined {
-    return this.#runners.get(guest);
+    return this.#guests.runners.get(guest);
   }
 
   /** What goes into the report of the guest's side (agent/core/side-status.ts); undefined when it is not assigned here. */
   readGuest(guest: string): (GuestStatus & { readonly hardwareFaults: readonly HardwareFault[] }) | undefined {
-    const status = this.#runners.get(guest)?.readStatus();
+    const status = this.#guests.runners.get(guest)?.readStatus();
     const traffic = this.#linkMeter.read(guest);
     const recovery = this.#couriers.readReport(guest);
     return status === undefined
@@ -344,7 +346,7 @@ export class Agent implements NodeControl {
   /** Other endpoints of the same quorum: every engine goes over to them while it runs. */
   setQuorum(quorum: readonly Endpoint[]): void {
     this.#settings = { ...this.#settings, quorum };
-    for (const runner of this.#runners.values()) {
+    for (const runner of this.#guests.runners.values()) {
       runner.setQuorum(quorum);
     }
   }
@@ -399,11 +401,11 @@ export class Agent implements NodeControl {
     if (this.#isStopping) {
       return;
     }
-    const running = [...this.#runners.values()].map(({ assignment }) => assignment);
+    const running = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
     this.#log.info({ guests: assignments.map(({ guest }) => guest) }, "took assignments over");
     this.#couriers.follow(assignments);
     for (const action of planAssignmentChange(running, assignments)) {
-      this.#apply(action);
+      this.#guests.apply(action);
     }
     this.#heartbeats?.setPeers(assignments);
     const uplinks = this.#watch.listUplinks();
@@ -411,36 +413,23 @@ export class Agent implements NodeControl {
       this.#faults.keepSides(guest, [this.#settings.node, peerNode]);
       this.#faults.keepUplinks(guest, uplinks);
     });
-    this.#removeUnassigned(new Set(assignments.map(({ guest }) => guest)));
+    this.#guests.removeUnassigned(new Set(assignments.map(({ guest }) => guest)));
   }
 
-  #apply(action: AssignmentAction): void {
-    const runner = this.#runners.get("guest" in action ? action.guest : action.assignment.guest);
-    switch (action.tag) {
-      case "startGuest":
-        this.#startGuest(action.assignment);
-        break;
-      case "retuneGuest":
-        runner?.retune(action.assignment);
-        break;
-      case "restartEngine":
-        runner?.restartEngine(action.assignment);
-        break;
-      case "awaitNextStart":
-        runner?.awaitNextStart(action.assignment);
-        break;
-      case "followRelease":
-        runner?.followRelease();
-        break;
-      case "removeGuest":
-        this.#removeGuest(action.guest);
-        break;
-      default:
-        action satisfies never;
-    }
+  #createRegistry(): GuestRegistry {
+    return new GuestRegistry({
+      ...this.#options,
+      createRunner: (assignment) => this.#createRunner(assignment),
+      onRemoved: (guest) => {
+        this.#metrics.guestRemoved(guest);
+        this.#layers.guestRemoved(guest);
+        this.#faults.forget(guest);
+        this.onGuestChanged(guest);
+      },
+    });
   }
 
-  #startGuest(assignment: GuestAssignment): void {
+  #createRunner(assignment: GuestAssignment): GuestRunner {
     const { turn, launcher, migration, log } = this.#options;
     const runner = new GuestRunner(assignment, {
       settings: this.#settings,
@@ -456,55 +445,7 @@ export class Agent implements NodeControl {
       findOtherSite: () => this.#couriers.findOtherSite(assignment.guest),
     });
     runner.setHealth(this.#watch.isImpaired);
-    this.#runners.set(assignment.guest, runner);
-    const before = this.#leaving.get(assignment.guest) ?? Promise.resolve();
-    before
-      .then(() => (this.#runners.get(assignment.guest) === runner ? runner.start() : undefined))
-      .catch((error: unknown) => {
-        log.error({ error, guest: assignment.guest }, "cannot start the guest's engine");
-      });
-  }
-
-  #removeGuest(guest: string): void {
-    const runner = this.#runners.get(guest);
-    if (runner === undefined) {
-      return;
-    }
-    const { ownsGuests } = this.#options.launcher;
-    const says = ownsGuests ? "removing it" : "its engine ends, its QEMU stays";
-    this.#log.info({ guest }, `the guest is no longer assigned to this node; ${says}`);
-    this.#runners.delete(guest);
-    this.#leave(guest, async () => {
-      await runner.remove(this.#options.stopTimeoutMs);
-      this.#metrics.guestRemoved(guest);
-      this.#layers.guestRemoved(guest);
-      this.#faults.forget(guest);
-      this.onGuestChanged(guest);
-    });
-  }
-
-  /** QEMU processes of guests that were unassigned while no agent ran. */
-  #removeUnassigned(assigned: ReadonlySet<string>): void {
-    for (const guest of this.#options.launcher.listGuests()) {
-      if (!assigned.has(guest) && !this.#leaving.has(guest)) {
-        this.#log.warn({ guest }, "killing the QEMU of a guest that is not assigned to this node");
-        this.#leave(guest, () => this.#options.launcher.kill(guest));
-      }
-    }
-  }
-
-  /** A removal begins only when the one before is over, which may still be handing the guest's QEMU over. */
-  #leave(guest: string, remove: () => Promise<void>): void {
-    const done = (this.#leaving.get(guest)?.then(remove) ?? remove())
-      .catch((error: unknown) => {
-        this.#log.error({ error, guest }, "cannot remove the guest");
-      })
-      .finally(() => {
-        if (this.#leaving.get(guest) === done) {
-          this.#leaving.delete(guest);
-        }
-      });
-    this.#leaving.set(guest, done);
+    return runner;
   }
 }
 

@@ -19,7 +19,8 @@ import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts"
 import { Reflector } from "../platform/kube/reflector.ts";
 import { type EngineTransition } from "../replication/core/assignment.ts";
 import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestRunner, type GuestStatus } from "./guest-runner.ts";
+import { type GuestRunner } from "./guest-runner.ts";
+import { type GuestStatus } from "./guest-status.ts";
 import { PairAssignmentSource, type PairWatch } from "./assignments/pair-assignment-source.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 import { PairRequests, type WishControl, type WishedGuest } from "./pair-requests.ts";

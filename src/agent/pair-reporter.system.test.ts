@@ -6,7 +6,7 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { type SideStatus } from "./core/side-status.ts";
 import { type EngineReport } from "../replication/core/assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type GuestStatus } from "./guest-runner.ts";
+import { type GuestStatus } from "./guest-status.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 
 /** The API server as a test wants it. */

@@ -16,7 +16,7 @@ import { type EngineTransition } from "../replication/core/assignment.ts";
 import { PROTOCOL_VERSION } from "../replication/core/messages.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestStatus } from "./guest-runner.ts";
+import { type GuestStatus } from "./guest-status.ts";
 
 /** The part of an object that is applied. */
 export type AppliedStatus = {

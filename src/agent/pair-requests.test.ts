@@ -7,7 +7,8 @@ import { textWith } from "../../test/fixtures/messages.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { type RoleRequest } from "./core/pair-assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type GuestStatus, type SwitchoverAnswer } from "./guest-runner.ts";
+import { type GuestStatus } from "./guest-status.ts";
+import { type SwitchoverAnswer } from "./guest-runner.ts";
 import { PairRequests, type WishedGuest } from "./pair-requests.ts";
 
 const calm: RoleRequest = {

@@ -7,7 +7,7 @@
  * a second as engines do, with figures that move as those of an idle guest of the lab.
  */
 import { PairReporter } from "../../src/agent/pair-reporter.ts";
-import { type GuestStatus } from "../../src/agent/guest-runner.ts";
+import { type GuestStatus } from "../../src/agent/guest-status.ts";
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
 import { type Cluster } from "../../src/platform/kube/cluster.ts";

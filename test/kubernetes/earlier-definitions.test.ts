@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
-import { type GuestStatus } from "../../src/agent/guest-runner.ts";
+import { type GuestStatus } from "../../src/agent/guest-status.ts";
 import { PairReporter } from "../../src/agent/pair-reporter.ts";
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { type FaultRecord } from "../../src/cluster/core/faults/fault-log.ts";

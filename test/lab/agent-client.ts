@@ -1,7 +1,8 @@
 /** Asks an agent over its unix socket, as an operator's tool on the host would. */
 import { request } from "node:http";
 import { join } from "node:path";
-import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
+import { type GuestStatus } from "../../src/agent/guest-status.ts";
+import { type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
 import { type PeerLinkStatus } from "../../src/agent/node-heartbeat.ts";
 import { type NodeStats, parseNodeFigures } from "../../src/monitoring/api/node-stats.ts";
 

@@ -10,7 +10,8 @@ import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
-import { type GuestStatus, type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
+import { type GuestStatus } from "../../src/agent/guest-status.ts";
+import { type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import {
   type CheckpointContract,

@@ -7,15 +7,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type DrPolicy } from "../../api/dr-policy.ts";
 import { type GuestPair } from "../../api/guest-pair.ts";
-import { type ProtectedVm, hasProbes } from "../../api/protected-vm.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { type ProtectedVm } from "../../api/protected-vm.ts";
 import { type SplitSitePair } from "../../api/split-site-pair.ts";
-import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
+import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { isTrue } from "../../api/conditions.ts";
 import {
   type Claim,
   type ClusterNode,
-  type ClusterObject,
   type DataVolume,
   type LauncherPod,
   type Pod,
@@ -44,6 +42,17 @@ import {
 import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
 import { findLatestWarning, keepPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
 import { type FindAttachment } from "../../api/network-obstacles.ts";
+import {
+  type WithMetadata,
+  guestKeysOf,
+  ownerKeyOf,
+  ownerKeysOf,
+  machineKeysOf,
+  groupKeysOf,
+  VM_INDEXES,
+  sitePairKeysOf,
+  policyKeysOf,
+} from "./cache-indexes.ts";
 
 export const cachedKinds = {
   protectedVm: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
@@ -85,14 +94,6 @@ export type CachesOptions = {
   readonly log: Log;
 };
 
-const inNamespace = ({ namespace, name }: { namespace?: string | undefined; name: string }): string =>
-  keyOf({ namespace, name });
-type Marked = Pick<ClusterObject, "metadata">;
-const guestOf = ({ metadata }: Marked): readonly string[] => {
-  const guest = metadata.labels?.[GUEST_LABEL];
-  return guest === undefined ? [] : [guest];
-};
-
 type Startable = Pick<Reflector<KubeObject>, "start" | "stop" | "synced">;
 
 export class ObjectCaches {
@@ -131,7 +132,7 @@ export class ObjectCaches {
       kind: cachedKinds.pair,
       scope: { namespace },
       keep: keepWhole,
-      indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node), owner: listOwners },
+      indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node), owner: ownerKeysOf },
       onChange: this.#pairChanged,
     });
     this.splitSitePairs = this.#open<StoredSites, StoredSites>({
@@ -141,7 +142,7 @@ export class ObjectCaches {
       onChange: this.#sitesChanged,
     });
     this.drPolicies = this.#openPolicies();
-    const perGuest = { indexes: { guest: guestOf, owner: listOwners }, onChange: this.#ownedChanged };
+    const perGuest = { indexes: { guest: guestKeysOf, owner: ownerKeysOf }, onChange: this.#ownedChanged };
     this.vmis = this.#open<Given, Vmi>({
       kind: cachedKinds.vmi,
       isOptional: true,
@@ -338,18 +339,18 @@ export class ObjectCaches {
   /** Changes of the status are ignored, because the operator writes the status itself; but a DRPolicy sums up those of its guests. */
   readonly #vmChanged = ({ key, before, after }: Change<StoredVm>): void => {
     if (!isSameJson(readRecovery(before), readRecovery(after))) {
-      new Set([...listPolicies(before), ...listPolicies(after)]).forEach(this.#options.onPolicyChange);
+      new Set([...policyKeysOf(before), ...policyKeysOf(after)]).forEach(this.#options.onPolicyChange);
     }
     const relevant = (object: StoredVm | undefined): unknown =>
       object === undefined ? undefined : withoutVersion({ ...object, status: undefined });
     if (!isSameJson(relevant(before), relevant(after))) {
       this.#options.onChange(key);
-      [...listSitesOf(before), ...listSitesOf(after)].forEach(this.#options.onSitesChange);
-      [...listGroups(before), ...listGroups(after)].forEach((group) => {
+      [...sitePairKeysOf(before), ...sitePairKeysOf(after)].forEach(this.#options.onSitesChange);
+      [...groupKeysOf(before), ...groupKeysOf(after)].forEach((group) => {
         this.#tell(this.protectedVms.listBy("group", group));
       });
       // A rival may have waited for its end.
-      [...listMachines(before), ...listMachines(after)].forEach((machine) => {
+      [...machineKeysOf(before), ...machineKeysOf(after)].forEach((machine) => {
         this.#tellMachine(machine);
       });
     }
@@ -377,9 +378,9 @@ export class ObjectCaches {
     }
   };
 
-  readonly #ownedChanged = ({ before, after }: Change<Marked>): void => {
+  readonly #ownedChanged = ({ before, after }: Change<WithMetadata>): void => {
     // Finds the owner also when somebody has just removed the label.
-    const owner = ownerOf(after) ?? ownerOf(before);
+    const owner = ownerKeyOf(after) ?? ownerKeyOf(before);
     if (owner !== undefined) {
       this.#options.onChange(owner);
     }
@@ -388,12 +389,12 @@ export class ObjectCaches {
   /** Reports of a guest's sides are also the source for the status of its sites. */
   readonly #pairChanged = (change: Change<GuestPair>): void => {
     this.#ownedChanged(change);
-    const owner = ownerOf(change.after) ?? ownerOf(change.before);
+    const owner = ownerKeyOf(change.after) ?? ownerKeyOf(change.before);
     const protectedVm = owner === undefined ? undefined : this.protectedVms.get(owner);
-    listSitesOf(protectedVm).forEach(this.#options.onSitesChange);
-    listPolicies(protectedVm).forEach(this.#options.onPolicyChange);
+    sitePairKeysOf(protectedVm).forEach(this.#options.onSitesChange);
+    policyKeysOf(protectedVm).forEach(this.#options.onPolicyChange);
     if (hasMoved(change)) {
-      listGroups(protectedVm).forEach((group) => {
+      groupKeysOf(protectedVm).forEach((group) => {
         this.#tell(this.protectedVms.listBy("group", group));
       });
     }
@@ -450,34 +451,13 @@ export class ObjectCaches {
   }
 }
 
-const ownerOf = (object: Marked | undefined): string | undefined =>
-  object?.metadata.annotations?.[vmiAnnotations.protectedVm];
-
-const listOwners = (object: Marked): readonly string[] => [ownerOf(object) ?? []].flat();
-
 /** The GuestPair of a ProtectedVM, also of a restored one. `namespace` is that of all GuestPairs. */
 export const findCachedPair = (
   { pairs }: { readonly pairs: Pick<ObjectCaches["pairs"], "get" | "listBy"> },
   namespace: string,
-  vm: Marked["metadata"],
+  vm: WithMetadata["metadata"],
 ): (KubeObject & GuestPair) | undefined =>
   pairs.get(keyOf({ namespace, name: newGuestName(vm) })) ?? choosePair(pairs.listBy("owner", keyOf(vm)), vm);
-
-function listMachines(object: StoredVm | undefined): readonly string[] {
-  const name = object && machineNameOf(object);
-  return name === undefined ? [] : [inNamespace({ namespace: object?.metadata.namespace, name })];
-}
-
-const listNamespaces = ({ metadata }: StoredVm): readonly string[] => [metadata.namespace ?? ""];
-
-/** The namespaces in which it keeps others away from its nodes. */
-const listApart = (object: StoredVm): readonly string[] =>
-  object.spec.placement.apartFrom === undefined ? [] : listNamespaces(object);
-
-function listGroups(object: StoredVm | undefined): readonly string[] {
-  const group = object?.spec.failover.group;
-  return group === undefined ? [] : [inNamespace({ namespace: object?.metadata.namespace, name: group })];
-}
 
 /** Whether the sides or the primary have changed, which the other guests of the group have to know. */
 function hasMoved({ before, after }: Change<GuestPair>): boolean {
@@ -486,31 +466,6 @@ function hasMoved({ before, after }: Change<GuestPair>): boolean {
     return `${brief?.nodes.join(" ") ?? ""} ${brief?.primary ?? ""}`;
   });
   return places[0] !== places[1];
-}
-
-/** The cached status may be a moment old: a ProtectedVM without a status counts as not in sync, too. */
-const listIncomplete = ({ status }: StoredVm): readonly string[] =>
-  status?.conditions?.some(({ type, status: value }) => type === "InSync" && value === "True") === true ? [] : [""];
-
-const VM_INDEXES = {
-  probed: (object: StoredVm) => (hasProbes(object) ? [""] : []),
-  incomplete: listIncomplete,
-  machine: listMachines,
-  sites: listSitesOf,
-  namespace: listNamespaces,
-  apart: listApart,
-  group: listGroups,
-  policy: listPolicies,
-};
-
-function listSitesOf(object: StoredVm | undefined): readonly string[] {
-  const name = object?.spec.placement.splitSitePairRef?.name;
-  return name === undefined ? [] : [name];
-}
-
-function listPolicies(object: StoredVm | undefined): readonly string[] {
-  const name = object?.spec.disasterRecovery?.policyRef.name;
-  return name === undefined ? [] : [name];
 }
 
 /** All that a DRPolicy's status has of a guest. */

@@ -23,7 +23,7 @@ import { planRemains } from "../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../cluster/core/pair/placement.ts";
 import { encodePlacementInput } from "../../cluster/core/pair/placement-input.ts";
 import { type Action, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
-import { type Findings } from "./protected-vm-status.ts";
+import { type Findings } from "./plan-findings.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "../../cluster/core/pair/volume-places.ts";
 
 export type PartialPlan = {

@@ -5,12 +5,10 @@ import {
   type ProtectedVmConditionType,
   type ProtectedVmReason,
   type ReadyReason,
-  type StalledReason,
 } from "../../api/conditions.ts";
 import { type FaultStatus } from "../../api/fault.ts";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
-import { type ProtectedVmSpec, type ProtectedVmStatus, type RecoveryStatus } from "../../api/protected-vm.ts";
-import { hasLeft } from "../../api/recovery-return.ts";
+import { type ProtectedVmSpec, type ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { isSameJson, readText } from "../../lib/json-merge.ts";
 import { type PairReport } from "../../cluster/core/objects/cluster-objects.ts";
 import { judgeComponents, listFaultEvents } from "./fault-report.ts";
@@ -20,14 +18,7 @@ import { viewMigration } from "../../live-protection/core/plan/migration-view.ts
 import { reportMonitoring } from "../../monitoring/core/monitoring-report.ts";
 import { encodeGroup, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { judgePlacement } from "../../cluster/core/pair/misplacement.ts";
-import {
-  isCold,
-  isHandingOver,
-  listSideHardware,
-  type PairView,
-  peerOf,
-  type PairSide,
-} from "../../cluster/core/guest/pair-view.ts";
+import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import { type EventReason, type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { keepRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { recordTurn } from "./turn-history.ts";
@@ -37,35 +28,8 @@ import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdict
 import { type RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
-import { decideRunning } from "./running-condition.ts";
-
-/** What the plan has found out. */
-export type Findings = {
-  readonly guest: string;
-  readonly view: PairView | undefined;
-  readonly faults: readonly FaultStatus[];
-  readonly stalled?: { readonly reason: StalledReason; readonly message: string } | undefined;
-  /** What the operator waits for while something is made. */
-  readonly waitsFor?: string | undefined;
-  /** The waiting ends after this time, even if nothing else happens. */
-  readonly settlesInMs?: number | undefined;
-  /** How the guest is changing sides. */
-  readonly moving?: string | undefined;
-  /** Planned work on this guest that waits for its turn. */
-  readonly work?: string | undefined;
-  /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
-  readonly deferred?: string | undefined;
-  /** What will not follow the VM at a failover, with the fix. */
-  readonly warning?: string | undefined;
-  /** How the end is coming along. */
-  readonly deleting?: string | undefined;
-  /** Left out where nothing is being recovered. */
-  readonly recovery?: RecoveryStatus | undefined;
-  /** Left out where nothing new is known of a migration. */
-  readonly liveProtection?: ProtectedVmStatus["liveProtection"];
-  /** The condition Ready of a guest that is not meant to be protected. */
-  readonly ready?: Verdict<ReadyReason> | undefined;
-};
+import { type Findings } from "./plan-findings.ts";
+import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
 
 type Verdicts = {
   readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet" | "Running">]: Verdict<
@@ -152,234 +116,6 @@ const encodeRecoveryVerdict = (recovery: RecoveryReport | undefined): Readonly<R
 
 const encodeRecoveryStatus = (recovery: RecoveryReport | undefined): Pick<ProtectedVmStatus, "disasterRecovery"> =>
   recovery?.status === undefined ? {} : { disasterRecovery: recovery.status };
-
-/** The VM has run before, but the operator has no GuestPair whose reports it can use. */
-const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [
-  "PairLost",
-  "RestoreIncomplete",
-  "RestoreUnconfirmed",
-  "IdentityConflict",
-];
-
-type StateContext = {
-  readonly recovery: RecoveryReport | undefined;
-  /** Why the primary's report cannot be trusted. */
-  readonly stale: string | undefined;
-  readonly mode: ProtectedVmSpec["mode"];
-};
-
-function decideState(
-  findings: Findings,
-  { recovery, stale, mode }: StateContext,
-): { readonly ready: Verdict<ReadyReason>; readonly running: Verdict } {
-  const { view, stalled } = findings;
-  const elsewhere = decideElsewhere(findings, recovery);
-  const isElsewhere = elsewhere !== undefined || hasLeft(findings.recovery?.return);
-  const reported = elsewhere ?? decideReady(findings, mode);
-  const ready = isElsewhere ? reported : discardIfStale(reported, stale);
-  const unreported =
-    view === undefined && WITHOUT_REPORTS.includes(stalled?.reason)
-      ? "no agent reports on the VM; see the condition Stalled"
-      : stale;
-  return { ready, running: decideRunning({ view, ready, unreported, isElsewhere }) };
-}
-
-const discardIfStale = (ready: Verdict<ReadyReason>, stale: string | undefined): Verdict<ReadyReason> =>
-  stale === undefined || ready.reason === "Deleting" || ready.reason === "NotRunning"
-    ? ready
-    : { status: "Unknown", reason: "NotReported", message: stale };
-
-/** The sides of a guest that runs at another site try to boot it again and again, and are not allowed to. */
-function decideElsewhere(
-  { view, deleting }: Findings,
-  recovery: RecoveryReport | undefined,
-): Verdict<ReadyReason> | undefined {
-  const isOff = view?.primary === undefined || isCold(view.primary) || stopsAlone(view);
-  return recovery?.verdict.reason === "Superseded" && isOff && deleting === undefined
-    ? { status: "False", reason: "NotRunning", message: recovery.verdict.message }
-    : undefined;
-}
-
-/** A primary that has stopped its superseded VM still reports itself as running alone. */
-const stopsAlone = ({ pair, isInSync }: PairView): boolean =>
-  !isInSync && pair.spec.recovery?.whenSuperseded === "Stop";
-
-function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict<ReadyReason> {
-  const { view, deleting } = findings;
-  if (findings.ready !== undefined) {
-    return findings.ready;
-  }
-  if (deleting !== undefined) {
-    return { status: "False", reason: "Deleting", message: deleting };
-  }
-  if (view?.hasEnded === true) {
-    const message =
-      "the guest shut itself down; to start it again annotate the ProtectedVM with twinrun.dev/start=true";
-    return { status: "False", reason: "NotRunning", message };
-  }
-  return view?.primary === undefined
-    ? decideUnready(findings)
-    : decideReadyOf({ ...view, mode }, view.primary, findings);
-}
-
-/** No side says that it runs the guest. */
-function decideUnready(findings: Findings): Verdict<ReadyReason> {
-  const { view, stalled } = findings;
-  if (stalled !== undefined) {
-    return { status: "False", reason: "Stalled", message: stalled.message };
-  }
-  if (view?.isBetween === true) {
-    return { status: "False", reason: "ChangingSides", message: `the engines are changing (${saySides(view)})` };
-  }
-  return view === undefined || view.isNew
-    ? { status: "False", reason: "Creating", message: sayWaiting(findings) ?? "being made" }
-    : { status: "False", reason: "NotRunning", message: sayNotRunning(view) };
-}
-
-/** The mode is that of the spec: the pair learns of it a moment later. */
-type ModeView = PairView & { readonly mode: ProtectedVmSpec["mode"] };
-
-function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): Verdict<ReadyReason> {
-  if (isCold(primary)) {
-    return decideReadyCold(view, primary, findings);
-  }
-  const found = primary.report?.conditions.find(({ type }) => type === "InSync");
-  if (found?.reason === "NotConverging") {
-    const how = view.isInSync ? "as in HighAvailability" : "alone";
-    const message = `${sayWhere(primary)} ${how}: ${found.message}`;
-    return { status: "False", reason: "NotConverging", message };
-  }
-  if (view.isInSync) {
-    return decideReadyInSync(view, primary, findings);
-  }
-  if (found?.reason === "Synchronising") {
-    // The message has no percentage, because an event would be sent with every change.
-    const message = `${sayWhere(primary)}; its standby receives a whole copy`;
-    return { status: "False", reason: "Synchronising", message };
-  }
-  return decideAlone(primary, findings, found?.message);
-}
-
-function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {
-  if (isBeingRaised(view, primary)) {
-    const message = `${sayWhere(primary)}; its standby has its disks and receives its memory as well`;
-    return { status: "False", reason: "Synchronising", message };
-  }
-  const could = boots(view.mode) ? "boot it from its disks" : "go on";
-  const message = `${sayWhere(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
-  const caveat = warning === undefined ? "" : `; but ${warning}`;
-  return { status: "True", reason: "Protected", message: `${message}${sayBlankDisks(view)}${caveat}` };
-}
-
-/** Whoever only applies a ProtectedVM sees no warning of doctor's, and would find out after a takeover. */
-function sayBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
-  const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
-  return blank.length === 0
-    ? ""
-    : `; but CDs and read-only disks are not copied: on ${nodes.join(" or ")} the guest reads zeros from ${blank.join(", ")}`;
-}
-
-/** Says where the guest runs and, if it stands still, how it can go on. */
-function sayWhere({ node, vmiName, report }: PairSide): string {
-  switch (report?.guestState) {
-    case "Paused":
-      return `the guest is paused on ${node} (virtctl unpause vmi ${vmiName.name} -n ${vmiName.namespace})`;
-    case "Asleep":
-      return `the guest sleeps on ${node}, until a key or its clock wakes it`;
-    case undefined:
-      return `the guest runs on ${node}`;
-  }
-}
-
-/** The higher level is asked for, and output still passes as in the lower one. */
-const isBeingRaised = ({ mode }: ModeView, { report }: PairSide): boolean =>
-  !boots(mode) && report?.outputMode === "leased";
-
-/** Whether the guest boots again after the loss of its side, or goes on with its memory. */
-const boots = (mode: ProtectedVmSpec["mode"]): boolean => mode === "HighAvailability";
-
-function decideAlone(primary: PairSide, findings: Findings, found: string | undefined): Verdict<ReadyReason> {
-  const { node } = primary;
-  if (isHandingOver(primary)) {
-    return {
-      status: "False",
-      reason: "ChangingSides",
-      message: `the guest is on its way from ${node} to its other side`,
-    };
-  }
-  // The engine's message begins with its state, which this message already names.
-  const why =
-    findings.stalled?.message ?? sayWaiting(findings) ?? found?.replace(/^this side is alone(: |$)/, "") ?? "";
-  const message = `${sayWhere(primary)} alone${why === "" ? "" : `: ${why}`}`;
-  return { status: "False", reason: "Unprotected", message };
-}
-
-function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Findings): Verdict<ReadyReason> {
-  if (notes.inSyncTerm === undefined) {
-    return { status: "False", reason: "Creating", message: sayWaiting(findings) ?? `the guest starts on ${node}` };
-  }
-  const next =
-    findings.stalled?.reason === "VolumeLost" ? findings.stalled.message : `${node} starts it anew from its disks`;
-  const message = `no side has the guest's memory any more; ${next}`;
-  return { status: "False", reason: "NotRunning", message };
-}
-
-const sayWaiting = ({ waitsFor }: Findings): string | undefined =>
-  waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
-
-const sayNotRunning = (view: PairView): string => `no side runs the guest (${saySides(view)})`;
-
-function saySides({ sides }: PairView): string {
-  const says = sides.map(({ node, isSilent, report, state }) => {
-    const why = isSilent ? (state.obstacle ?? "away") : (report?.trouble ?? report?.state ?? "no report");
-    return `${node}: ${why}`;
-  });
-  return says.join("; ");
-}
-
-function decideReconciling(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
-  const { deleting, stalled, moving = findings.work } = findings;
-  if (deleting !== undefined) {
-    return { status: "True", reason: "Deleting", message: deleting };
-  }
-  if (stalled !== undefined) {
-    return { status: "False", reason: "Settled", message: "a person has to act first; see condition Stalled" };
-  }
-  if (hasLeft(findings.recovery?.return)) {
-    return { status: "False", reason: "Settled", message: "the guest is not to run here any more" };
-  }
-  if (moving !== undefined) {
-    return { status: "True", reason: "ChangingSides", message: moving };
-  }
-  // Without Reconciling or Stalled, tools that follow kstatus would show the VM as settled.
-  return ready === "NotReported"
-    ? { status: "True", reason: ready, message: "waiting for the primary to report" }
-    : decideProgress(findings, ready);
-}
-
-const describeSettled = ({ deferred }: Findings): string => deferred ?? "the cluster is as the spec wants it";
-
-function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
-  const waiting = sayWaiting(findings);
-  if (ready === "Synchronising") {
-    return { status: "True", reason: "Synchronising", message: "the standby receives a whole copy" };
-  }
-  if (ready === "NotConverging") {
-    return { status: "True", reason: ready, message: "waiting for the guest to change less of its memory" };
-  }
-  if (waiting !== undefined || ready === "Creating") {
-    return { status: "True", reason: "Creating", message: waiting ?? "being made" };
-  }
-  return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasEnded === false
-    ? { status: "True", reason: "ChangingSides", message: "waiting for a side to run the guest" }
-    : { status: "False", reason: "Settled", message: describeSettled(findings) };
-}
-
-function decideStalled({ stalled }: Findings): Verdict<StalledReason> {
-  return stalled === undefined
-    ? { status: "False", reason: "NotStalled", message: "nothing stands in the way" }
-    : { status: "True", ...stalled };
-}
 
 type GuestVerdicts = Pick<Verdicts, (typeof GUEST_CONDITION_TYPES)[number]>;
 
@@ -623,7 +359,7 @@ function sayFailover(
   node: string,
   mode: ProtectedVmSpec["mode"],
 ): string {
-  if (boots(mode)) {
+  if (rebootsOnFailover(mode)) {
     return `${node} boots the guest from its disks: ${cause}`;
   }
   const stood = durationMs === undefined ? "" : `, after the guest stood still for ${durationMs} ms`;

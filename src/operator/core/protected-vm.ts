@@ -13,16 +13,8 @@
  * them the places to work in: two nodes, two sets of volumes, two instances, and new ones when they are gone.
  */
 import { type ObjectMeta } from "../../api/object-meta.ts";
-import { type ClusterNode, isGoing, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
-import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
-import {
-  findStranger,
-  isReserved,
-  mayHaveGuest,
-  mayRestart,
-  planAdoption,
-  sayRestart,
-} from "../../cluster/core/sides/adoption.ts";
+import { isGoing } from "../../cluster/core/objects/cluster-objects.ts";
+import { isReserved } from "../../cluster/core/sides/adoption.ts";
 import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts";
 import {
   findAnySource,
@@ -31,72 +23,32 @@ import {
   type SourceChoice,
 } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, sayPairLost } from "../../cluster/core/guest/lost-pair.ts";
-import { isAilingSide, isStandbyShunned, listAilingNodes } from "../../cluster/core/pair/degraded-nodes.ts";
-import { findWhyToFollow, type Group, listNodesBeside, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { pinRunningMachine } from "../../cluster/core/guest/running-twin.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
-import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts";
-import { planMarks } from "../../cluster/core/sides/object-labels.ts";
-import { findMisplacement, type Misplacement } from "../../cluster/core/pair/misplacement.ts";
-import { LOSS_GRACE_MS } from "../../cluster/core/objects/node-fitness.ts";
-import { noWork, planWork, type Work } from "../../cluster/core/pair/planned-work.ts";
-import { type Leaving, planRoles } from "../../cluster/core/pair/pair-roles.ts";
-import {
-  encodePair,
-  findReplaceable,
-  isApplied,
-  ownPort,
-  type Replacement,
-  type Subject,
-} from "../../cluster/core/pair/pair-spec.ts";
-import {
-  isCopyWhole,
-  isLost,
-  isMaintained,
-  isUnderWay,
-  listFaults,
-  type PairView,
-  peerOf,
-  type PairSide,
-  viewPair,
-} from "../../cluster/core/guest/pair-view.ts";
-import { findIsolation } from "../../cluster/core/faults/component-faults.ts";
-import { planClear, sayIsolated } from "./fault-report.ts";
-import { planClaimNotes } from "../../cluster/core/sides/owner-volumes.ts";
-import { planGivingUp } from "../../cluster/core/sides/rebound-volume.ts";
-import { decideReplacement, sayPairUnknown } from "../../cluster/core/pair/placement.ts";
-import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
-import { isMeant } from "../../cluster/core/objects/placement-rule.ts";
+import { noWork } from "../../cluster/core/pair/planned-work.ts";
+import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
+import { encodePair, isApplied, type Subject } from "../../cluster/core/pair/pair-spec.ts";
+import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
+import { planClear } from "./fault-report.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { planReturnHome, type ReturnPlan } from "../../recovery/core/plan/plan-return.ts";
 import { planDeletion, FINALIZER } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import {
   type Action,
-  deleteInstance,
-  type DesiredPair,
   limitActions,
   type Observed,
   type Plan,
   type PlannedEvent,
 } from "../../cluster/core/guest/plan-types.ts";
 import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
-import { type Findings, planStatus, planStatusEvents } from "./protected-vm-status.ts";
-import { mayLoseStandby, planSideInstance } from "../../cluster/core/sides/side-instance.ts";
-import { type SidePlan } from "../../cluster/core/sides/side-template.ts";
-import {
-  chooseReplacementNamespace,
-  type NamespaceMove,
-  planNamespaceMove,
-} from "../../cluster/core/sides/namespace-move.ts";
-import { planThaw } from "../../cluster/core/sides/thaw.ts";
+import { type Findings } from "./plan-findings.ts";
+import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
 import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
-import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
-import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
-import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
-import { findIdentityConflict, planRestore } from "./restore.ts";
+import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
+import { planPaired, planUpkeep } from "./pair-reconciliation.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -262,334 +214,6 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
   // If a node has no side any more, nothing else would tell that it is back.
   return faults.some(({ repairedAt }) => repairedAt === undefined) ? STALLED_RECHECK_MS : undefined;
 }
-
-function planPaired(subject: Subject, view: PairView): PartialPlan {
-  const givingUp = planGivingUp(subject, view);
-  if (givingUp !== undefined) {
-    return { actions: givingUp.actions, findings: { waitsFor: givingUp.waitsFor }, events: [] };
-  }
-  // A VM in conflict keeps its standby, because it may be the right one.
-  const plan = planUpkeep(subject, view);
-  const stalled = findIdentityConflict(subject.observed) ?? findGenerationConflict(view);
-  if (stalled === undefined) {
-    return plan;
-  }
-  const ready = { status: "False", reason: "Stalled", message: stalled.message } as const;
-  return { ...plan, findings: { ...plan.findings, stalled, ready } };
-}
-
-/** With `handBackTo` the pair is kept only until the guest runs on that node. */
-function planUpkeep(subject: Subject, view: PairView, handBackTo?: string): PartialPlan {
-  const { observed } = subject;
-  const { work, replacement, leaves, move } = handBackTo === undefined ? planMoves(subject, view) : noMoves;
-  const rolePlan = planRoles(observed, view, { handBackTo, leaves });
-  const renewal = planRenewal(work);
-  const thaw = planThaw(view, observed.nowMs);
-  const kept = view.sides.filter(({ node }) => node !== replacement?.lost.node);
-  const claims = planClaimNotes(subject, view, kept);
-  const desired = encodePair(subject, view, {
-    rolePlan,
-    intent: "Protect",
-    replacement,
-    moved: move.moved,
-    work,
-    claims,
-  });
-  const sides = kept.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(subject, view, side));
-  const trouble = sides.find((side) => side.trouble !== undefined)?.trouble;
-  const missing = (): Findings["stalled"] =>
-    isUnderWay(view)
-      ? undefined
-      : (findIsolatedSide(subject, view, replacement) ?? findMissingNode(subject, view, replacement));
-  const stalled = trouble ?? missing();
-  return {
-    actions: [
-      ...rolePlan.actions, // First: a request that was answered must not be taken for a new one.
-      ...planCopyGarbage(subject, view, desired),
-      ...(isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired } as const]),
-      ...sides.flatMap(({ actions }) => actions),
-      ...kept.flatMap((side) => [...planMarks(subject, side), ...planDrainCancelled(side)]),
-      ...renewal.actions,
-      ...planLeftovers(subject, view, desired, move),
-      ...thaw.actions,
-      ...listMoveActions(work, move), // Last, because a quota may refuse them.
-    ],
-    findings: {
-      stalled,
-      waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
-      moving: rolePlan.says,
-      work: work.says,
-      deferred: move.deferred,
-    },
-    events: [
-      ...rolePlan.events,
-      ...(replacement === undefined ? [] : [sayReplacement(replacement)]),
-      ...renewal.events,
-      ...thaw.events,
-    ],
-  };
-}
-
-function planSide(subject: Subject, view: PairView, side: PairSide): SidePlan {
-  const { observed, source, identity } = subject;
-  const stranger = side.isVirtualMachine ? findStranger(observed, source, identity.guest) : undefined;
-  return stranger === undefined ? planSideInstance(subject, view, side) : planRestart(subject, view, stranger);
-}
-
-/**
- * A VirtualMachine that still runs as it did before it was adopted is prepared, then ended; KubeVirt starts it again for us. It may
- * also have been started since, by what KubeVirt had read of it before: nobody has been asked about that one's end yet.
- * After a migration nobody is asked: such an instance is the dead source, or a second guest on old disks.
- */
-function planRestart(subject: Subject, view: PairView, stranger: Vmi): SidePlan {
-  const preparation = planAdoption(subject, view);
-  if (view.notes.running !== undefined) {
-    const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, "the guest has migrated to its other side")];
-    return {
-      actions: [...preparation, ...ends],
-      waitsFor: `the end of ${stranger.metadata.name}, which the guest has left`,
-    };
-  }
-  const waitsFor = `the end of ${stranger.metadata.name}, which is restarted once`;
-  if (preparation.length > 0 || isGoing(stranger)) {
-    return { actions: preparation, waitsFor };
-  }
-  const hasGuest = mayHaveGuest(stranger);
-  if (hasGuest && !mayRestart(subject.observed)) {
-    return { actions: [], waitsFor, trouble: sayRestart(stranger) };
-  }
-  // An instance without a guest may get one at this moment. Then its version is another one, and it is not deleted.
-  const version = hasGuest ? undefined : stranger.metadata.resourceVersion;
-  return { actions: [deleteInstance(stranger, "it is restarted once, with Twinrun's hook", version)], waitsFor };
-}
-
-type Moves = {
-  readonly work: Work;
-  readonly replacement: Replacement | undefined;
-  readonly leaves: Leaving | undefined;
-  readonly move: NamespaceMove;
-};
-const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined, move: {} };
-
-function planMoves(subject: Subject, view: PairView): Moves {
-  // A replica that is replaced loses its volumes, which may be the newer ones.
-  if (findGenerationConflict(view) !== undefined || findOutdatedRecord(view) !== undefined) {
-    return noMoves;
-  }
-  const { observed } = subject;
-  const group = viewGroup(observed);
-  const misplaced = findMisplacement(observed, view, group);
-  const move = planNamespaceMove(subject, view);
-  const substitute = findSubstitute(subject, view, misplaced);
-  const work = planWork(observed, view, { substitute, misplaced, move: move.wish });
-  const replacement = findReplacement(subject, view, work);
-  return {
-    work,
-    replacement,
-    move: replacement === undefined ? move : {},
-    leaves: findWhyToLeave(observed, work, group, view),
-  };
-}
-
-function listMoveActions({ wish }: Work, { actions = [] }: NamespaceMove): readonly Action[] {
-  if (wish === undefined) {
-    return actions;
-  }
-  return wish.tag === "prepare" ? wish.actions : [];
-}
-
-/** Comes before the pair leaves the shared namespace, because nothing shows afterwards that there are copies. */
-function planCopyGarbage({ identity }: Subject, { pair }: PairView, desired: DesiredPair): readonly Action[] {
-  const isShared = ({ spec }: DesiredPair): boolean =>
-    spec.sides.some(({ vmi }) => vmi.namespace !== identity.namespace);
-  return isShared(pair) && !isShared(desired) ? [{ tag: "deleteCopies", guest: identity.guest }] : [];
-}
-
-/** A group changes sides at once; planned work waits for its turn. */
-function findWhyToLeave(
-  observed: Observed,
-  { wish }: Work,
-  group: Group | undefined,
-  view: PairView,
-): Leaving | undefined {
-  const follows = isStandbyShunned(observed, view) ? undefined : findWhyToFollow(group, view);
-  if (follows !== undefined) {
-    return { why: follows, reason: "Following" };
-  }
-  return wish?.tag === "leave" ? { why: wish.why, reason: "Evacuating" } : undefined;
-}
-
-function planRenewal({ wish }: Work): {
-  readonly actions: readonly Action[];
-  readonly events: readonly PlannedEvent[];
-} {
-  if (wish?.tag !== "renew") {
-    return { actions: [], events: [] };
-  }
-  const message = `${wish.why}: it is made anew, and copied to`;
-  return { actions: [deleteInstance(wish.vmi, wish.why)], events: [{ type: "Normal", reason: "Renewing", message }] };
-}
-
-/** Finds a node for the side that is on a node in maintenance, or is not where it is wanted. */
-function findSubstitute(
-  subject: Subject,
-  view: PairView,
-  misplaced: Misplacement | undefined,
-): ClusterNode | undefined {
-  const isWanted = misplaced !== undefined && !view.sides.some(isMaintained);
-  if (isWanted && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
-    return findPlaceFor(subject, view, view.primary)?.node; // The side moves once it has become the standby.
-  }
-  return findOtherPlace(subject, view, isWanted ? (): boolean => misplaced.side === "standby" : isMaintained)?.node;
-}
-
-const findReplacement = (subject: Subject, view: PairView, { wish }: Work): Replacement | undefined =>
-  findOtherPlace(subject, view, (side) => wish?.tag === "giveUp" || isGivenUp(subject.observed, view, side)) ??
-  findSounderPlace(subject, view);
-
-/** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
-function findSounderPlace(subject: Subject, view: PairView): Replacement | undefined {
-  const { observed } = subject;
-  const lost = findReplaceable(view, (side) => !view.isInSync && isAilingSide(observed, side));
-  return lost && findPlaceWithout(subject, view, lost, listAilingNodes(observed, view));
-}
-
-function findOtherPlace(
-  subject: Subject,
-  view: PairView,
-  isToGo: (side: PairSide) => boolean,
-): Replacement | undefined {
-  const lost = findReplaceable(view, isToGo);
-  return lost === undefined ? undefined : findPlaceFor(subject, view, lost);
-}
-
-/** A standby on a node that ails is better than none. */
-function findPlaceFor(subject: Subject, view: PairView, lost: PairSide): Replacement | undefined {
-  const ailing = listAilingNodes(subject.observed, view);
-  const sound = ailing.length === 0 ? undefined : findPlaceWithout(subject, view, lost, ailing);
-  return sound ?? findPlaceWithout(subject, view, lost, []);
-}
-
-function findPlaceWithout(
-  subject: Subject,
-  view: PairView,
-  lost: PairSide,
-  shunned: readonly string[],
-): Replacement | undefined {
-  const { observed } = subject;
-  if (observed.protectedVm.spec.failover.reprotect === "Manual") {
-    return undefined;
-  }
-  const places = { lost: lost.node, stays: peerOf(view, lost).node };
-  const group = viewGroup(observed);
-  const beside = listNodesBeside(group, subject.identity.guest, places);
-  const input = encodePlacementInput(subject, {
-    faults: view.faults,
-    current: undefined,
-    unreachable: new Map(),
-    group: group && beside && { name: group.name, nodes: beside, first: "" },
-    fullLinks: new Map(),
-  });
-  const node = decideReplacement(input, places, view.notes.machine, shunned);
-  const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.stays, node.metadata.name]);
-  const namespace = chooseReplacementNamespace(subject, view, lost);
-  return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
-}
-
-/**
- * Prefers the guest's own port if it is free. The peer is new to the guest's engines in any case, so another port costs
- * nothing.
- */
-function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonly string[]): number | undefined {
-  return isFree(own, usedPorts, nodes) ? own : findFreePort(settings.ports, usedPorts, nodes);
-}
-
-/** A side that is in sync is there, whatever its node's conditions say. */
-function isGivenUp(observed: Observed, view: PairView, side: PairSide): boolean {
-  const find = (name: string): ClusterNode | undefined => observed.nodes.find(({ metadata }) => metadata.name === name);
-  const place = { name: side.node, node: find(side.node) };
-  const isElsewhere = !isMeant(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
-  const isFaulty = findIsolation(view.faults, side.node) !== undefined;
-  const isUnfit = isLost(side, observed.nowMs) || isFaulty || isMaintained(side);
-  return isElsewhere || (!view.isInSync && isUnfit);
-}
-
-function sayReplacement({ lost, node }: Replacement): PlannedEvent {
-  const message = `${node.metadata.name} takes the place of ${lost.node}`;
-  return { type: "Normal", reason: "Reprotecting", message };
-}
-
-/** Finds a side whose node is isolated while no other node can take its place. */
-function findIsolatedSide(
-  { observed }: Subject,
-  view: PairView,
-  replacement: Replacement | undefined,
-): Findings["stalled"] {
-  const { primary, isInSync, faults } = view;
-  if (primary === undefined || isInSync || replacement !== undefined) {
-    return undefined;
-  }
-  const isolation = findIsolation(faults, peerOf(view, primary).node);
-  return isolation && { reason: "Isolated", message: sayIsolated(isolation, observed.protectedVm) };
-}
-
-/** Finds a lost side that no other node can replace: a person has to bring its node back, or add another one. */
-function findMissingNode(
-  { observed }: Subject,
-  view: PairView,
-  replacement: Replacement | undefined,
-): Findings["stalled"] {
-  const { primary, isInSync, hasEnded } = view;
-  const rule = ruleOf(observed);
-  if (rule.tag === "unknown") {
-    return sayPairUnknown(rule.pair);
-  }
-  if (replacement !== undefined || isInSync || hasEnded) {
-    return undefined;
-  }
-  const waiting = primary === undefined ? view.sides : [peerOf(view, primary)];
-  // If a person took the node out of service, that person knows when it comes back.
-  const lost = waiting.filter((side) => isLost(side, observed.nowMs) && !isMaintained(side));
-  if (lost.length === 0 || lost.length < waiting.length) {
-    return undefined;
-  }
-  const says = lost.map(({ node, state }) => `${node}: ${state.obstacle ?? "away"}`).join("; ");
-  // No side is replaced while the guest waits to move back.
-  const isFixed = rule.tag === "nodes" || isGoing(observed.protectedVm);
-  const remedy = isFixed ? "bring it back" : "bring it back, or let another node have the labels";
-  const message = `away for more than ${LOSS_GRACE_MS / 1000} s: ${says}; ${remedy}`;
-  return { reason: "NodesMissing", message };
-}
-
-/** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are whole. */
-function planLeftovers(
-  { observed, source, identity }: Subject,
-  view: PairView,
-  desired: DesiredPair,
-  { successor }: NamespaceMove,
-): readonly Action[] {
-  const successors = successor === undefined ? [] : [successor];
-  const nodes = desired.spec.sides.map(({ node }) => node);
-  const names = [...desired.spec.sides.map(({ vmi }) => vmi), ...successors.map(({ vmiName }) => vmiName)].map(
-    ({ namespace, name }) => `${namespace}/${name}`,
-  );
-  const instances = observed.vmis.filter(
-    (vmi) => !names.includes(`${vmi.metadata.namespace ?? ""}/${vmi.metadata.name}`) && isOurs(vmi, source, identity),
-  );
-  const reports = (view.pair.status?.sides ?? []).map(({ node }) => node).filter((node) => !nodes.includes(node));
-  const isWhole = isCopyWhole(view) && view.sides.every(({ node }) => nodes.includes(node));
-  return [
-    ...(reports.length === 0 ? [] : [{ tag: "forgetReports", nodes: reports } as const]),
-    ...instances
-      .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
-      .map((vmi) => deleteInstance(vmi, "its node has no side of the guest any more")),
-    ...(isWhole ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
-  ];
-}
-
-const isOurs = ({ metadata }: Vmi, { virtualMachine }: GuestSource, { namespace, guest }: GuestIdentity): boolean =>
-  metadata.labels?.["twinrun.dev/guest"] === guest &&
-  !(metadata.name === virtualMachine?.metadata.name && metadata.namespace === namespace);
 
 /** What keeps the guest from moving back keeps the deletion waiting. A guest that rests waits for nothing but its start. */
 function sayHandBack(

@@ -15,7 +15,8 @@ import { FreezeRelay } from "./freeze-relay.ts";
 import { type AttachedGuest } from "./guest/attached-guest.ts";
 import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
 import { type GroupCutsOptions } from "./journal/group-cuts.ts";
-import { type LookBack, nameQemu, RecoverySource } from "./journal/recovery-source.ts";
+import { type LookBack, nameQemu } from "./journal/source-disks.ts";
+import { RecoverySource } from "./journal/recovery-source.ts";
 import { type Links } from "./session/links.ts";
 
 export type EngineRecoveryOptions = {

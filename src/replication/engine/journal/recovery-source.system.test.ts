@@ -13,7 +13,8 @@ import { type RecoveryOrder } from "../../core/journal/recovery-order.ts";
 import { SOURCE_SOCKET, type SourcePiece } from "../../core/journal/source-port.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { RecoverySource, type SourceDisks } from "./recovery-source.ts";
+import { RecoverySource } from "./recovery-source.ts";
+import { type SourceDisks } from "./source-disks.ts";
 import { WRITE_LOG_LIMITS, type WriteLogLimits } from "./write-log.ts";
 
 const SIZES = [40 * GRANULE_BYTES + 512, 9 * GRANULE_BYTES];

@@ -5,33 +5,24 @@
  * and is applied when the machine says so: pages into the waiting QEMU, disk writes onto the image, the device state
  * kept for a takeover. What has arrived of an epoch that is not whole can be thrown away at any time.
  */
-import { setTimeout as sleep } from "node:timers/promises";
-import { zstdDecompressSync } from "node:zlib";
-import {
-  encodeDiskHashes,
-  encodeDiskHashesEnd,
-  type Frame,
-  type FrameParts,
-  type RunTable,
-} from "../../core/frames.ts";
+import { type Frame, type FrameParts } from "../../core/frames.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { StepQueue, type Steps } from "../../../platform/memory/cooperative-yield.ts";
 import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { type DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
 import { type MemoryFeed } from "../journal/memory-feed.ts";
-import { hashGranules } from "../disks/primary-disks.ts";
 import { readSavedClock } from "../../../platform/qemu/saved-clock.ts";
 import { DeviceStates } from "./device-states.ts";
 import { splitRuns } from "./epoch-frames.ts";
 import { type PayloadMemory } from "./payload-memory.ts";
-import { freshPace, notePiece } from "./resync-pace.ts";
 import { noStateTimes, noteState } from "./state-times.ts";
 import { type StandbyDisk } from "../disks/standby-disk.ts";
 import { VerificationAnswers } from "./verification-answers.ts";
+import { DiskHashSender } from "./disk-hash-sender.ts";
+import { decodeRunTable, pagesToRuns, decompressPages, sumPageCounts } from "./page-frames.ts";
 
 type PagesFrame = Extract<Frame, { tag: "pages" | "zeroPages" | "pageDeltas" }>;
 type BulkFrame = Extract<Frame, { tag: "pages" | "zeroPages" }>;
@@ -53,7 +44,6 @@ export type ReceptionEvents = {
   readonly onPressure: (paused: boolean) => void;
 };
 
-const HASH_FRAME_GRANULES = 4096;
 /** Reading pauses when this many bytes of pages are queued behind zeros that are being written. */
 const BULK_BYTES_MAX = 16 * 1024 * 1024;
 /** This many pages are written in 10 to 20 ms. */
@@ -72,9 +62,7 @@ export class Reception {
   readonly #events: ReceptionEvents;
   /** True in HighAvailability, where an epoch may consist of disk writes alone. */
   readonly #isWithoutMemory: boolean;
-  readonly #resyncMiBPerSecond: () => number | undefined;
-  /** The pace at which the disks are read for a comparison. */
-  #pace = freshPace;
+  readonly #hashes: DiskHashSender;
   readonly #staged = new Map<number, Staged>();
   readonly #runs = new PageRuns();
   readonly #states = new DeviceStates();
@@ -130,7 +118,7 @@ export class Reception {
     this.#payloads = options.payloads;
     this.#events = options.events;
     this.#isWithoutMemory = options.isWithoutMemory;
-    this.#resyncMiBPerSecond = options.resyncMiBPerSecond;
+    this.#hashes = new DiskHashSender({ ...options, hasEnded: () => this.#ended });
     this.#answers = new VerificationAnswers({
       memory: this.#memory,
       disks: this.#disks,
@@ -187,7 +175,7 @@ export class Reception {
           this.#bulk.add(this.#applyBulk(frame));
           this.#noteBacklog();
         } else {
-          this.#stagePages(frame, sum(frame.counts));
+          this.#stagePages(frame, sumPageCounts(frame.counts));
         }
         return;
       case "pageDeltas":
@@ -216,7 +204,7 @@ export class Reception {
         this.#answers.take(frame, this.#committed);
         return;
       case "diskHashesWanted":
-        void this.#sendHashes(frame.disk).catch((error: unknown) => {
+        void this.#hashes.send(frame.disk).catch((error: unknown) => {
           this.#fail(this.#disks[frame.disk]?.readFailed(error) ?? error);
         });
         return;
@@ -339,12 +327,12 @@ export class Reception {
   }
 
   *#applyBulk(frame: BulkFrame): Steps {
-    const runs = runsOf(frame, new PageRuns(frame.starts.length));
+    const runs = decodeRunTable(frame, new PageRuns(frame.starts.length));
     yield* this.#beforeWrite(runs);
     if (frame.tag === "zeroPages") {
       yield* this.#memory.applyZeros(runs);
     } else {
-      this.#memory.writeBulk(runs, unpack(frame));
+      this.#memory.writeBulk(runs, decompressPages(frame));
       this.#payloads.giveBack(frame.data);
     }
     this.#bulkBytes -= frame.payloadBytes;
@@ -374,7 +362,7 @@ export class Reception {
           pages += frame.pages.length;
           break;
         case "zeroPages": {
-          const runs = runsOf(frame, this.#runs);
+          const runs = decodeRunTable(frame, this.#runs);
           yield* this.#beforeWrite(runs);
           yield* this.#memory.applyZeros(runs);
           break;
@@ -389,14 +377,14 @@ export class Reception {
 
   *#beforeWrite(pages: PageRuns | Uint32Array): Steps {
     if (this.#memoryFeed?.isWanted === true) {
-      yield* this.#memoryFeed.beforeWrite(pages instanceof PageRuns ? pages : listRuns(pages));
+      yield* this.#memoryFeed.beforeWrite(pages instanceof PageRuns ? pages : pagesToRuns(pages));
     }
   }
 
   /** Writes the pages of a frame, and returns how many were written since the last yield. */
   *#applyPages(frame: Extract<Frame, { tag: "pages" }>): Generator<undefined, number> {
-    const data = unpack(frame);
-    const runs = runsOf(frame, this.#runs);
+    const data = decompressPages(frame);
+    const runs = decodeRunTable(frame, this.#runs);
     yield* this.#beforeWrite(runs);
     if (runs.pageCount <= PAGES_PER_STEP) {
       this.#memory.write(runs, data);
@@ -404,7 +392,7 @@ export class Reception {
     }
     const part = new PageRuns();
     for (const { starts, counts, from, to } of splitRuns(runs, PAGES_PER_STEP)) {
-      this.#memory.write(runsOf({ starts, counts }, part), data.subarray(from * PAGE_BYTES, to * PAGE_BYTES));
+      this.#memory.write(decodeRunTable({ starts, counts }, part), data.subarray(from * PAGE_BYTES, to * PAGE_BYTES));
       yield;
     }
     return 0;
@@ -457,43 +445,6 @@ export class Reception {
     }
   }
 
-  /**
-   * Sends the hashes of a whole disk, in the order of its granules, as fast as the primary takes them. It first waits
-   * for the writes of earlier sessions: landing later, they would change granules that already count as equal.
-   */
-  async #sendHashes(disk: number): Promise<void> {
-    const target = this.#disks[disk];
-    if (target === undefined) {
-      throw new Error(`hashes wanted of disk ${disk}, which this side does not have`);
-    }
-    await target.settle();
-    const count = Math.ceil(target.bytes / GRANULE_BYTES);
-    for (let first = 0; first < count && !this.#ended; first += HASH_FRAME_GRANULES) {
-      const granules = Math.min(HASH_FRAME_GRANULES, count - first);
-      this.#connection.send(encodeDiskHashes(disk, first, await this.#hashRun(target, first, granules)));
-      await this.#connection.drained();
-    }
-    this.#connection.send(encodeDiskHashesEnd(disk));
-  }
-
-  async #hashRun(disk: StandbyDisk, first: number, count: number): Promise<Buffer> {
-    const hashes = Buffer.alloc(count * 16);
-    const awaitReading = (bytes: number): Promise<void> => this.#awaitReading(bytes);
-    for await (const { granule, hash } of hashGranules(disk, { first, count, awaitReading })) {
-      hash.copy(hashes, (granule - first) * 16);
-    }
-    return hashes;
-  }
-
-  async #awaitReading(bytes: number): Promise<void> {
-    const limit = this.#resyncMiBPerSecond();
-    if (limit !== undefined && !this.#ended) {
-      await sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
-      const piece = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
-      this.#pace = notePiece(this.#pace, piece, monotonicMs());
-    }
-  }
-
   #fail(error: unknown): void {
     if (!this.#ended) {
       this.end();
@@ -510,33 +461,4 @@ function addBytes(staged: Staged, bytes: number): void {
         "all of it: reduce the guest's load, or give the links more bandwidth",
     );
   }
-}
-
-function runsOf({ starts, counts }: RunTable, runs: PageRuns): PageRuns {
-  runs.clear();
-  for (const [index, start] of starts.entries()) {
-    runs.add(start, counts[index] ?? 0);
-  }
-  return runs;
-}
-
-/** Turns page numbers, which must be in ascending order, into runs. */
-function listRuns(pages: Uint32Array): PageRuns {
-  const runs = new PageRuns(pages.length);
-  pages.forEach((page) => {
-    runs.add(page, 1);
-  });
-  return runs;
-}
-
-function unpack({ data, compressed, rawBytes }: Extract<Frame, { tag: "pages" }>): Uint8Array {
-  return compressed ? zstdDecompressSync(data, { maxOutputLength: rawBytes }) : data;
-}
-
-function sum(counts: Uint32Array): number {
-  let total = 0;
-  for (const count of counts) {
-    total += count;
-  }
-  return total;
 }

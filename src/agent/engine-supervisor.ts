@@ -1,0 +1,272 @@
+/**
+ * Engine supervisor: the state machine that starts, restarts and stops the engine process of one guest.
+ *
+ *   starting --engine up--> running --engine ended--> waiting --backoff over--> running
+ *                              |                                                  |
+ *                              +-- guest shut itself down --> ended --start()-----+
+ *                              +-- released --> released --release called off-----+
+ *                              +-- stop(), remove() --> stopped
+ *
+ * A guest that is protected while it runs is `migrating` in place of `running`, until its migration lets an engine start.
+ *
+ * Invariants:
+ * - At most one engine of the guest at any time.
+ * - A guest whose engine says `fenced` or `ended` has no QEMU afterwards, whatever the engine managed to say before.
+ * - `ended` and `released` outlive the agent (the files `ended.json` and `released.json` in the guest's run directory), not
+ *   the host. A released guest's QEMU is nobody's business here, whatever becomes of it.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { decideRestart, freshHistory } from "../replication/core/engine-restart.ts";
+import { isToRejoin, type PeerWord, type SideRest } from "./core/rejoin.ts";
+import { messageOf } from "../lib/failure.ts";
+import { type EngineReport, type GuestAssignment } from "../replication/core/assignment.ts";
+import { type Fault } from "../replication/core/faults.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { type EngineEnded, EngineProcess, forkEngine } from "./engine-process.ts";
+import { stopEngine, type StopOrder } from "./engine-stop.ts";
+import { type GuestSupply } from "./launch/guest-supply.ts";
+import { type GuestMigration } from "./guest-migration.ts";
+import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
+import { isFromFuture } from "../lib/elapsed.ts";
+import { type Supervision } from "./guest-status.ts";
+import { type GuestRunnerOptions } from "./guest-runner-options.ts";
+
+type EngineSupervisorOptions = Pick<GuestRunnerOptions, "program" | "spares" | "log" | "onChanged"> & {
+  readonly runDirectory: string;
+  readonly supply: GuestSupply;
+  readonly migration: GuestMigration;
+  readonly assignment: () => GuestAssignment;
+  /** Called for each new engine, which waits for its configuration. */
+  readonly onStarted: (engine: EngineProcess) => void;
+  readonly onEnded: (ended: EngineEnded) => void;
+  readonly onFault: (fault: Fault) => void;
+};
+
+const FORK_RETRY_MS = 5_000;
+/** An engine reports at least every 5 s. One that is silent for this long hangs. */
+const ENGINE_SILENCE_MS_MAX = 30_000;
+
+export class EngineSupervisor {
+  readonly #options: EngineSupervisorOptions;
+  readonly #log: Log;
+  #state: Supervision = "starting";
+  #engine: EngineProcess | undefined;
+  /** The latest report of the running engine. */
+  report: EngineReport | undefined;
+  /** The latest error, for the guest's status. */
+  lastError: string | undefined;
+  #history = freshHistory;
+  #restartsCount = 0;
+  #restartTimer: NodeJS.Timeout | undefined;
+  #restartAtOnce = false;
+  readonly #whenEngineEnded = new Set<() => void>();
+
+  constructor(options: EngineSupervisorOptions) {
+    this.#options = options;
+    this.#log = options.log;
+  }
+
+  get state(): Supervision {
+    return this.#state;
+  }
+
+  get engine(): EngineProcess | undefined {
+    return this.#engine;
+  }
+
+  get restartsCount(): number {
+    return this.#restartsCount;
+  }
+
+  /** Restores the state that the previous agent has stored, or starts the first engine. */
+  async start(): Promise<void> {
+    if (existsSync(this.#endedPath)) {
+      this.#state = "ended";
+      await this.#options.supply.kill();
+    } else if (this.#options.assignment().isReleasing === true && existsSync(this.#releasedPath)) {
+      this.#state = "released";
+    } else if (this.#state === "starting") {
+      removeStateFile(this.#releasedPath);
+      this.startEngine();
+    }
+    this.#options.onChanged();
+  }
+
+  /** Starts an engine for a guest in the state `released`. */
+  startReleased(): void {
+    removeStateFile(this.#releasedPath);
+    this.startEngine();
+  }
+
+  /** Starts an engine for a guest in the state `ended`. */
+  startEnded(): void {
+    removeStateFile(this.#endedPath);
+    this.startEngine();
+  }
+
+  /** Ends the rest of a side whose peer runs the guest again without it. Without effect on any other. */
+  rejoin(peer: PeerWord): void {
+    // The file of an earlier release has neither time nor term.
+    const rest = (readStateFile(this.#endedPath) ?? {}) as Partial<SideRest>;
+    const { at = "", term = 0 } = rest;
+    if (isFromFuture(Date.parse(at), Date.now())) {
+      // No report of the peer would be later than that time.
+      keepStateFile(this.#endedPath, { ...rest, at: new Date().toISOString() }, this.#log);
+    }
+    if (this.#state === "ended" && isToRejoin({ at, term }, peer)) {
+      this.#log.warn({ peer: peer.node }, "the guest runs again at the other side; this side becomes its standby");
+      this.startEnded();
+    }
+  }
+
+  /** Replaces the engine without a backoff. */
+  restart(): void {
+    this.#restartAtOnce = this.#engine !== undefined;
+    this.#engine?.kill();
+    if (this.#state === "migrating") {
+      this.startEngine();
+    }
+  }
+
+  /** Finishes the migration of a guest that is being removed. No engine starts afterwards. */
+  finishMigration(): Promise<void> {
+    this.#state = "stopping";
+    return this.#options.migration.finish();
+  }
+
+  async stop(order: StopOrder): Promise<void> {
+    clearTimeout(this.#restartTimer);
+    this.#state = "stopping";
+    this.#options.supply.cancel();
+    await this.#options.migration.stop(order.timeoutMs);
+    const engine = this.#engine;
+    if (engine !== undefined) {
+      const ended = new Promise<void>((resolve) => this.#whenEngineEnded.add(resolve));
+      await stopEngine(engine, ended, order, this.#log);
+    }
+    await this.#options.supply.settled;
+    this.#state = "stopped";
+  }
+
+  removeEndedFile(): void {
+    removeStateFile(this.#endedPath);
+  }
+
+  /** To be called every few seconds: an engine that hangs neither ends nor speaks. */
+  checkEngine(): void {
+    this.#options.migration.check();
+    if (this.#engine !== undefined && this.#engine.silentMs > ENGINE_SILENCE_MS_MAX) {
+      this.#log.error({ silentMs: this.#engine.silentMs, pid: this.#engine.pid }, "the engine hangs; killing it");
+      this.#engine.kill();
+    }
+  }
+
+  get #endedPath(): string {
+    return join(this.#options.runDirectory, "ended.json");
+  }
+
+  get #releasedPath(): string {
+    return join(this.#options.runDirectory, "released.json");
+  }
+
+  startEngine(): void {
+    if (this.#options.migration.follow(this.#options.assignment().migration)) {
+      this.#state = "migrating";
+      this.#options.onChanged();
+      return;
+    }
+    this.#state = "running";
+    try {
+      const { spares, program } = this.#options;
+      const child = spares?.take(this.#options.runDirectory) ?? forkEngine(program, this.#options.runDirectory);
+      this.#superviseEngine(new EngineProcess(child));
+    } catch (error) {
+      // The host has no memory for another process.
+      this.lastError = messageOf(error);
+      this.#log.error({ error }, "cannot start an engine");
+      this.#scheduleRestart(FORK_RETRY_MS);
+    }
+    this.#options.onChanged();
+  }
+
+  #superviseEngine(engine: EngineProcess): void {
+    this.#engine = engine;
+    engine.onEnded = (ended) => {
+      this.#takeEnd(ended);
+    };
+    this.#log.info({ pid: engine.pid }, "started an engine");
+    this.#options.onStarted(engine);
+  }
+
+  #takeEnd(ended: EngineEnded): void {
+    this.#keepRest(ended);
+    this.#engine = undefined;
+    this.report = undefined;
+    this.#options.onEnded(ended);
+    if (!this.#restartAtOnce) {
+      this.#noteEnd(ended);
+    }
+    if (ended.reason === "fenced" || ended.reason === "ended") {
+      void this.#options.supply.kill();
+    }
+    if (this.#state === "running") {
+      this.#planNext(ended);
+    }
+    for (const resolve of this.#whenEngineEnded) {
+      resolve();
+    }
+    this.#whenEngineEnded.clear();
+    this.#options.onChanged();
+  }
+
+  /** Also while the agent stops: the next agent must not boot a guest that switched itself off meanwhile. */
+  #keepRest({ reason, message }: EngineEnded): void {
+    if (reason === "ended") {
+      const rest: SideRest = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
+      keepStateFile(this.#endedPath, { version: 1, message, ...rest }, this.#log);
+    } else if (reason === "released" && !this.#restartAtOnce) {
+      keepStateFile(this.#releasedPath, { version: 1, message }, this.#log);
+    }
+  }
+
+  #noteEnd({ reason, message, livedMs }: EngineEnded): void {
+    if (reason === undefined && this.#state === "running") {
+      this.#options.onFault({ component: "engine", code: "EngineFailed", message });
+    }
+    if (reason === undefined || reason === "failed") {
+      this.lastError = message;
+      this.#log.error({ reason, livedMs }, message);
+    }
+  }
+
+  #planNext(ended: EngineEnded): void {
+    // A new engine would boot a guest that switched itself off just before its engine was to be replaced.
+    const isAtOnce = this.#restartAtOnce && ended.reason !== "ended";
+    this.#restartAtOnce = false;
+    if (isAtOnce) {
+      this.#scheduleRestart(0);
+      return;
+    }
+    const decision = decideRestart(ended, this.#history);
+    if (decision.tag === "rest") {
+      this.#state = ended.reason === "released" ? "released" : "ended";
+      return;
+    }
+    this.#history = decision.history;
+    this.#scheduleRestart(decision.afterMs);
+  }
+
+  #scheduleRestart(afterMs: number): void {
+    this.#state = "waiting";
+    this.#restartTimer = setTimeout(() => {
+      // The start waits for pending work on QEMU, so that the new engine is told of the QEMU that really exists.
+      void this.#options.supply.renewWaiting().then(() => {
+        if (this.#state === "waiting") {
+          this.#restartsCount += 1;
+          this.startEngine();
+        }
+      });
+    }, afterMs);
+  }
+}

@@ -1,0 +1,111 @@
+/** Registry of a node's guest runners: starts, updates and removes them. A guest starts only after its previous removal has ended. */
+import { type AssignmentAction } from "./core/assignment-change.ts";
+import { type GuestAssignment } from "../replication/core/assignment.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { type GuestLauncher } from "./launch/guest-launcher.ts";
+import { type GuestRunner } from "./guest-runner.ts";
+
+type GuestRegistryOptions = {
+  readonly launcher: GuestLauncher;
+  readonly stopTimeoutMs: number;
+  readonly log: Log;
+  readonly createRunner: (assignment: GuestAssignment) => GuestRunner;
+  readonly onRemoved: (guest: string) => void;
+};
+
+export class GuestRegistry {
+  readonly #options: GuestRegistryOptions;
+  readonly #runners = new Map<string, GuestRunner>();
+  /** Guests on their way out: their name must not be used again before they are gone. */
+  readonly #leaving = new Map<string, Promise<void>>();
+
+  constructor(options: GuestRegistryOptions) {
+    this.#options = options;
+  }
+
+  get runners(): ReadonlyMap<string, GuestRunner> {
+    return this.#runners;
+  }
+
+  /** The removals in progress, by guest. */
+  get leaving(): ReadonlyMap<string, Promise<void>> {
+    return this.#leaving;
+  }
+
+  apply(action: AssignmentAction): void {
+    const runner = this.#runners.get("guest" in action ? action.guest : action.assignment.guest);
+    switch (action.tag) {
+      case "startGuest":
+        this.#startGuest(action.assignment);
+        break;
+      case "retuneGuest":
+        runner?.retune(action.assignment);
+        break;
+      case "restartEngine":
+        runner?.restartEngine(action.assignment);
+        break;
+      case "awaitNextStart":
+        runner?.awaitNextStart(action.assignment);
+        break;
+      case "followRelease":
+        runner?.followRelease();
+        break;
+      case "removeGuest":
+        this.#removeGuest(action.guest);
+        break;
+      default:
+        action satisfies never;
+    }
+  }
+
+  #startGuest(assignment: GuestAssignment): void {
+    const { createRunner, log } = this.#options;
+    const runner = createRunner(assignment);
+    this.#runners.set(assignment.guest, runner);
+    const before = this.#leaving.get(assignment.guest) ?? Promise.resolve();
+    before
+      .then(() => (this.#runners.get(assignment.guest) === runner ? runner.start() : undefined))
+      .catch((error: unknown) => {
+        log.error({ error, guest: assignment.guest }, "cannot start the guest's engine");
+      });
+  }
+
+  #removeGuest(guest: string): void {
+    const runner = this.#runners.get(guest);
+    if (runner === undefined) {
+      return;
+    }
+    const { ownsGuests } = this.#options.launcher;
+    const says = ownsGuests ? "removing it" : "its engine ends, its QEMU stays";
+    this.#options.log.info({ guest }, `the guest is no longer assigned to this node; ${says}`);
+    this.#runners.delete(guest);
+    this.#leave(guest, async () => {
+      await runner.remove(this.#options.stopTimeoutMs);
+      this.#options.onRemoved(guest);
+    });
+  }
+
+  /** QEMU processes of guests that were unassigned while no agent ran. */
+  removeUnassigned(assigned: ReadonlySet<string>): void {
+    for (const guest of this.#options.launcher.listGuests()) {
+      if (!assigned.has(guest) && !this.#leaving.has(guest)) {
+        this.#options.log.warn({ guest }, "killing the QEMU of a guest that is not assigned to this node");
+        this.#leave(guest, () => this.#options.launcher.kill(guest));
+      }
+    }
+  }
+
+  /** A removal begins only when the one before is over, which may still be handing the guest's QEMU over. */
+  #leave(guest: string, remove: () => Promise<void>): void {
+    const done = (this.#leaving.get(guest)?.then(remove) ?? remove())
+      .catch((error: unknown) => {
+        this.#options.log.error({ error, guest }, "cannot remove the guest");
+      })
+      .finally(() => {
+        if (this.#leaving.get(guest) === done) {
+          this.#leaving.delete(guest);
+        }
+      });
+    this.#leaving.set(guest, done);
+  }
+}

@@ -1,0 +1,49 @@
+/** Dependencies of a guest runner: the settings of the node, and the listener for its events. */
+import { type EngineReport, type EngineTransition } from "../replication/core/assignment.ts";
+import { type Fault, type Repair } from "../replication/core/faults.ts";
+import { type GroupCutUpdate } from "../replication/core/journal/group-cut.ts";
+import { type Log } from "../platform/telemetry/log.ts";
+import { type EngineEnded } from "./engine-process.ts";
+import { type GuestLauncher } from "./launch/guest-launcher.ts";
+import { type MigrationMeans } from "./guest-migration.ts";
+import { type BootObstacle } from "../recovery/agent/courier-supervisor.ts";
+import { type SpareEngines } from "./spare-engines.ts";
+import { type Endpoint, type TlsFiles } from "../lib/endpoint.ts";
+import { type EngineProgram } from "../platform/linux/helper-process.ts";
+
+/** What every guest of this node shares. */
+export type NodeSettings = {
+  readonly node: string;
+  readonly runDirectory: string;
+  readonly stateDirectory: string;
+  readonly quorum: readonly Endpoint[];
+  readonly tls: TlsFiles;
+  readonly traceDirectory?: string | undefined;
+};
+
+/** Hears what happens to a guest, for the metrics and the log. */
+export interface GuestListener {
+  reported(guest: string, report: EngineReport): void;
+  changed(guest: string, transition: EngineTransition): void;
+  engineEnded(guest: string, ended: EngineEnded): void;
+  groupCutNews(guest: string, news: GroupCutUpdate): void;
+  faulted(guest: string, fault: Fault): void;
+  repaired(guest: string, repair: Repair): void;
+}
+
+export type GuestRunnerOptions = {
+  readonly settings: NodeSettings;
+  readonly program: EngineProgram;
+  readonly spares?: SpareEngines | undefined;
+  readonly launcher: GuestLauncher;
+  readonly migration: MigrationMeans;
+  readonly listener: GuestListener;
+  readonly log: Log;
+  /** Something in the status has changed. */
+  readonly onChanged: () => void;
+  /**
+   * Asked before the guest is booted: the site that runs it by now, as far as anybody can tell within a moment. Rejects with a
+   * sentence for people if the disks here must not be booted.
+   */
+  readonly findOtherSite: () => Promise<BootObstacle | undefined>;
+};

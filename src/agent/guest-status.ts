@@ -1,0 +1,38 @@
+/** Status of a guest on this node, as the agent reports it. */
+import { type EngineReport, type FoundGuest, type GuestShape } from "../replication/core/assignment.ts";
+import { type MigrationReport } from "../replication/core/migration-order.ts";
+import { type CourierReport } from "../replication/core/journal/recovery-order.ts";
+import { type GuestTraffic } from "./link-meter.ts";
+
+export type Supervision =
+  "starting" | "migrating" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";
+
+export type GuestStatus = {
+  readonly guest: string;
+  readonly mode: string;
+  readonly peerNode: string;
+  /** The names of the guest's disks and links, as the assignment gives them. */
+  readonly disks: readonly string[];
+  readonly links: readonly string[];
+  readonly supervision: Supervision;
+  readonly enginePid: number | null;
+  readonly engineRestartsCount: number;
+  readonly qemu: FoundGuest | null;
+  /** The assignment asks for other disks or QEMU arguments than the running QEMU has; it gets them at its next start. */
+  readonly changePending: boolean;
+  /** The shape of a QEMU that others are to start, for as long as it is waited for. */
+  readonly wantedShape: GuestShape | null;
+  /** What went wrong last, as a sentence; cleared by the next engine that lives. */
+  readonly trouble: string | null;
+  /** Null while no engine runs: an old report is no news. */
+  readonly report: EngineReport | null;
+  /** Set while the assignment orders a migration. */
+  readonly migration?: MigrationReport | undefined;
+  /** Round trips on the links to the peer in the last minute. The agent measures and adds them. */
+  readonly roundTrips?:
+    readonly { readonly link: string; readonly p50Ms: number; readonly p99Ms: number }[] | undefined;
+  /** What the guest's engine puts on the links. The agent adds it. */
+  readonly traffic?: GuestTraffic | undefined;
+  /** The report of the courier that sends the guest's recovery points from here. The agent adds it. */
+  readonly recovery?: CourierReport | undefined;
+};

@@ -1,0 +1,33 @@
+/** Findings of a reconciliation plan, from which the status of a ProtectedVM is derived. */
+import { type ReadyReason, type StalledReason } from "../../api/conditions.ts";
+import { type FaultStatus } from "../../api/fault.ts";
+import { type ProtectedVmStatus, type RecoveryStatus } from "../../api/protected-vm.ts";
+import { type PairView } from "../../cluster/core/guest/pair-view.ts";
+import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+
+export type Findings = {
+  readonly guest: string;
+  readonly view: PairView | undefined;
+  readonly faults: readonly FaultStatus[];
+  readonly stalled?: { readonly reason: StalledReason; readonly message: string } | undefined;
+  /** What the operator waits for while something is made. */
+  readonly waitsFor?: string | undefined;
+  /** The waiting ends after this time, even if nothing else happens. */
+  readonly settlesInMs?: number | undefined;
+  /** How the guest is changing sides. */
+  readonly moving?: string | undefined;
+  /** Planned work on this guest that waits for its turn. */
+  readonly work?: string | undefined;
+  /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
+  readonly deferred?: string | undefined;
+  /** What will not follow the VM at a failover, with the fix. */
+  readonly warning?: string | undefined;
+  /** How the end is coming along. */
+  readonly deleting?: string | undefined;
+  /** Left out where nothing is being recovered. */
+  readonly recovery?: RecoveryStatus | undefined;
+  /** Left out where nothing new is known of a migration. */
+  readonly liveProtection?: ProtectedVmStatus["liveProtection"];
+  /** The condition Ready of a guest that is not meant to be protected. */
+  readonly ready?: Verdict<ReadyReason> | undefined;
+};

@@ -1,0 +1,150 @@
+/** Replica replacement: chooses a new node for a side that is lost or has to move, and explains when there is none. */
+import { type ClusterNode, isGoing } from "../../cluster/core/objects/cluster-objects.ts";
+import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
+import { isAilingSide, listAilingNodes } from "../../cluster/core/pair/degraded-nodes.ts";
+import { listNodesBeside, viewGroup } from "../../cluster/core/pair/guest-group.ts";
+import { type Misplacement } from "../../cluster/core/pair/misplacement.ts";
+import { LOSS_GRACE_MS } from "../../cluster/core/objects/node-fitness.ts";
+import { type Work } from "../../cluster/core/pair/planned-work.ts";
+import { findReplaceable, ownPort, type Replacement, type Subject } from "../../cluster/core/pair/pair-spec.ts";
+import { isLost, isMaintained, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
+import { findIsolation } from "../../cluster/core/faults/component-faults.ts";
+import { sayIsolated } from "./fault-report.ts";
+import { decideReplacement, sayPairUnknown } from "../../cluster/core/pair/placement.ts";
+import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
+import { isMeant } from "../../cluster/core/objects/placement-rule.ts";
+import { type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import { type Findings } from "./plan-findings.ts";
+import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
+import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-move.ts";
+
+/** Finds a node for the side that is on a node in maintenance, or is not where it is wanted. */
+export function findSubstitute(
+  subject: Subject,
+  view: PairView,
+  misplaced: Misplacement | undefined,
+): ClusterNode | undefined {
+  const isWanted = misplaced !== undefined && !view.sides.some(isMaintained);
+  if (isWanted && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
+    return findPlaceFor(subject, view, view.primary)?.node; // The side moves once it has become the standby.
+  }
+  return findOtherPlace(subject, view, isWanted ? (): boolean => misplaced.side === "standby" : isMaintained)?.node;
+}
+
+export const findReplacement = (subject: Subject, view: PairView, { wish }: Work): Replacement | undefined =>
+  findOtherPlace(subject, view, (side) => wish?.tag === "giveUp" || isGivenUp(subject.observed, view, side)) ??
+  findSounderPlace(subject, view);
+
+/** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
+function findSounderPlace(subject: Subject, view: PairView): Replacement | undefined {
+  const { observed } = subject;
+  const lost = findReplaceable(view, (side) => !view.isInSync && isAilingSide(observed, side));
+  return lost && findPlaceWithout(subject, view, lost, listAilingNodes(observed, view));
+}
+
+function findOtherPlace(
+  subject: Subject,
+  view: PairView,
+  isToGo: (side: PairSide) => boolean,
+): Replacement | undefined {
+  const lost = findReplaceable(view, isToGo);
+  return lost === undefined ? undefined : findPlaceFor(subject, view, lost);
+}
+
+/** A standby on a node that ails is better than none. */
+function findPlaceFor(subject: Subject, view: PairView, lost: PairSide): Replacement | undefined {
+  const ailing = listAilingNodes(subject.observed, view);
+  const sound = ailing.length === 0 ? undefined : findPlaceWithout(subject, view, lost, ailing);
+  return sound ?? findPlaceWithout(subject, view, lost, []);
+}
+
+function findPlaceWithout(
+  subject: Subject,
+  view: PairView,
+  lost: PairSide,
+  shunned: readonly string[],
+): Replacement | undefined {
+  const { observed } = subject;
+  if (observed.protectedVm.spec.failover.reprotect === "Manual") {
+    return undefined;
+  }
+  const places = { lost: lost.node, stays: peerOf(view, lost).node };
+  const group = viewGroup(observed);
+  const beside = listNodesBeside(group, subject.identity.guest, places);
+  const input = encodePlacementInput(subject, {
+    faults: view.faults,
+    current: undefined,
+    unreachable: new Map(),
+    group: group && beside && { name: group.name, nodes: beside, first: "" },
+    fullLinks: new Map(),
+  });
+  const node = decideReplacement(input, places, view.notes.machine, shunned);
+  const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.stays, node.metadata.name]);
+  const namespace = chooseReplacementNamespace(subject, view, lost);
+  return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
+}
+
+/**
+ * Prefers the guest's own port if it is free. The peer is new to the guest's engines in any case, so another port costs
+ * nothing.
+ */
+function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonly string[]): number | undefined {
+  return isFree(own, usedPorts, nodes) ? own : findFreePort(settings.ports, usedPorts, nodes);
+}
+
+/** A side that is in sync is there, whatever its node's conditions say. */
+function isGivenUp(observed: Observed, view: PairView, side: PairSide): boolean {
+  const find = (name: string): ClusterNode | undefined => observed.nodes.find(({ metadata }) => metadata.name === name);
+  const place = { name: side.node, node: find(side.node) };
+  const isElsewhere = !isMeant(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
+  const isFaulty = findIsolation(view.faults, side.node) !== undefined;
+  const isUnfit = isLost(side, observed.nowMs) || isFaulty || isMaintained(side);
+  return isElsewhere || (!view.isInSync && isUnfit);
+}
+
+export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent {
+  const message = `${node.metadata.name} takes the place of ${lost.node}`;
+  return { type: "Normal", reason: "Reprotecting", message };
+}
+
+/** Finds a side whose node is isolated while no other node can take its place. */
+export function findIsolatedSide(
+  { observed }: Subject,
+  view: PairView,
+  replacement: Replacement | undefined,
+): Findings["stalled"] {
+  const { primary, isInSync, faults } = view;
+  if (primary === undefined || isInSync || replacement !== undefined) {
+    return undefined;
+  }
+  const isolation = findIsolation(faults, peerOf(view, primary).node);
+  return isolation && { reason: "Isolated", message: sayIsolated(isolation, observed.protectedVm) };
+}
+
+/** Finds a lost side that no other node can replace: a person has to bring its node back, or add another one. */
+export function findMissingNode(
+  { observed }: Subject,
+  view: PairView,
+  replacement: Replacement | undefined,
+): Findings["stalled"] {
+  const { primary, isInSync, hasEnded } = view;
+  const rule = ruleOf(observed);
+  if (rule.tag === "unknown") {
+    return sayPairUnknown(rule.pair);
+  }
+  if (replacement !== undefined || isInSync || hasEnded) {
+    return undefined;
+  }
+  const waiting = primary === undefined ? view.sides : [peerOf(view, primary)];
+  // If a person took the node out of service, that person knows when it comes back.
+  const lost = waiting.filter((side) => isLost(side, observed.nowMs) && !isMaintained(side));
+  if (lost.length === 0 || lost.length < waiting.length) {
+    return undefined;
+  }
+  const says = lost.map(({ node, state }) => `${node}: ${state.obstacle ?? "away"}`).join("; ");
+  // No side is replaced while the guest waits to move back.
+  const isFixed = rule.tag === "nodes" || isGoing(observed.protectedVm);
+  const remedy = isFixed ? "bring it back" : "bring it back, or let another node have the labels";
+  const message = `away for more than ${LOSS_GRACE_MS / 1000} s: ${says}; ${remedy}`;
+  return { reason: "NodesMissing", message };
+}

@@ -1,0 +1,210 @@
+/** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
+import { type AgentMessage } from "../core/assignment.ts";
+import { type ExitReason } from "../core/side-state.ts";
+import { limitsOf } from "./session/heartbeats.ts";
+import { roleOf, stateName } from "./guest/side-predicates.ts";
+import { type EngineParts } from "./engine-parts.ts";
+import { type GuestLifecycle } from "./guest-lifecycle.ts";
+
+type EngineControl = {
+  readonly report: () => void;
+  readonly end: (reason: ExitReason, message: string) => void;
+};
+
+export class AgentRequests {
+  readonly #parts: EngineParts;
+  readonly #lifecycle: GuestLifecycle;
+  readonly #engine: EngineControl;
+  #isReleasing = false;
+  #isLeaving = false;
+  #isToStop = false;
+  #isNodeImpaired = false;
+
+  constructor(parts: EngineParts, lifecycle: GuestLifecycle, engine: EngineControl) {
+    this.#parts = parts;
+    this.#lifecycle = lifecycle;
+    this.#engine = engine;
+  }
+
+  /** Whether the agent has stopped this engine without a switchover, so that no other engine follows. */
+  get isLeaving(): boolean {
+    return this.#isLeaving;
+  }
+
+  get #canQuorumDecide(): boolean {
+    return this.#parts.seats.reachable && this.#parts.side.recordConflict === undefined;
+  }
+
+  receive(message: AgentMessage): void {
+    switch (message.tag) {
+      case "configure":
+        return;
+      case "guestFound":
+        void this.#lifecycle.whenGuestFound(message);
+        return;
+      case "guestFailed":
+        this.#parts.log.error({ reason: message.message }, "the guest could not be started");
+        this.#parts.post({ tag: "guestFailed" });
+        return;
+      case "guestDied":
+        if (this.#parts.guest?.found.pid === message.pid) {
+          this.#parts.watch.giveUp("the agent saw it end");
+        }
+        return;
+      case "retuned":
+        this.#retune(message);
+        return;
+      case "quorumChanged":
+        this.#parts.seats.setEndpoints(message.quorum);
+        return;
+      case "moveQuorum":
+        void this.#parts.quorum.move(message.to).then(this.#engine.report);
+        return;
+      case "superseded":
+        this.#parts.otherSite.take(message);
+        return;
+      case "freezeNews":
+        this.#parts.recovery.freeze.takeNews(message.news);
+        return;
+      case "groupCut":
+        this.#parts.recovery.source.followGroup(message.step);
+        return;
+      case "force":
+        void this.#parts.takeover.force(message.override);
+        return;
+      case "health":
+        this.#isNodeImpaired = message.isImpaired;
+        this.updateHealth();
+        return;
+      case "linkShared":
+        this.#parts.linkShare = message.bytesPerSecond ?? undefined;
+        this.#parts.sessions.replication?.setLinkShare(this.#parts.linkShare);
+        return;
+      case "switchover":
+        this.#whenSwitchoverAsked(message.requestId);
+        return;
+      case "totalsWanted":
+        void this.#parts.totals.refresh().then(() => {
+          this.#parts.options.sendToAgent({ tag: "totals", totals: this.#parts.totals.read() });
+        });
+        return;
+      case "release":
+        this.#isReleasing = true;
+        this.requestRelease();
+        return;
+      case "keepGuest":
+        this.#keepGuest();
+        return;
+      case "stop":
+        this.#whenStopAsked(message.handOver);
+        return;
+    }
+  }
+
+  #keepGuest(): void {
+    if (this.#parts.watch.isShuttingDown) {
+      return;
+    }
+    this.#isReleasing = true;
+    if (this.#canQuorumDecide) {
+      this.#parts.post({ tag: "stayAsked" });
+    }
+  }
+
+  #retune(message: Extract<AgentMessage, { tag: "retuned" }>): void {
+    const { mode, checkpoint, failover, fullResync, verify, recovery } = message;
+    this.#parts.config = { ...this.#parts.config, mode, checkpoint, failover, fullResync, verify, recovery };
+    this.#parts.recovery.follow(recovery);
+    this.#parts.sessions.replication?.setContract(checkpoint);
+    this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
+    if (this.#parts.resync.isAskedAnew(fullResync, roleOf(this.#parts.side) === "standby")) {
+      this.#parts.log.info({}, "everything is copied to the standby once more, as asked");
+    }
+    this.#parts.verification.hear(verify, roleOf(this.#parts.side) === "standby");
+    this.applyPendingChanges();
+  }
+
+  /**
+   * Applies a change of mode or a full resync once the quorum is reachable. Either may cost the guest its standby for a
+   * moment, and a healthy guest would stand still if the quorum could not let it run alone.
+   */
+  applyPendingChanges(): void {
+    if (this.#parts.machine.isOver || !this.#canQuorumDecide) {
+      return;
+    }
+    const { mode } = this.#parts.config;
+    if (mode !== this.#parts.side.mode) {
+      this.#parts.post({ tag: "modeAsked", mode });
+    }
+    if (this.#parts.resync.mustBeginAnew) {
+      this.#parts.sessions.fail();
+    }
+  }
+
+  /** Without a hand-over QEMU stays as it is: nobody has said that the guest belongs elsewhere. */
+  #whenStopAsked(handOver: boolean): void {
+    if (handOver && this.#parts.watch.isShuttingDown) {
+      return; // This engine ends with the guest, and a copy made now would shut down at the other side, too.
+    }
+    if (handOver) {
+      this.#isToStop = true;
+      this.#parts.post({ tag: "stopAsked" });
+    } else if (!this.#parts.machine.isOver) {
+      this.#isLeaving = true;
+      this.#engine.end("stopped", "asked to leave the guest as it is");
+    }
+  }
+
+  /** A standby that was about to get the guest has not left. It does so if it stays a standby, and else hands the guest back. */
+  retryStop(): void {
+    const mayGo = roleOf(this.#parts.side) === "standby" || stateName(this.#parts.side) === "protected";
+    if (this.#isToStop && mayGo && !this.#isReleasing) {
+      this.#parts.post({ tag: "stopAsked" });
+    }
+  }
+
+  /** A disk that failed once is not trusted any more by this engine. */
+  updateHealth(): void {
+    const isImpaired = this.#isNodeImpaired || this.#parts.disks.listFailed().length > 0;
+    if (isImpaired !== this.#parts.side.isImpaired) {
+      this.#parts.post({ tag: "healthChanged", isImpaired });
+    }
+  }
+
+  /**
+   * Asks for the release only while the quorum is reachable; otherwise the pair would split and rejoin over and over.
+   */
+  requestRelease(): void {
+    if (this.#isReleasing && this.#canQuorumDecide) {
+      this.#parts.post({ tag: "releaseAsked" });
+    }
+  }
+
+  #whenSwitchoverAsked(requestId: string): void {
+    const refusal = this.#whyNoSwitchover();
+    const answer = { accepted: refusal === undefined, message: refusal ?? "handing over" };
+    this.#parts.options.sendToAgent({ tag: "switchoverAnswered", requestId, ...answer });
+    if (answer.accepted) {
+      this.#parts.post({ tag: "switchoverAsked" });
+    }
+  }
+
+  /**
+   * Returns why a switchover is refused, or undefined. It needs the quorum, because the guest stands still until the
+   * quorum has answered.
+   */
+  #whyNoSwitchover(): string | undefined {
+    if (this.#parts.watch.isShuttingDown) {
+      return "the guest shuts down, for its power button was pressed, and boots at the other side";
+    }
+    if (stateName(this.#parts.side) !== "protected") {
+      return `this side is ${stateName(this.#parts.side)}; a switchover needs a protected guest: wait until it is in sync`;
+    }
+    if (this.#parts.side.recordConflict !== undefined) {
+      return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";
+    }
+    const { problem } = this.#parts.seats;
+    const { obstacle } = this.#parts.otherSite;
+    return problem === undefined ? obstacle : `a switchover needs the quorum, which does not answer: ${problem}`;
+  }
+}

@@ -1,0 +1,444 @@
+/** Composition root of an engine: creates its components and connects them to each other and to the state machine. */
+import { createWriteStream, type WriteStream } from "node:fs";
+import { type EngineConfig, type EngineMessage, type FoundGuest } from "../core/assignment.ts";
+import { type Message } from "../core/messages.ts";
+import { type Side, type SideEvent } from "../core/side-state.ts";
+import { planTiming, type Timing } from "../core/timing.ts";
+import { QuorumSeats } from "../quorum/client/quorum-seats.ts";
+import { type TlsCredentials } from "../../platform/net/tls.ts";
+import { processTime } from "../../platform/telemetry/clock.ts";
+import { type Log } from "../../platform/telemetry/log.ts";
+import { GenerationStore } from "./disks/generation-store.ts";
+import { DiskHealth } from "./guest/disk-health.ts";
+import { EngineRecovery } from "./engine-recovery.ts";
+import { FailPoints } from "./fail-point.ts";
+import { DelayedAcknowledgements } from "./delayed-acknowledgements.ts";
+import { FaultReporter } from "./guest/fault-reporter.ts";
+import { Figures } from "./session/checkpoint-stats.ts";
+import { openSampleLog } from "./session/sample-log.ts";
+import { type Guest } from "./guest/guest.ts";
+import { GuestOutput } from "./guest/guest-output.ts";
+import { GuestWatch } from "./guest/guest-watch.ts";
+import { AttachedGuest } from "./guest/attached-guest.ts";
+import { Links } from "./session/links.ts";
+import { MachineTimers } from "./machine-timers.ts";
+import { OtherSite } from "./other-site.ts";
+import { PrimaryStall } from "./guest/primary-stall.ts";
+import { StandbyHealth } from "./guest/standby-health.ts";
+import { Problems } from "./guest/problems.ts";
+import { QuorumRequests } from "./quorum-requests.ts";
+import { ResyncWatch } from "./session/resync-progress.ts";
+import { deliver, HostSessionEnds } from "./session/session-ends.ts";
+import { Sessions } from "./session/sessions.ts";
+import { SideMachine, type SideMachineOptions } from "./side-machine.ts";
+import { GuestTakeover } from "./takeover.ts";
+import { TotalsReader } from "./totals-reader.ts";
+import { VerificationWatch } from "./session/verification-watch.ts";
+import { isTakingOver, linkOf, mayRunAlone, roleOf, sessionOf } from "./guest/side-predicates.ts";
+
+export type EngineOptions = {
+  readonly config: EngineConfig;
+  readonly found: FoundGuest | null;
+  readonly credentials: TlsCredentials;
+  readonly nonce: string;
+  readonly log: Log;
+  readonly sendToAgent: (message: EngineMessage) => void;
+  readonly exit: () => void;
+};
+
+/** Calls from the components back into the engine. None is made during construction. */
+type EngineCallbacks = Pick<SideMachineOptions, "perform" | "onPerformed"> & {
+  readonly report: () => void;
+  /** Ends this engine, so that the agent starts a new one. */
+  readonly restart: (message: string) => void;
+  readonly onDiskHealthChanged: () => void;
+};
+
+export const REPORT_MS = 1_000;
+
+export class EngineParts {
+  readonly #engine: EngineCallbacks;
+  readonly options: EngineOptions;
+  readonly log: Log;
+  /** The configuration as the agent told it last. */
+  config: EngineConfig;
+  /** The guest's share of the links, in bytes a second; undefined when it may use all that they carry. */
+  linkShare: number | undefined;
+  readonly figures: Figures;
+  readonly failPoints: FailPoints;
+  readonly problems: Problems;
+  readonly #teller: FaultReporter;
+  readonly disks: DiskHealth;
+  readonly generations: GenerationStore;
+  readonly attached: AttachedGuest;
+  readonly watch: GuestWatch;
+  readonly stall: PrimaryStall;
+  readonly standbyHealth: StandbyHealth;
+  readonly totals: TotalsReader;
+  readonly output: GuestOutput;
+  readonly links: Links;
+  readonly recovery: EngineRecovery;
+  readonly acknowledgements = new DelayedAcknowledgements();
+  readonly resync: ResyncWatch;
+  readonly ends: HostSessionEnds;
+  readonly sessions: Sessions;
+  readonly verification: VerificationWatch;
+  readonly seats: QuorumSeats;
+  readonly quorum: QuorumRequests;
+  readonly otherSite: OtherSite;
+  readonly takeover: GuestTakeover;
+  readonly timers: MachineTimers;
+  readonly trace: WriteStream | undefined;
+  readonly machine: SideMachine;
+
+  constructor(options: EngineOptions, engine: EngineCallbacks) {
+    const { config, credentials, nonce, log } = options;
+    this.#engine = engine;
+    this.options = options;
+    this.config = config;
+    this.log = log;
+    this.figures = new Figures(openSampleLog(config.guest, config.node));
+    this.failPoints = new FailPoints(config.runDirectory);
+    this.problems = new Problems(log);
+    this.#teller = new FaultReporter(options.sendToAgent);
+    this.disks = this.#createDisks();
+    this.generations = new GenerationStore(config, log);
+    this.attached = this.#createAttached();
+    this.watch = this.#createWatch();
+    this.stall = this.#createStall();
+    this.standbyHealth = this.#createStandbyHealth();
+    this.totals = this.#createTotals();
+    this.output = new GuestOutput(
+      () => this.guest?.gate,
+      () => this.timing.leaseMs,
+    );
+    this.links = this.#createLinks();
+    this.recovery = this.#createRecovery();
+    this.resync = new ResyncWatch(config.fullResync);
+    this.ends = this.#createEnds();
+    const common = { log, problems: this.problems, post: this.post };
+    this.sessions = new Sessions({ ...common, ends: this.ends, resync: this.resync, side: this.#readSide });
+    this.verification = this.#createVerification();
+    this.seats = QuorumSeats.open(config, credentials, nonce);
+    const { guest, peerNode } = config;
+    this.quorum = new QuorumRequests({
+      ...common,
+      guest,
+      peerNode,
+      seats: this.seats,
+      side: this.#readSide,
+      storeGeneration: (generation) => this.generations.store(generation),
+    });
+    this.otherSite = this.#createOtherSite();
+    this.takeover = this.#createTakeover();
+    this.timers = this.#createTimers();
+    this.trace = config.traceFile === "" ? undefined : createWriteStream(config.traceFile, { flags: "a" });
+    this.machine = this.#createMachine();
+  }
+
+  readonly #readSide = (): Side => this.machine.side;
+
+  readonly post = (event: SideEvent): void => {
+    this.machine.post(event);
+  };
+
+  readonly #sendInSession = (message: Message): void => {
+    this.links.send(linkOf(this.side) ?? "", message);
+  };
+
+  readonly #isOver = (): boolean => this.machine.isOver;
+
+  get side(): Side {
+    return this.machine.side;
+  }
+
+  get guest(): Guest | undefined {
+    return this.attached.guest;
+  }
+
+  get timing(): Timing {
+    return planTiming(this.config.failover.detectionTimeoutMs);
+  }
+
+  #createDisks(): DiskHealth {
+    return new DiskHealth({
+      runDirectory: this.config.runDirectory,
+      log: this.log,
+      teller: this.#teller,
+      mayRun: () => mayRunAlone(this.side) && this.otherSite.obstacle === undefined,
+      complete: () => this.attached.makeDurable({ isRetry: true }),
+      onChanged: () => {
+        this.#engine.onDiskHealthChanged();
+      },
+      onGoesOn: () => {
+        this.problems.delete("guest");
+        this.#engine.onDiskHealthChanged();
+        for (const { id } of this.attached.primaryDisks?.sizes ?? []) {
+          this.#teller.tellRepaired({ component: `disk/${id}` });
+        }
+      },
+    });
+  }
+
+  #createAttached(): AttachedGuest {
+    return new AttachedGuest({
+      config: this.config,
+      log: this.log,
+      problems: this.problems,
+      onDeath: (why) => {
+        this.watch.noteQemuLost(why);
+      },
+      onEvent: (event) => {
+        this.watch.take(event);
+      },
+      onRuns: () => {
+        this.disks.forgetPace();
+        this.recovery.watchWrites();
+      },
+      onMirrorLost: () => {
+        this.sessions.fail();
+        this.recovery.whenMirrorLost();
+      },
+      leaseMs: () => this.timing.leaseMs,
+    });
+  }
+
+  #createWatch(): GuestWatch {
+    return new GuestWatch({
+      log: this.log,
+      problems: this.problems,
+      teller: this.#teller,
+      disks: this.disks,
+      side: this.#readSide,
+      isOver: this.#isOver,
+      post: this.post,
+      leaveToNext: this.#engine.restart,
+      onTrouble: this.#engine.report,
+      guest: () => this.guest,
+    });
+  }
+
+  #createStall(): PrimaryStall {
+    return new PrimaryStall({
+      time: processTime,
+      side: this.#readSide,
+      send: this.#sendInSession,
+      peerRevision: () => this.links.peerRevision ?? 0,
+      pingQemu: () => this.attached.pingQemu(),
+    });
+  }
+
+  #createStandbyHealth(): StandbyHealth {
+    return new StandbyHealth({
+      attached: this.attached,
+      side: this.#readSide,
+      send: this.#sendInSession,
+      onQemuHangs: (why) => {
+        this.watch.noteQemuLost(why);
+      },
+    });
+  }
+
+  #createTotals(): TotalsReader {
+    return new TotalsReader({
+      nonce: this.options.nonce,
+      attached: this.attached,
+      figures: this.figures,
+      log: this.log,
+      tickMs: REPORT_MS,
+      onLook: (requests) => {
+        this.disks.look(this.attached.standbyDisks, requests);
+        void this.watch.lookAtDevices();
+      },
+    });
+  }
+
+  #createLinks(): Links {
+    const { links, port, peerNode } = this.config;
+    return new Links({
+      links,
+      port,
+      peerNode,
+      credentials: this.options.credentials,
+      onUp: (link) => {
+        this.problems.delete(link);
+        this.post({ tag: "linkUp", link });
+      },
+      onDown: (link, by) => {
+        this.timers.noteLinkLost(by);
+        this.post({ tag: "linkDown", link, by });
+      },
+      onEchoed: (sinceMs) => {
+        this.output.renewLease(sinceMs);
+      },
+      onMessage: (link, message) => {
+        if (message.tag === "welcome" && this.otherSite.isMoving) {
+          return; // A guest that leaves takes no standby any more.
+        }
+        this.problems.noteReceived(message);
+        this.stall.receive(message);
+        this.standbyHealth.receive(message);
+        if (message.tag === "hello") {
+          this.ends.noteHello(message.shape);
+        }
+        this.post({ tag: "received", link, message });
+      },
+      onData: (link, frame) => {
+        if (linkOf(this.side) === link) {
+          deliver(frame, this.sessions, this.recovery);
+        }
+      },
+      onProblem: (link, failure) => {
+        this.problems.set(link ?? "listener", failure.message);
+        this.log.debug({ link, error: failure }, "a replication link has a problem");
+      },
+      onHeard: () => {
+        // A side that is about to run the guest keeps the packets that come in now.
+        if (!isTakingOver(this.side)) {
+          this.guest?.discardInput();
+        }
+      },
+    });
+  }
+
+  #createRecovery(): EngineRecovery {
+    return new EngineRecovery({
+      config: this.config,
+      log: this.log,
+      attached: this.attached,
+      links: this.links,
+      side: this.#readSide,
+      isOver: this.#isOver,
+      onDutyChanged: this.#engine.report,
+      onFreezeWished: (wish) => {
+        this.options.sendToAgent({ tag: "freezeWished", wish });
+      },
+      group: {
+        tellAgent: (news) => {
+          this.options.sendToAgent({ tag: "groupCutNews", news });
+        },
+        delayAcknowledgements: this.acknowledgements.delay,
+      },
+      movedFor: () => this.otherSite.movedFor,
+    });
+  }
+
+  #createEnds(): HostSessionEnds {
+    return new HostSessionEnds({
+      log: this.log,
+      attached: this.attached,
+      links: this.links,
+      disks: this.disks,
+      problems: this.problems,
+      figures: this.figures,
+      recovery: this.recovery.source,
+      stall: this.stall,
+      side: this.#readSide,
+      onTrouble: this.#engine.report,
+      contract: () => this.config.checkpoint,
+      linkShare: () => this.linkShare,
+      onGuestFailed: (why) => {
+        this.watch.noteUnanswered(why);
+      },
+      keepsDevices: (guest) => this.watch.keepsDevices(guest),
+    });
+  }
+
+  #createVerification(): VerificationWatch {
+    const { guest, peerNode, runDirectory, verify } = this.config;
+    return new VerificationWatch({
+      guest,
+      peerNode,
+      runDirectory,
+      asked: verify,
+      log: this.log,
+      teller: this.#teller,
+      onNews: this.#engine.report,
+      onDiskFailed: (disk, message) => {
+        this.disks.note(disk, { message, isFull: false });
+      },
+    });
+  }
+
+  #createOtherSite(): OtherSite {
+    return new OtherSite({
+      runDirectory: this.config.runDirectory,
+      log: this.log,
+      problems: this.problems,
+      output: this.output,
+      onStill: (isStill) => {
+        this.recovery.source.noteStill(isStill);
+      },
+      leavePair: () => {
+        this.#leavePair();
+      },
+      watch: this.watch,
+      quorum: this.quorum,
+      side: this.#readSide,
+      post: this.post,
+      onTrouble: this.#engine.report,
+      leaveToNext: this.#engine.restart,
+    });
+  }
+
+  /**
+   * Ends the session for a move. A standby tells its primary that it cannot follow; the primary then goes on alone, and
+   * is asked for the guest's last point.
+   */
+  #leavePair(): void {
+    const session = sessionOf(this.side);
+    if (roleOf(this.side) === "standby" && session !== undefined) {
+      this.post({ tag: "applyFailed", session, reason: "the guest moves to another site" });
+    } else {
+      this.sessions.fail();
+    }
+  }
+
+  #createTakeover(): GuestTakeover {
+    return new GuestTakeover({
+      attached: this.attached,
+      disks: this.disks,
+      quorum: this.otherSite.quorum,
+      watch: this.watch,
+      log: this.log,
+      time: processTime,
+      post: this.post,
+      isOver: this.#isOver,
+      leaveToNext: this.#engine.restart,
+      received: () => this.sessions.lastReception,
+      flushGeneration: () => this.generations.flush(),
+      onActivated: () => {
+        this.sessions.endReception();
+      },
+    });
+  }
+
+  #createTimers(): MachineTimers {
+    return new MachineTimers({
+      time: processTime,
+      side: this.#readSide,
+      post: this.post,
+      timing: () => this.timing,
+      countAttempt: () => this.quorum.countAttempt(),
+      heardForMs: () => this.links.heardForMs,
+      isLeased: () => this.sessions.lastReception?.isBootOnly ?? false,
+      waitsSinceMs: () => this.sessions.replication?.waitsSinceMs,
+    });
+  }
+
+  #createMachine(): SideMachine {
+    const { guest, node, peerNode, firstPrimary, mode } = this.config;
+    const trace = this.trace;
+    return new SideMachine({
+      start: { guest, node, peer: peerNode, createsRecord: firstPrimary === node, mode, nonce: this.options.nonce },
+      perform: this.#engine.perform,
+      onDecided: ({ before, side }) => {
+        if (side.generation !== before.generation) {
+          void this.generations.store(side.generation);
+        }
+      },
+      onPerformed: this.#engine.onPerformed,
+      trace: trace && { write: (line) => trace.write(line), nowMs: Date.now },
+    });
+  }
+}

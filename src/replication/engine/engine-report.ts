@@ -1,0 +1,49 @@
+/** Status report of an engine, collected from its components. */
+import { type EngineReport, type OutputMode } from "../core/assignment.ts";
+import { isPrimary } from "../core/side.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import { type EngineSnapshot, figuresOf, planReport } from "./session/report.ts";
+import { linkOf, roleOf, stateName } from "./guest/side-predicates.ts";
+import { type EngineParts } from "./engine-parts.ts";
+
+export function collectEngineReport(parts: EngineParts): EngineReport {
+  const { gate, tracker = "none", trackersPassedOver } = parts.guest ?? {};
+  parts.problems.noteOwnCertificate(parts.options.credentials, parts.config.node);
+  parts.problems.noteClock(parts.guest?.clockProblem);
+  const snapshot: EngineSnapshot = {
+    side: parts.side,
+    role: roleOf(parts.side),
+    state: stateName(parts.side),
+    guestState: parts.guest?.pause.guestState,
+    nowMs: monotonicMs(),
+    figures: parts.figures,
+    contract: parts.config.checkpoint,
+    linkShare: parts.linkShare,
+    ...figuresOf(parts.sessions.replication),
+    syncPercent: parts.resync.percent,
+    disks: parts.attached.primaryDisks?.progress() ?? [],
+    resync: parts.resync.progress,
+    heldPacketsCount: gate?.heldPackets ?? 0,
+    outputMode: (gate?.mode ?? (parts.guest === undefined ? "closed" : "open")) satisfies OutputMode,
+    tracker,
+    trackersPassedOver,
+    links: parts.links.figures().map((link) => ({ ...link, carriesData: link.name === linkOf(parts.side) })),
+    peerRevision: parts.links.peerRevision,
+    quorums: parts.seats.figures(),
+    quorumProblem: findQuorumProblem(parts),
+    isInCluster: parts.config.qemu.tag === "pod",
+    generationProblem: parts.generations.problem,
+    takeoversCount: parts.takeover.count,
+    verification: isPrimary(parts.side) ? parts.verification.report : undefined,
+    recovery: parts.recovery.report,
+    problems: parts.problems,
+    diskFaults: parts.disks.listFailed(),
+    slowDisks: [...parts.stall.listProblems(), ...parts.disks.listSlow()],
+  };
+  return planReport(snapshot);
+}
+
+/** Why the quorum does not answer, or answers and cannot decide. */
+function findQuorumProblem({ seats, side, quorum }: EngineParts): string | undefined {
+  return seats.problem ?? (side.ask === null ? undefined : quorum.undecidedWhy);
+}

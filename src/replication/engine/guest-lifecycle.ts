@@ -1,0 +1,118 @@
+/** QEMU lifecycle in an engine: attaches to a QEMU process, requests a new one from the agent, and releases the old one. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { messageOf } from "../../lib/failure.ts";
+import { type FoundGuest } from "../core/assignment.ts";
+import { type Holding } from "../core/messages.ts";
+import { type ExitReason, type FoundGuestState } from "../core/side-state.ts";
+import { readStartTime } from "../../platform/memory/guest-process.ts";
+import { type EngineParts } from "./engine-parts.ts";
+
+export class GuestLifecycle {
+  readonly #parts: EngineParts;
+  readonly #end: (reason: ExitReason, message: string) => void;
+  #isWantedAs: "primary" | "standby" | undefined;
+
+  constructor(parts: EngineParts, end: (reason: ExitReason, message: string) => void) {
+    this.#parts = parts;
+    this.#end = end;
+  }
+
+  /**
+   * A QEMU that the engine cannot attach to (no shim, another engine's, hung) is replaced when it is dead or the guest belongs
+   * elsewhere. If it may be the running guest itself it is left alone, and the error is the agent's to show.
+   */
+  async mayReplace(found: FoundGuest, error: unknown): Promise<boolean> {
+    const why = messageOf(error);
+    this.#parts.log.warn({ error }, "the engine cannot attach to the QEMU that was found");
+    await this.#releaseGuestParts();
+    const reading = await this.#parts.seats.read(this.#parts.config.guest);
+    const owner = reading.tag === "read" ? reading.record?.owner : this.#parts.config.node;
+    if (readStartTime(found.pid) !== found.startTime || (owner !== undefined && owner !== this.#parts.config.node)) {
+      return true;
+    }
+    this.#end("failed", `the running guest cannot be protected: ${why}`);
+    return false;
+  }
+
+  async startGuest(as: "primary" | "standby"): Promise<void> {
+    if (as === "standby" && (await this.#takeOverWaiting())) {
+      return;
+    }
+    this.#isWantedAs = as;
+    await this.#releaseGuest();
+    if (as === "primary" && this.mustStandStill()) {
+      this.#parts.post({ tag: "guestFailed" });
+      return;
+    }
+    if (as === "standby") {
+      await sleep(this.#parts.disks.restMs);
+    }
+    this.#parts.options.sendToAgent({ tag: "guestWanted", as, fresh: true });
+  }
+
+  /** Reuses the waiting QEMU of an earlier engine if it is as good as a new one. Returns whether it did. */
+  async #takeOverWaiting(): Promise<boolean> {
+    if (this.#parts.disks.listFailed().length > 0 || !this.#parts.attached.isAsNew) {
+      return false;
+    }
+    try {
+      const holds = await this.#parts.attached.takeHolding();
+      this.#parts.log.info({ holds }, "the QEMU that waits already will do");
+      this.#tellGuestReady(holds);
+      return true;
+    } catch (error) {
+      this.#parts.log.warn({ error }, "the QEMU that waits already has to make room for a new one");
+      return false;
+    }
+  }
+
+  /** Whether the disks here, or another site, keep the guest from running; people are told why. */
+  mustStandStill(): boolean {
+    const { obstacle } = this.#parts.disks;
+    if (obstacle !== undefined) {
+      this.#parts.problems.set("guest", obstacle);
+    }
+    return obstacle !== undefined || this.#parts.otherSite.obstacle !== undefined;
+  }
+
+  async whenGuestFound(found: FoundGuest): Promise<void> {
+    if (this.#isWantedAs === undefined) {
+      return;
+    }
+    this.#isWantedAs = undefined;
+    try {
+      await this.attach(found);
+      this.#tellGuestReady(null);
+    } catch (error) {
+      this.#parts.log.error({ error }, "the engine cannot attach to the QEMU that was started");
+      this.#parts.problems.set("guest", messageOf(error));
+      this.#parts.post({ tag: "guestFailed" });
+    }
+  }
+
+  #tellGuestReady(holds: Holding | null): void {
+    this.#parts.guest?.gate?.setMode("held");
+    const layout = this.#parts.attached.layout();
+    if (layout !== null) {
+      this.#parts.post({ tag: "guestReady", shape: layout, holds });
+    }
+  }
+
+  attach(found: FoundGuest): Promise<FoundGuestState> {
+    this.#parts.watch.begin();
+    return this.#parts.attached.attach(found);
+  }
+
+  async #releaseGuest(): Promise<void> {
+    const guest = this.#parts.guest;
+    await this.#releaseGuestParts();
+    guest?.process.sendSignal("SIGKILL");
+    await guest?.close();
+  }
+
+  async #releaseGuestParts(): Promise<void> {
+    this.#parts.sessions.endAll();
+    this.#parts.disks.endStop();
+    await this.#parts.attached.letGo();
+  }
+}

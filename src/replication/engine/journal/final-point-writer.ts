@@ -1,0 +1,82 @@
+/** Final recovery point: saves the last writes of a VM that has shut down, for a courier to send after the engine has exited. */
+import { randomUUID } from "node:crypto";
+import { join } from "node:path";
+import { type RecoveryOrder } from "../../core/journal/recovery-order.ts";
+import { FINAL_POINT_FILE, type FinalPoint, type LoggedDisk } from "../../core/journal/source-port.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { encodeFileStamp } from "../../../platform/linux/file-stamp.ts";
+import { keepStateFile } from "../../../platform/linux/state-file.ts";
+import { firstWithin } from "../../../platform/telemetry/sleep.ts";
+import { type ReadableDisk, writeFinalLog } from "./final-log.ts";
+import { type ChangedBlocksFile } from "./changed-blocks-file.ts";
+import { type ChangedBlocks } from "./changed-blocks.ts";
+
+/** Limits how long a shutdown waits for its final log. The agent kills an engine that is silent for 30 s. */
+const FINAL_LOG_MS = 20_000;
+const FINAL_POINT_MS = FINAL_LOG_MS + 2_000;
+
+type FinalPointSource = {
+  readonly guest: string;
+  readonly runDirectory: string;
+  readonly log: Log;
+  /** The term in the quorum's record of the pair. */
+  readonly term: () => number;
+  readonly order: RecoveryOrder | undefined;
+  readonly changedBlocks: ChangedBlocks | undefined;
+  readonly disks: readonly LoggedDisk[] | undefined;
+  /** This and `maySend` can change while the point is being saved. */
+  readonly file: () => ChangedBlocksFile | undefined;
+  readonly maySend: () => boolean;
+};
+
+export const finalLogPath = ({ directory }: RecoveryOrder, guest: string): string =>
+  join(directory, `${guest}.final.log`);
+
+/** Logs errors instead of rejecting. `isComplete` is false if the engine may have missed writes. */
+export async function writeFinalPoint(
+  source: FinalPointSource,
+  opened: readonly ReadableDisk[],
+  isComplete: boolean,
+): Promise<void> {
+  await firstWithin(FINAL_POINT_MS, [save(source, opened, isComplete)]).catch((error: unknown) => {
+    source.log.error({ error }, "cannot save the final recovery point");
+  });
+}
+
+async function save(source: FinalPointSource, opened: readonly ReadableDisk[], isComplete: boolean): Promise<void> {
+  const { order, changedBlocks, disks } = source;
+  if (order === undefined || changedBlocks === undefined || disks === undefined) {
+    return;
+  }
+  const { runDirectory, term, log } = source;
+  const [id, atMs, points, marks] = [randomUUID(), Date.now(), changedBlocks.points, changedBlocks.sum()];
+  const stats = await Promise.all(opened.map(({ file }) => file.stat({ bigint: true })));
+  const stamps = Object.fromEntries(stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(each)]));
+  if (isComplete) {
+    changedBlocks.offer(changedBlocks.now, id);
+    source.file()?.setUse(changedBlocks, { writer: null, stamps, isShutDown: true });
+  }
+  if (!source.maySend()) {
+    return; // The other side may have taken over.
+  }
+  const path = finalLogPath(order, source.guest);
+  const saved =
+    isComplete && points.length > 0
+      ? await writeFinalLog(path, opened, marks, AbortSignal.timeout(FINAL_LOG_MS)).catch((error: unknown) => {
+          log.warn({ error }, "cannot save the last writes; the final recovery point has to be read from the disks");
+          return null;
+        })
+      : null;
+  const point: FinalPoint = {
+    version: 1,
+    uid: order.guest.uid,
+    id,
+    atMs,
+    term: term(),
+    disks,
+    stamps,
+    log: saved,
+    points,
+  };
+  keepStateFile(join(runDirectory, FINAL_POINT_FILE), point, log);
+}

@@ -1,0 +1,39 @@
+/** The disks of a recovery source, and the check whether the changed blocks that an earlier engine recorded are still valid. */
+import { type FoundGuest } from "../../core/assignment.ts";
+import { type LoggedDisk } from "../../core/journal/source-port.ts";
+import { areUnmodified } from "../../../platform/linux/file-stamp.ts";
+import { type DiskUse } from "./changed-blocks-file.ts";
+
+export type SourceDisks = {
+  readonly disks: readonly LoggedDisk[];
+  /** The QEMU that writes to the disks directly; null if only engines do. */
+  readonly writer: string | null;
+  /** The writer before this engine started; also null if that QEMU was seen to end cleanly. */
+  readonly writerBefore: string | null;
+  /** On a standby, the QEMU that waits with the disks open. */
+  readonly standby?: string | undefined;
+  /** Resolves when all writes that this side has received are on the disks. */
+  readonly settle: () => Promise<void>;
+};
+
+export type WrittenRun = { readonly disk: number; readonly offset: number; readonly bytes: number };
+
+/** Calls `note` for each write that the engine missed. Resolves once it sees writes again; with false if some stay unknown. */
+export type LookBack = (note: (run: WrittenRun) => void) => Promise<boolean>;
+
+/** Returns a name for a QEMU process that no later QEMU will have. */
+export const nameQemu = ({ pid, startTime }: FoundGuest): string => `${pid}/${startTime}`;
+
+/** Whether the marks of an earlier engine cover all changes. While no QEMU has the disks, a restore or fsck may modify them. */
+export function areMarksComplete(found: DiskUse, { disks, writer, writerBefore, standby }: SourceDisks): boolean {
+  if (found.writer !== null || writerBefore !== null) {
+    return found.writer === writerBefore;
+  }
+  // An earlier release did not record the standby's QEMU, which keeps running during an upgrade.
+  const isSameQemu =
+    found.standby === undefined ? writer === null : found.standby !== null && found.standby === (standby ?? writer);
+  return isSameQemu || areUnmodified(disks, found.stamps);
+}
+
+export const encodeDiskLayout = ({ disks }: SourceDisks): string =>
+  JSON.stringify(disks.map(({ id, bytes }) => [id, bytes]));

@@ -1,0 +1,477 @@
+/**
+ * Checkpoint loop of a primary's session (replication.ts): schedules each checkpoint, captures it while the guest is stopped, ships
+ * it while the guest runs, and tracks it until the standby acknowledges it.
+ */
+import { type CheckpointContract } from "../../core/assignment.ts";
+import { type PageRuns, type PageSet } from "../../../platform/memory/page-runs.ts";
+import { PreciseTimer } from "../../../platform/memory/precise-timer.ts";
+import { type Checkpointer, readLastSection } from "../../../platform/qemu/device-state.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { type CapturedEpoch, type EpochShipper } from "./epoch-shipper.ts";
+import { EpochSlots, type Slot } from "./epoch-slots.ts";
+import { slowdownMaxOf, planEpochPagesMax } from "./convergence.ts";
+import { CopyAhead } from "./copy-ahead.ts";
+import { EpochThrottle } from "./epoch-throttle.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import { type FrameSender } from "./frame-sender.ts";
+import { type GuestThrottle } from "./guest-throttle.ts";
+import { type Guest } from "../guest/guest.ts";
+import { observeEpoch, type PacingState, planCapture, startPacing } from "./pacing.ts";
+import { copyWhileRunning } from "./ram-copy.ts";
+import { type Verification } from "./verification.ts";
+import { CheckpointPages } from "./checkpoint-pages.ts";
+
+const EPOCHS_IN_FLIGHT = 3;
+const CAPTURE_FAILURES_MAX = 3;
+/**
+ * A stop that takes longer than this is taken to wait for a disk that hangs; see primary-stall.ts.
+ */
+const STOP_PATIENCE_MS = 5_000;
+/** How long to wait for the end of another stop of the guest. */
+const BUSY_CHECKPOINT_MS = 2;
+const DUE_NOW_MS = 0.05;
+/** A guest that fell idle before its gap was over is checkpointed this much later at most. */
+const BUSY_LOOK_MS = 0.5;
+/** A guest with one client falls idle this soon after its reply. */
+const LOOK_CLOSELY_MS = 0.5;
+const CLOSE_LOOK_MS = 0.1;
+
+type Epoch = CapturedEpoch & {
+  readonly outputPosition: number;
+  readonly outputSinceMs: number | undefined;
+  readonly capturedAtMs: number;
+  readonly ahead: CopyAhead | undefined;
+};
+
+export type CheckpointEvents = {
+  readonly onCaptured: (epoch: number, final: boolean) => void;
+  /** This session cannot go on; the guest can. */
+  readonly onBroken: () => void;
+  /** The guest cannot be checkpointed any more. `isBlocked`: QEMU has not stopped in time, and may still do so. */
+  readonly onFailed: (why: string, isBlocked: boolean) => void;
+  /**
+   * Whether the guest still has the devices that it had when the engine attached. It is asked when a checkpoint
+   * suggests a change; if there is one, that checkpoint is not shipped, because the standby could not load it.
+   */
+  readonly keepsDevices: () => Promise<boolean>;
+};
+
+type CheckpointLoopOptions = {
+  readonly session: string;
+  readonly guest: Guest;
+  readonly lacking: PageSet;
+  readonly figures: Figures;
+  readonly events: CheckpointEvents;
+  readonly log: Log;
+  readonly sender: FrameSender;
+  readonly shipper: EpochShipper;
+  readonly throttle: GuestThrottle;
+  readonly contract: () => CheckpointContract;
+  readonly verification: () => Verification | undefined;
+  /** The copy rate in pages, as measured by the first copy. */
+  readonly copiesPerMs: () => number;
+  readonly hasEnded: () => boolean;
+  /** The epoch that the guest is in. */
+  readonly epoch: () => number;
+  /** Begins the next epoch, and returns the totals of the disk writes in the one that ends. */
+  readonly nextEpoch: () => EpochWrites;
+};
+
+export type EpochWrites = { readonly diskRecords: number; readonly bytes: number };
+
+const codeOf = (error: unknown): string | undefined =>
+  (error as { readonly detail?: { readonly code?: string } }).detail?.code;
+
+export class CheckpointLoop {
+  readonly #options: CheckpointLoopOptions;
+  readonly #guest: Guest;
+  readonly #figures: Figures;
+  readonly #lacking: PageSet;
+  readonly #pages: CheckpointPages;
+  readonly #slots = new EpochSlots();
+  readonly #inFlight: Epoch[] = [];
+  readonly #sender: FrameSender;
+  readonly #epochBrake: EpochThrottle;
+  #pacing: PacingState;
+  #isCapturing = false;
+  #captureDone: Promise<void> = Promise.resolve();
+  #isRunningEpochs = false;
+  #finalWanted = false;
+  #isStoppedForGood = false;
+  /** The pages of the current epoch that are sent ahead of its stop. */
+  #ahead: CopyAhead | undefined;
+  #isCopyingAhead = false;
+  #aheadDone: Promise<void> = Promise.resolve();
+  #throttled = false;
+  readonly #timer = new PreciseTimer(() => {
+    this.schedule();
+  });
+  #startedAtMs = 0;
+  #resumedAtMs = 0;
+  #failures = 0;
+  /**
+   * This and `#mappingsCount` are from the last checkpoint; a change in either suggests that a device was plugged in.
+   */
+  #lastSection: number | undefined;
+  #mappingsCount: number | undefined;
+  #isHurried = false;
+
+  constructor(options: CheckpointLoopOptions) {
+    this.#options = options;
+    this.#guest = options.guest;
+    this.#lacking = options.lacking;
+    this.#figures = options.figures;
+    this.#sender = options.sender;
+    this.#pages = new CheckpointPages(options.guest, options.lacking, options.figures);
+    this.#pacing = startPacing(options.contract());
+    this.#epochBrake = new EpochThrottle(options.throttle, () => slowdownMaxOf(options.contract()));
+  }
+
+  get isCapturing(): boolean {
+    return this.#isCapturing;
+  }
+
+  get isThrottled(): boolean {
+    return this.#throttled;
+  }
+
+  /** When the oldest unacknowledged checkpoint was captured. */
+  get oldestCapturedAtMs(): number | undefined {
+    return this.#inFlight[0]?.capturedAtMs;
+  }
+
+  start(sendsPerMs: number): void {
+    this.#isRunningEpochs = true;
+    this.#noteResumed(monotonicMs());
+    this.#epochBrake.begin(sendsPerMs);
+    this.#guest.shim.gate.onOutput(() => {
+      this.schedule();
+    });
+    this.#slots.expect(this.#lacking.size());
+    this.#capture();
+  }
+
+  captureFinal(): void {
+    this.#finalWanted = true;
+    this.#sender.hurry();
+    this.#options.throttle.hold(0);
+    this.schedule();
+  }
+
+  /** Takes the next checkpoint as soon as possible. */
+  hurry(): void {
+    this.#isHurried = true;
+    this.schedule();
+  }
+
+  /** Sends these pages in full with the next checkpoint. */
+  resendPages(runs: PageRuns): void {
+    this.#pages.requeue(runs);
+    this.#options.shipper.forgetPages();
+  }
+
+  schedule(): void {
+    if (!this.#mayCapture()) {
+      return; // The end of the capture, or the next acknowledgement, asks again.
+    }
+    const nowMs = monotonicMs();
+    const { outputSinceMs } = this.#guest.shim.gate;
+    const isBusy = outputSinceMs !== undefined && this.#guest.isBusy();
+    const since = { startedAtMs: this.#startedAtMs, resumedAtMs: this.#resumedAtMs, outputSinceMs };
+    const moment = { ...since, isBusy, linkFreeAtMs: this.#sender.freeAtMs };
+    const dueMs =
+      this.#finalWanted || this.#isHurried ? 0 : planCapture(this.#pacing, moment, this.#options.contract()) - nowMs;
+    if (dueMs < DUE_NOW_MS) {
+      this.#timer.disarm();
+      this.#capture();
+    } else {
+      const lookMs = isBusy && nowMs - outputSinceMs < LOOK_CLOSELY_MS ? CLOSE_LOOK_MS : BUSY_LOOK_MS;
+      this.#timer.arm(isBusy ? Math.min(dueMs, lookMs) : dueMs);
+    }
+  }
+
+  #mayCapture(): boolean {
+    const isBusy = this.#isCapturing || this.#isCopyingAhead;
+    if (this.#options.hasEnded() || !this.#isRunningEpochs || isBusy || this.#isStoppedForGood) {
+      return false;
+    }
+    // While an epoch leaves in pieces, another one would only repeat its pages.
+    const isOneEnough = this.#throttled || (this.#sender.share !== undefined && this.#options.shipper.isUnderWay);
+    return this.#finalWanted || this.#inFlight.length < (isOneEnough ? 1 : EPOCHS_IN_FLIGHT);
+  }
+
+  #capture(): void {
+    const { checkpointer } = this.#guest;
+    if (this.#options.hasEnded() || this.#isCapturing || checkpointer === undefined) {
+      return;
+    }
+    if (checkpointer.isCapturing) {
+      this.#timer.arm(BUSY_CHECKPOINT_MS); // The previous session or the brake is stopping the guest.
+      return;
+    }
+    this.#captureDone = this.#takeCheckpoint(checkpointer);
+  }
+
+  async #takeCheckpoint(checkpointer: Checkpointer): Promise<void> {
+    this.#isCapturing = true;
+    this.#sender.wakeWrites();
+    const final = this.#finalWanted;
+    const startedAtMs = monotonicMs();
+    const intervalMs = startedAtMs - this.#startedAtMs;
+    this.#startedAtMs = startedAtMs;
+    const slot = this.#slots.take();
+    const copied: Epoch[] = [];
+    try {
+      if (final) {
+        this.#options.throttle.hold(0);
+        await this.#guest.pause.begin();
+        this.#isStoppedForGood = true;
+      }
+      this.#guest.shim.setQuiet(true);
+      const { stateBytes, phases } = await checkpointer.capture(
+        () => {
+          copied.push(...this.#copyOut(slot, final));
+        },
+        slot.state,
+        { timeoutMs: STOP_PATIENCE_MS },
+      );
+      this.#guest.shim.setQuiet(false);
+      const [captured] = copied;
+      this.#noteResumed(monotonicMs() - phases.answerMs);
+      this.#failures = 0;
+      if (captured === undefined) {
+        this.#isCapturing = false;
+        this.#slots.giveBack(slot);
+        this.#aheadDone = this.#copyAhead().catch((error: unknown) => {
+          this.#whenCopyAheadFailed(error);
+        });
+        return;
+      }
+      this.#notePhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
+      if (this.#mayHaveOtherDevices(slot.state, stateBytes) && !(await this.#options.events.keepsDevices())) {
+        throw new Error("the guest has other devices than it began with");
+      }
+      this.#isCapturing = false;
+      this.#ship(captured, stateBytes, final);
+      this.schedule();
+    } catch (error) {
+      this.#guest.shim.setQuiet(false);
+      this.#isCapturing = false;
+      this.#whenCaptureFailed(error, slot, copied[0]);
+    }
+  }
+
+  /** Whether a checkpoint suggests that the devices have changed; always true for the first of a session. */
+  #mayHaveOtherDevices(state: Buffer, stateBytes: number): boolean {
+    const lastSection = readLastSection(state, stateBytes);
+    const { mappingsCount } = this.#guest.shim;
+    const isSame = lastSection === this.#lastSection && mappingsCount === this.#mappingsCount;
+    this.#lastSection = lastSection;
+    this.#mappingsCount = mappingsCount;
+    return !isSame;
+  }
+
+  #noteResumed(atMs: number): void {
+    this.#resumedAtMs = atMs;
+    this.#epochBrake.noteResumed(atMs);
+  }
+
+  /** Most of an epoch that would take too long to copy in its pause goes out while the guest runs; then it is captured again. */
+  async #copyAhead(): Promise<void> {
+    if (this.#options.hasEnded()) {
+      return;
+    }
+    const memory = copyWhileRunning(this.#guest.memory);
+    const slowdownMax = (): number => slowdownMaxOf(this.#options.contract());
+    const parts = { memory, sender: this.#sender, lacking: this.#lacking, guest: this.#options.throttle, slowdownMax };
+    this.#ahead ??= new CopyAhead({
+      epoch: this.#options.epoch(),
+      ...parts,
+      onSent: (runs, data) => {
+        this.#options.verification()?.notePages(runs, data);
+      },
+    });
+    this.#isCopyingAhead = true;
+    this.#options.shipper.forgetPages();
+    const { isCopied, isStopped } = await this.#ahead.run();
+    this.#isCopyingAhead = false;
+    if (isCopied) {
+      this.#slots.expect(this.#lacking.size());
+      this.#capture();
+    } else if (!isStopped) {
+      this.#options.log.warn({ session: this.#options.session }, "the guest writes more than the standby takes");
+      this.#options.events.onBroken();
+    }
+  }
+
+  /**
+   * Captures the epoch while the guest stands still, so nothing here may wait or allocate more than it must. Returns no
+   * epoch if copying its pages would take too long.
+   */
+  #copyOut(slot: Slot, final: boolean): readonly Epoch[] {
+    if (this.#options.hasEnded()) {
+      return []; // The session ended while QEMU was stopping; its brake and the disks' epoch must stay as they are.
+    }
+    const { shim } = this.#guest;
+    const stoppedAtMs = monotonicMs();
+    const runs = this.#pages.copy(slot, this.#pagesMax(final));
+    if (runs === undefined) {
+      return [];
+    }
+    const copiedMs = monotonicMs();
+    if (shim.gate.mode !== "held") {
+      shim.gate.setMode("held");
+    }
+    const { outputSinceMs } = shim.gate;
+    const outputPosition = shim.gate.position();
+    if (!final) {
+      this.#epochBrake.noteCaptured(runs.pageCount, stoppedAtMs);
+    }
+    const ahead = this.#ahead;
+    this.#ahead = undefined;
+    const epoch = this.#options.epoch();
+    this.#isHurried = false;
+    this.#options.verification()?.whenStopped(epoch);
+    const { diskRecords, bytes } = this.#options.nextEpoch();
+    const diskBytes = bytes + (ahead?.bytes ?? 0);
+    const output = { outputPosition, outputSinceMs };
+    return [{ epoch, ...output, capturedAtMs: copiedMs, runs, slot, diskRecords, diskBytes, ahead }];
+  }
+
+  /**
+   * The most pages that one pause may copy. An epoch is copied ahead only once: the next stop copies all that is
+   * left, however fast the guest writes.
+   */
+  #pagesMax(final: boolean): number {
+    return !final && this.#ahead === undefined ? planEpochPagesMax(this.#options.copiesPerMs()) : Infinity;
+  }
+
+  #ship(epoch: Epoch, stateBytes: number, final: boolean): void {
+    if (this.#options.hasEnded()) {
+      this.#lacking.add(epoch.runs);
+      epoch.ahead?.giveBack();
+      return;
+    }
+    this.#inFlight.push(epoch);
+    this.#slots.expect(epoch.runs.pageCount);
+    this.#figures.addCheckpoint(epoch.runs.pageCount, monotonicMs());
+    this.#options.verification()?.whenCaptured(epoch.epoch, epoch.runs, epoch.slot.pages);
+    this.#options.shipper.ship(epoch, stateBytes);
+    this.#options.events.onCaptured(epoch.epoch, final);
+  }
+
+  /** Drops the acknowledged checkpoints. Returns the output position of the newest of them, if there is any. */
+  acknowledge(throughEpoch: number): number | undefined {
+    let last: Epoch | undefined;
+    const releasedAtMs = monotonicMs();
+    while ((this.#inFlight[0]?.epoch ?? Infinity) <= throughEpoch) {
+      last = this.#inFlight.shift();
+      if (last !== undefined) {
+        this.#slots.giveBack(last.slot);
+        this.#noteRelease(last, releasedAtMs);
+      }
+    }
+    return last?.outputPosition;
+  }
+
+  #noteRelease(epoch: Epoch, nowMs: number): void {
+    this.#figures.addPhase("acknowledge", nowMs - epoch.capturedAtMs);
+    if (epoch.outputSinceMs !== undefined) {
+      this.#figures.addLatency(nowMs - epoch.outputSinceMs);
+    }
+    this.#epochBrake.noteAcknowledged(epoch.runs.pageCount, epoch.capturedAtMs, nowMs);
+    this.#decideThrottle();
+  }
+
+  /**
+   * Keeps to the latency contract by allowing only one epoch in flight. That is the strongest limit there is, so
+   * latency that is still too high is only reported.
+   */
+  #decideThrottle(): void {
+    const { recentAddedLatency } = this.#figures;
+    if (recentAddedLatency.count % 32 === 0) {
+      this.#throttled = recentAddedLatency.quantile(0.9) > this.#options.contract().maxAddedLatencyMs;
+    }
+  }
+
+  /** Resolves when the capture and the copy ahead that are in progress have ended. */
+  async settle(): Promise<void> {
+    await this.#captureDone;
+    await this.#aheadDone;
+  }
+
+  closeTimer(): void {
+    this.#timer.close();
+  }
+
+  /** Returns the pages of all epochs after `acked` to `lacking`, for the next session. */
+  discardAfter(acked: number): void {
+    for (const { epoch, runs, ahead } of this.#inFlight) {
+      if (epoch > acked) {
+        this.#lacking.add(runs);
+        ahead?.giveBack();
+      }
+    }
+    this.#ahead?.giveBack();
+    this.#inFlight.length = 0;
+  }
+
+  #whenCaptureFailed(error: unknown, slot: Slot, copied: Epoch | undefined): void {
+    this.#slots.giveBack(slot);
+    if (copied !== undefined) {
+      // Its disk writes are in the stream under a number that will never be whole: only a new session can go on.
+      this.#lacking.add(copied.runs);
+      copied.ahead?.giveBack();
+      this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed after memory was copied");
+      this.#options.events.onBroken();
+      return;
+    }
+    if (codeOf(error) === "CheckpointBusy") {
+      // The last session's checkpoint is still under way.
+      setTimeout(() => {
+        this.#capture();
+      }, BUSY_CHECKPOINT_MS);
+      return;
+    }
+    this.#whenStopFailed(error);
+  }
+
+  /** Another try would copy all that is left in one pause, so a new session copies it beside the running guest. */
+  #whenCopyAheadFailed(error: unknown): void {
+    this.#isCopyingAhead = false;
+    if (codeOf(error) === "StopTimedOut") {
+      this.#whenStopFailed(error);
+      return;
+    }
+    this.#options.log.warn({ error, session: this.#options.session }, "a copy ahead of a checkpoint failed");
+    this.#options.events.onBroken();
+  }
+
+  #whenStopFailed(error: unknown): void {
+    this.#failures += 1;
+    this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed");
+    const isBlocked = codeOf(error) === "StopTimedOut";
+    if (this.#failures >= CAPTURE_FAILURES_MAX || isBlocked) {
+      this.#options.events.onFailed(
+        `checkpoints fail: ${error instanceof Error ? error.message : String(error)}`,
+        isBlocked,
+      );
+      return;
+    }
+    this.#noteResumed(monotonicMs());
+    this.schedule();
+  }
+
+  #notePhases(
+    phases: { readonly stopMs: number; readonly saveMs: number; readonly pauseMs: number },
+    epoch: Epoch,
+    seen: { readonly intervalMs: number; readonly packetCount: number },
+  ): void {
+    this.#figures.addPhase("pause", phases.pauseMs);
+    this.#figures.addPhase("stop", phases.stopMs);
+    this.#figures.addPhase("deviceState", phases.saveMs);
+    const sample = { pauseMs: phases.pauseMs, pageCount: epoch.runs.pageCount, ...seen };
+    this.#pacing = observeEpoch(this.#pacing, sample, this.#options.contract());
+  }
+}

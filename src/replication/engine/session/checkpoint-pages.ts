@@ -1,0 +1,68 @@
+/** Dirty page collector: copies the pages of a checkpoint while the guest is stopped, including those that earlier attempts left. */
+import { PageRuns, type PageSet, union } from "../../../platform/memory/page-runs.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { reservePages, type Slot } from "./epoch-slots.ts";
+import { type Figures } from "./checkpoint-stats.ts";
+import { type Guest } from "../guest/guest.ts";
+
+export class CheckpointPages {
+  readonly #guest: Guest;
+  readonly #figures: Figures;
+  readonly #lacking: PageSet;
+  readonly #scanned = new PageRuns();
+  readonly #merged = new PageRuns();
+  /** Whether `lacking` may hold pages; what is added to it later is for the next session. */
+  #isLacking = true;
+
+  constructor(guest: Guest, lacking: PageSet, figures: Figures) {
+    this.#guest = guest;
+    this.#lacking = lacking;
+    this.#figures = figures;
+  }
+
+  /**
+   * Copies the written pages into the slot; undefined if they are too many. Pages that are not copied go back to
+   * `lacking`, because a scan does not find them again.
+   */
+  copy(slot: Slot, pagesMax: number): PageRuns | undefined {
+    const { memory } = this.#guest;
+    const startedMs = monotonicMs();
+    const runs = new PageRuns(256);
+    runs.add(0, memory.pageCount);
+    try {
+      memory.scan(this.#scanned, "stopped");
+      this.#takeLacking(runs);
+      if (runs.pageCount > pagesMax) {
+        this.requeue(runs);
+        return undefined;
+      }
+      const scannedMs = monotonicMs();
+      reservePages(slot, runs.pageCount);
+      memory.read(runs, slot.pages);
+      this.#figures.addPhase("scan", scannedMs - startedMs);
+      this.#figures.addPhase("copy", monotonicMs() - scannedMs);
+      return runs;
+    } catch (error) {
+      this.requeue(runs);
+      throw error;
+    }
+  }
+
+  /** Adds pages to the next checkpoint. */
+  requeue(runs: PageRuns): void {
+    this.#lacking.add(runs);
+    this.#isLacking = true;
+  }
+
+  /** What this epoch carries: what was just scanned and what an earlier attempt left behind. */
+  #takeLacking(runs: PageRuns): void {
+    if (!this.#isLacking) {
+      runs.copyFrom(this.#scanned);
+      return;
+    }
+    this.#isLacking = false;
+    this.#lacking.toRuns(this.#merged);
+    union(this.#scanned, this.#merged, runs);
+    this.#lacking.clear();
+  }
+}

@@ -1,0 +1,67 @@
+/** Disk hash sender of a standby: hashes its disks at a limited rate, so that the primary copies only the granules that differ. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { encodeDiskHashes, encodeDiskHashesEnd, type Frame } from "../../core/frames.ts";
+import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { hashGranules } from "../disks/primary-disks.ts";
+import { freshPace, notePiece } from "./resync-pace.ts";
+import { type StandbyDisk } from "../disks/standby-disk.ts";
+
+const HASH_FRAME_GRANULES = 4096;
+
+type DiskHashSenderOptions = {
+  readonly disks: readonly StandbyDisk[];
+  readonly connection: FrameConnection<Frame>;
+  /** The highest rate at which disks may be read for a comparison; undefined if unlimited. */
+  readonly resyncMiBPerSecond: () => number | undefined;
+  readonly hasEnded: () => boolean;
+};
+
+export class DiskHashSender {
+  readonly #options: DiskHashSenderOptions;
+  /** The pace at which the disks are read for a comparison. */
+  #pace = freshPace;
+
+  constructor(options: DiskHashSenderOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Sends the hashes of a whole disk, in the order of its granules, as fast as the primary takes them. It first waits
+   * for the writes of earlier sessions: landing later, they would change granules that already count as equal.
+   */
+  async send(disk: number): Promise<void> {
+    const { disks, connection } = this.#options;
+    const target = disks[disk];
+    if (target === undefined) {
+      throw new Error(`hashes wanted of disk ${disk}, which this side does not have`);
+    }
+    await target.settle();
+    const count = Math.ceil(target.bytes / GRANULE_BYTES);
+    for (let first = 0; first < count && !this.#options.hasEnded(); first += HASH_FRAME_GRANULES) {
+      const granules = Math.min(HASH_FRAME_GRANULES, count - first);
+      connection.send(encodeDiskHashes(disk, first, await this.#hashRun(target, first, granules)));
+      await connection.drained();
+    }
+    connection.send(encodeDiskHashesEnd(disk));
+  }
+
+  async #hashRun(disk: StandbyDisk, first: number, count: number): Promise<Buffer> {
+    const hashes = Buffer.alloc(count * 16);
+    const awaitReading = (bytes: number): Promise<void> => this.#awaitReading(bytes);
+    for await (const { granule, hash } of hashGranules(disk, { first, count, awaitReading })) {
+      hash.copy(hashes, (granule - first) * 16);
+    }
+    return hashes;
+  }
+
+  async #awaitReading(bytes: number): Promise<void> {
+    const limit = this.#options.resyncMiBPerSecond();
+    if (limit !== undefined && !this.#options.hasEnded()) {
+      await sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
+      const piece = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
+      this.#pace = notePiece(this.#pace, piece, monotonicMs());
+    }
+  }
+}
