@@ -13,7 +13,7 @@ import { parseWatchdogConfig } from "../src/monitoring/api/watchdog-config.ts";
 import { EXIT_STATUSES } from "../src/ui/cli/shell/cli-failure.ts";
 import { parseCommandLine } from "../src/ui/cli/shell/command-line.ts";
 import { isJson, type Json } from "../src/lib/json-merge.ts";
-import { parseVaultCommand, VAULT_USAGE } from "../src/recovery/vault/cli/vault-command.ts";
+import { parseVaultCommand, VAULT_PROGRAM } from "../src/recovery/vault/cli/vault-command.ts";
 import { parseWatchdogCommand } from "../src/monitoring/watchdog/watchdog-command.ts";
 import { expectNone, markdown, read, root, sources, texts } from "./repository.ts";
 
@@ -94,6 +94,7 @@ const findNodeMistake: FindMistake = ([path = "", ...words]) => {
     return `there is no program ${path}`;
   }
   const imported = [...program.text.matchAll(/from "([.][^"]+)"/g)].map(([, name = ""]) => join(dirname(path), name));
+  imported.push("src/lib/flag-table.ts"); // It declares the flags that programs share.
   const text = [program, ...sources.filter((file) => imported.includes(file.path))].map((file) => file.text).join("\n");
   const flags = words.filter((word) => word.startsWith("--")).map((word) => word.slice(2));
   const unknown = flags.find((flag) => !new RegExp(`\\b${flag}"?: [{]|["\`]${flag}["\`]|--${flag} [A-Z]`).test(text));
@@ -106,7 +107,8 @@ const findTwinrunMistake: FindMistake = ([name = "", ...words], line) => {
   }
   if (name === "vault") {
     // A sentence may name a verb without its arguments.
-    const isOnlyNamed = words.length <= 1 && VAULT_USAGE.includes(`${line} `);
+    const isOnlyNamed =
+      words.length <= 1 && ["return", ...Object.keys(VAULT_PROGRAM.commands)].includes(words.join(""));
     return isOnlyNamed ? undefined : findRefusal(() => parseVaultCommand(words, Date.now()));
   }
   return name === "watchdog" && words.length > 0

@@ -8,7 +8,6 @@ import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync 
 import { isAbsolute, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
 import { parse } from "yaml";
 import { Agent, type AgentOptions } from "../agent/agent.ts";
 import { takeTurn } from "../agent/agent-lock.ts";
@@ -27,65 +26,12 @@ import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { type TlsFiles } from "../lib/endpoint.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import type { FlagValues } from "../lib/flag-table.ts";
+import { formatProgramUsage } from "../lib/usage-text.ts";
+import { parseFlags } from "../platform/linux/flag-parser.ts";
+import { AGENT_PROGRAM } from "../agent/agent-flags.ts";
 
-const USAGE = `usage: twinrun agent --config FILE [FLAG]...
-
-Runs the agent of this host. Flags override the configuration file.
-
-    [--node NAME] [--run-directory DIR] [--state-directory DIR] [--assignments FILE]
-    [--quorum HOST:PORT]... [--watchdog HOST:PORT]... [--cert FILE --key FILE --ca FILE]
-    [--shim FILE] [--heartbeat-port PORT] [--uplink NAME]... [--metrics HOST:PORT]
-    [--trace-directory DIR] [--cache-directory DIR] [--log-level LEVEL]
-    [--stop-timeout-ms MS] [--engine FILE]
-
-On a Kubernetes node, where VMs come from GuestPairs and the operator issues the certificate:
-
-    --assignments kubernetes --namespace NAMESPACE --state-directory DIR
-    [--kubeconfig FILE [--context NAME]] [--quorum-service NAME] [--pod-logs-directory DIR]
-
-For upgrades:
-
-    --successor           wait until the agent that uses the run directory exits, then take over
-    --started-link PATH   a symbolic link that resolves only while this process is the node's agent
-                          (a port cannot show that: the previous agent answers on the same one)
-    --unready-file PATH   a file that exists while a rollback waits for this agent to be replaced`;
-
-const text = { type: "string" } as const;
-const FLAGS = {
-  config: text,
-  node: text,
-  "run-directory": text,
-  assignments: text,
-  namespace: text,
-  kubeconfig: text,
-  context: text,
-  quorum: { type: "string", multiple: true },
-  "quorum-service": text,
-  "state-directory": text,
-  "pod-logs-directory": text,
-  cert: text,
-  key: text,
-  ca: text,
-  shim: text,
-  "heartbeat-port": text,
-  uplink: { type: "string", multiple: true },
-  metrics: text,
-  watchdog: { type: "string", multiple: true },
-  "trace-directory": text,
-  "cache-directory": text,
-  "log-level": text,
-  "stop-timeout-ms": text,
-  engine: text,
-  successor: { type: "boolean" },
-  "started-link": text,
-  "unready-file": text,
-} as const;
-
-type Flags = ReturnType<typeof readFlags>;
-
-function readFlags() {
-  return parseArgs({ options: FLAGS }).values;
-}
+type Flags = FlagValues<typeof AGENT_PROGRAM.flags>;
 
 function readConfig(flags: Flags): AgentConfig {
   const fromFile: unknown = flags.config === undefined ? {} : parse(decodeText(readFileSync(flags.config)));
@@ -95,16 +41,16 @@ function readConfig(flags: Flags): AgentConfig {
     runDirectory: flags["run-directory"],
     assignments: flags.assignments,
     kubernetes: readKubernetes(flags, isObject ? fromFile : {}),
-    quorum: parseEndpoints(flags.quorum),
+    quorum: unlessEmpty(flags.quorum.map(parseEndpoint)),
     quorumService: flags["quorum-service"],
     stateDirectory: flags["state-directory"],
     podLogsDirectory: flags["pod-logs-directory"],
     tls: flags.cert === undefined ? undefined : { certPath: flags.cert, keyPath: flags.key, caPath: flags.ca },
     shim: flags.shim,
     heartbeatPort: parseNumber(flags["heartbeat-port"]),
-    uplinks: flags.uplink,
+    uplinks: unlessEmpty(flags.uplink),
     metrics: flags.metrics === undefined ? undefined : parseEndpoint(flags.metrics),
-    watchdogs: parseEndpoints(flags.watchdog),
+    watchdogs: unlessEmpty(flags.watchdog.map(parseEndpoint)),
     traceDirectory: flags["trace-directory"],
     cacheDirectory: flags["cache-directory"],
     logLevel: flags["log-level"],
@@ -131,7 +77,7 @@ function parseNumber(given: string | undefined): number | string | undefined {
   return given === undefined || given.trim() === "" || Number.isNaN(Number(given)) ? given : Number(given);
 }
 
-const parseEndpoints = (given: readonly string[] | undefined): unknown => given?.map(parseEndpoint);
+const unlessEmpty = (list: readonly unknown[]): unknown => (list.length === 0 ? undefined : list);
 
 function parseEndpoint(given: string): unknown {
   const match = /^\[?(.+?)\]?:(\d+)$/.exec(given);
@@ -319,7 +265,7 @@ function refuse(error: unknown): never {
 }
 
 async function main(): Promise<void> {
-  const flags = readFlags();
+  const flags = parseFlags(AGENT_PROGRAM.flags, process.argv.slice(2));
   const config = readConfig(flags);
   const log = createLog({ level: config.logLevel, role: "agent", node: config.node });
   const agent = await start(flags, config, log);
@@ -351,7 +297,7 @@ async function main(): Promise<void> {
   }
 }
 
-exitIfHelpRequested(USAGE);
+exitIfHelpRequested(formatProgramUsage(AGENT_PROGRAM));
 try {
   await main();
 } catch (error) {
@@ -361,9 +307,9 @@ try {
   throw error;
 }
 
-/** A flag nobody knows, a file that is missing or no YAML: the message says all, a stack would hide it. */
+/** A missing file or invalid YAML: the message is enough, and a stack trace would bury it. */
 function isConfigurationError(error: unknown): boolean {
   const code = (error as { code?: unknown } | null)?.code;
-  const isKnown = typeof code === "string" && /^(ERR_PARSE_ARGS|ENOENT|EACCES|EISDIR|ENOTDIR|EROFS)/.test(code);
+  const isKnown = typeof code === "string" && /^(ENOENT|EACCES|EISDIR|ENOTDIR|EROFS)/.test(code);
   return isKnown || (error instanceof Error && error.name.startsWith("YAML"));
 }

@@ -19,22 +19,21 @@ import { TokenAuthenticator } from "../ui/console/token-authenticator.ts";
 import { decodeText } from "../lib/decode-text.ts";
 import { Failure } from "../lib/failure.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { formatProgramUsage } from "../lib/usage-text.ts";
+import { parseFlags, parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
+import { CONSOLE_PROGRAM } from "../ui/console/console-flags.ts";
 
-const USAGE = "usage: node src/main/console.ts --config=FILE | --compile";
 const LOOK_EVERY_MS = 60_000;
 
-function readConfig(): ConsoleConfig {
-  const [flag = ""] = process.argv.slice(2);
-  const [, path] = /^--config=(.+)$/.exec(flag) ?? [];
+function readConfig(path = ""): ConsoleConfig {
   try {
-    if (path === undefined) {
-      throw new Error(USAGE);
+    if (path === "") {
+      throw new Error(formatProgramUsage(CONSOLE_PROGRAM));
     }
     return parseConsoleConfig(parse(decodeText(readFileSync(path))), path);
   } catch (error) {
     process.stderr.write(`${(error as Error).message}\n`);
-    return process.exit(error instanceof InputFailure || path === undefined ? 2 : 1);
+    return process.exit(error instanceof InputFailure || path === "" ? 2 : 1);
   }
 }
 
@@ -136,12 +135,12 @@ async function loadAll(): Promise<unknown> {
   ];
 }
 
-exitIfHelpRequested(USAGE);
-if (process.argv[2] === "--compile") {
+const flags = parseFlagsOrExit(CONSOLE_PROGRAM, (args) => parseFlags(CONSOLE_PROGRAM.flags, args));
+if (flags.compile === true) {
   await loadAll();
   process.exit(0);
 }
-const config = readConfig();
+const config = readConfig(flags.config);
 const log = createLog({ level: config.logLevel, role: "console" });
 process.on("uncaughtException", (error) => end(error, log));
 try {

@@ -6,17 +6,17 @@
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { parseArgs } from "node:util";
 import { stringify } from "yaml";
 import { encodeCrd } from "../api/custom-resource.ts";
 import { customResources } from "../api/custom-resources.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { parseFlags, parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
 const HEAD = "# Generated from src/api by make generate: change it there.\n";
 const checkout = resolve(import.meta.dirname, "../..");
 
-exitIfHelpRequested("usage: node src/main/generate.ts [--dir DIR]\n\nWrites the CRDs from src/api.");
-const { values } = parseArgs({ options: { dir: { type: "string", default: checkout } } });
+const flags = { dir: { value: "DIR", default: checkout, help: "the checkout to write to" } };
+const program = { name: "node src/main/generate.ts", summary: "Writes the CRDs from src/api.", flags };
+const values = parseFlagsOrExit(program, (args) => parseFlags(flags, args));
 for (const folder of ["crds", "charts/twinrun/files/crds"]) {
   mkdirSync(join(values.dir, folder), { recursive: true });
   for (const resource of customResources) {

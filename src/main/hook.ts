@@ -27,29 +27,15 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../lib/failure.ts";
-import { FlagFailure } from "../lib/flag-failure.ts";
-import { HOOK_USAGE, parseHookFlags, type HookFlags } from "../cluster/hook/hook-flags.ts";
+import { HOOK_PROGRAM, parseHookFlags } from "../cluster/hook/hook-flags.ts";
 import { listHookMethods, listPluginMethods } from "../cluster/hook/hook-service.ts";
 import { planHookSocket, PLUGIN_SOCKET } from "../cluster/hook/hook-socket.ts";
 import { GrpcServer } from "../cluster/hook/grpc-server.ts";
 import { deliverShim, locateShim, locateStartScript, PLUGIN_SHIM_PATH } from "../cluster/hook/shim-delivery.ts";
 import { createLog } from "../platform/telemetry/log.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
-function readFlags(): HookFlags {
-  try {
-    return parseHookFlags(process.argv.slice(2));
-  } catch (error) {
-    if (!(error instanceof FlagFailure)) {
-      throw error;
-    }
-    process.stderr.write(`${error.message}\n${HOOK_USAGE}\n`);
-    return process.exit(2);
-  }
-}
-
-exitIfHelpRequested(HOOK_USAGE);
-const { isPlugin, versions, socketDirectory, shim } = readFlags();
+const { isPlugin, versions, socketDirectory, shim } = parseFlagsOrExit(HOOK_PROGRAM, parseHookFlags);
 const log = createLog({ level: "info", role: "hook", synchronous: true });
 
 async function serve(): Promise<void> {

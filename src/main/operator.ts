@@ -17,17 +17,16 @@ import { OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
 import { PeerClients } from "../monitoring/operator/peer-clients.ts";
 import { OperatorEndpoint } from "../operator/operator-endpoint.ts";
 import { openFailPoints } from "../operator/operator-fail-points.ts";
-import { FlagFailure } from "../lib/flag-failure.ts";
-import { OPERATOR_USAGE, type OperatorFlags, parseOperatorFlags } from "../operator/operator-flags.ts";
+import { OPERATOR_PROGRAM, type OperatorFlags, parseOperatorFlags } from "../operator/operator-flags.ts";
 import { Operator } from "../operator/operator.ts";
 import { Recoveries } from "../recovery/operator/recoveries.ts";
 import { QuorumRecords } from "../operator/quorum-records.ts";
 import { StreamService } from "../operator/streams/stream-service.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { certificateInFiles } from "../platform/net/certificate-sources.ts";
 import { RETURN_SECRET } from "../api/recovery-return.ts";
+import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
 type EndpointParts = {
   readonly operator: Operator;
@@ -196,20 +195,7 @@ function end(error: unknown, log: ProcessLog): never {
   process.exit(1);
 }
 
-function readFlags(): OperatorFlags {
-  try {
-    return parseOperatorFlags(process.argv.slice(2), process.env);
-  } catch (error) {
-    if (!(error instanceof FlagFailure)) {
-      throw error;
-    }
-    process.stderr.write(`${error.message}\n${OPERATOR_USAGE}\n`);
-    return process.exit(2);
-  }
-}
-
-exitIfHelpRequested(OPERATOR_USAGE);
-const flags = readFlags();
+const flags = parseFlagsOrExit(OPERATOR_PROGRAM, (args) => parseOperatorFlags(args, process.env));
 const log = createLog({ level: flags.logLevel, role: "operator" });
 process.on("uncaughtException", (error) => end(error, log));
 try {

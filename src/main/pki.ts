@@ -1,52 +1,20 @@
-/**
- * `node src/main/pki.ts --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]...
- *   [--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N] [--renew | --revoke]`
- *
- * Makes a CA in DIR unless there is one, and a certificate for each name; `--host` adds addresses to all of them, for use
- * with an etcd of the lab. Prints one line of JSON for each certificate with the paths of its files.
- * `--renew` renews the named certificates, or all in DIR, and the CA if it would expire before them.
- * `--revoke` revokes the certificates that the named nodes and sites have got until now.
- */
-import { parseArgs } from "node:util";
-import { Failure, messageOf } from "../lib/failure.ts";
+/** `twinrun pki`: issues, renews and revokes certificates. The flags are in platform/net/pki-flags.ts. */
+import { messageOf } from "../lib/failure.ts";
 import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
 import { PEER_SERVICES, type PeerIdentity } from "../platform/net/peer-identity.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { renewCertificates } from "../platform/net/pki-renewal.ts";
 import { revokeCertificates } from "../platform/net/pki-revocation.ts";
-
-const USAGE =
-  "usage: twinrun pki --dir DIR [--node NAME]... [--quorum NAME]... [--operator NAME]... [--monitor NAME]... " +
-  "[--vault NAME]... [--site NAME]... [--watchdog NAME]... [--prober NAMESPACE]... [--host HOST]... [--days N] [--renew | --revoke]";
+import { parseFlags, parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
+import { PKI_PROGRAM } from "../platform/net/pki-flags.ts";
 
 async function main(): Promise<void> {
-  const { values } = parseArgs({
-    options: {
-      dir: { type: "string" },
-      node: { type: "string", multiple: true, default: [] },
-      quorum: { type: "string", multiple: true, default: [] },
-      operator: { type: "string", multiple: true, default: [] },
-      monitor: { type: "string", multiple: true, default: [] },
-      vault: { type: "string", multiple: true, default: [] },
-      site: { type: "string", multiple: true, default: [] },
-      watchdog: { type: "string", multiple: true, default: [] },
-      prober: { type: "string", multiple: true, default: [] },
-      host: { type: "string", multiple: true, default: [] },
-      days: { type: "string", default: "365" },
-      revoke: { type: "boolean", default: false },
-      renew: { type: "boolean", default: false },
-    },
-  });
-  const days = Number(values.days);
-  if (values.dir === undefined || !Number.isInteger(days) || days < 1) {
-    throw new Error("--dir is required, and --days must be a whole number of at least 1");
-  }
+  const { days, ...values } = parseFlagsOrExit(PKI_PROGRAM, (args) => parseFlags(PKI_PROGRAM.flags, args));
   const identities = PEER_SERVICES.flatMap((service) => values[service].map((name) => ({ service, name })));
-  if (values.revoke) {
-    await revoke(values.dir, identities, values.renew);
+  if (values.revoke === true) {
+    await revoke(values.dir, identities, values.renew === true);
     return;
   }
-  if (values.renew) {
+  if (values.renew === true) {
     for await (const renewed of renewCertificates(values.dir, { identities, days, hosts: values.host })) {
       process.stdout.write(`${JSON.stringify(renewed)}\n`);
     }
@@ -69,11 +37,9 @@ async function revoke(directory: string, identities: readonly PeerIdentity[], re
   }
 }
 
-exitIfHelpRequested(USAGE);
 try {
   await main();
 } catch (error) {
-  const usage = error instanceof Failure ? "" : `\n${USAGE}`;
-  process.stderr.write(`${messageOf(error)}${usage}\n`);
+  process.stderr.write(`${messageOf(error)}\n`);
   process.exitCode = 2;
 }

@@ -1,25 +1,5 @@
-/**
- * What the chart asks of the cluster, in a pod of its own:
- *
- *   node src/main/preflight.ts uninstall [--keep-by COMMAND]
- *                                                 before it is removed (hook pre-delete): fails while there is a ProtectedVM, and
- *                                                 says by which command Helm takes the chart for installed again
- *   node src/main/preflight.ts upgrade [--cpu QUANTITY] [--memory QUANTITY]
- *                                                 before it is upgraded (hook pre-upgrade): fails if a node has no room for a
- *                                                 second agent with these requests
- *   node src/main/preflight.ts cleanup --namespace NAMESPACE --remove KIND/NAME...
- *                                                 after it was removed (hook post-delete): what its processes made there goes,
- *                                                 unless there is a ProtectedVM
- *   node src/main/preflight.ts installation --namespace NAMESPACE [--quorum-service NAME] [--quorum HOST:PORT]... [--patience-ms MS]
- *       --cert FILE --key FILE --ca FILE          `helm test`: operator, agents and the Deployment NAME are ready, every replica
- *                                                 of the quorum answers this certificate and reaches its store, and
- *                                                 KubeVirt admits the hook
- *
- * Says what it found, a line each. Exit status 1: something is not as it should be, with the remedy; 2: the flags are wrong.
- */
+/** The chart's Helm hooks; see cluster/preflight-flags.ts. Exit status 1: a check failed; 2: a usage error. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
-import { parseQuantity } from "../lib/quantity.ts";
 import { type EndpointSlice, listQuorumEndpoints } from "../cluster/core/objects/quorum-endpoints.ts";
 import {
   listCrowdedNodes,
@@ -31,40 +11,20 @@ import {
 import { Cluster } from "../platform/kube/cluster.ts";
 import { hasKubeCode } from "../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject, type ResourceKind } from "../platform/kube/kube-object.ts";
-import { Failure, messageOf } from "../lib/failure.ts";
+import { messageOf } from "../lib/failure.ts";
 import { QUORUM_TIMING } from "../replication/quorum/client/quorum-connection.ts";
 import { QuorumLink } from "../replication/quorum/client/quorum-link.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { type KubeVirt } from "../cluster/core/objects/object-views.ts";
 import { type Workload as WorkloadView } from "../cluster/core/objects/pod-views.ts";
 import { checkHook } from "../ui/doctor/core/kubevirt-checks.ts";
+import { type ParsedSubcommand, parseFlagsOrExit, parseSubcommand } from "../platform/linux/flag-parser.ts";
+import { FlagFailure } from "../lib/flag-failure.ts";
+import { PREFLIGHT_PROGRAM } from "../cluster/preflight-flags.ts";
 
-const USAGE = `usage: node src/main/preflight.ts COMMAND [--kubeconfig FILE]
-
-    uninstall [--keep-by COMMAND]
-    upgrade [--cpu QUANTITY] [--memory QUANTITY]
-    cleanup --namespace NAMESPACE --remove KIND/NAME...
-    installation --namespace NAMESPACE --cert FILE --key FILE --ca FILE
-        [--quorum-service NAME] [--quorum HOST:PORT]... [--patience-ms MS]`;
-
-const text = { type: "string" } as const;
-const FLAGS = {
-  namespace: text,
-  "keep-by": text,
-  cpu: text,
-  memory: text,
-  remove: { type: "string", multiple: true },
-  "quorum-service": text,
-  quorum: { type: "string", multiple: true },
-  cert: text,
-  key: text,
-  ca: text,
-  kubeconfig: text,
-  "patience-ms": text,
-} as const;
-type Flags = ReturnType<typeof readArguments>["values"];
+type CommandLine = ParsedSubcommand<typeof PREFLIGHT_PROGRAM>;
+type Flags<Command = string> = Extract<CommandLine, { command: Command }>["flags"];
 type Finding = { readonly isGood: boolean; readonly says: string };
 type Workload = KubeObject & {
   readonly status?: {
@@ -75,13 +35,7 @@ type Workload = KubeObject & {
   };
 };
 
-/** Nodes may still be pulling images. Helm itself gives a test 5 minutes. */
-const podsPatienceMs = 240_000;
 const quorumPatienceMs = 15_000;
-
-function readArguments() {
-  return parseArgs({ options: FLAGS, allowPositionals: true, strict: true });
-}
 
 const openCluster = ({ kubeconfig }: Flags): Cluster =>
   kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(kubeconfig);
@@ -123,7 +77,7 @@ async function checkUninstall(flags: Flags): Promise<Finding[]> {
 }
 
 async function checkUpgrade(flags: Flags): Promise<Finding[]> {
-  const wanted = { cpu: readRequest(flags, "cpu"), memory: readRequest(flags, "memory"), pods: 1 };
+  const wanted = { cpu: flags.cpu, memory: flags.memory, pods: 1 };
   const cluster = openCluster(flags);
   const nodes = await cluster.list<KubeObject & OfferingNode>(kindOf("v1", "Node"));
   const claims: PodClaim[] = [];
@@ -139,14 +93,6 @@ async function checkUpgrade(flags: Flags): Promise<Finding[]> {
   return [{ isGood: false, says: `the next agent would preempt other pods on ${crowded.join(", ")}: ${remedy}` }];
 }
 
-function readRequest(flags: Flags, name: "cpu" | "memory"): number {
-  const amount = parseQuantity(flags[name] ?? "0");
-  if (amount === undefined) {
-    throw new UsageFailure({ code: "BadFlag" }, `--${name} ${flags[name] ?? ""} is no quantity such as 100m or 256Mi`);
-  }
-  return amount;
-}
-
 const removableKinds: Readonly<Record<string, ResourceKind>> = {
   Secret: kindOf("v1", "Secret"),
   ConfigMap: kindOf("v1", "ConfigMap"),
@@ -155,20 +101,14 @@ const removableKinds: Readonly<Record<string, ResourceKind>> = {
 };
 
 /** An object that does not exist counts as removed. */
-async function cleanUp(flags: Flags): Promise<Finding[]> {
-  const { namespace, remove = [] } = flags;
-  if (namespace === undefined) {
-    throw new UsageFailure({ code: "BadFlag" }, "cleanup needs --namespace");
-  }
+async function cleanUp(flags: Flags<"cleanup">): Promise<Finding[]> {
+  const { namespace, remove } = flags;
   const cluster = openCluster(flags);
   const refs = remove.map((given) => {
     const [of = "", name = ""] = given.split("/");
     const kind = removableKinds[of];
     if (kind === undefined || name === "") {
-      throw new UsageFailure(
-        { code: "BadFlag" },
-        `--remove ${given} is no KIND/NAME of ${Object.keys(removableKinds).join(", ")}`,
-      );
+      throw new FlagFailure(`--remove ${given} is no KIND/NAME of ${Object.keys(removableKinds).join(", ")}`);
     }
     return { kind, namespace, name };
   });
@@ -183,13 +123,10 @@ async function cleanUp(flags: Flags): Promise<Finding[]> {
   return [{ isGood: true, says: `removed ${remove.join(", ")}` }];
 }
 
-async function checkInstallation(flags: Flags): Promise<Finding[]> {
+async function checkInstallation(flags: Flags<"installation">): Promise<Finding[]> {
   const { namespace, cert: certPath, key: keyPath, ca: caPath } = flags;
-  if (namespace === undefined || certPath === undefined || keyPath === undefined || caPath === undefined) {
-    throw new UsageFailure({ code: "BadFlag" }, "installation needs --namespace, --cert, --key and --ca");
-  }
   const cluster = openCluster(flags);
-  const patienceMs = Number(flags["patience-ms"] ?? podsPatienceMs);
+  const patienceMs = flags["patience-ms"];
   const service = flags["quorum-service"];
   const workloads = await Promise.all([
     waitForPods(cluster, { namespace, kind: "Deployment", name: "twinrun-operator", patienceMs }),
@@ -245,7 +182,7 @@ function countPods(status: NonNullable<Workload["status"]>): { readonly wanted: 
 }
 
 async function listEndpoints(cluster: Cluster, namespace: string, flags: Flags): Promise<Endpoint[]> {
-  const given = (flags.quorum ?? []).map(parseEndpoint);
+  const given = [...flags.quorum];
   const service = flags["quorum-service"];
   if (service === undefined) {
     return given;
@@ -257,14 +194,6 @@ async function listEndpoints(cluster: Cluster, namespace: string, flags: Flags):
     scope,
   );
   return [...listQuorumEndpoints(items), ...given];
-}
-
-function parseEndpoint(given: string): Endpoint {
-  const match = /^\[?(.+?)\]?:([0-9]{1,5})$/.exec(given);
-  if (match === null) {
-    throw new UsageFailure({ code: "BadFlag" }, `--quorum ${given} is no HOST:PORT`);
-  }
-  return { host: match[1] ?? "", port: Number(match[2]) };
 }
 
 async function askQuorum(endpoint: Endpoint, credentials: TlsCredentials): Promise<Finding> {
@@ -283,37 +212,26 @@ async function askQuorum(endpoint: Endpoint, credentials: TlsCredentials): Promi
   return { isGood: isHealthy, says };
 }
 
-class UsageFailure extends Failure<{ readonly code: "BadFlag" }> {}
-
-async function check(): Promise<Finding[]> {
-  const { values, positionals } = readArguments();
-  switch (positionals.join(" ")) {
+async function check({ command, flags }: CommandLine): Promise<Finding[]> {
+  switch (command) {
     case "uninstall":
-      return await checkUninstall(values);
+      return await checkUninstall(flags);
     case "upgrade":
-      return await checkUpgrade(values);
+      return await checkUpgrade(flags);
     case "cleanup":
-      return await cleanUp(values);
+      return await cleanUp(flags);
     case "installation":
-      return await checkInstallation(values);
-    default:
-      throw new UsageFailure({ code: "BadFlag" }, USAGE);
+      return await checkInstallation(flags);
   }
 }
 
-function isUsage(error: unknown): boolean {
-  const code = (error as { readonly code?: unknown } | null)?.code;
-  return error instanceof UsageFailure || (typeof code === "string" && code.startsWith("ERR_PARSE_ARGS"));
-}
-
-exitIfHelpRequested(USAGE);
 try {
-  const findings = await check();
+  const findings = await check(parseFlagsOrExit(PREFLIGHT_PROGRAM, (args) => parseSubcommand(PREFLIGHT_PROGRAM, args)));
   for (const { isGood, says } of findings) {
     process.stdout.write(`${isGood ? "good" : "WRONG"}: ${says}\n`);
   }
   process.exit(findings.every(({ isGood }) => isGood) ? 0 : 1);
 } catch (error) {
   process.stderr.write(`${messageOf(error)}\n`);
-  process.exit(isUsage(error) ? 2 : 1);
+  process.exit(error instanceof FlagFailure ? 2 : 1);
 }

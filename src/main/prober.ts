@@ -3,14 +3,14 @@
  *
  * It writes no file and needs no privilege. Ends cleanly on SIGTERM and SIGINT. Exit status 2: the flags are wrong; 1: anything else.
  */
-import { Failure, messageOf } from "../lib/failure.ts";
+import { Failure } from "../lib/failure.ts";
 import { parseNetFailure } from "../platform/net/net-failure.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
-import { parseProberFlags, PROBER_USAGE, type ProberFlags } from "../monitoring/prober/prober-flags.ts";
+import { parseProberFlags, PROBER_PROGRAM, type ProberFlags } from "../monitoring/prober/prober-flags.ts";
 import { openProberServer } from "../monitoring/prober/prober-server.ts";
 import { Prober } from "../monitoring/prober/prober.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
 const CERTIFICATE_CHECK_MS = 15_000;
 
@@ -39,17 +39,7 @@ function end(error: unknown, log: ProcessLog): never {
   process.exit(1);
 }
 
-function readFlags(): ProberFlags {
-  try {
-    return parseProberFlags(process.argv.slice(2));
-  } catch (error) {
-    process.stderr.write(`${messageOf(error)}\n${PROBER_USAGE}\n`);
-    return process.exit(2);
-  }
-}
-
-exitIfHelpRequested(PROBER_USAGE);
-const flags = readFlags();
+const flags = parseFlagsOrExit(PROBER_PROGRAM, parseProberFlags);
 const log = createLog({ level: flags.logLevel, role: "prober" });
 process.on("uncaughtException", (error) => end(error, log));
 await serve(flags, log).catch((error: unknown) => end(error, log));

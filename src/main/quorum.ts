@@ -16,15 +16,15 @@ import { HealthFiles } from "../platform/telemetry/health-files.ts";
 import { LeaseStore } from "../replication/quorum/lease-store.ts";
 import {
   parseQuorumFlags,
-  QUORUM_USAGE,
+  QUORUM_PROGRAM,
   type QuorumFlags,
   type StoreChoice,
 } from "../replication/quorum/quorum-flags.ts";
 import { QuorumServer } from "../replication/quorum/quorum-server.ts";
 import type { RecordStore } from "../replication/quorum/record-store.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
-import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { CertificateWatch } from "../platform/net/certificate-watch.ts";
+import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
 const ANSWERS_LEAVE_MS = 200;
 
@@ -91,20 +91,7 @@ function end(error: unknown, status: number, log?: ProcessLog): never {
   process.exit(status);
 }
 
-function readFlags(): QuorumFlags {
-  try {
-    return parseQuorumFlags(process.argv.slice(2));
-  } catch (error) {
-    if (!(error instanceof FlagFailure)) {
-      throw error;
-    }
-    process.stderr.write(`${error.message}\n${QUORUM_USAGE}\n`);
-    return process.exit(2);
-  }
-}
-
-exitIfHelpRequested(QUORUM_USAGE);
-const flags = readFlags();
+const flags = parseFlagsOrExit(QUORUM_PROGRAM, parseQuorumFlags);
 const log = createLog({ level: flags.logLevel, role: "quorum" });
 process.on("uncaughtException", (error) => end(error, 1, log));
 try {

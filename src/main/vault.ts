@@ -14,12 +14,13 @@ import { decidePaint } from "../lib/colors.ts";
 import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
 import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
 import { NotConfirmed, openVerbTerminal, runVaultVerb } from "../recovery/vault/cli/run-vault-verb.ts";
-import { asksStore, parseVaultCommand, VAULT_USAGE, type VaultCommand } from "../recovery/vault/cli/vault-command.ts";
+import { asksStore, parseVaultCommand, VAULT_PROGRAM, type VaultCommand } from "../recovery/vault/cli/vault-command.ts";
+import { formatProgramUsage } from "../lib/usage-text.ts";
 
 function readCommand(): VaultCommand {
   const args = process.argv.slice(2);
   if (["help", "--help", "-h"].some((word) => args.includes(word))) {
-    process.stdout.write(`${VAULT_USAGE}\n`);
+    process.stdout.write(`${formatProgramUsage(VAULT_PROGRAM)}\n`);
     return process.exit(0);
   }
   return parseVaultCommand(args, Date.now());

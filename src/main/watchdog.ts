@@ -21,9 +21,14 @@ import { HealthFiles } from "../platform/telemetry/health-files.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { NoWatchdogFailure, runWatchdogVerb } from "../monitoring/watchdog/run-watchdog-verb.ts";
 import { openWatchdogServer } from "../monitoring/watchdog/watchdog-server.ts";
-import { parseWatchdogCommand, WATCHDOG_USAGE, type WatchdogCommand } from "../monitoring/watchdog/watchdog-command.ts";
+import {
+  parseWatchdogCommand,
+  WATCHDOG_PROGRAM,
+  type WatchdogCommand,
+} from "../monitoring/watchdog/watchdog-command.ts";
 import { Watchdog } from "../monitoring/watchdog/watchdog.ts";
 import { CertificateWatch } from "../platform/net/certificate-watch.ts";
+import { formatProgramUsage } from "../lib/usage-text.ts";
 
 function readConfig(path: string): WatchdogConfig {
   let content: unknown;
@@ -76,7 +81,7 @@ function end(error: unknown, log: ProcessLog): never {
 function readCommand(): WatchdogCommand {
   const args = process.argv.slice(2);
   if (["help", "--help", "-h"].some((word) => args.includes(word))) {
-    process.stdout.write(`${WATCHDOG_USAGE}\n`);
+    process.stdout.write(`${formatProgramUsage(WATCHDOG_PROGRAM)}\n`);
     return process.exit(0);
   }
   return parseWatchdogCommand(args, readUser());

@@ -1,21 +1,23 @@
-/** The operator's command line, turned into what it means or into a sentence that says what is wrong with it. */
-import { parseArgs } from "node:util";
+/** Command-line flags of the operator. */
 import { HARDWARE_POLICIES } from "../api/hardware-fault.ts";
 import { parseProberSettings, type ProberSettings, PROBING_VARIABLE } from "../monitoring/api/prober-settings.ts";
 import { type HookMode, type OperatorSettings } from "../cluster/core/guest/plan-types.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { parseHostPort } from "../lib/host-port.ts";
 import { type WebTarget } from "../platform/net/web-request.ts";
-import { LOG_LEVELS, type LogLevel } from "../platform/telemetry/log.ts";
-import { OTLP_FLAGS_USAGE, OTLP_OPTIONS, parseOtlpFlags } from "../monitoring/operator/otlp-flags.ts";
+import { LOG_LEVEL_FLAG, type LogLevel } from "../platform/telemetry/log.ts";
+import { OTLP_FLAGS, parseOtlpFlags } from "../monitoring/operator/otlp-flags.ts";
 import { type Address } from "./operator-endpoint.ts";
+import { parseVaultFlags, OPERATOR_VAULT_FLAGS, type VaultFlags } from "../recovery/operator/vault-flags.ts";
 import {
-  parseVaultFlags,
-  VAULT_OPTIONS,
-  VAULT_FLAGS_USAGE,
-  type VaultFlags,
-} from "../recovery/operator/vault-flags.ts";
+  enumValue,
+  type FlagValues,
+  HOST_PORT_VALUE,
+  integerValue,
+  type ProgramSpec,
+  TLS_FLAGS,
+} from "../lib/flag-table.ts";
+import { parseFlags } from "../platform/linux/flag-parser.ts";
 
 export type OperatorFlags = {
   readonly settings: OperatorSettings;
@@ -43,56 +45,47 @@ export type OperatorFlags = {
 
 const AUTHORITIES = ["operator", "cert-manager"] as const;
 export type AuthoritySource = (typeof AUTHORITIES)[number];
-const YES_OR_NO = ["true", "false"] as const;
+const BOOLEAN = enumValue(["true", "false"]);
 const HOOK_MODES: readonly HookMode[] = ["Sidecar", "NetworkBinding", "Plugin"];
 
-export const OPERATOR_USAGE = `usage: node src/main/operator.ts --namespace NAMESPACE --identity NAME --hook-image IMAGE
-    [--guests-namespace NAMESPACE] [--hook-mode ${HOOK_MODES.join("|")}] [--ports LOW-HIGH] [--kubeconfig FILE]
-    [--authority ${AUTHORITIES.join("|")}] [--renew-launchers ${YES_OR_NO.join("|")}] [--quorum-service NAME] [--quorum HOST:PORT]...
-    [--watchdog HOST:PORT]... [--hardware-policy ${HARDWARE_POLICIES.join("|")}] [--move-replicas ${YES_OR_NO.join("|")}]
-    [--max-replicas-per-node COUNT] [--allowed-sidecar-images IMAGE,...]
-    ${VAULT_FLAGS_USAGE}
-    ${OTLP_FLAGS_USAGE}
-    [--health HOST:PORT] [--streams HOST:PORT]
-    [--metrics HOST:PORT [--cert FILE --key FILE --ca FILE]] [--log-level ${LOG_LEVELS.join("|")}]`;
-
-const TEXT = { type: "string" } as const;
-const TEXTS = { type: "string", multiple: true } as const;
-const OPTIONS = {
-  namespace: TEXT,
-  identity: TEXT,
-  "hook-image": TEXT,
-  "guests-namespace": TEXT,
-  "move-replicas": TEXT,
-  "hook-mode": TEXT,
-  "allowed-sidecar-images": TEXT,
-  "max-replicas-per-node": TEXT,
-  ports: TEXT,
-  authority: TEXT,
-  "quorum-service": TEXT,
-  quorum: TEXTS,
-  watchdog: TEXTS,
-  "renew-launchers": TEXT,
-  "hardware-policy": TEXT,
-  kubeconfig: TEXT,
-  health: TEXT,
-  metrics: TEXT,
-  streams: TEXT,
-  cert: TEXT,
-  key: TEXT,
-  ca: TEXT,
-  "log-level": TEXT,
-  ...VAULT_OPTIONS,
-  ...OTLP_OPTIONS,
-};
-type TextFlag = Exclude<keyof typeof OPTIONS, "quorum" | "watchdog">;
-type Values = Readonly<Partial<Record<TextFlag, string>>> &
-  Readonly<Partial<Record<"quorum" | "watchdog", readonly string[]>>>;
+export const OPERATOR_PROGRAM = {
+  name: "node src/main/operator.ts",
+  summary: "Runs the operator, which reconciles Twinrun's custom resources.",
+  flags: {
+    namespace: { value: "NAMESPACE", required: true, help: "the namespace where Twinrun is installed" },
+    identity: { value: "NAME", required: true, help: "the name of this process in leader election" },
+    "hook-image": { value: "IMAGE", required: true, help: "the image of the hook" },
+    "hook-mode": { value: enumValue(HOOK_MODES), default: "Sidecar", help: "how KubeVirt runs the hook" },
+    "guests-namespace": { value: "NAME", help: "the shared namespace of release 0.1.0 (default: NAMESPACE-guests)" },
+    "move-replicas": { value: BOOLEAN, default: "true", help: "move replicas out of the shared namespace" },
+    "allowed-sidecar-images": { value: "IMAGE,...", help: "other hook sidecars allowed in the shared namespace" },
+    "max-replicas-per-node": { value: integerValue(), default: "100", help: "the replica limit of a node; 0 for none" },
+    ports: { value: "LOW-HIGH", default: "7100-8099", help: "the port range for replication, one port per VM" },
+    authority: { value: enumValue(AUTHORITIES), default: "operator", help: "the issuer of the CA certificates" },
+    "quorum-service": { value: "NAME", help: "the Service of the quorum servers" },
+    quorum: { value: HOST_PORT_VALUE, multiple: true, help: "a quorum server outside the cluster" },
+    watchdog: { value: HOST_PORT_VALUE, multiple: true, help: "a watchdog to report to" },
+    "renew-launchers": { value: BOOLEAN, default: "true", help: "replace launcher pods after a KubeVirt upgrade" },
+    "hardware-policy": {
+      value: enumValue(HARDWARE_POLICIES),
+      default: "Report",
+      help: "the response to a predicted hardware failure",
+    },
+    kubeconfig: { value: "FILE", help: "the kubeconfig; not needed in a pod" },
+    health: { value: HOST_PORT_VALUE, help: "the listen address for health checks" },
+    streams: { value: HOST_PORT_VALUE, help: "the listen address for VNC and serial consoles" },
+    metrics: { value: HOST_PORT_VALUE, help: "the listen address for metrics" },
+    ...TLS_FLAGS,
+    ...OPERATOR_VAULT_FLAGS,
+    ...OTLP_FLAGS,
+    "log-level": LOG_LEVEL_FLAG,
+  },
+} as const satisfies ProgramSpec;
 
 /** Throws a {@link FlagFailure}. */
 export function parseOperatorFlags(args: readonly string[], environment: NodeJS.ProcessEnv = {}): OperatorFlags {
-  const values = readValues(args);
-  const namespace = required(values, "namespace");
+  const values = parseFlags(OPERATOR_PROGRAM.flags, args);
+  const { namespace, "allowed-sidecar-images": images = "" } = values;
   const guestsNamespace = values["guests-namespace"] ?? `${namespace}-guests`;
   if (guestsNamespace === namespace) {
     throw new FlagFailure("--guests-namespace must be another one than --namespace, where the certificates are");
@@ -101,25 +94,26 @@ export function parseOperatorFlags(args: readonly string[], environment: NodeJS.
     settings: {
       namespace,
       guestsNamespace,
-      movesReplicas: parseChoice(values, "move-replicas", YES_OR_NO) === "true",
-      hookImage: required(values, "hook-image"),
-      hookMode: parseChoice(values, "hook-mode", HOOK_MODES),
-      ...parseTenantLimits(values),
-      ports: parsePorts(values.ports ?? "7100-8099"),
-      renewsLaunchers: parseChoice(values, "renew-launchers", YES_OR_NO) === "true",
-      hardwarePolicy: parseChoice(values, "hardware-policy", HARDWARE_POLICIES),
+      movesReplicas: values["move-replicas"] === "true",
+      hookImage: values["hook-image"],
+      hookMode: values["hook-mode"],
+      allowedSidecarImages: images.split(",").filter((image) => image !== ""),
+      maxReplicasPerNode: values["max-replicas-per-node"],
+      ports: parsePorts(values.ports),
+      renewsLaunchers: values["renew-launchers"] === "true",
+      hardwarePolicy: values["hardware-policy"],
     },
-    authority: parseChoice(values, "authority", AUTHORITIES),
+    authority: values.authority,
     quorumService: values["quorum-service"],
-    quorum: (values.quorum ?? []).map((text) => parseHost("quorum", text)),
-    watchdogs: (values.watchdog ?? []).map((text) => parseHost("watchdog", text)),
-    identity: required(values, "identity"),
+    quorum: values.quorum,
+    watchdogs: values.watchdog,
+    identity: values.identity,
     kubeconfig: values.kubeconfig,
-    health: parseAddress(values, "health"),
-    metrics: parseAddress(values, "metrics"),
-    streams: parseAddress(values, "streams"),
+    health: values.health,
+    metrics: values.metrics,
+    streams: values.streams,
     tls: parseTls(values),
-    logLevel: values["log-level"] === undefined ? "info" : parseChoice(values, "log-level", LOG_LEVELS),
+    logLevel: values["log-level"],
     vault: parseVaultFlags(values),
     otlp: parseOtlpFlags(values),
     probing: parseProbing(environment[PROBING_VARIABLE]),
@@ -136,40 +130,6 @@ function parseProbing(text: string | undefined): ProberSettings | undefined {
   }
 }
 
-function readValues(args: readonly string[]): Values {
-  try {
-    return parseArgs({ args: [...args], options: OPTIONS, strict: true, allowPositionals: false }).values;
-  } catch (error) {
-    throw new FlagFailure(messageOf(error));
-  }
-}
-
-function required(values: Values, flag: TextFlag): string {
-  const value = values[flag];
-  if (value === undefined || value === "") {
-    throw new FlagFailure(`--${flag} is missing`);
-  }
-  return value;
-}
-
-/** The first choice is the default. */
-function parseChoice<Choice extends string>(values: Values, flag: TextFlag, choices: readonly Choice[]): Choice {
-  const value = values[flag] ?? choices[0];
-  const choice = choices.find((each) => each === value);
-  if (choice === undefined) {
-    throw new FlagFailure(`--${flag} ${value ?? ""} is none of ${choices.join(", ")}`);
-  }
-  return choice;
-}
-
-function parseTenantLimits(values: Values): Pick<OperatorSettings, "allowedSidecarImages" | "maxReplicasPerNode"> {
-  const { "allowed-sidecar-images": images = "", "max-replicas-per-node": count = "100" } = values;
-  if (!/^\d+$/.test(count)) {
-    throw new FlagFailure(`--max-replicas-per-node ${count} must be a whole number; 0 means no limit`);
-  }
-  return { allowedSidecarImages: images.split(",").filter((image) => image !== ""), maxReplicasPerNode: Number(count) };
-}
-
 function parsePorts(text: string): OperatorSettings["ports"] {
   const [low = NaN, high = NaN] = text.split("-").map(Number);
   if (!(low >= 1 && high <= 65_535 && low <= high)) {
@@ -178,23 +138,13 @@ function parsePorts(text: string): OperatorSettings["ports"] {
   return { low, high };
 }
 
-function parseAddress(values: Values, flag: TextFlag): Address | undefined {
-  const text = values[flag];
-  return text === undefined ? undefined : parseHost(flag, text);
-}
-
-function parseHost(flag: string, text: string): Address {
-  const address = parseHostPort(text);
-  if (address === undefined) {
-    throw new FlagFailure(`--${flag} ${text} is no HOST:PORT; write an IPv6 address as [ADDRESS]:PORT`);
-  }
-  return address;
-}
-
-function parseTls(values: Values): OperatorFlags["tls"] {
-  const { cert, key, ca } = values;
-  if (cert === undefined && key === undefined && ca === undefined) {
+function parseTls({ cert, key, ca }: FlagValues<typeof TLS_FLAGS>): OperatorFlags["tls"] {
+  if ((cert ?? key ?? ca) === undefined) {
     return undefined;
   }
-  return { certPath: required(values, "cert"), keyPath: required(values, "key"), caPath: required(values, "ca") };
+  const files = { certPath: cert ?? "", keyPath: key ?? "", caPath: ca ?? "" };
+  if (Object.values(files).includes("")) {
+    throw new FlagFailure("--cert, --key and --ca must be given together");
+  }
+  return files;
 }

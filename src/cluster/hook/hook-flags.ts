@@ -1,10 +1,10 @@
-/** The hook's command line, turned into what it means or into a sentence that says what is wrong with it. */
+/** Command-line flags of the hook. */
 import { join } from "node:path";
-import { parseArgs } from "node:util";
-import { messageOf } from "../../lib/failure.ts";
 import { FlagFailure } from "../../lib/flag-failure.ts";
 import { HOOK_VERSIONS, type HookVersion } from "./hook-service.ts";
 import { PLUGIN_DIRECTORY, SIDECARS_DIRECTORY } from "./hook-socket.ts";
+import { enumValue, type ProgramSpec } from "../../lib/flag-table.ts";
+import { parseFlags } from "../../platform/linux/flag-parser.ts";
 
 export type HookFlags = {
   /** Whether it serves as a Plugin of KubeVirt, and not as a hook sidecar. */
@@ -14,22 +14,21 @@ export type HookFlags = {
   readonly shim: string;
 };
 
-export const HOOK_USAGE = `usage: node src/main/hook.ts [--plugin | --version ${HOOK_VERSIONS.join("|")}] [--socket-directory DIRECTORY] [--shim FILE]`;
+/** No flag is required, because KubeVirt starts the sidecar of a network binding without arguments. */
+export const HOOK_PROGRAM = {
+  name: "node src/main/hook.ts",
+  summary: "Runs the hook, a sidecar of a virt-launcher pod that prepares QEMU for replication.",
+  flags: {
+    plugin: { help: "serve as a KubeVirt Plugin instead of a hook sidecar" },
+    version: { value: enumValue(HOOK_VERSIONS), help: "the hook API version to offer (default: all)" },
+    "socket-directory": { value: "DIR", help: "the directory of the gRPC socket (default: where KubeVirt expects it)" },
+    shim: { value: "FILE", help: "the library to preload into QEMU (default: the one in the image)" },
+  },
+} as const satisfies ProgramSpec;
 
-const TEXT = { type: "string" } as const;
-const OPTIONS = { plugin: { type: "boolean" } as const, version: TEXT, "socket-directory": TEXT, shim: TEXT };
-
-/**
- * Throws a {@link FlagFailure}. Everything has a default: KubeVirt gives the sidecar of a network binding no arguments. Without
- * a version all are offered.
- */
+/** Throws a {@link FlagFailure}. */
 export function parseHookFlags(args: readonly string[]): HookFlags {
-  const values = parseValues(args);
-  const version = HOOK_VERSIONS.find((known) => known === values.version);
-  if (values.version !== undefined && version === undefined) {
-    const says = `--version ${values.version} is none of ${HOOK_VERSIONS.join(", ")}`;
-    throw new FlagFailure(says);
-  }
+  const { version, ...values } = parseFlags(HOOK_PROGRAM.flags, args);
   const isPlugin = values.plugin === true;
   if (isPlugin && version !== undefined) {
     throw new FlagFailure(
@@ -42,14 +41,4 @@ export function parseHookFlags(args: readonly string[]): HookFlags {
     socketDirectory: values["socket-directory"] ?? (isPlugin ? PLUGIN_DIRECTORY : SIDECARS_DIRECTORY),
     shim: values.shim ?? join(import.meta.dirname, "../../../build/twinrun-shim.so"),
   };
-}
-
-type FlagValues = ReturnType<typeof parseArgs<{ options: typeof OPTIONS }>>["values"];
-
-function parseValues(args: readonly string[]): FlagValues {
-  try {
-    return parseArgs({ args: [...args], options: OPTIONS, strict: true, allowPositionals: false }).values;
-  } catch (error) {
-    throw new FlagFailure(messageOf(error));
-  }
 }

@@ -1,12 +1,15 @@
 /** The operator's flags about a receiver of OpenTelemetry's protocol. */
 import { FlagFailure } from "../../lib/flag-failure.ts";
 import { type WebTarget } from "../../platform/net/web-request.ts";
+import type { FlagValues } from "../../lib/flag-table.ts";
 
-const TEXT = { type: "string" } as const;
-export const OTLP_OPTIONS = { otlp: TEXT, "otlp-headers": TEXT, "otlp-ca": TEXT };
-export const OTLP_FLAGS_USAGE = "[--otlp URL [--otlp-headers DIR] [--otlp-ca FILE]]";
+export const OTLP_FLAGS = {
+  otlp: { value: "URL", help: "the OTLP/HTTP receiver of probe metrics" },
+  "otlp-headers": { value: "DIR", help: "a directory with one file per HTTP header to send to that receiver" },
+  "otlp-ca": { value: "FILE", help: "the CA certificate of that receiver (default: the public CAs)" },
+} as const;
 
-type OtlpValues = Readonly<Partial<Record<keyof typeof OTLP_OPTIONS, string>>>;
+type OtlpValues = Partial<FlagValues<typeof OTLP_FLAGS>>;
 
 /** The receiver's base URL, without `/v1/metrics`; undefined where nothing is exported. Throws a {@link FlagFailure}. */
 export function parseOtlpFlags(values: OtlpValues): WebTarget | undefined {

@@ -1,18 +1,25 @@
-/** The command line of the watchdog, turned into what it means or into a sentence that says what is wrong with it. */
-import { parseArgs } from "node:util";
+/** Commands and flags of the watchdog. */
 import { parseDuration } from "../../lib/duration.ts";
-import { messageOf } from "../../lib/failure.ts";
 import { FlagFailure } from "../../lib/flag-failure.ts";
+import { enumValue, type ProgramSpec } from "../../lib/flag-table.ts";
+import { parseSubcommand } from "../../platform/linux/flag-parser.ts";
 
-export const WATCHDOG_USAGE = `usage: twinrun watchdog --config FILE           watch the nodes, and notify people
-
-On the same computer:
-  twinrun watchdog incidents                 what is open, and what was over lately
-  twinrun watchdog ack INCIDENT --for 2h     send no notices of the incident for a while
-  twinrun watchdog notify test               send a test message the whole way to people
-
-  --config FILE      the watchdog's configuration, default /etc/twinrun/watchdog.yaml
-  -o json            for incidents: for programs`;
+export const WATCHDOG_PROGRAM = {
+  name: "twinrun watchdog",
+  summary: "Monitors nodes and VMs, and sends notifications. Run the commands on the watchdog's host.",
+  commands: {
+    "": { required: ["config"], help: "run the watchdog" },
+    incidents: { flags: ["output"], ignoresExtraArgs: true, help: "list open and recently resolved incidents" },
+    ack: { args: ["INCIDENT"], flags: ["for", "by"], help: "silence the notifications of an incident" },
+    notify: { args: ["test"], help: "send a test notification along the route of critical alerts" },
+  },
+  flags: {
+    config: { value: "FILE", default: "/etc/twinrun/watchdog.yaml", help: "the configuration file" },
+    for: { value: "DURATION", default: "2h", help: "the duration of the silence, at most 30d" },
+    by: { value: "NAME", help: "the author of the silence (default: the current user)" },
+    output: { value: enumValue(["json"]), short: "o", help: "the output format (default: a table)" },
+  },
+} as const satisfies ProgramSpec;
 
 export type WatchdogCommand = { readonly configPath: string } & (
   | { readonly tag: "serve" }
@@ -21,72 +28,32 @@ export type WatchdogCommand = { readonly configPath: string } & (
   | { readonly tag: "ack"; readonly incident: string; readonly forMs: number; readonly by: string }
 );
 
-const TEXT = { type: "string" } as const;
-const OPTIONS = { config: TEXT, for: TEXT, by: TEXT, output: { type: "string", short: "o" } } as const;
-const DEFAULT_CONFIG = "/etc/twinrun/watchdog.yaml";
 const DAY_MS = 24 * 3_600_000;
 const ACK_MS_MAX = 30 * DAY_MS;
 const INCIDENT = /^[a-z]+(\/[^\s"\\]{1,500})?$/;
 
-/** Throws a {@link FlagFailure}. `user` is who asks, where the command line does not say it. */
+/** Throws a {@link FlagFailure}. `user` is the default of --by. */
 export function parseWatchdogCommand(args: readonly string[], user = "twinrun"): WatchdogCommand {
-  const { values, positionals } = parseFlags(args);
-  const [verb, ...names] = positionals;
-  const configPath = values.config ?? DEFAULT_CONFIG;
-  switch (verb === "notify" ? positionals.join(" ") : verb) {
-    case undefined:
-      assertFlags(values, ["config"]);
-      return { tag: "serve", configPath: required(values.config) };
+  const { command, args: names, flags } = parseSubcommand(WATCHDOG_PROGRAM, args);
+  const [name = ""] = names;
+  const configPath = flags.config;
+  switch (command) {
+    case "":
+      return { tag: "serve", configPath };
     case "incidents":
-      assertFlags(values, ["config", "output"]);
-      return { tag: "incidents", configPath, isForPrograms: parseOutput(values.output) };
+      return { tag: "incidents", configPath, isForPrograms: flags.output === "json" };
     case "ack":
-      assertFlags(values, ["config", "for", "by"]);
-      return { tag: "ack", configPath, by: values.by ?? user, ...parseAck(names, values.for) };
-    case "notify test":
-      assertFlags(values, ["config"]);
+      return { tag: "ack", configPath, by: flags.by ?? user, ...parseAck(name, flags.for) };
+    case "notify":
+      if (name !== "test") {
+        throw new FlagFailure(`unknown command "notify ${name}": expected notify test`);
+      }
       return { tag: "notifyTest", configPath };
-    default:
-      throw new FlagFailure(
-        `there is no verb ${positionals.join(" ")}; there are incidents, ack INCIDENT and notify test`,
-      );
   }
 }
 
-function required(config: string | undefined): string {
-  if (config === undefined) {
-    throw new FlagFailure("--config FILE is missing");
-  }
-  return config;
-}
-
-function parseOutput(output: string | undefined): boolean {
-  if (output !== undefined && output !== "json") {
-    throw new FlagFailure(`--output ${output} is not json, which is all there is beside the table`);
-  }
-  return output === "json";
-}
-
-type Values = Readonly<Partial<Record<keyof typeof OPTIONS, string>>>;
-
-function parseFlags(args: readonly string[]): { readonly values: Values; readonly positionals: readonly string[] } {
-  try {
-    return parseArgs({ args: [...args], options: OPTIONS, strict: true, allowPositionals: true });
-  } catch (error) {
-    throw new FlagFailure(messageOf(error));
-  }
-}
-
-function assertFlags(values: Values, taken: readonly string[]): void {
-  const other = Object.keys(values).find((flag) => !taken.includes(flag));
-  if (other !== undefined) {
-    throw new FlagFailure(`--${other} does not go with this verb`);
-  }
-}
-
-function parseAck(names: readonly string[], duration = "2h"): { readonly incident: string; readonly forMs: number } {
-  const [incident = "", ...more] = names;
-  if (!INCIDENT.test(incident) || more.length > 0) {
+function parseAck(incident: string, duration: string): { readonly incident: string; readonly forMs: number } {
+  if (!INCIDENT.test(incident)) {
     throw new FlagFailure("ack needs one INCIDENT, such as node/node-a; `incidents` lists them");
   }
   const forMs = parseDuration(duration) ?? 0;

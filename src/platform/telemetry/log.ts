@@ -9,6 +9,7 @@
  * that a crash may lose the last lines; call {@link ProcessLog.flush} before an intended exit.
  */
 import { pino } from "pino";
+import { enumValue } from "../../lib/flag-table.ts";
 
 /** What the rest of the program needs of a logger; it has pino's methods, so tests may pass a small fake. */
 export type Log = {
@@ -21,7 +22,8 @@ export type Log = {
 
 export type ProcessLog = Log & { flush(): void };
 
-export const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
+const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
+export const LOG_LEVEL_FLAG = { value: enumValue(LOG_LEVELS), default: "info", help: "the minimum log level" } as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
 export type LogOptions = {

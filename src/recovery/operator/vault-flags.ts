@@ -1,7 +1,7 @@
 /** The operator's flags about the vault of its site. */
 import { FlagFailure } from "../../lib/flag-failure.ts";
-import { parseHostPort } from "../../lib/host-port.ts";
 import { VAULT_PORT } from "../core/wire/vault-wire.ts";
+import { enumValue, type FlagValues, HOST_PORT_VALUE } from "../../lib/flag-table.ts";
 
 export type VaultFlags = {
   /** The Service of the installation's own vault. */
@@ -18,32 +18,28 @@ export type VaultFlags = {
   readonly allowsSameNamespace: boolean;
 };
 
-const OWN_SECRET = "twinrun-operator-tls";
-
-const TEXT = { type: "string" } as const;
-export const VAULT_OPTIONS = {
-  "vault-service": TEXT,
-  vault: TEXT,
-  "vault-secret": TEXT,
-  "recovery-consent": TEXT,
-  image: TEXT,
-  "pull-secrets": TEXT,
-};
-export const VAULT_FLAGS_USAGE = `[--image IMAGE (--vault-service NAME | --vault HOST:PORT) [--vault-secret NAME]
-    [--pull-secrets NAME,...] [--recovery-consent always|other-namespaces]]`;
-
-type VaultValues = Readonly<Partial<Record<keyof typeof VAULT_OPTIONS, string>>>;
+export const OPERATOR_VAULT_FLAGS = {
+  "vault-service": { value: "NAME", help: "the Service of this installation's vault" },
+  vault: { value: HOST_PORT_VALUE, help: "a vault outside the cluster, used instead of --vault-service" },
+  "vault-secret": { value: "NAME", default: "twinrun-operator-tls", help: "the TLS Secret for access to the vault" },
+  "recovery-consent": {
+    value: enumValue(["always", "other-namespaces"]),
+    default: "always",
+    help: "when a recovery requires the annotation twinrun.dev/may-recover on its Namespace",
+  },
+  image: { value: "IMAGE", help: "the image of the pods that restore volumes; required with a vault" },
+  "pull-secrets": { value: "NAME,...", help: "the image pull Secrets of those pods" },
+} as const;
 
 /** Undefined where there is no vault. Throws a {@link FlagFailure}. */
-export function parseVaultFlags(values: VaultValues): VaultFlags | undefined {
-  const { "vault-service": service = "", vault, image = "", "vault-secret": tlsSecret = OWN_SECRET } = values;
-  if (service === "" && vault === undefined) {
+export function parseVaultFlags(values: FlagValues<typeof OPERATOR_VAULT_FLAGS>): VaultFlags | undefined {
+  const { "vault-service": service = "", vault: endpoint, image = "", "vault-secret": tlsSecret } = values;
+  if (service === "" && endpoint === undefined) {
     return undefined;
   }
   if (image === "") {
     throw new FlagFailure("--image is missing: the image of the pods that read from the vault");
   }
-  const endpoint = vault === undefined ? undefined : parseEndpoint(vault);
   return {
     service,
     port: VAULT_PORT,
@@ -51,23 +47,8 @@ export function parseVaultFlags(values: VaultValues): VaultFlags | undefined {
     tlsSecret,
     image,
     pullSecrets: parseNames(values["pull-secrets"]),
-    allowsSameNamespace: parseConsent(values["recovery-consent"]) === "other-namespaces",
+    allowsSameNamespace: values["recovery-consent"] === "other-namespaces",
   };
-}
-
-function parseConsent(text = "always"): string {
-  if (text !== "always" && text !== "other-namespaces") {
-    throw new FlagFailure(`--recovery-consent must be always or other-namespaces, not ${text}`);
-  }
-  return text;
-}
-
-function parseEndpoint(text: string): VaultFlags["endpoint"] {
-  const endpoint = parseHostPort(text);
-  if (endpoint === undefined) {
-    throw new FlagFailure(`--vault ${text} is no HOST:PORT; write an IPv6 address as [ADDRESS]:PORT`);
-  }
-  return endpoint;
 }
 
 const parseNames = (text = ""): readonly string[] => text.split(",").filter((name) => name !== "");

@@ -1,11 +1,17 @@
-/** The quorum's command line, turned into what it means or into a sentence that says what is wrong with it. */
-import { parseArgs } from "node:util";
-import { messageOf } from "../../lib/failure.ts";
+/** Command-line flags of the quorum server. */
 import { FlagFailure } from "../../lib/flag-failure.ts";
-import { parseHostPort } from "../../lib/host-port.ts";
-import { LOG_LEVELS, type LogLevel } from "../../platform/telemetry/log.ts";
+import { LOG_LEVEL_FLAG, type LogLevel } from "../../platform/telemetry/log.ts";
 import type { EtcdOptions } from "./etcd-store.ts";
 import { type TlsFiles } from "../../lib/endpoint.ts";
+import {
+  type FlagValues,
+  HOST_PORT_VALUE,
+  integerValue,
+  parseFlagValue,
+  type ProgramSpec,
+  REQUIRED_TLS_FLAGS,
+} from "../../lib/flag-table.ts";
+import { parseFlags } from "../../platform/linux/flag-parser.ts";
 
 export type StoreChoice =
   | { readonly tag: "file"; readonly directory: string }
@@ -24,68 +30,44 @@ export type QuorumFlags = {
   readonly logLevel: LogLevel;
 };
 
-export const QUORUM_USAGE = `usage: twinrun quorum --listen HOST:PORT[,HOST:PORT...]
-    --store file:DIRECTORY | etcd:URL[,URL...] | lease
-    --cert FILE --key FILE --ca FILE [--etcd-cert FILE --etcd-key FILE] [--etcd-ca FILE] [--etcd-prefix PREFIX]
-    [--etcd-user-file FILE --etcd-password-file FILE]
-    [--namespace NAMESPACE] [--health-directory DIRECTORY] [--records-max N]
-    [--log-level ${LOG_LEVELS.join("|")}]`;
+export const QUORUM_PROGRAM = {
+  name: "twinrun quorum",
+  summary: "Runs a quorum server, which prevents split brain by recording which replica may run each VM.",
+  flags: {
+    listen: { value: "HOST:PORT,...", required: true, help: "the listen addresses, all with the same port" },
+    store: { value: "STORE", required: true, help: "the record store: file:DIRECTORY, etcd:URL[,URL...] or lease" },
+    ...REQUIRED_TLS_FLAGS,
+    "etcd-cert": { value: "FILE", help: "the client certificate for etcd; requires --etcd-key" },
+    "etcd-key": { value: "FILE", help: "the private key of that certificate" },
+    "etcd-ca": { value: "FILE", help: "the CA certificate of etcd" },
+    "etcd-prefix": { value: "PREFIX", help: "the prefix of all keys in etcd (default: /twinrun/quorum/)" },
+    "etcd-user-file": { value: "FILE", help: "a file with the etcd user name; requires --etcd-password-file" },
+    "etcd-password-file": { value: "FILE", help: "a file with the password of that user" },
+    namespace: { value: "NAMESPACE", help: "the namespace for --store lease (default: the pod's namespace)" },
+    "health-directory": { value: "DIR", help: "the directory for the files that container probes check" },
+    "records-max": { value: integerValue(1, 999_999_999), help: "the maximum number of records (default: 10000)" },
+    "log-level": LOG_LEVEL_FLAG,
+  },
+} as const satisfies ProgramSpec;
 
-const TEXT = { type: "string" } as const;
-const OPTIONS = {
-  listen: TEXT,
-  store: TEXT,
-  cert: TEXT,
-  key: TEXT,
-  ca: TEXT,
-  "etcd-cert": TEXT,
-  "etcd-key": TEXT,
-  "etcd-ca": TEXT,
-  "etcd-prefix": TEXT,
-  "etcd-user-file": TEXT,
-  "etcd-password-file": TEXT,
-  namespace: TEXT,
-  "health-directory": TEXT,
-  "records-max": TEXT,
-  "log-level": TEXT,
-};
-type Flag = keyof typeof OPTIONS;
-type Values = Readonly<Partial<Record<Flag, string>>>;
+type Values = FlagValues<typeof QUORUM_PROGRAM.flags>;
+type Flag = keyof Values;
 
 /** Throws a {@link FlagFailure}. */
 export function parseQuorumFlags(args: readonly string[]): QuorumFlags {
-  let values: Values;
-  try {
-    ({ values } = parseArgs({ args: [...args], options: OPTIONS, strict: true, allowPositionals: false }));
-  } catch (error) {
-    throw new FlagFailure(messageOf(error));
-  }
+  const values = parseFlags(QUORUM_PROGRAM.flags, args);
   return {
-    ...parseListen(required(values, "listen")),
-    store: parseStore(required(values, "store"), values),
-    tls: { certPath: required(values, "cert"), keyPath: required(values, "key"), caPath: required(values, "ca") },
+    ...parseListen(values.listen),
+    store: parseStore(values.store, values),
+    tls: { certPath: values.cert, keyPath: values.key, caPath: values.ca },
     healthDirectory: values["health-directory"],
-    recordsMax: parseRecordsMax(values["records-max"]),
-    logLevel: parseLogLevel(values["log-level"] ?? "info"),
+    recordsMax: values["records-max"],
+    logLevel: values["log-level"],
   };
 }
 
-function required(values: Values, flag: Flag): string {
-  const value = values[flag];
-  if (value === undefined || value === "") {
-    throw new FlagFailure(`--${flag} is missing`);
-  }
-  return value;
-}
-
 function parseListen(text: string): { readonly hosts: readonly string[]; readonly port: number } {
-  const addresses = text.split(",").map((address) => {
-    const parsed = parseHostPort(address);
-    if (parsed === undefined) {
-      throw new FlagFailure(`--listen ${address} is no HOST:PORT; write an IPv6 address as [ADDRESS]:PORT`);
-    }
-    return parsed;
-  });
+  const addresses = text.split(",").map((address) => parseFlagValue("listen", HOST_PORT_VALUE, address));
   const port = addresses[0]?.port ?? 0;
   if (addresses.some((address) => address.port !== port)) {
     throw new FlagFailure("--listen: all addresses must have the same port").withSubcode("PortsDiffer");
@@ -154,19 +136,4 @@ function parseEtcdUrl(text: string): string {
     throw new FlagFailure(`--store: ${text} is no etcd address like https://10.0.0.1:2379`);
   }
   return url.origin;
-}
-
-function parseRecordsMax(text: string | undefined): number | undefined {
-  if (text !== undefined && !/^[1-9][0-9]{0,8}$/.test(text)) {
-    throw new FlagFailure(`--records-max ${text} must be a whole number of at least 1`);
-  }
-  return text === undefined ? undefined : Number(text);
-}
-
-function parseLogLevel(text: string): LogLevel {
-  const level = LOG_LEVELS.find((candidate) => candidate === text);
-  if (level === undefined) {
-    throw new FlagFailure(`--log-level ${text} is none of ${LOG_LEVELS.join(", ")}`);
-  }
-  return level;
 }

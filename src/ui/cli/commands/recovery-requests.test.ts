@@ -5,6 +5,8 @@ import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { judgeTakeover, judgeTestRun } from "../../core/new-recovery.ts";
 import { draftRecovery } from "./recovery-requests.ts";
 import { parseCommandLine } from "../shell/command-line.ts";
+import type { Session } from "../shell/session.ts";
+import { runRecovery } from "./run-recovery.ts";
 
 const draft = (line: string): unknown => {
   const invocation = parseCommandLine(["recovery", ...line.split(" ")]);
@@ -113,4 +115,9 @@ describe("the user is told", () => {
       says: textWith("shop/web", "node-a", "17"),
     });
   });
+});
+
+test.each(["failback", "return"])("recovery %s runs the failback, which alone accepts --call-off", async (verb) => {
+  const session = { invocation: parseCommandLine(["recovery", verb, "--call-off"]) } as Session;
+  await expect(runRecovery(session)).rejects.toEqual(failureWith("UsageWrong", "failback", "NAME"));
 });

@@ -1,5 +1,4 @@
 /** The command line, turned into what it means or into a sentence that says which part of it is wrong and what would be right. */
-import { parseArgs } from "node:util";
 import {
   COMMAND_NAMES,
   COMMANDS,
@@ -10,8 +9,10 @@ import {
   listFlags,
   resolveCommandName,
 } from "./command-table.ts";
-import { parseDuration } from "../../../lib/duration.ts";
 import { usageWrong } from "../../../lib/cli-failure.ts";
+import { parseFlagValue } from "../../../lib/flag-table.ts";
+import { tokenizeFlags } from "../../../platform/linux/flag-parser.ts";
+import { FlagFailure } from "../../../lib/flag-failure.ts";
 
 /** The parsed command line. Lists are split, durations are in milliseconds, and what was not given is absent. */
 export type Invocation = {
@@ -25,12 +26,20 @@ export type Invocation = {
   readonly numbers: ReadonlyMap<FlagName, number>;
 };
 
-type Values = Readonly<Record<string, string | boolean | undefined>>;
+type Values = Readonly<Record<string, unknown>>;
 
 const isFlagName = (name: string): name is FlagName => (FLAG_NAMES as readonly string[]).includes(name);
 
 /** Throws a CliFailure UsageWrong. Flags may stand before the command, as kubectl lets them. */
 export function parseCommandLine(args: readonly string[]): Invocation {
+  try {
+    return parseInvocation(args);
+  } catch (error) {
+    throw error instanceof FlagFailure ? usageWrong(suggestFlag(error.message)) : error;
+  }
+}
+
+function parseInvocation(args: readonly string[]): Invocation {
   const { values, positionals } = parseValues(args);
   const [word, ...rest] = positionals;
   const wantsHelp = values["help"] === true;
@@ -44,27 +53,11 @@ export function parseCommandLine(args: readonly string[]): Invocation {
 }
 
 function parseValues(args: readonly string[]): { readonly values: Values; readonly positionals: readonly string[] } {
-  const options = Object.fromEntries(
-    FLAG_NAMES.map((name) => {
-      const { kind, short } = FLAGS[name];
-      const type = kind.tag === "switch" ? ("boolean" as const) : ("string" as const);
-      return [name, short === undefined ? { type } : { type, short }];
-    }),
-  );
-  try {
-    const { values, positionals } = parseArgs({
-      args: args.flatMap(splitShort),
-      options,
-      strict: true,
-      allowPositionals: true,
-      allowNegative: true,
-    });
-    // Node takes --no-headers for the refusal of a flag --headers, although it was told of a flag of the whole name.
-    const { headers, ...others } = values;
-    return { values: headers === false ? { ...others, "no-headers": true } : others, positionals };
-  } catch (error) {
-    throw usageWrong(explainRefusal(error));
-  }
+  const syntax = { allowPositionals: true, allowNegative: true } as const;
+  const { values, positionals } = tokenizeFlags(FLAGS, args.flatMap(splitShort), syntax);
+  // Node takes --no-headers for the refusal of a flag --headers, although it was told of a flag of the whole name.
+  const { headers, ...others } = values;
+  return { values: headers === false ? { ...others, "no-headers": true } : others, positionals };
 }
 
 /** kubectl takes `-o=json` as well as `-o json`. */
@@ -73,13 +66,10 @@ function splitShort(word: string): readonly string[] {
   return flag === undefined || value === undefined ? [word] : [flag, value];
 }
 
-/** Node's own words end in advice about positional arguments that nobody needs. */
-function explainRefusal(error: unknown): string {
-  // `instanceof` does not work here: under a test runner Node's errors belong to another realm.
-  const said = (error as { readonly message?: string }).message ?? String(error);
-  const [, unknown] = /^Unknown option '(-[^']*)'/.exec(said) ?? [];
+function suggestFlag(message: string): string {
+  const [, unknown] = /^Unknown option '(-[^']*)'/.exec(message) ?? [];
   if (unknown === undefined) {
-    return said.split("\n").join(" ");
+    return message;
   }
   const near = findNearest(unknown.replace(/^-+/, ""), FLAG_NAMES);
   return `there is no flag ${unknown}${near === undefined ? "" : `; did you mean --${near}?`}`;
@@ -120,7 +110,7 @@ function assertCount(command: CommandName, names: readonly string[]): void {
 function build(command: CommandName, names: readonly string[], values: Values): Invocation {
   const given = Object.entries(values).flatMap(([name, value]) => (isFlagName(name) ? [{ name, value }] : []));
   const texts = given.flatMap(({ name, value }) =>
-    typeof value === "string" ? [{ name, value, kind: FLAGS[name].kind }] : [],
+    typeof value === "string" ? [{ name, value, type: FLAGS[name].value }] : [],
   );
   const output = texts.find(({ name }) => name === "output")?.value;
   assertOutput(command, output);
@@ -130,15 +120,12 @@ function build(command: CommandName, names: readonly string[], values: Values): 
     switches: new Set(given.filter(({ value }) => value === true).map(({ name }) => name)),
     refused: new Set(given.filter(({ value }) => value === false).map(({ name }) => name)),
     texts: new Map(
-      texts.filter(({ kind }) => kind.tag === "text").map(({ name, value }) => [name, notEmpty(name, value)]),
+      texts.filter(({ type }) => typeof type === "string").map(({ name, value }) => [name, notEmpty(name, value)]),
     ),
     numbers: new Map(
-      texts.flatMap(({ name, value, kind }) => {
-        if (kind.tag === "duration") {
-          return [[name, requireDuration(name, value)] as const];
-        }
-        return kind.tag === "count" ? [[name, requireCount(name, value)] as const] : [];
-      }),
+      texts.flatMap(({ name, value, type }) =>
+        typeof type === "object" ? [[name, parseFlagValue(name, type, value)] as const] : [],
+      ),
     ),
   };
 }
@@ -155,21 +142,6 @@ function notEmpty(name: FlagName, value: string): string {
     throw usageWrong(`--${name} must not be empty`);
   }
   return value;
-}
-
-function requireDuration(name: FlagName, value: string): number {
-  const durationMs = parseDuration(value);
-  if (durationMs === undefined) {
-    throw usageWrong(`--${name} must be a duration such as 500ms, 30s or 5m, not ${value}`);
-  }
-  return durationMs;
-}
-
-function requireCount(name: FlagName, value: string): number {
-  if (!/^[0-9]{1,9}$/.test(value)) {
-    throw usageWrong(`--${name} must be a whole number, not ${value}`);
-  }
-  return Number(value);
 }
 
 /** Finds a name that differs from the word in at most two letters of five. */

@@ -3,151 +3,132 @@
  *
  * A flag means the same in every command that takes it. Only the defaults of --wait and --timeout differ (`waits`).
  */
+import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
+import { parseDuration } from "../../../lib/duration.ts";
 
 export type Choice = readonly [string, ...string[]];
 
-export type FlagKind =
-  | { readonly tag: "switch" }
-  | { readonly tag: "text"; readonly what: string }
-  | { readonly tag: "duration" }
-  | { readonly tag: "count" };
-
-export type Flag = {
-  readonly kind: FlagKind;
-  readonly short?: string;
-  readonly says: string;
+export type Flag = Omit<FlagSpec, "value"> & {
+  readonly value?: string | FlagType<number>;
   /** What completes the value of the flag: a kind of object to ask the cluster for, or files. */
   readonly completes?: Completes;
 };
 export type Completes = "protectedVm" | "fault" | "virtualMachine" | "namespace" | "node" | "context" | "file";
 
-const text = (what: string): FlagKind => ({ tag: "text", what });
-const aSwitch: FlagKind = { tag: "switch" };
+export const DURATION_VALUE = {
+  placeholder: "DURATION",
+  expected: "a duration such as 500ms, 30s or 5m",
+  parse: parseDuration,
+};
+const COUNT_VALUE = integerValue(0, 999_999_999);
 
 const flagTable = {
   namespace: {
-    kind: text("NAME"),
+    value: "NAME",
     short: "n",
-    says: "the namespace (default: that of the context)",
+    help: "the namespace (default: that of the context)",
     completes: "namespace",
   },
-  "all-namespaces": { kind: aSwitch, short: "A", says: "all namespaces" },
-  context: { kind: text("NAME"), says: "the context of the kubeconfig to use", completes: "context" },
-  kubeconfig: {
-    kind: text("FILE"),
-    says: "the kubeconfig (default: KUBECONFIG, else ~/.kube/config)",
-    completes: "file",
-  },
-  "request-timeout": {
-    kind: { tag: "duration" },
-    says: "how long one request may take (default 30s; 0: no limit)",
-  },
+  "all-namespaces": { short: "A", help: "all namespaces" },
+  context: { value: "NAME", help: "the context of the kubeconfig to use", completes: "context" },
+  kubeconfig: { value: "FILE", help: "the kubeconfig (default: KUBECONFIG, else ~/.kube/config)", completes: "file" },
+  "request-timeout": { value: DURATION_VALUE, help: "how long one request may take (default 30s; 0: no limit)" },
   "system-namespace": {
-    kind: text("NAME"),
+    value: "NAME",
     completes: "namespace",
-    says: "where Twinrun is installed (default: TWINRUN_NAMESPACE, else twinrun)",
+    help: "where Twinrun is installed (default: TWINRUN_NAMESPACE, else twinrun)",
   },
-  output: { kind: text("FORMAT"), short: "o", says: "output format" },
-  "no-headers": { kind: aSwitch, says: "print a table without its header line" },
-  watch: { kind: aSwitch, short: "w", says: "keep running and show every change" },
-  yes: { kind: aSwitch, short: "y", says: "do not ask for confirmation" },
-  wait: { kind: aSwitch, says: "wait until the work is done" },
-  "call-off": { kind: aSwitch, says: "cancel the failback, so that the VM stays here" },
-  timeout: { kind: { tag: "duration" }, says: "how long to wait" },
-  nodes: { kind: text("A,B"), says: "the two nodes; the guest starts on the first", completes: "node" },
-  selector: { kind: text("KEY=VALUE,..."), short: "l", says: "labels of the nodes that may be chosen" },
-  name: { kind: text("NAME"), says: "the name of the ProtectedVM (default: that of the VM, OVA or template)" },
-  "max-added-latency": {
-    kind: { tag: "duration" },
-    says: "the most that protection may add to an answer (default 50ms)",
-  },
+  output: { value: "FORMAT", short: "o", help: "output format" },
+  "no-headers": { help: "print a table without its header line" },
+  watch: { short: "w", help: "keep running and show every change" },
+  yes: { short: "y", help: "do not ask for confirmation" },
+  wait: { help: "wait until the work is done" },
+  "call-off": { help: "cancel the failback, so that the VM stays here" },
+  timeout: { value: DURATION_VALUE, help: "how long to wait" },
+  nodes: { value: "A,B", help: "the two nodes; the guest starts on the first", completes: "node" },
+  selector: { value: "KEY=VALUE,...", short: "l", help: "labels of the nodes that may be chosen" },
+  name: { value: "NAME", help: "the name of the ProtectedVM (default: that of the VM, OVA or template)" },
+  "max-added-latency": { value: DURATION_VALUE, help: "the most that protection may add to an answer (default 50ms)" },
   "detection-timeout": {
-    kind: { tag: "duration" },
-    says: "the silence after which a side counts as lost (default 500ms; 2s in HighAvailability)",
+    value: DURATION_VALUE,
+    help: "the silence after which a side counts as lost (default 500ms; 2s in HighAvailability)",
   },
-  mode: { kind: text("LEVEL"), says: "FaultTolerant (default) or HighAvailability" },
-  "allow-restart": { kind: aSwitch, says: "restart a running VM once, instead of protecting it while it runs" },
-  "max-pause": {
-    kind: { tag: "duration" },
-    says: "how long a running VM may stand still while it moves (default 300ms)",
-  },
-  force: { kind: aSwitch, says: "continue although a check failed" },
-  "smoke-test": { kind: aSwitch, says: "also protect a temporary VM, fail it over, verify it and delete it" },
-  "dry-run": { kind: aSwitch, says: "only check, and print what would be made" },
-  to: { kind: text("NODE"), says: "the node that is to run the guest (default: the standby's)", completes: "node" },
+  mode: { value: "LEVEL", help: "FaultTolerant (default) or HighAvailability" },
+  "allow-restart": { help: "restart a running VM once, instead of protecting it while it runs" },
+  "max-pause": { value: DURATION_VALUE, help: "how long a running VM may stand still while it moves (default 300ms)" },
+  force: { help: "continue although a check failed" },
+  "smoke-test": { help: "also protect a temporary VM, fail it over, verify it and delete it" },
+  "dry-run": { help: "only check, and print what would be made" },
+  to: { value: "NODE", help: "the node that is to run the guest (default: the standby's)", completes: "node" },
   file: {
-    kind: text("FILE"),
+    value: "FILE",
     short: "f",
-    says: 'the file to write (support-bundle: "-" is standard output)',
+    help: 'the file to write (support-bundle: "-" is standard output)',
     completes: "file",
   },
-  since: { kind: { tag: "duration" }, says: "only what is of the last DURATION (default: all)" },
-  tail: { kind: { tag: "count" }, says: "the most lines to take from each container (default 10000)" },
+  since: { value: DURATION_VALUE, help: "only what is of the last DURATION (default: all)" },
+  tail: { value: COUNT_VALUE, help: "the most lines to take from each container (default 10000)" },
   "force-owner": {
-    kind: text("NODE"),
-    says: "make this node the owner of the guest, although the quorum refuses it",
+    value: "NODE",
+    help: "make this node the owner of the guest, although the quorum refuses it",
     completes: "node",
   },
-  reason: { kind: text("TEXT"), says: "why you do it; it is recorded" },
+  reason: { value: "TEXT", help: "why you do it; it is recorded" },
   "i-know-the-other-side-is-down": {
-    kind: aSwitch,
-    says: "the other side does not run the guest and will not start it, whatever the cluster reports",
+    help: "the other side does not run the guest and will not start it, whatever the cluster reports",
   },
-  client: { kind: aSwitch, says: "only the version of this program" },
+  client: { help: "only the version of this program" },
   format: {
-    kind: text("FORMAT"),
-    says: "the format of the file (default: import looks into the file, export goes by the end of its name)",
+    value: "FORMAT",
+    help: "the format of the file (default: import looks into the file, export goes by the end of its name)",
   },
-  memory: { kind: text("SIZE"), says: "the guest's memory, such as 2Gi (default: that of the OVA)" },
-  cpus: { kind: { tag: "count" }, says: "the guest's processors (default: those of the OVA, else 1)" },
-  network: { kind: text("NAME,..."), says: "the network of each card: a NetworkAttachmentDefinition, or pod" },
-  firmware: { kind: text("KIND"), says: "bios or efi (default: that of the OVA, else bios)" },
-  configuration: { kind: text("NAME"), says: "the size to take of those that an OVF offers (default: the OVF's own)" },
+  memory: { value: "SIZE", help: "the guest's memory, such as 2Gi (default: that of the OVA)" },
+  cpus: { value: COUNT_VALUE, help: "the guest's processors (default: those of the OVA, else 1)" },
+  network: { value: "NAME,...", help: "the network of each card: a NetworkAttachmentDefinition, or pod" },
+  firmware: { value: "KIND", help: "bios or efi (default: that of the OVA, else bios)" },
+  configuration: { value: "NAME", help: "the size to take of those that an OVF offers (default: the OVF's own)" },
   "disk-bus": {
-    kind: text("BUS"),
-    says: "virtio, sata or scsi (default: that of the OVA, else virtio); sata needs no virtio drivers",
+    value: "BUS",
+    help: "virtio, sata or scsi (default: that of the OVA, else virtio); sata needs no virtio drivers",
   },
   "nic-model": {
-    kind: text("MODEL"),
-    says: "virtio (default) or e1000e (default for Windows in an OVA), which needs no virtio drivers",
+    value: "MODEL",
+    help: "virtio (default) or e1000e (default for Windows in an OVA), which needs no virtio drivers",
   },
-  "storage-class": { kind: text("NAME"), says: "the class of the volumes (default: that of the cluster)" },
-  size: { kind: text("SIZE"), says: "the least size of each volume" },
-  "max-size": { kind: text("SIZE"), says: "the largest disk that is accepted (default 2Ti)" },
-  template: { kind: text("FILE"), says: "the manifest of a ProtectedVM to add the disks to", completes: "file" },
-  image: {
-    kind: text("IMAGE"),
-    says: "the Twinrun image for the pod that opens the volume (default: the operator's)",
-  },
+  "storage-class": { value: "NAME", help: "the class of the volumes (default: that of the cluster)" },
+  size: { value: "SIZE", help: "the least size of each volume" },
+  "max-size": { value: "SIZE", help: "the largest disk that is accepted (default 2Ti)" },
+  template: { value: "FILE", help: "the manifest of a ProtectedVM to add the disks to", completes: "file" },
+  image: { value: "IMAGE", help: "the Twinrun image for the pod that opens the volume (default: the operator's)" },
   "pull-secret": {
-    kind: text("SECRET"),
-    says: "the Secret in the VM's namespace with which that pod pulls its image from a private registry",
+    value: "SECRET",
+    help: "the Secret in the VM's namespace with which that pod pulls its image from a private registry",
   },
-  overwrite: { kind: aSwitch, says: "write the image again over volumes that an earlier import has filled" },
+  overwrite: { help: "write the image again over volumes that an earlier import has filled" },
   "work-dir": {
-    kind: text("DIR"),
-    says: "where disks are converted to raw, with room for one disk (default: a directory in TMPDIR)",
+    value: "DIR",
+    help: "where disks are converted to raw, with room for one disk (default: a directory in TMPDIR)",
     completes: "file",
   },
-  disk: { kind: text("NAME"), says: "the disk, as the guest's spec names it; needed if there are several" },
-  live: { kind: aSwitch, says: "export while the guest runs; it is paused for the last part of the copy" },
+  disk: { value: "NAME", help: "the disk, as the guest's spec names it; needed if there are several" },
+  live: { help: "export while the guest runs; it is paused for the last part of the copy" },
   at: {
-    kind: text("POINT"),
-    says: "the recovery point: Latest (default), a time such as 2026-01-31T08:30:00Z, or the number of a point",
+    value: "POINT",
+    help: "the recovery point: Latest (default), a time such as 2026-01-31T08:30:00Z, or the number of a point",
   },
-  uid: { kind: text("UID"), says: "which VM to recover, if the vault has several of that name" },
-  site: { kind: text("NAME"), says: "the name of the other site" },
-  "take-over": { kind: aSwitch, says: "take it from the user who has it open" },
-  "proxy-only": { kind: aSwitch, says: "start no viewer, and print the port of this machine for a viewer of your own" },
-  port: { kind: { tag: "count" }, says: "the port on this computer (default: any that is free)" },
+  uid: { value: "UID", help: "which VM to recover, if the vault has several of that name" },
+  site: { value: "NAME", help: "the name of the other site" },
+  "take-over": { help: "take it from the user who has it open" },
+  "proxy-only": { help: "start no viewer, and print the port of this machine for a viewer of your own" },
+  port: { value: COUNT_VALUE, help: "the port on this computer (default: any that is free)" },
   viewer: {
-    kind: text("PROGRAM"),
-    says: "the VNC viewer to start (default: remote-viewer, else vncviewer)",
+    value: "PROGRAM",
+    help: "the VNC viewer to start (default: remote-viewer, else vncviewer)",
     completes: "file",
   },
-  browser: { kind: aSwitch, says: "open the browser (default); --no-browser only prints the address" },
-  for: { kind: { tag: "duration" }, says: "how long no notices are sent (default 2h, at most 30d)" },
-  help: { kind: aSwitch, short: "h", says: "show what the command does and takes" },
+  browser: { help: "open the browser (default); --no-browser only prints the address" },
+  for: { value: DURATION_VALUE, help: "how long no notices are sent (default 2h, at most 30d)" },
+  help: { short: "h", help: "show what the command does and takes" },
 } as const satisfies Readonly<Record<string, Flag>>;
 
 export type FlagName = keyof typeof flagTable;

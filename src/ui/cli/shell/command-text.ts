@@ -1,6 +1,6 @@
 /** Command lines that are offered to the user, as a shell takes them. */
 import { type Invocation } from "./command-line.ts";
-import { type FlagName, FLAGS } from "./command-table.ts";
+import { DURATION_VALUE, type FlagName, FLAGS } from "./command-table.ts";
 
 type FlagValues = Readonly<Partial<Record<FlagName, string | true>>>;
 
@@ -16,7 +16,7 @@ export function writeRepetition({ command, names, texts, numbers, switches }: In
   const flags = new Map<string, string | true>([
     ...texts,
     ...[...numbers].map(
-      ([name, value]) => [name, `${value}${FLAGS[name].kind.tag === "duration" ? "ms" : ""}`] as const,
+      ([name, value]) => [name, `${value}${FLAGS[name].value === DURATION_VALUE ? "ms" : ""}`] as const,
     ),
     ...[...switches].map((name) => [name, true] as const),
     ...Object.entries(changes),

@@ -59,7 +59,7 @@ export function planCompletion(words: readonly string[]): CompletionPlan {
 type Situation = { readonly flags: GivenFlags; readonly before: readonly string[] };
 
 const isFlagName = (name: string): name is FlagName => (FLAG_NAMES as readonly string[]).includes(name);
-const takesValue = (name: string): boolean => isFlagName(name) && FLAGS[name].kind.tag !== "switch";
+const takesValue = (name: string): boolean => isFlagName(name) && FLAGS[name].value !== undefined;
 /** The name of the flag that a word is; empty when it is none. */
 const findFlag = (word = ""): string => /^--([a-z-]+)$/.exec(word)?.[1] ?? findShort(word) ?? "";
 const findShort = (word: string): FlagName | undefined =>

@@ -1,17 +1,9 @@
 /** Help texts, made of the table of commands. */
 import { EXIT_STATUSES } from "./cli-failure.ts";
-import {
-  COMMAND_NAMES,
-  COMMANDS,
-  COMMON_FLAGS,
-  type CommandName,
-  type Flag,
-  type FlagName,
-  FLAGS,
-} from "./command-table.ts";
+import { COMMAND_NAMES, COMMANDS, COMMON_FLAGS, type CommandName, type FlagName, FLAGS } from "./command-table.ts";
 import { writeAge } from "../../../lib/age.ts";
+import { formatDefinitions, formatFlagTerm, wrapWords } from "../../../lib/usage-text.ts";
 
-const WIDTH = 100;
 const DURATION_FORM = "DURATION: 500ms, 30s, 1m30s, 2h or 7d, for example; a number without a unit is seconds";
 
 /** What `kubectl twinrun` without a command says. */
@@ -26,10 +18,10 @@ export function writeHelp(): readonly string[] {
     "usage: kubectl twinrun COMMAND [ARGUMENT...] [FLAG...]",
     "",
     "commands:",
-    ...writePairs(COMMAND_NAMES.map((name) => [name, COMMANDS[name].says])),
+    ...formatDefinitions(COMMAND_NAMES.map((name) => [name, COMMANDS[name].says])),
     "",
     "flags of every command:",
-    ...writePairs(COMMON_FLAGS.map((name) => [writeFlag(name, FLAGS[name]), FLAGS[name].says])),
+    ...formatDefinitions(COMMON_FLAGS.map((name) => [formatFlagTerm(name, FLAGS[name]), FLAGS[name].help])),
     "",
     DURATION_FORM,
     "",
@@ -37,7 +29,7 @@ export function writeHelp(): readonly string[] {
     ...writeExamples(examples),
     "",
     "exit status:",
-    ...writePairs([
+    ...formatDefinitions([
       ["0", "all is well"],
       ...Object.values(EXIT_STATUSES).map(({ status, means }) => [`${status}`, means] as const),
     ]),
@@ -52,15 +44,18 @@ export function writeCommandHelp(name: CommandName): readonly string[] {
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : ["", title, ...lines];
   return [
-    ...wrap(`${says.charAt(0).toUpperCase()}${says.slice(1)}.`, WIDTH),
-    ...details.flatMap((paragraph) => ["", ...wrap(paragraph, WIDTH)]),
+    ...wrapWords(`${says.charAt(0).toUpperCase()}${says.slice(1)}.`),
+    ...details.flatMap((paragraph) => ["", ...wrapWords(paragraph)]),
     "",
     `usage: kubectl twinrun ${[name, takes, "[FLAG...]"].filter((part) => part !== "").join(" ")}`,
     ...(alias === undefined ? [] : [`alias: ${alias}`]),
-    ...section("flags:", writePairs(flags.map((flag) => [writeFlag(flag, FLAGS[flag]), describeFlag(name, flag)]))),
+    ...section(
+      "flags:",
+      formatDefinitions(flags.map((flag) => [formatFlagTerm(flag, FLAGS[flag]), describeFlag(name, flag)])),
+    ),
     ...section(
       "flags of every command:",
-      writePairs(COMMON_FLAGS.map((flag) => [writeFlag(flag, FLAGS[flag]), FLAGS[flag].says])),
+      formatDefinitions(COMMON_FLAGS.map((flag) => [formatFlagTerm(flag, FLAGS[flag]), FLAGS[flag].help])),
     ),
     "",
     DURATION_FORM,
@@ -80,37 +75,9 @@ export function describeFlag(name: CommandName, flag: FlagName): string {
   if (flag === "timeout" && waits !== undefined) {
     return `how long to wait${waits.isDefault ? "" : " with --wait"} (default ${writeAge(waits.timeoutMs)})`;
   }
-  return FLAGS[flag].says;
-}
-
-function writeFlag(name: FlagName, { kind, short }: Flag): string {
-  const value = {
-    switch: "",
-    text: ` ${kind.tag === "text" ? kind.what : ""}`,
-    duration: " DURATION",
-    count: " NUMBER",
-  };
-  return `${short === undefined ? "    " : `-${short}, `}--${name}${value[kind.tag]}`;
+  return FLAGS[flag].help;
 }
 
 function writeExamples(examples: readonly { readonly line: string; readonly says: string }[]): readonly string[] {
   return examples.flatMap(({ line, says }) => [`  # ${says}`, `  kubectl twinrun ${line}`]);
-}
-
-function writePairs(pairs: readonly (readonly [string, string])[]): readonly string[] {
-  const width = Math.max(0, ...pairs.map(([left]) => left.length));
-  return pairs.flatMap(([left, right]) =>
-    wrap(right, WIDTH - width - 5).map((line, index) => `  ${(index === 0 ? left : "").padEnd(width)}   ${line}`),
-  );
-}
-
-/** Lines of at most `width` characters, broken at blanks; a longer word has a line of its own. */
-function wrap(text: string, width: number): readonly string[] {
-  return text.split(" ").reduce<string[]>((lines, word) => {
-    const last = lines.at(-1);
-    if (last === undefined || last.length + 1 + word.length > width) {
-      return [...lines, word];
-    }
-    return [...lines.slice(0, -1), `${last} ${word}`];
-  }, []);
 }
